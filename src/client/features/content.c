@@ -93,10 +93,10 @@ struct core_content {
     void *done_arg;
     struct cairn_request request;
     struct buf ancestors; /* a copy of the request's */
-    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
     struct buf key;
     struct buf
         inode_key; /* the linked inode's key, if `key` is known to be a hard link */
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
     bool is_publishing;
     uint64_t publishing; /* request id of the final put */
 };

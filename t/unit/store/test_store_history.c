@@ -387,7 +387,7 @@ static void deletes_wait_for_a_flush_before_they_exhaust_memory(void **state)
     static uint8_t value[VALUE_BYTES];
     fixture->config.overlay_bytes_max = 2 << 20;
     fixture_reopen(fixture);
-    for (uint8_t key = 0; key < VALUES; key++) {
+    for (uint8_t key = 0; key < (uint8_t)VALUES; key++) {
         fixture_apply(fixture, (struct command){ .type = COMMAND_PUT,
                                                  .key = span_of(&key, 1),
                                                  .value = span_of(value, sizeof value) });
@@ -395,7 +395,7 @@ static void deletes_wait_for_a_flush_before_they_exhaust_memory(void **state)
     keep(fixture, "");
     fixture_flush(fixture);
     unsigned waits = 0;
-    for (uint8_t key = 0; key < VALUES; key++) {
+    for (uint8_t key = 0; key < (uint8_t)VALUES; key++) {
         struct blob *delete = command_pack(&(struct command){
             .type = COMMAND_DELETE, .time = ++fixture->time, .key = span_of(&key, 1) });
         uint64_t index = store_replica_applied(fixture->replica) + 1;

@@ -519,7 +519,7 @@ static void check_scan(struct model *model, uint64_t time)
             rc = store_cursor_next(cursor, &found, &record, &err);
         } while (rc == 1 && shows_absent && record.version == 0);
         assert_int_equal(rc, !key ? 0 : version->is_purged && !keys_only ? ERR_PURGED : 1);
-        if (rc != 1) {
+        if (rc != 1 || !key) {
             break;
         }
         assert_true(span_equal(found, key->span));
