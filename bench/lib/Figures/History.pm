@@ -10,7 +10,7 @@ use List::Util qw(max);
 use Time::HiRes qw(sleep time);
 use Bench::Process qw(cpu_of spawn stop_children);
 use Cairn::Cluster qw(bin wait_until);
-use Figures::Common qw(in_turn median output_of progress);
+use Figures::Common qw(first_match in_turn median output_of progress);
 use Figures::Results qw(number paragraph table);
 
 my @CASES = (
@@ -58,10 +58,9 @@ sub slowest_put {
     my $pid = spawn($output, command($cluster, qw(bench --rate 1000 --warmup 300ms --duration 1s)));
     sleep 0.7;
     $during->();
-    wait_until('the puts to end', sub { -s $output });
+    my $result = wait_until('the puts to end', sub { first_match("cat $output", qr/^(\{.*\})$/m) });
     stop_children($pid);
-    open my $file, '<', $output or die "cannot read $output: $!\n";
-    return decode_json(scalar <$file>)->{latency_us}{max} / 1000;
+    return decode_json($result)->{latency_us}{max} / 1000;
 }
 
 # Returns the milliseconds from starting a node until it answers.
