@@ -3,7 +3,7 @@
  * splits a group.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user
- * who is no administrator may move a large value (request/verb_txn.c) or refer to a new internal
+ * without administrator rights may move a large value (request/verb_txn.c) or refer to a new internal
  * record. */
 #include <stdlib.h>
 
@@ -164,7 +164,7 @@ static struct cairn_request write_of(const struct undo_record *record,
     return write;
 }
 
-/* The nodes have refused a staged load, perhaps because the user is no administrator. */
+/* The nodes have refused a staged load, perhaps because the user is not an administrator. */
 static int judge_limit(struct undo *undo, int status)
 {
     bool needs_frame =

@@ -272,7 +272,7 @@ void undo_stream_fini(struct undo_stream *stream);
 /* Checks that a later read of the record's source has found the version that was planned. */
 int undo_check_source(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *result);
-/* For a user who is no administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
+/* For a non-administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
  * be moved in one frame. */
 int undo_limit_to_frames(struct undo *undo);
 /* Whether a record with own_until is still as its last selected change left it. */
