@@ -36,7 +36,7 @@ figures-programs: release $(FIGURES_TOOLS) ## build the release and the load gen
 	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit
 
 .PHONY: figures
-figures: ## measure on an idle machine and write bench/RESULTS.md: 12 minutes (FIGURES_FLAGS="sql mount")
+figures: ## measure on an idle machine and write bench/RESULTS.md: 15 minutes (FIGURES_FLAGS="sql mount")
 	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
 
 .PHONY: figures-smoke
