@@ -3,8 +3,8 @@
  * splits a group.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user
- * without administrator rights may move a large value (request/verb_txn.c) or refer to a new internal
- * record. */
+ * without administrator rights may move a large value (request/verb_txn.c) or refer to a new
+ * internal record. */
 #include <stdlib.h>
 
 #include "base/reference.h"
