@@ -54,11 +54,23 @@ says('a purged value is named', 7, qr/purged.*a\/secret/, qw(get a/secret --at),
 like(cairn(qw(diff -u a/), $id), qr/\Aupdate +a\/secret  \(purged\)\ncreate +a\/z\n.*\+new/s, 'diff continues after it');
 
 SKIP: {
-    skip 'no /dev/fuse here', 2 if !-e '/dev/fuse';
+    skip 'no /dev/fuse here', 3 if !-e '/dev/fuse';
     my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/a', options => 'timeout=30s');
     write_bytes($mount->path('tmp'), 'hunter2');
     rename $mount->path($_->[0]), $mount->path($_->[1]) or die "rename: $!" for [qw(tmp new)], [qw(new saved)];
     is($mount->unmount, 0, 'unmounted');
     is(keys_of(json(qw(history purge a/saved))->{other_names}), 'a/new a/tmp', 'purge names the former names of a file');
+
+    # The later snapshot covers only a part of b/, so the links of that time cannot be listed.
+    $mount = Cairn::Mount->new(source => $cluster->endpoints . '/b', options => 'timeout=30s');
+    mkdir $mount->path('part') or die "mkdir: $!";
+    write_bytes($mount->path('part/f'), 'old');
+    link $mount->path('part/f'), $mount->path('part/g') or die "link: $!";
+    cairn(qw(snapshot create wide b/));
+    cairn(qw(put b/part/f changed));
+    cairn(qw(snapshot create narrow b/part/));
+    cairn(qw(del b/part/g));
+    is(keys_of(json(qw(diff b/ wide narrow))), 'b/part/f b/part/g', 'a diff finds a link that was removed later');
+    $mount->unmount;
 }
 done_testing;

@@ -1,8 +1,9 @@
-/* Relates keys to internal records over time; see log_links.h. The search has four phases:
+/* Relates keys to internal records over time; see log_links.h. The search has five phases:
  *
  *   CHANGED   Lists the internal records that changed in the period, anywhere. Usually there are
  *             none, and the search ends. The log of one key skips this phase.
- *   HOLDERS   Reads the metadata of the range at the end of the period.
+ *   HOLDERS   Reads the metadata of the range at the end of the period, or else in the present.
+ *   NOW       If it was the present, finds a commit time after it, from which TRACE starts.
  *   TRACE     Walks the range's journal backwards. Each change ends the present reference of its
  *             key, and begins the one that the replaced record had.
  *   INODES    Reads the linked inodes, whose attribute lists belong to their links.
@@ -15,6 +16,7 @@
 #include "client/features/log_links.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/hash.h"
 #include "wire/attributes_message.h"
@@ -25,7 +27,7 @@ enum {
     INODE_BATCH = 128,
 };
 
-enum phase { PHASE_CHANGED, PHASE_HOLDERS, PHASE_TRACE, PHASE_INODES, PHASE_DONE };
+enum phase { PHASE_CHANGED, PHASE_HOLDERS, PHASE_NOW, PHASE_TRACE, PHASE_INODES, PHASE_DONE };
 
 struct log_links {
     struct core *core;
@@ -41,6 +43,7 @@ struct log_links {
     bool has_list_changes;
     /* History does not cover the end of the period, so the present stands in for it. */
     bool reads_present;
+    uint64_t walked_until; /* the journal is walked back from this time */
     /* What the phase waits for. */
     struct log_merge *merge;
     struct core_scan *scan;
@@ -69,6 +72,7 @@ struct log_links *log_links_new(struct core *core, const struct log_merge_option
         links->key = key;
         links->phase = is_of_key(links) ? PHASE_HOLDERS : PHASE_CHANGED;
         links->reads_present = options->request.is_commit;
+        links->walked_until = options->request.until;
     }
     return links;
 }
@@ -189,7 +193,9 @@ static int walk(struct log_links *links, Cairn__V1__JournalRequest__Scope scope,
                 int (*take)(struct log_links *links, const Cairn__V1__JournalEntry *entry))
 {
     if (!links->merge) {
-        links->merge = log_merge_new(links->core, &links->options);
+        struct log_merge_options options = links->options;
+        options.request.until = links->walked_until;
+        links->merge = log_merge_new(links->core, &options);
         if (!links->merge || log_merge_add(links->merge, scope, links->key, NULL, false) != 0) {
             return starve(links);
         }
@@ -291,7 +297,7 @@ static void on_holder(void *arg, struct cairn_result *result)
         struct attributes attributes = attributes_of_caller(&result->meta.attributes);
         status = open_referrer(links, links->key, &attributes, UINT64_MAX);
     }
-    links->phase = PHASE_TRACE;
+    links->phase = PHASE_NOW;
     wake(links, status == ERR_NOT_FOUND ? 0 : status);
 }
 
@@ -326,6 +332,32 @@ static int find_holders(struct log_links *links)
         status = scan_holders(links);
     }
     return status;
+}
+
+static void on_now(void *arg, int status, struct cairn_history_report *report)
+{
+    struct log_links *links = arg;
+    links->request = 0;
+    if (status == 0 && report->time > links->walked_until) {
+        links->walked_until = report->time;
+    }
+    free(report);
+    links->phase = PHASE_TRACE;
+    wake(links, status);
+}
+
+/* A reference that ended after the period is missing from the present, but is in the journal. */
+static int find_now(struct log_links *links)
+{
+    if (!links->reads_present || links->options.request.is_commit) {
+        return 0;
+    }
+    struct core *core = links->core;
+    struct cairn_history_request now = { .verb = CAIRN_HISTORY_RESOLVE,
+                                         .name = "now",
+                                         .timeout_ms = links->options.timeout_ms };
+    int status = core_history_submit(core, &now, on_now, links, core->now_us, &links->request);
+    return status ? status : ERR_BUSY;
 }
 
 static int take_traced(struct log_links *links, const Cairn__V1__JournalEntry *entry)
@@ -420,6 +452,8 @@ static int run_phase(struct log_links *links)
         return walk(links, CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL, take_changed);
     case PHASE_HOLDERS:
         return find_holders(links);
+    case PHASE_NOW:
+        return find_now(links);
     case PHASE_TRACE:
         status = walk(links, links->scope, take_traced);
         links->next_inode = is_of_key(links) || links->has_list_changes ? links->records : NULL;
