@@ -154,7 +154,7 @@ Datum cairn_fdw_history_rules(PG_FUNCTION_ARGS)
         Interval keep = { .day = (int32)(rule->keep_us / USECS_PER_DAY),
                           .time = (int64)(rule->keep_us % USECS_PER_DAY) };
         Datum values[COLUMNS];
-        bool nulls[COLUMNS] = { [MAX_BYTES] = rule->max_bytes == 0 };
+        bool nulls[COLUMNS] = { [MAX_BYTES] = rule->max_bytes == 0, [SINCE] = rule->since == 0 };
 
         values[PREFIX] = history_show(rule->prefix, rule->prefix_size);
         values[KEEP] = IntervalPGetDatum(&keep);

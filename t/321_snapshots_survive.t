@@ -95,7 +95,10 @@ subtest 'recovery without the catalog and some partitions' => sub {
     my %has_catalog = map { $_->{node} => 1 } @{ $control->{replicas} };
     my ($n) = grep { !$has_catalog{"n$_"} } $cluster->nodes;
     my ($key) = grep { $cluster->primary_of($_) == $n } map {"d/$_"} 1 .. 40;
-    $cluster->stop($_) for $cluster->nodes;
+    ok(json_of($cluster, 'history', 'list')->[0]{since}, 'a rule says how far back it reaches');
+    $cluster->stop($n);
+    is(json_of($cluster, 'history', 'list')->[0]{since}, undef, 'but not while a partition is missing');
+    $cluster->stop($_) for grep { $_ != $n } $cluster->nodes;
     my ($exit, $out, $err) = run_command([ bin('cairnd'), 'recover', $cluster->folder($n), '--accept-loss' ]);
     is($exit, 0, "n$n is recovered") or diag $out, $err;
     $cluster->start($n);

@@ -1619,7 +1619,7 @@ struct cairn_history_rule {
     size_t prefix_size;
     uint64_t keep_us, max_bytes;
     uint64_t bytes;    /* what its history takes, in one replica of each partition */
-    uint64_t since;    /* the earliest commit time that can be read */
+    uint64_t since;    /* the earliest readable commit time; 0: a partition did not answer */
     uint64_t since_us; /* the same as a date, in microseconds since 1970 */
 };
 

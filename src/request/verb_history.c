@@ -60,7 +60,7 @@ bool history_may_see(const struct history_request *history, struct span prefix)
 /* --- LIST, and the report of KEEP */
 
 /* Answers even if some partition has not reported, because a user needs the names most when the
- * cluster is in trouble. The sizes are then too low. */
+ * cluster is in trouble. The sizes are then too low, and how far back a rule reaches is unknown. */
 static void measured(struct survey *survey)
 {
     struct history_request *history = container_of(survey, struct history_request, survey);
@@ -73,6 +73,7 @@ static void measured(struct survey *survey)
     report.snapshots = listed->snapshots;
     report.n_snapshots = listed->n_snapshots;
     for (size_t i = 0; i < report.n_rules; i++) {
+        report.rules[i]->since = survey->is_complete ? report.rules[i]->since : 0;
         uint64_t since_us = hlc_to_us(report.rules[i]->since);
         report.rules[i]->since_us = since_us < date_us ? since_us : date_us;
     }

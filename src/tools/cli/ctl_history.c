@@ -37,7 +37,7 @@ static json_t *rule_json(const struct cairn_history_rule *rule)
     json_object_set_new(object, "max_bytes",
                         rule->max_bytes ? json_integer((json_int_t)rule->max_bytes) : json_null());
     json_object_set_new(object, "bytes", json_integer((json_int_t)rule->bytes));
-    json_object_set_new(object, "since", date_json(rule->since_us));
+    json_object_set_new(object, "since", rule->since_us ? date_json(rule->since_us) : json_null());
     return object;
 }
 

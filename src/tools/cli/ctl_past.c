@@ -150,7 +150,7 @@ void past_explain(struct ctl *ctl)
     for (size_t i = 0, shown = 0; catalog && i < catalog->rule_count && shown < RULES_SHOWN; i++) {
         const struct cairn_history_rule *rule = &catalog->rules[i];
         char prefix[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES];
-        if (overlaps_argument(ctl, span_of(rule->prefix, rule->prefix_size))) {
+        if (rule->since != 0 && overlaps_argument(ctl, span_of(rule->prefix, rule->prefix_size))) {
             fprintf(stderr, "cairn: the rule for %s reaches back to %s\n",
                     past_prefix(rule->prefix, rule->prefix_size, prefix),
                     past_date_since(rule->since_us, date));
@@ -191,7 +191,7 @@ const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES])
 
 const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES])
 {
-    return past_date(time_us + 999999, out);
+    return time_us ? past_date(time_us + 999999, out) : "unknown";
 }
 
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])
