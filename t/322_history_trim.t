@@ -59,6 +59,22 @@ subtest 'by age and by size' => sub {
     is(must($cluster, 'get', '--at', $date, 'age/long/k'), 'first', "one node's clock trims nothing");
 };
 
+subtest 'a crash after a jump' => sub {
+    my $cluster = Cairn::Cluster->new(standalone => 1, shims => 1,
+        args => [ '--partitions', '16', '--flush-idle-ms', '60000' ]);
+    must($cluster, 'history', 'keep', 'c/', '--for', '1h');
+    must($cluster, 'mput', lines('c/', 50, 'x'));
+    $cluster->clock_offset(1, 86400);
+    must($cluster, 'put', 'c/1', 'ahead');
+    $cluster->kill9(1);
+    $cluster->clock_offset(1, 0);
+    $cluster->start(1);
+    $cluster->wait_ready;
+    my $id = json_of($cluster, 'log', 'c/1', '--limit', 1)->[0]{transaction};
+    is(scalar(split /\n/, must($cluster, 'scan', 'c/', '--at', $id)), 50,
+        'a commit time that only one log has is not taken for the future');
+};
+
 subtest 'the only clock jumps' => sub {
     my $cluster = Cairn::Cluster->new(standalone => 1, shims => 1, args => [ '--partitions', '16' ]);
     must($cluster, 'history', 'keep', 'k', '--for', '1h');

@@ -179,6 +179,35 @@ static int find_members(const struct replica *replica, const struct log_group_st
     return 0;
 }
 
+/* Advances the node's clock to the newest time in the store and the log. After all nodes have
+ * restarted, it may be a commit time that no clock has reached and that clients read at.
+ * Returns 0 or ERR_NO_MEMORY. */
+static int hear_newest_time(const struct replica *replica, const struct raft_start *start,
+                            struct err *err)
+{
+    uint64_t stored = store_replica_time(replica->store), logged = 0;
+    uint64_t applied = store_replica_applied(replica->store);
+    for (uint64_t index = start->last_index;
+         logged == 0 && index > applied && index >= start->log_start; index--) {
+        struct blob *payload;
+        struct command command;
+        uint32_t read;
+        int status = log_read_now(replica->host->log, replica->group.group, index, 1,
+                                  LIMIT_RAFT_APPEND_BYTES, &payload, &read, NULL);
+        if (status == ERR_NO_MEMORY) {
+            return err_set(err, status, "part=%u: no memory to read the end of its log",
+                           replica->group.group);
+        }
+        if (status == 0) { /* a no-op has no payload */
+            bool is_command = payload && command_unpack_blob(payload, &command, NULL) == 0;
+            logged = is_command ? command.time : 0;
+            blob_unref(payload);
+        }
+    }
+    replica_hear_time(replica, logged > stored ? logged : stored);
+    return 0;
+}
+
 /* Checks the store's applied index against the log. An index beyond the log's end means that the
  * log is damaged. A store that is behind the log's start, for example after a damaged store was set
  * aside, needs a replica snapshot. That is an error if the group has no other replica. */
@@ -342,6 +371,7 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
         status = check_start(replica, &raft_start, err);
         check_members(replica, &raft_start, &members[member_count - 1]);
     }
+    status = status == 0 ? hear_newest_time(replica, &raft_start, err) : status;
     if (status == 0) {
         begin(replica, &raft_start, members, member_count);
         *out = replica;

@@ -113,6 +113,8 @@ void replica_hear_leave(struct replica *replica, uint64_t node_id, const struct 
 
 /* Gives a command that is being proposed the next time. */
 void replica_stamp(struct replica *replica, struct blob *payload);
+/* Advances the node's clock to at least `time`. */
+void replica_hear_time(const struct replica *replica, uint64_t time);
 /* Nothing more can be applied here, and no other replica could help. */
 bool replica_cannot_serve(const struct replica *replica);
 /* For a replica on an unfit node: whether another replica leads, or soon will. */

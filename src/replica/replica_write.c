@@ -225,7 +225,7 @@ void replica_propose_queued(struct replica *replica)
     }
 }
 
-static void hear_time(const struct replica *replica, uint64_t time)
+void replica_hear_time(const struct replica *replica, uint64_t time)
 {
     uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
     hlc_hear(replica->host->hlc, time, wall_us, env_now_us(replica->host->env));
@@ -236,7 +236,7 @@ bool replica_pause(struct replica *replica)
     if (replica->raft.role != RAFT_LEADER || replica->applied < replica->raft.noop_index) {
         return false;
     }
-    hear_time(replica, store_replica_time(replica->store)); /* I3 */
+    replica_hear_time(replica, store_replica_time(replica->store)); /* I3 */
     replica->is_paused = true;
     return true;
 }
@@ -244,7 +244,7 @@ bool replica_pause(struct replica *replica)
 bool replica_resume(struct replica *replica, uint64_t time)
 {
     bool was_paused = replica->is_paused;
-    hear_time(replica, time);
+    replica_hear_time(replica, time);
     replica->is_paused = false;
     if (!list_is_empty(&replica->queued)) {
         replica_wake(replica);

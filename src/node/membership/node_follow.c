@@ -225,11 +225,8 @@ static int open_replica(struct node *node, const struct topology_partition *grou
     }
     int status = replica_open(&node->host, group, node->groups.topology->epoch, node->id,
                               found ? &start : NULL, replica, err);
-    if (status == 0) {
-        if (node->followed) {
-            rollback_opened(node->recall, *replica);
-        }
-        node_hear_time(node, store_replica_time(replica_store(*replica)));
+    if (status == 0 && node->followed) {
+        rollback_opened(node->recall, *replica);
     }
     return status;
 }
