@@ -204,8 +204,12 @@ static void judge_other_key(struct past *past, const struct undo_call *undo,
 /* The condition on an absent key holds again if the key is created and deleted during the undo. */
 static bool came_and_went(const struct undo_call *undo, const struct plan *plan)
 {
-    return plan->conflict->decided_us >= undo->call.begin_us &&
-           plan->written->previous->version == 0 && plan->conflict->previous->version == 0;
+    const struct ledger_change *change = plan->conflict;
+    while (change->decided_us >= undo->call.begin_us && change->previous &&
+           change->previous->version != 0) {
+        change = change->previous;
+    }
+    return change->decided_us >= undo->call.begin_us && plan->written->previous->version == 0;
 }
 
 /* H10, H11 */
