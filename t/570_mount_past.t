@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster qw(bin run_command);
+use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 use Fcntl;
 use File::Temp qw(tempdir);
@@ -128,6 +128,49 @@ subtest 'a large directory, and odd keys' => sub {
     is(names("$root/.cairn-snap/all"), 'big d odd tree', 'internal keys are not listed');
     is(sh("find $root/big/.cairn-snap/all -type f -printf '%s\\n' | sort | uniq -c | tr -s ' '"),
         " 9 1\n 90 2\n 900 3\n 5001 4\n", 'every name is listed once, with its size');
+};
+
+subtest 'a listing pins its point' => sub {
+    my $shared = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,allow_other,timeout=30s');
+    my $requests = sub { (cairn('-o', 'json', 'status', 'n1') =~ /"requests":\s*(\d+)/)[0] };
+    chmod 0755, $shared->{folder};
+    cairn('import', '-', { input => join '', map { qq({"key":"pin/many/$_","value":"$_"}\n) } 1 .. 1000 });
+    cairn(qw(history keep pin/ --for 1h));
+    cairn(qw(snapshot create pinned pin/));
+    for (['pinned', 0], ['pinned', 1001], ['now', 0]) {
+        my ($point, $uid) = @$_;
+        my $before = $requests->();
+        is(sh("setpriv --reuid=$uid ls -l " . $shared->path("pin/.cairn-snap/$point/many") . ' | wc -l'),
+            "1001\n", "ls -l of $point, as uid $uid");
+        cmp_ok($requests->() - $before, '<', 500, 'takes far fewer requests than there are files');
+    }
+
+    my $top = $shared->path('pin/.cairn-snap/pinned');
+    my $round = 0;
+    my $recreate = sub {
+        cairn(qw(snapshot remove pinned));
+        cairn('put', "pin/$_", 'x' x $round) for 'f', "new$round";
+        cairn(qw(snapshot create pinned pin/));
+    };
+    my %notices = (
+        open                => sub { read_bytes("$top/f") eq 'x' x $round },
+        opendir             => sub { names($top) =~ /new$round/ },
+        'stat of a new name' => sub { -e "$top/new$round" },
+        'stat, in the end'  => sub { wait_until('the pin to end', sub { -s "$top/f" == $round }) },
+        'stat, after a local rmdir' => sub { rmdir $top and !-e "$top/f" and mkdir $top },
+    );
+    cairn(qw(put pin/f), '');
+    $recreate->();
+    for my $call (sort keys %notices) {
+        opendir my $listing, $top or die "opendir: $!";
+        my @names = readdir $listing;
+        stat "$top/f" or die "stat: $!" for 1, 2;
+        $round++;
+        $recreate->() if $call !~ /local/;
+        ok($notices{$call}->(), "the listing thread notices a changed snapshot: $call");
+    }
+    is($shared->unmount, 0, 'unmounted');
+    cairn(qw(snapshot remove pinned));
 };
 
 subtest 'times and versions' => sub {

@@ -91,9 +91,18 @@ static void open_checked(struct op *op, int error)
     }
 }
 
-void past_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
+static void open_confirmed(struct op *op, int error)
 {
     enum { OPEN_TO_EXECUTE = 040 }; /* the kernel's __FMODE_EXEC */
+    struct past_open *self = PAST_STATE(struct past_open, op);
+    if (!op_failed(op, error)) {
+        past_op_check_present(&self->base, self->file.flags & OPEN_TO_EXECUTE ? S_IXOTH : S_IROTH,
+                              open_checked);
+    }
+}
+
+void past_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
+{
     if ((file->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY) {
         fuse_reply_err(request, EROFS);
         return;
@@ -101,8 +110,7 @@ void past_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     struct past_open *self = past_op_start(request, number, sizeof *self, NULL);
     if (self != NULL) {
         self->file = *file;
-        past_op_check_present(&self->base, file->flags & OPEN_TO_EXECUTE ? S_IXOTH : S_IROTH,
-                              open_checked);
+        past_op_confirm_point(&self->base, open_confirmed);
     }
 }
 

@@ -47,6 +47,8 @@ struct past {
     uint64_t seed;         /* keeps users from choosing names whose numbers collide */
     bool is_whole;         /* the root is in the past */
     double entry_timeout_s;
+    struct list pins;    /* past_pin.h */
+    uint64_t changed_us; /* when this mount last created or removed a snapshot; monotonic */
 };
 
 /* Whether the kernel's node id belongs to the past. */

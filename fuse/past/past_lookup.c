@@ -3,9 +3,9 @@
  * A lookup makes a new inode, the child, and fills it in step by step. If the kernel still knows an
  * equal inode, the lookup reads nothing more, because the past does not change.
  *
- * The name of a point is resolved at every lookup, and the kernel may not cache it. A point exists
- * only if a rule or a snapshot covers the whole directory at that time; otherwise the error is
- * ENODATA. A directory that did not exist then is empty. */
+ * The name of a point is resolved at every lookup, unless the caller has pinned it (past_pin.h), and
+ * the kernel may not cache it. A point exists only if a rule or a snapshot covers the whole directory
+ * at that time; otherwise the error is ENODATA. A directory that did not exist then is empty. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +19,7 @@
 #include "past.h"
 #include "past_handlers.h"
 #include "past_names.h"
+#include "past_pin.h"
 
 struct past_lookup {
     struct past_loading loading;
@@ -226,12 +227,19 @@ static void child_resolved(struct op *op, int error)
     }
 }
 
+static void resolve_child(struct op *op, int error)
+{
+    const struct past_inode *child = lookup_of(op)->child;
+    if (!op_failed(op, error)) {
+        past_op_resolve(OP_STATE(struct past_op, op), child->path, child->path_size,
+                        child->snapshot, child_resolved);
+    }
+}
+
 static void find_child(struct op *op, uint64_t time, const struct mapping_path *path)
 {
-    struct past_lookup *self = lookup_of(op);
     if (make_child(op, PAST_FILE, time, path)) {
-        past_op_resolve(&self->loading.base, path->text, path->size, self->child->snapshot,
-                        child_resolved);
+        past_op_confirm_point(OP_STATE(struct past_op, op), resolve_child);
     }
 }
 
@@ -286,6 +294,8 @@ static void point_resolved(struct op *op, int status)
 {
     struct past_lookup *self = lookup_of(op);
     struct past_op *base = &self->loading.base;
+    past_pin_note_resolved(op, past_salt(base->inode, self->name),
+                           status == 0 ? base->report->time : 0);
     if (status != 0) {
         op_fail(op, status == CAIRN_USAGE ? ENOENT : data_errno(status));
         return;
@@ -309,6 +319,20 @@ static void resolve_point(struct op *op, const char *point, op_step step)
     past_op_history(OP_STATE(struct past_op, op),
                     (struct cairn_history_request){ .verb = CAIRN_HISTORY_RESOLVE, .name = point },
                     step);
+}
+
+static void find_point(struct op *op)
+{
+    struct past_lookup *self = lookup_of(op);
+    const struct past_inode *parent = self->loading.base.inode;
+    struct mapping_path path = path_of(parent->path, parent->path_size);
+    uint64_t time = past_pin_use(op, past_salt(parent, self->name), self->name);
+    /* A pin does not say whether the point exists in another directory. */
+    if (time == 0 || make_child(op, PAST_DIRECTORY, time, &path)) {
+        past_inode_free(self->child);
+        self->child = NULL;
+        resolve_point(op, self->name, point_resolved);
+    }
 }
 
 /* --- .cairn-history/FILE and its versions */
@@ -417,7 +441,7 @@ void past_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
     }
     switch (base->inode->kind) {
     case PAST_SNAPSHOTS:
-        resolve_point(op, lookup_of(op)->name, point_resolved);
+        find_point(op);
         break;
     case PAST_FILES:
         find_versions(op);
@@ -480,6 +504,7 @@ static void change_snapshot(struct op *op, enum cairn_history_verb verb, op_step
 
 static void snapshot_created(struct op *op, int status)
 {
+    op->mount->past->changed_us = clock_now_us();
     if (status != 0) {
         op_fail(op, data_errno(status));
     } else {
@@ -509,6 +534,7 @@ void past_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 
 static void snapshot_removed(struct op *op, int status)
 {
+    op->mount->past->changed_us = clock_now_us();
     op_fail(op, data_errno(status));
 }
 

@@ -21,6 +21,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/caller.h"
+#include "past_pin.h"
 
 static void past_op_finish(struct op *op)
 {
@@ -119,6 +120,32 @@ void past_op_read(struct past_op *self, const struct cairn_snapshot *snapshot,
     if (status != 0) {
         op_end_wait(op);
         op_fail(op, data_errno(status));
+    }
+}
+
+/* --- Pins */
+
+static void point_confirmed(struct op *op, int status)
+{
+    struct past_op *self = OP_STATE(struct past_op, op);
+    uint64_t time = status == 0 ? self->report->time : 0;
+    past_pin_note_resolved(op, self->inode->salt, time);
+    if (status != 0 && status != CAIRN_NOT_FOUND) {
+        self->checked(op, data_errno(status));
+    } else {
+        self->checked(op, time == self->inode->time ? 0 : ESTALE);
+    }
+}
+
+void past_op_confirm_point(struct past_op *self, op_step step)
+{
+    struct cairn_history_request resolve = { .verb = CAIRN_HISTORY_RESOLVE,
+                                             .name = past_pin_unconfirmed(&self->op, self->inode) };
+    if (resolve.name == NULL) {
+        step(&self->op, 0);
+    } else {
+        self->checked = step;
+        past_op_history(self, resolve, point_confirmed);
     }
 }
 

@@ -33,6 +33,10 @@ void past_op_read(struct past_op *self, const struct cairn_snapshot *snapshot,
                   struct cairn_request *reads, size_t count,
                   void (*answers)(struct op *op, struct cairn_result *results, size_t count));
 
+/* The step gets ESTALE if the caller may have reached self->inode through a pin (past_pin.h), and
+ * the point has another time by now. The kernel then walks the path again. */
+void past_op_confirm_point(struct past_op *self, op_step step);
+
 /* Whether the rights give the caller the access `wanted`: S_IROTH or S_IXOTH. */
 bool past_op_may(const struct past_op *self, struct past_rights rights, mode_t wanted);
 /* The step gets EACCES if the file that has self->inode's path now forbids the access. */

@@ -12,12 +12,14 @@
 #include "fuse/ops/handlers.h"
 #include "past_handlers.h"
 #include "past_names.h"
+#include "past_pin.h"
 
 enum { DOTS = 2 };
 
 /* The file handle. */
 struct past_listing {
     struct dir *dir; /* of a PAST_DIRECTORY; NULL for the other kinds, which use `names` */
+    struct past_pin pin;
     struct past_names names;
     bool is_loaded;
 };
@@ -44,6 +46,7 @@ static struct past_listing *listing_of(const struct fuse_file_info *file)
 static void listing_free(struct past_listing *listing)
 {
     dir_close(listing->dir);
+    past_pin_close(&listing->pin);
     past_names_clear(&listing->names);
     free(listing);
 }
@@ -66,12 +69,20 @@ static void opendir_checked(struct op *op, int error)
         listing->dir =
             dir_open(mount->cairn, &mount->mapping, inode->path, inode->path_size, &target);
         dir_use_snapshot(listing->dir, inode->snapshot);
+        past_pin_open(mount->past, &listing->pin, inode);
     }
     self->file.fh = (uintptr_t)listing;
     if (fuse_reply_open(op->request, &self->file) != 0) {
         listing_free(listing);
     }
     op_free(op);
+}
+
+static void opendir_confirmed(struct op *op, int error)
+{
+    if (!op_failed(op, error)) {
+        past_op_check_present(OP_STATE(struct past_op, op), S_IROTH, opendir_checked);
+    }
 }
 
 void past_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
@@ -82,7 +93,7 @@ void past_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *
     }
     self->file = *file;
     if (self->base.inode->kind == PAST_DIRECTORY) {
-        past_op_check_present(&self->base, S_IROTH, opendir_checked);
+        past_op_confirm_point(&self->base, opendir_confirmed);
     } else {
         opendir_checked(&self->base.op, 0);
     }
@@ -196,6 +207,7 @@ static void reply_records(struct op *op, int error)
         self->offset = at + DOTS;
         seek(op);
     } else {
+        past_pin_note_page(&self->listing->pin, fuse_req_ctx(op->request)->pid);
         reply(op);
     }
 }

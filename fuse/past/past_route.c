@@ -24,6 +24,7 @@ void past_init(struct mount *mount, bool is_shared)
     }
     mount->past = calloc(1, sizeof *mount->past);
     CHECK(mount->past != NULL);
+    list_init(&mount->past->pins);
     mount->past->seed = host_random();
     mount->past->entry_timeout_s = is_shared ? 0 : 1; /* see past_op.c */
 }
