@@ -118,6 +118,16 @@ subtest 'directories at the top of a snapshot' => sub {
         'a directory that was a file is empty');
 };
 
+subtest 'another host renames the directory above the working directory' => sub {
+    my $other = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
+    my ($old, $new) = map { $other->path('d', $_) } 'old', 'new';
+    is(sh("cd $root/d; mkdir -p old/x; mkdir old/.cairn-snap/inside; cd old/.cairn-snap/inside/x; "
+        . "mv $old $new; ls ..; ls ../..; ls ../../inside; ls ../../.."), "x\ninside\ntop\nx\nx\n",
+        'the directories above stay readable');
+    is(error_of(sub { stat "$root/d/old/.cairn-snap" }), 'ENOENT', 'but the old path is gone');
+    is($other->unmount, 0, 'unmounted');
+};
+
 subtest 'a large directory, and odd keys' => sub {
     my $lines = join '', map { qq({"key":"big/$_","value":"$_"}\n) } 1 .. 6000;
     my @odd   = ('odd/a', 'odd/a/b', 'odd//x', 'odd/..', 'odd/' . 'n' x 300);

@@ -465,11 +465,13 @@ static void getattr_reply(struct op *op)
     op_free(op);
 }
 
+/* If the directory has been renamed or removed, its past is still under this path. A process that
+ * is inside it may stay, so the last attributes remain. */
 static void getattr_resolved(struct op *op, int error)
 {
     struct past_op *self = OP_STATE(struct past_op, op);
     error = describe_reserved(self, self->inode, error);
-    if (error != 0) {
+    if (error != 0 && error != ENOENT) {
         op_fail(op, error);
     } else {
         getattr_reply(op);
