@@ -6,7 +6,7 @@ use strict;
 use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(bin run_command wait_until);
-use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 use Fcntl;
 use File::Temp qw(tempdir);
 use Test::More;
@@ -49,6 +49,8 @@ cp -a . $local/tree
 mkdir .cairn-snap/before
 END
 my ($then, $copy) = ("$root/tree/.cairn-snap/before", "$local/tree");
+my $built_in = 'getfattr -n user.cairn.version large link1 src; getfattr -n user.cairn.size large link1';
+my $records  = sh("cd $root/tree; $built_in");
 is(cairn('get', 'tree/.cairn-snap'), "odd\n", 'a key with a reserved name is shown with an escape');
 is(sh(<<"END"), '', 'and wrecked');
 cd $root/tree; echo changed >>link1; setfattr -n user.color -v blue link1; rm link1 symlink
@@ -59,6 +61,8 @@ END
 subtest 'tools see the snapshot as the tree was' => sub {
     is(sh("diff -r --no-dereference -x fifo $then $copy"), '', 'diff -r');
     is(describe($then), describe($copy), 'types, modes, owners, link counts, times and attributes');
+    is(sh("cd $then; $built_in"), $records, 'versions and sizes');
+    is(error_of(sub { defined xattr("$then/large", 'user.cairn.expires') }), 'ENODATA', 'no expiry');
     is(sh("cp -a $then $local/cp; mkdir $local/tar; tar -C $then --xattrs -cf - . | "
         . "tar -C $local/tar --xattrs -xpf -"), '', 'cp -a and tar');
     is(describe("$local/$_"), describe($copy), "$_ keeps all that") for 'cp', 'tar';
@@ -187,8 +191,10 @@ subtest 'times and versions' => sub {
     mkdir "$root/doc";
     write_bytes("$root/doc/$_", 'ancient') for 'f', 'still';
     cairn('history', 'keep', 'doc/', '--for', '1h');
+    my %version_of;
     for my $text (qw(one two)) {
         write_bytes("$root/doc/f", $text);
+        $version_of{$text} = xattr("$root/doc/f", 'user.cairn.version') // die "getxattr: $!";
         is(read_bytes("$root/doc/.cairn-snap/now/f"), $text, 'a relative point is resolved each time');
     }
     is(sh("cp -a $root/doc/.cairn-snap/now $local/now; cat $local/now/f"), 'two', 'cp -a accepts it');
@@ -204,6 +210,7 @@ subtest 'times and versions' => sub {
     is(read_bytes("$root/doc/.cairn-snap/$id/f"), 'one', 'the transaction is a point');
     is(read_bytes("$root/doc/.cairn-snap/$id~/f"), 'ancient', 'and so is the instant before it');
     is(sh("cat $history/f.new/*; ls $history/f.new | wc -l"), "three1\n", 'the empty version of O_EXCL is left out');
+    is(xattr("$history/f/$versions[1]", 'user.cairn.version'), $version_of{one}, 'a version has its number');
     is(sh("cat $history/still/*"), 'ancient', 'a file that has not changed has one version');
     is(names($history), 'f f.new', 'the files that have changed are listed');
     is(error_of(sub { stat "$history/never" }), 'ENOENT', 'a name that was never used');

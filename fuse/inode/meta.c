@@ -100,6 +100,29 @@ uint64_t meta_device(const void *value, size_t size)
     return makedev(major, minor);
 }
 
+bool meta_is_xattr(const char *name)
+{
+    return strncmp(name, "user.cairn.", strlen("user.cairn.")) == 0;
+}
+
+size_t meta_format_xattr(const struct cairn_meta *meta, const char *name,
+                         char out[META_XATTR_BYTES])
+{
+    uint64_t expires_us =
+        meta->attributes.mask & CAIRN_ATTR_EXPIRES ? meta->attributes.expires_at_us : 0;
+    uint64_t number;
+    if (strcmp(name, "user.cairn.version") == 0) {
+        number = meta->version;
+    } else if (strcmp(name, "user.cairn.size") == 0) {
+        number = meta->size;
+    } else if (strcmp(name, "user.cairn.expires") == 0 && expires_us != 0) {
+        number = expires_us;
+    } else {
+        return 0;
+    }
+    return (size_t)snprintf(out, META_XATTR_BYTES, "%llu", (unsigned long long)number);
+}
+
 void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from)
 {
     to->mask |= from->mask;

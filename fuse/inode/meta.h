@@ -29,6 +29,13 @@ bool meta_sets_time(const struct cairn_meta *before, const struct cairn_meta *af
 /* The device number in the value of a device's record. */
 uint64_t meta_device(const void *value, size_t size);
 
+enum { META_XATTR_BYTES = sizeof "18446744073709551615" };
+/* Whether an extended attribute's name is one of "user.cairn.*", which describe the record. */
+bool meta_is_xattr(const char *name);
+/* Writes the value of such an attribute and returns its size, or 0 if the record does not have it. */
+size_t meta_format_xattr(const struct cairn_meta *meta, const char *name,
+                         char out[META_XATTR_BYTES]);
+
 /* Copies the attributes that `from` sets. */
 void data_merge_attributes(struct cairn_attributes *to, const struct cairn_attributes *from);
 /* Adds the modification time to a SETATTR if the write would otherwise move it, which happens when

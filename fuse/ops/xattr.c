@@ -7,19 +7,17 @@
  * "user.cairn.version", ".size" and ".expires" can be read but are not listed, because programs
  * that copy all listed attributes could not set them. */
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/xattr.h>
 
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/known.h"
+#include "fuse/inode/meta.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"
-
-#define BUILT_IN "user.cairn."
 
 enum { NAME_BYTES_MAX = 256, LIST_BYTES_MAX = 256 * 1024, ATTEMPTS_MAX = 32 };
 
@@ -39,11 +37,6 @@ struct xattr {
 };
 
 static void begin(struct xattr *self);
-
-static bool is_built_in(const char *name)
-{
-    return strncmp(name, BUILT_IN, strlen(BUILT_IN)) == 0;
-}
 
 static void xattr_finish(struct op *op)
 {
@@ -75,22 +68,13 @@ static void reply(struct xattr *self, const void *bytes, size_t size)
 
 static void reply_built_in(struct xattr *self, const struct cairn_meta *meta)
 {
-    const char *name = self->name + strlen(BUILT_IN);
-    uint64_t expires_us =
-        meta->attributes.mask & CAIRN_ATTR_EXPIRES ? meta->attributes.expires_at_us : 0;
-    uint64_t number;
-    if (strcmp(name, "version") == 0) {
-        number = meta->version;
-    } else if (strcmp(name, "size") == 0) {
-        number = meta->size;
-    } else if (strcmp(name, "expires") == 0 && expires_us != 0) {
-        number = expires_us;
-    } else {
+    char text[META_XATTR_BYTES];
+    size_t size = meta_format_xattr(meta, self->name, text);
+    if (size == 0) {
         op_fail(&self->op, ENODATA);
-        return;
+    } else {
+        reply(self, text, size);
     }
-    char text[32];
-    reply(self, text, (size_t)snprintf(text, sizeof text, "%llu", (unsigned long long)number));
 }
 
 static void reply_from(struct xattr *self, const uint8_t *list, size_t size)
@@ -208,7 +192,7 @@ static void list_read(struct op *op, struct cairn_result *result)
 
 static void read_list(struct xattr *self, const struct cairn_meta *meta)
 {
-    if (is_built_in(self->name)) {
+    if (meta_is_xattr(self->name)) {
         reply_built_in(self, meta);
         return;
     }
@@ -252,7 +236,7 @@ static void begin(struct xattr *self)
     struct cairn_meta view;
     if (file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &view) &&
         (file_is_unstored(inode) || (inode->is_detached && !inode->is_apart) ||
-         (xattr_id(&view) != 0 && !is_built_in(self->name)))) {
+         (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
         read_list(self, &view);
     } else {
         op_refresh_inode(op, &self->file, refreshed);
@@ -263,7 +247,7 @@ static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, c
                   const char *value, size_t size, int flags)
 {
     bool is_users = verb == XATTR_LIST || strncmp(name, "user.", strlen("user.")) == 0;
-    if (!is_users || (is_built_in(name) && verb != XATTR_GET) || strlen(name) >= NAME_BYTES_MAX) {
+    if (!is_users || (meta_is_xattr(name) && verb != XATTR_GET) || strlen(name) >= NAME_BYTES_MAX) {
         fuse_reply_err(request, EOPNOTSUPP);
         return;
     }

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/buffer.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 #include "past_handlers.h"
 
@@ -192,23 +193,45 @@ struct past_xattr {
     char name[]; /* empty for LISTXATTR */
 };
 
-static void xattr_reply(struct op *op, const uint8_t *list, size_t list_size)
+static void xattr_reply_bytes(struct op *op, const void *bytes, size_t size)
 {
     const struct past_xattr *self = PAST_STATE(struct past_xattr, op);
-    const uint8_t *bytes = NULL;
-    size_t size = 0;
-    char *names = self->name[0] == 0 ? xattr_list_names(list, list_size, &size) : NULL;
-    if (self->name[0] != 0 && !xattr_list_find(list, list_size, self->name, &bytes, &size)) {
-        fuse_reply_err(op->request, ENODATA);
-    } else if (self->size == 0) {
+    if (self->size == 0) {
         fuse_reply_xattr(op->request, size);
     } else if (self->size < size) {
         fuse_reply_err(op->request, ERANGE);
     } else {
-        fuse_reply_buf(op->request, names != NULL ? names : (const char *)bytes, size);
+        fuse_reply_buf(op->request, bytes, size);
     }
-    free(names);
     op_free(op);
+}
+
+static void xattr_reply(struct op *op, const uint8_t *list, size_t list_size)
+{
+    const struct past_xattr *self = PAST_STATE(struct past_xattr, op);
+    const uint8_t *value;
+    size_t size;
+    if (self->name[0] == 0) {
+        char *names = xattr_list_names(list, list_size, &size);
+        xattr_reply_bytes(op, names, size);
+        free(names);
+    } else if (xattr_list_find(list, list_size, self->name, &value, &size)) {
+        xattr_reply_bytes(op, value, size);
+    } else {
+        op_fail(op, ENODATA);
+    }
+}
+
+static void built_in_checked(struct op *op, int error)
+{
+    const struct past_xattr *self = PAST_STATE(struct past_xattr, op);
+    char text[META_XATTR_BYTES];
+    size_t size = meta_format_xattr(&self->base.inode->meta, self->name, text);
+    if (error != 0 || size == 0) {
+        op_fail(op, error != 0 ? error : ENODATA);
+    } else {
+        xattr_reply_bytes(op, text, size);
+    }
 }
 
 /* ENODATA would say that the file has no such attribute. */
@@ -235,7 +258,7 @@ static void owner_read(struct op *op, struct cairn_result *results, size_t count
 {
     struct past_op *self = OP_STATE(struct past_op, op);
     char key[XATTR_KEY_BYTES];
-    xattr_key(self->inode->xattr_id, key);
+    xattr_key(xattr_id(&self->inode->meta), key);
     struct cairn_request get = { .verb = CAIRN_GET, .key = key, .key_size = strlen(key) };
     if (results[0].status != 0) {
         xattr_fail(op, results[0].status);
@@ -267,7 +290,9 @@ void past_xattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t 
     }
     self->size = size;
     memcpy(self->name, name != NULL ? name : "", name_size);
-    if (self->base.inode->xattr_id == 0) {
+    if (self->base.inode->time != 0 && meta_is_xattr(self->name)) {
+        past_op_check_present(&self->base, S_IROTH, built_in_checked);
+    } else if (xattr_id(&self->base.inode->meta) == 0) {
         xattr_reply(&self->base.op, NULL, 0);
     } else if (name == NULL) {
         xattr_checked(&self->base.op, 0);

@@ -12,7 +12,6 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "fsformat/xattr_list.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 
@@ -91,7 +90,7 @@ void past_inode_describe(const struct mount *mount, struct past_inode *inode,
         .type = inode->kind == PAST_FILE ? meta_type(meta) : 0,
     };
     mount_stat(mount, &shown, meta, &inode->stat);
-    inode->xattr_id = meta != NULL && inode->time != 0 ? xattr_id(meta) : 0;
+    inode->meta = meta != NULL && inode->time != 0 ? *meta : (struct cairn_meta){ 0 };
     if (inode->kind == PAST_FILES) {
         /* The listing has names from all times, whatever the directory's mode was then. */
         inode->stat.st_mode &= S_IFDIR | S_IRUSR | S_IXUSR | S_IXGRP | S_IXOTH;

@@ -33,7 +33,7 @@ struct past_inode {
     uint64_t salt;                   /* for st_ino; the same in the whole tree below a point */
     uint64_t parent_ino;
     struct stat stat;
-    uint32_t xattr_id;
+    struct cairn_meta meta; /* zero for an implicit directory, and for the first three kinds */
     bool was_absent; /* of a point: the directory did not exist at `time` */
     /* Of a point or a version: the directories above it as they were at `time`. */
     struct past_rights *above;
