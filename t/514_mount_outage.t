@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
+use Time::HiRes ();
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
 
@@ -53,10 +54,14 @@ wait_until('n3 to have everything', sub {
 
 is($mount->unmount, 0, 'unmounted');
 $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
+my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada");
 
 # One node dies and the other hangs.
 $cluster->kill9(1);
 $cluster->pause(2);
+my $began = Time::HiRes::time;
+is(error_of(sub { stat $plain->path('etc') }), 'EIO', 'a mount without the option fails');
+my $failed_ms = 1000 * (Time::HiRes::time - $began);
 wait_until('the mount to notice', sub { -e $mount->path('etc/absent' . time); $mount->log_text =~ /no majority/ });
 is(read_bytes($mount->path('etc/app/7')), 'value 7', 'a file that was never read is readable');
 is(names($mount->path('etc/app')), join(' ', sort 1 .. 20), 'its directory is listed');
@@ -76,6 +81,15 @@ for my $each ($mount, $late) {
 }
 wait_until('a write', sub { write_bytes($mount->path('etc/app/8'), 'new') eq '1' });
 is(read_bytes($late->path('app/8')), 'new', 'afterwards, reads are current again');
+
+# That mount has been idle since its failure.
+wait_until('its log line', sub {
+    $failed_ms = 1000 * (Time::HiRes::time - $began) unless -e $plain->path('etc/app/8');
+    return $plain->log_text =~ /answers again/;
+});
+my ($logged_ms) = $plain->log_text =~ /answers again failed_for_ms=(\d+) since_last_failure_ms=\d+/;
+cmp_ok($logged_ms // 'inf', '<=', $failed_ms, 'idle time is not logged as a part of the outage');
+is($plain->unmount, 0, 'unmounted');
 
 $cluster->kill9($_) for 2, 3;
 is((run_command(['df', $late->root]))[0], 0, 'df works without any node');

@@ -82,7 +82,7 @@ static void note_in_vain(const struct op *op)
     last->ended_us = clock_now_us();
     mount->failed_us = last->ended_us;
     if (mount->silent_us == 0) {
-        mount->silent_us = last->ended_us;
+        mount->silent_us = op->started_us;
         host_log(LOG_ERR,
                "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
                "cairn status\" last_error=\"%s\"",
@@ -91,12 +91,14 @@ static void note_in_vain(const struct op *op)
     }
 }
 
+/* An idle mount sends nothing, so it knows only that the outage ended after the last failure. */
 void op_note_answer(struct mount *mount)
 {
     uint64_t now_us = mount->silent_us != 0 ? clock_now_us() : 0;
     if (now_us > mount->failed_us + QUIET_US) {
-        host_log(LOG_NOTICE, "the cluster answers again after_s=%llu",
-               (unsigned long long)(now_us - mount->silent_us) / 1000000);
+        host_log(LOG_NOTICE, "the cluster answers again failed_for_ms=%llu since_last_failure_ms=%llu",
+                 (unsigned long long)(mount->failed_us - mount->silent_us) / 1000,
+                 (unsigned long long)(now_us - mount->failed_us) / 1000);
         mount->silent_us = 0;
     }
 }
