@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fuse.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -52,6 +53,7 @@ struct daemon {
     bool starts_stale; /* there was no majority at the start */
     bool is_ending;
     uint64_t end_us; /* when it stops waiting for commits */
+    bool is_refusing; /* that time has passed, and it waits only for the notifier */
     int poll_credit; /* poll_for_events */
     unsigned polls_skipped;
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
@@ -299,6 +301,16 @@ static int start(struct daemon *daemon)
 
 /* --- The loop */
 
+/* Fails a request as the kernel will once the process is gone. Returns false for other messages. */
+static bool refuse(struct daemon *daemon)
+{
+    const struct fuse_in_header *request = daemon->buf.mem;
+    struct fuse_out_header reply = { sizeof reply, -ENOTCONN, request->unique };
+    return request->opcode != FUSE_INTERRUPT && request->opcode != FUSE_FORGET &&
+           request->opcode != FUSE_BATCH_FORGET &&
+           write(fuse_session_fd(daemon->session), &reply, sizeof reply) > 0;
+}
+
 /* False when the kernel has let go of the mount. */
 static bool serve_kernel(struct daemon *daemon)
 {
@@ -310,7 +322,9 @@ static bool serve_kernel(struct daemon *daemon)
         if (size <= 0) {
             return false;
         }
-        fuse_session_process_buf(daemon->session, &daemon->buf);
+        if (!daemon->is_refusing || !refuse(daemon)) {
+            fuse_session_process_buf(daemon->session, &daemon->buf);
+        }
         mount_tick(&daemon->mount);
         if (fuse_session_exited(daemon->session)) {
             return false;
@@ -337,14 +351,33 @@ static void take_signals(struct daemon *daemon)
     }
 }
 
-/* Waits, as long as a request may take, until everything is stored and no notifier thread is in the
- * kernel. Such a thread may wait for a lock whose holder waits for a reply, and the process could
- * then never exit. */
+/* Root can abort the connection, if the path still leads to this mount. Otherwise the operations that
+ * have begun end by their timeouts, and new ones fail at once. */
+static void begin_refusing(struct daemon *daemon)
+{
+    dev_t device = proc_mount_device(0, daemon->mountpoint, 0);
+    daemon->is_refusing = true;
+    if (device != 0 && device == daemon->mount.device) {
+        umount2(daemon->mountpoint, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW);
+    }
+}
+
+/* Waits, as long as a request may take, until everything is stored. The loop never ends while a
+ * notifier thread is in the kernel. That thread may wait, unkillably, for a lock whose holder waits
+ * for a reply, and it keeps the connection open. The process could then never exit. */
 static bool may_end(struct daemon *daemon)
 {
     struct mount *mount = &daemon->mount;
-    return daemon->is_ending && ((!mount_commit_all(mount) && notifier_is_idle(mount->notifier)) ||
-                                 clock_now_us() >= daemon->end_us);
+    if (!daemon->is_ending) {
+        return false;
+    }
+    if (clock_now_us() < daemon->end_us) {
+        return !mount_commit_all(mount) && notifier_is_idle(mount->notifier);
+    }
+    if (!daemon->is_refusing && !notifier_is_idle(mount->notifier)) {
+        begin_refusing(daemon);
+    }
+    return notifier_is_idle(mount->notifier);
 }
 
 /* The sooner of two; negative: never. */
@@ -497,11 +530,6 @@ static void unmount(struct daemon *daemon)
                daemon->mountpoint);
         return;
     }
-    /* The time in may_end has run out. A blocked notifier thread keeps the device open, so closing
-     * it would not fail the requests that the thread waits for. Only root may force that. */
-    if (device != 0 && !notifier_is_idle(daemon->mount.notifier)) {
-        umount2(daemon->mountpoint, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW);
-    }
     fuse_session_unmount(daemon->session);
 }
 
@@ -523,6 +551,7 @@ static int serve(struct daemon *daemon)
         outage_begin(&daemon->mount);
     }
     loop(daemon);
+    notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */
     unmount(daemon);
     cache_end(daemon->mount.cache);
     return 0;

@@ -9,6 +9,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 use Fcntl;
 use File::Temp qw(tempdir);
+use POSIX ();
 use Test::More;
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
@@ -226,6 +227,7 @@ subtest '-o at' => sub {
     my $past = Cairn::Mount->new(source => $cluster->endpoints . '/tree', options => 'at=before,timeout=30s');
     is(describe($past->root), describe($copy), 'the whole mount shows the snapshot');
     is(error_of(sub { mkdir $past->path('new') }), 'EROFS', 'read-only');
+    is(error_of(sub { POSIX::access($past->path('large'), POSIX::W_OK) }), 'EROFS', 'also for access(2)');
     is($past->unmount, 0, 'unmounted');
     for (['at=missing', 'ERR_NOT_FOUND'], ['at=before', 'ERR_NO_HISTORY'], ['at=', 'not a snapshot']) {
         my (undef, undef, $err) = run_command([bin('cairn-fuse'), '-f', '-o', $_->[0], $cluster->endpoints, $past->root], timeout => 20);

@@ -1,7 +1,8 @@
 #!/usr/bin/perl
 # SIGTERM ends a mount during an outage, although a kernel invalidation is waiting for a directory's
 # lock behind operations that each take the whole timeout. The blocked thread keeps the FUSE
-# connection open. Unless the kernel lets it be killed there, the daemon must abort the connection.
+# connection open. The daemon must abort the connection or, if no path leads to the mount any more,
+# fail the requests until the thread is free.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -13,10 +14,8 @@ use Test::More;
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => ['--partitions', 16]);
-my $mount   = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=1s');
 my $other   = Cairn::Mount->new(source => $cluster->endpoints, options => 'noac,timeout=30s');
 my ($node)  = $cluster->nodes;
-my $pid     = $mount->pid;
 my $home    = POSIX::getcwd();
 
 sub in_child {
@@ -26,39 +25,45 @@ sub in_child {
 }
 
 sub is_blocked { return read_bytes("/proc/$_[0]/stat") =~ /\) [DS] / }
-sub is_notifying { return grep { read_bytes($_) =~ /\) D / } glob "/proc/$pid/task/*/stat" }
+sub is_notifying { return grep { read_bytes($_) =~ /\) D / } glob "/proc/$_[0]/task/*/stat" }
 
-# The kernel caches a name for less than a second, so a slow machine may need several attempts.
-my @callers;
-for my $attempt (1 .. 5) {
-    mkdir $other->path($_) or die "mkdir: $!" for $attempt, "$attempt/x";
-    chdir $mount->path($attempt) or die "chdir: $!";
-    stat for ('.', 'x') x 20;
-    kill 'STOP', $pid;
-    @callers = map { my $name = $_; in_child(sub { mkdir $name }) } 1 .. 5;
-    chdir $home or die "chdir: $!";
-    push @callers, in_child(sub { rmdir $other->path($attempt, 'x') });
-    wait_until('the callers to wait', sub { @callers == grep { is_blocked($_) } @callers });
-    select undef, undef, undef, 0.1;    # for the recall, which the stopped mount cannot confirm
-    $cluster->pause($node);
-    kill 'CONT', $pid;
-    for (1 .. 20) { is_notifying() or select undef, undef, undef, 0.01 }
-    last if is_notifying() || $attempt == 5;
+for my $how ('mounted', 'detached') {
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac,timeout=1s');
+    my $pid   = $mount->pid;
+
+    # The kernel caches a name for less than a second, so a slow machine may need several attempts.
+    my @callers;
+    for my $attempt (map { "$how-$_" } 1 .. 5) {
+        mkdir $other->path($_) or die "mkdir: $!" for $attempt, "$attempt/x";
+        chdir $mount->path($attempt) or die "chdir: $!";
+        stat for ('.', 'x') x 20;
+        kill 'STOP', $pid;
+        @callers = map { my $name = $_; in_child(sub { mkdir $name }) } 1 .. 5;
+        chdir $home or die "chdir: $!";
+        push @callers, in_child(sub { rmdir $other->path($attempt, 'x') });
+        wait_until('the callers to wait', sub { @callers == grep { is_blocked($_) } @callers });
+        select undef, undef, undef, 0.1;    # for the recall, which the stopped mount cannot confirm
+        $cluster->pause($node);
+        kill 'CONT', $pid;
+        for (1 .. 20) { is_notifying($pid) or select undef, undef, undef, 0.01 }
+        last if is_notifying($pid) || $attempt eq "$how-5";
+        $cluster->resume($node);
+        waitpid $_, 0 for @callers;
+    }
+    note is_notifying($pid) ? 'an invalidation is blocked' : 'no invalidation is blocked';
+
+    # Through a second mount point, a failed test can still abort the connection.
+    my $spare = "$mount->{folder}/spare";
+    mkdir $spare or die "mkdir: $!";
+    is(system('mount', '-c', '--bind', $mount->root, $spare), 0, 'a second mount point');
+    is(system('umount', '-c', '-l', $mount->root), 0, 'the first is detached') if $how eq 'detached';
+    kill 'TERM', $pid;
+    is(eval { $mount->reap } // $@, 0, "$how: the daemon exits");
+    system("umount -c -f $spare 2>/dev/null || umount -c -l $spare");
+    rmdir $spare;
+
     $cluster->resume($node);
-    waitpid $_, 0 for @callers;
+    is(waitpid($_, 0), $_, 'and so does a caller') for @callers;
 }
-note is_notifying() ? 'an invalidation is blocked' : 'no invalidation is blocked';
-
-# Through a second mount point, a failed test can still abort the connection.
-my $spare = "$mount->{folder}/spare";
-mkdir $spare or die "mkdir: $!";
-is(system('mount', '-c', '--bind', $mount->root, $spare), 0, 'a second mount point');
-kill 'TERM', $pid;
-is(eval { $mount->reap } // $@, 0, 'the daemon exits');
-system("umount -c -f $spare 2>/dev/null || umount -c -l $spare");
-rmdir $spare;
-
-$cluster->resume($node);
-is(waitpid($_, 0), $_, 'and so does a caller') for @callers;
 is($other->unmount, 0, 'the other mount ends well');
 done_testing;

@@ -65,6 +65,14 @@ static struct job *await_job(struct worker *worker)
     return container_of(link, struct job, link);
 }
 
+static void finish_job(struct notifier *notifier, struct job *job)
+{
+    pthread_mutex_lock(&notifier->lock);
+    list_append(&notifier->finished, &job->link);
+    pthread_mutex_unlock(&notifier->lock);
+    eventfd_write(notifier->event_fd, 1);
+}
+
 static void *work(void *arg)
 {
     struct worker *worker = arg;
@@ -76,10 +84,7 @@ static void *work(void *arg)
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         }
-        pthread_mutex_lock(&notifier->lock);
-        list_append(&notifier->finished, &job->link);
-        pthread_mutex_unlock(&notifier->lock);
-        eventfd_write(notifier->event_fd, 1);
+        finish_job(notifier, job);
     }
     return NULL;
 }
@@ -157,6 +162,10 @@ static void submit(struct worker *worker, uint64_t number, const char *name, siz
     *job = (struct job){ .number = number, .done = done, .arg = arg, .size = size };
     memcpy(job->name, name, size);
     worker->notifier->job_count++;
+    if (worker->notifier->is_unmounted) {
+        finish_job(worker->notifier, job);
+        return;
+    }
     pthread_mutex_lock(&worker->notifier->lock);
     list_append(&worker->jobs, &job->link);
     pthread_cond_signal(&worker->has_jobs);

@@ -21,7 +21,8 @@ int notifier_fd(const struct notifier *notifier);
 void notifier_step(struct notifier *notifier);
 /* Whether no thread has work, or is blocked in the kernel. */
 bool notifier_is_idle(const struct notifier *notifier);
-/* The kernel has dropped all inodes, and sends no FORGET for them. */
+/* The kernel has dropped all inodes without a FORGET, or its requests are no longer answered. Later
+ * invalidations complete without being sent. */
 void notifier_note_unmount(struct notifier *notifier);
 
 /* Invalidates an inode's attributes, and those in replies that are still on their way to it. Does
