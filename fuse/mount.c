@@ -351,8 +351,8 @@ static void take_signals(struct daemon *daemon)
     }
 }
 
-/* Root can abort the connection, if the path still leads to this mount. Otherwise the operations that
- * have begun end by their timeouts, and new ones fail at once. */
+/* Root can abort the connection, if the path still leads to this mount. Otherwise the operations
+ * that have begun end by their timeouts, and new ones fail at once. */
 static void begin_refusing(struct daemon *daemon)
 {
     dev_t device = proc_mount_device(0, daemon->mountpoint, 0);

@@ -32,7 +32,7 @@ uint64_t meta_device(const void *value, size_t size);
 enum { META_XATTR_BYTES = sizeof "18446744073709551615" };
 /* Whether an extended attribute's name is one of "user.cairn.*", which describe the record. */
 bool meta_is_xattr(const char *name);
-/* Writes the value of such an attribute and returns its size, or 0 if the record does not have it. */
+/* Writes the value of such an attribute and returns its size, or 0 if the record lacks it. */
 size_t meta_format_xattr(const struct cairn_meta *meta, const char *name,
                          char out[META_XATTR_BYTES]);
 

@@ -96,7 +96,8 @@ void op_note_answer(struct mount *mount)
 {
     uint64_t now_us = mount->silent_us != 0 ? clock_now_us() : 0;
     if (now_us > mount->failed_us + QUIET_US) {
-        host_log(LOG_NOTICE, "the cluster answers again failed_for_ms=%llu since_last_failure_ms=%llu",
+        host_log(LOG_NOTICE,
+                 "the cluster answers again failed_for_ms=%llu since_last_failure_ms=%llu",
                  (unsigned long long)(mount->failed_us - mount->silent_us) / 1000,
                  (unsigned long long)(now_us - mount->failed_us) / 1000);
         mount->silent_us = 0;

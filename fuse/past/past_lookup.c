@@ -3,9 +3,10 @@
  * A lookup makes a new inode, the child, and fills it in step by step. If the kernel still knows an
  * equal inode, the lookup reads nothing more, because the past does not change.
  *
- * The name of a point is resolved at every lookup, unless the caller has pinned it (past_pin.h), and
- * the kernel may not cache it. A point exists only if a rule or a snapshot covers the whole directory
- * at that time; otherwise the error is ENODATA. A directory that did not exist then is empty. */
+ * The name of a point is resolved at every lookup, unless the caller has pinned it (past_pin.h),
+ * and the kernel may not cache it. A point exists only if a rule or a snapshot covers the whole
+ * directory at that time; otherwise the error is ENODATA. A directory that did not exist then is
+ * empty. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,8 +1,8 @@
 /* Lets the thread that lists a directory of the past stat its entries without a request each.
  *
  * `ls -l .cairn-snap/WHEN` walks through WHEN several times per file, and no lease covers the names
- * of snapshots. So an open directory *pins* its point: lookups of WHEN by the thread that is reading
- * it get the directory's commit time, and with it the attributes that the listing has returned.
+ * of snapshots. So an open directory *pins* its point: the thread that reads it gets the
+ * directory's commit time for WHEN, and with it the attributes that the listing has returned.
  *
  * N1  A snapshot's name is pinned for one second from a request that resolved it to that time. A
  *     mkdir or rmdir of a snapshot on this mount ends that second.
@@ -31,8 +31,8 @@ void past_pin_note_page(struct past_pin *pin, pid_t thread);
 
 /* Returns the commit time to which the caller has pinned the point, or 0. */
 uint64_t past_pin_use(const struct op *op, uint64_t salt, const char *name);
-/* Returns the name of the inode's point if the caller must confirm it, or NULL. The name is borrowed
- * until the operation waits. */
+/* Returns the name of the inode's point if the caller must confirm it, or NULL. The name is
+ * borrowed until the operation waits. */
 const char *past_pin_unconfirmed(const struct op *op, const struct past_inode *inode);
 /* Takes in what the operation has resolved the point to. `time` is 0 after an error. */
 void past_pin_note_resolved(const struct op *op, uint64_t salt, uint64_t time);
