@@ -268,8 +268,12 @@ uint64_t record_size(const struct record *record)
 void record_show(struct record *record)
 {
     const struct attributes *attributes = &record->attributes;
-    if (hlc_is_dated(record->time) && attributes->mask & ATTRIBUTE_MTIME &&
-        attributes->mtime_us != 0) {
+    if (!hlc_is_dated(record->time)) {
+        return;
+    }
+    if (attributes->ctime_us != 0) {
+        record->time = hlc_from_us(attributes->ctime_us);
+    } else if (attributes->mask & ATTRIBUTE_MTIME && attributes->mtime_us != 0) {
         record->time = hlc_from_us(attributes->mtime_us);
     }
 }

@@ -14,8 +14,8 @@
  *
  * Time. An entry's own time rises along the log whatever clocks do, and may be years ahead when a clock was wrong once. So what people
  * are shown is another one: the wall clock of the primary when it proposed. Mostly the two are the same. Where they are not, the entry
- * is *dated* (hlc_is_dated): the primary gave the put a modification time, and that is shown as the record's time too. A setattr
- * that sets none keeps showing when the content was written; a modification time that a user sets then is shown for both.
+ * is *dated* (hlc_is_dated): the primary gave the put a modification time, and that is shown as the record's time too. If the record has
+ * a change time, that is shown instead. From LEVEL_0_2 every dated setattr stores one.
  *
  * A modification time rather than a field of its own: commands and records can carry it already, and replicas that know nothing of
  * dated entries make the same record of them, with the same digest. They only show its `time` as it is. */

@@ -339,7 +339,11 @@ static void written_attributes(const struct command *command, const struct prese
     } else {
         attributes_for_setattr(&present->attributes, present->time, &command->attributes, out);
     }
-    attributes_set_identity(out, written_id(command, present), command->attributes.ctime_us);
+    /* A setattr keeps the mtime, so a dated one needs the change time to show when it happened. */
+    bool stores_date = command->type == COMMAND_SETATTR && hlc_is_dated(command->time) &&
+                       command->attributes.ctime_us == 0 && command->feature_level >= LEVEL_0_2;
+    attributes_set_identity(out, written_id(command, present),
+                            stores_date ? command_date_us(command) : command->attributes.ctime_us);
 }
 
 static int check_condition(const struct command *command, const struct present *present)

@@ -109,6 +109,8 @@ static void plan_free(struct plan *plan)
 static void date(const struct command *whole, struct command *out)
 {
     uint64_t date_us = whole->attributes.mtime_us;
+    out->has_date = true;
+    out->date_us = date_us;
     bool is_open = !(out->attributes.mask & ATTRIBUTE_MTIME);
     if (is_open && out->type == COMMAND_PUT && hlc_is_dated(whole->time)) {
         out->attributes.mask |= ATTRIBUTE_MTIME;

@@ -936,8 +936,18 @@ static void dated_entries_show_the_wall_clock(void **state)
                              .attributes = { .mask = ATTRIBUTE_MODE, .mode = 0600 },
                              .key = span_of_string("a") };
     assert_int_equal(fixture_apply(fixture, chmod).time, right);
+    /* From LEVEL_0_2 it shows its own date, and still keeps the modification time. */
+    struct record shown;
+    chmod.time += hlc_from_us(1);
+    chmod.feature_level = LEVEL_0_2;
+    chmod.has_date = true;
+    chmod.date_us = date.mtime_us + 5;
+    assert_int_equal(fixture_apply(fixture, chmod).time, right + hlc_from_us(5));
+    assert_int_equal(get(fixture, "a", &shown), 0);
+    assert_int_equal(shown.time, right + hlc_from_us(5));
+    assert_int_equal(shown.attributes.mtime_us, date.mtime_us);
     /* Entries that are not dated show their own time, whatever modification time a user has set. */
-    put.time = ahead + hlc_from_us(3);
+    put.time = ahead + hlc_from_us(4);
     put.number = 2;
     assert_int_equal(fixture_apply(fixture, put).time, put.time);
 }
