@@ -251,14 +251,14 @@ static void ask_value(struct resolve *resolve)
     }
 }
 
-static void probe_below(struct resolve *resolve)
+static void ask_below(struct resolve *resolve)
 {
     struct mapping_target below = resolve->target;
     if (below.kind == MAPPING_VALUE) {
         below.kind = MAPPING_PLAIN;
     }
     size_t prefix_size = mapping_directory_prefix(&below);
-    if (prefix_size > CAIRN_KEY_BYTES_MAX) {
+    if (below.kind == MAPPING_ROOT || prefix_size > CAIRN_KEY_BYTES_MAX) {
         resolve_answered(resolve, 0);
         return;
     }
@@ -268,41 +268,6 @@ static void probe_below(struct resolve *resolve)
     resolve->probe.directory_size = resolve->path.size;
     probe_start(&resolve->probe, resolve->cairn, below.key, prefix_size, PROBE_ENTRIES,
                 below_answered, resolve);
-}
-
-/* What a look says of the keys below. */
-static void take_below(struct resolve *resolve, const struct cairn_look *found)
-{
-    bool has_successor = found->has_marker && !key_is_marker(&found->marker); /* a file in its place */
-    resolve->has_marker = found->has_marker && !has_successor;
-    resolve->marker_meta = found->marker;
-    resolve->has_more = found->has_more || has_successor;
-    resolve->has_below = resolve->has_marker || resolve->has_more;
-    resolve->has_unflagged_marker = has_successor;
-}
-
-static void below_looked(void *arg, int status, const struct cairn_look *found)
-{
-    struct resolve *resolve = arg;
-    resolve->looking = NULL;
-    if (status != 0) {
-        probe_below(resolve);
-        return;
-    }
-    take_below(resolve, found);
-    resolve_answered(resolve, 0);
-}
-
-static void ask_below(struct resolve *resolve)
-{
-    const struct mapping_target *target = &resolve->target;
-    if (target->kind == MAPPING_ROOT) {
-        resolve_answered(resolve, 0);
-    } else if (target->kind != MAPPING_PLAIN || resolve->snapshot != NULL ||
-               cairn_look(resolve->cairn, target->key, target->key_size, below_looked, resolve,
-                          &resolve->looking) != 0) {
-        probe_below(resolve);
-    }
 }
 
 static void ask_both(struct resolve *resolve)
@@ -317,26 +282,31 @@ static void looked(void *arg, int status, const struct cairn_look *found)
     struct resolve *resolve = arg;
     const struct mapping_target *target = &resolve->target;
     resolve->looking = NULL;
-    if (status != 0 || (found->has_key && is_device(&found->key))) {
+    if (status != 0) {
         ask_both(resolve);
+        return;
+    }
+    resolve->has_marker = found->has_marker && key_is_marker(&found->marker);
+    resolve->has_unflagged_marker = found->has_marker && !resolve->has_marker; /* a file */
+    resolve->marker_meta = found->marker;
+    resolve->has_more = found->has_more || resolve->has_unflagged_marker;
+    resolve->has_below = resolve->has_marker || resolve->has_more;
+    if (found->has_key && is_device(&found->key)) {
+        ask_value(resolve);
         return;
     }
     resolve->has_value = found->has_key && !is_marker(target->key, target->key_size, &found->key);
     resolve->value_meta = found->key;
-    resolve->value_size = 0;
-    take_below(resolve, found);
-    find_kind(resolve);
-    finish(resolve, 0);
+    resolve_answered(resolve, 0);
 }
 
 /* What stands there, by one question to each node where that is possible. */
 static void look(struct resolve *resolve)
 {
     const struct mapping_target *target = &resolve->target;
-    bool may_look = target->kind == MAPPING_PLAIN && !resolve->wants_value;
     resolve->waiting = 1;
-    if (!may_look || cairn_look(resolve->cairn, target->key, target->key_size, looked, resolve,
-                                &resolve->looking) != 0) {
+    if (target->kind != MAPPING_PLAIN || cairn_look(resolve->cairn, target->key, target->key_size,
+                                                    looked, resolve, &resolve->looking) != 0) {
         ask_both(resolve);
     }
 }
