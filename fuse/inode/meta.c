@@ -26,6 +26,11 @@ uint32_t meta_type(const struct cairn_meta *meta)
     return is_known ? type : 0;
 }
 
+bool type_is_device(uint32_t type)
+{
+    return S_ISCHR(type) || S_ISBLK(type);
+}
+
 /* In a real time, bits 58 to 62 are copies of the sign. A mark flips bit 62. Mounts of 0.1.0 mark
  * the files that they rename in the same way, and keep their own number in the other four bits. */
 static bool is_marked(const struct cairn_meta *meta)

@@ -12,6 +12,8 @@
 bool key_is_marker(const struct cairn_meta *meta);
 /* S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK; 0 for anything else. */
 uint32_t meta_type(const struct cairn_meta *meta);
+/* Whether such a type is that of a device, whose record has the device number as its value. */
+bool type_is_device(uint32_t type);
 /* Microseconds since 1970; earlier times are negative when read as int64_t. */
 uint64_t meta_mtime_us(const struct cairn_meta *meta);
 uint64_t meta_ctime_us(const struct cairn_meta *meta);

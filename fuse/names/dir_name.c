@@ -57,11 +57,6 @@ bool name_has_moved(const struct name *name)
     return at != NULL;
 }
 
-void name_fini(struct name *name)
-{
-    free(name->found.value);
-}
-
 int name_check_new(struct name *name, struct mount *mount, bool is_directory)
 {
     const struct mapping_target *target = &name->found.target;
@@ -178,7 +173,6 @@ static void find(struct op *op, struct name *name)
         conclude(op, name, error);
         return;
     }
-    name->found.wants_value = false;
     op_wait(op, resolved, OP_UNTIL_DEADLINE, cancel, &name->found);
     resolve_start(&name->found, op->mount->cache, wake, op);
 }
@@ -211,6 +205,7 @@ bool name_guess(struct name *name, struct mount *mount)
     found->kind = inode != NULL ? RESOLVE_FILE : RESOLVE_NONE;
     if (inode != NULL) {
         found->value_meta = cached != NULL ? *cached : inode->meta;
+        found->device = inode->device;
     }
     return true;
 }
@@ -240,8 +235,8 @@ static struct inode *bind(struct name *name, struct inode_table *table,
     if (!name_is_link(name)) {
         inode = match_or_get(table, name->directory, name->text, found->kind == RESOLVE_DIRECTORY,
                              name_record(name));
-        if (inode != NULL && found->value != NULL) {
-            inode->device = meta_device(found->value, found->value_size);
+        if (inode != NULL && found->kind == RESOLVE_FILE) {
+            inode->device = found->device;
         }
         return inode;
     }

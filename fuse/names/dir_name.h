@@ -4,7 +4,7 @@
 
 #include "locate.h"
 
-/* Embed it in an operation's zeroed state, and call name_fini from the finish hook. */
+/* Embed it in an operation's zeroed state. */
 struct name {
     struct inode *directory;
     char text[MAPPING_NAME_MAX + 1];
@@ -23,7 +23,6 @@ struct name {
 int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const char *text);
 /* For the name that the inode has. */
 void name_init_of(struct name *name, struct inode *inode);
-void name_fini(struct name *name);
 /* Before a name is created: sets found.path and found.target again, since the directory may have
  * moved. Fails with inode_path_error, with EINVAL if no key has this name, and with EACCES. Pieces
  * of long names are allowed only for directories. */

@@ -31,8 +31,7 @@ static void finish(struct locate *locate, int error)
     struct inode_table *table = &locate->mount->inodes;
     struct inode *inode = locate->inode, *directory = locate->directory;
     free(locate->ancestors);
-    free(locate->resolve.value);
-    locate->ancestors = locate->resolve.value = NULL;
+    locate->ancestors = NULL;
     locate->inode = locate->directory = NULL;
     inode_unref(table, directory);
     inode_unref(table, inode);
@@ -96,7 +95,6 @@ static void resolve_part(struct locate *locate, size_t size, bool expects_direct
     resolve->path.size = size;
     memcpy(resolve->path.text, locate->path.text, size);
     resolve->expects_directory = expects_directory;
-    resolve->wants_value = false;
     resolve_start(resolve, locate->mount->cache, done, locate);
 }
 
@@ -142,7 +140,7 @@ static void read_linked(struct locate *locate, uint32_t type,
     struct cache *cache = locate->mount->cache;
     char keys[2][CAIRN_CONTENT_KEY_BYTES];
     struct cairn_result cached[2];
-    bool is_device = S_ISCHR(type) || S_ISBLK(type);
+    bool is_device = type_is_device(type);
     linked_keys(locate, keys);
     locate->linked_read = done;
     locate->cache_turn = 0;

@@ -21,11 +21,6 @@ enum {
     POLL_US = 1000, /* for a dentry to expire, or for the caller to block */
 };
 
-void refresh_fini(struct refresh *refresh)
-{
-    name_fini(&refresh->name);
-}
-
 /* The root of the whole keyspace has no key. Its attributes last as long as the mount. */
 static bool is_keyless(const struct mount *mount, const struct inode *inode)
 {

@@ -4,7 +4,7 @@
 
 #include "dir_name.h"
 
-/* Embed it in an operation's zeroed state, and call refresh_fini from the finish hook. */
+/* Embed it in an operation's zeroed state. */
 struct refresh {
     struct inode *inode; /* set by the caller; the kernel holds it */
     bool is_refused;     /* the ESTALE must reach the kernel, which came by an outdated name */
@@ -18,8 +18,6 @@ struct refresh {
     int error;
     bool is_strict, is_retry;
 };
-
-void refresh_fini(struct refresh *refresh);
 
 /* Makes inode->meta current. Open files and directories are followed to their new names. A closed
  * file is rebound to the file that has its name (inode.c). The error is ENOENT if the file is gone,

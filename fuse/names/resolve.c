@@ -1,6 +1,6 @@
-/* Does the key exist (its record's meta), and do keys exist below it? The cluster answers both at once (cairn_look). Who wants the value, too, gets it at the same time.
+/* Does the key exist (its record's meta), and do keys exist below it? The cluster answers both at once (cairn_look).
  * Where the cluster can't say it at once, a scan of one or two entries does. A directory's marker is the first key below
- * it, so the scan brings the directory's own attributes along.
+ * it, so the scan brings the directory's own attributes along. A device's value is read as well.
  *
  * For what was a directory lately the marker's own key is asked for first: if it is there, nothing
  * else has to be asked.
@@ -121,13 +121,8 @@ static void fill_cache(const struct resolve *resolve)
         .value = resolve->value_meta,
         .marker = resolve->marker_meta,
     };
-    if (resolve->turn == 0 || resolve->is_denied || resolve->has_unflagged_marker) {
-        return;
-    }
-    cache_fill(resolve->cache, cache_name_of(&resolve->target), &state, resolve->turn, 0);
-    if (resolve->value != NULL && state.value.attributes.form == 0) {
-        values_put(&resolve->cache->values, span_of(resolve->target.key, resolve->target.key_size),
-                   state.value.version, span_of(resolve->value, resolve->value_size));
+    if (resolve->turn != 0 && !resolve->is_denied && !resolve->has_unflagged_marker) {
+        cache_fill(resolve->cache, cache_name_of(&resolve->target), &state, resolve->turn, 0);
     }
 }
 
@@ -178,23 +173,10 @@ static bool is_marker(const void *key, size_t key_size, const struct cairn_meta 
     return key_size > 0 && ((const uint8_t *)key)[key_size - 1] == '/' && key_is_marker(meta);
 }
 
-static void ask_value(struct resolve *resolve);
-
-/* Which device it is says its value. */
-static bool is_device(const struct cairn_meta *meta)
-{
-    return S_ISCHR(meta_type(meta)) || S_ISBLK(meta_type(meta));
-}
-
 static void value_answered(void *arg, struct cairn_result *result)
 {
     struct resolve *resolve = arg;
     resolve->request_id = 0;
-    if (result->status == 0 && !resolve->wants_value && is_device(&result->meta)) {
-        resolve->wants_value = true;
-        ask_value(resolve);
-        return;
-    }
     bool is_answer = result->status == 0 || result->status == CAIRN_NOT_FOUND;
     if (result->status == 0) {
         bool is_directory = is_marker(resolve->target.key, resolve->target.key_size, &result->meta);
@@ -205,11 +187,53 @@ static void value_answered(void *arg, struct cairn_result *result)
         } else {
             resolve->has_value = !is_directory;
             resolve->value_meta = result->meta;
-            resolve->value_size = result->value_size;
-            resolve->value = resolve->wants_value ? cairn_result_take_value(result) : NULL;
         }
     }
     resolve_answered(resolve, is_answer ? 0 : data_errno(result->status));
+}
+
+static void ask_value(struct resolve *resolve, enum cairn_verb verb, cairn_done done)
+{
+    struct cairn_request request = {
+        .verb = verb,
+        .attributes.form = CAIRN_NAME,
+        .key = resolve->target.key,
+        .key_size = resolve->target.key_size,
+        .consistency = resolve->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = resolve->snapshot,
+    };
+    if (request.key_size == 0 || resolve->target.kind == MAPPING_PIECE) {
+        resolve_answered(resolve, 0);
+        return;
+    }
+    int status = cairn_submit(resolve->cairn, &request, done, resolve, &resolve->request_id);
+    if (status != 0) {
+        resolve_answered(resolve, data_errno(status));
+    }
+}
+
+static void device_answered(void *arg, struct cairn_result *result)
+{
+    struct resolve *resolve = arg;
+    if (result->status == 0 && type_is_device(meta_type(&result->meta))) {
+        resolve->device = meta_device(result->value, result->value_size);
+    }
+    if (result->status == 0 && resolve->turn != 0 && result->meta.attributes.form == 0) {
+        values_put(&resolve->cache->values, span_of(resolve->target.key, resolve->target.key_size),
+                   result->meta.version, span_of(result->value, result->value_size));
+    }
+    value_answered(resolve, result);
+}
+
+static void record_answered(void *arg, struct cairn_result *result)
+{
+    struct resolve *resolve = arg;
+    resolve->request_id = 0;
+    if (result->status == 0 && type_is_device(meta_type(&result->meta))) {
+        ask_value(resolve, CAIRN_GET, device_answered);
+    } else {
+        value_answered(resolve, result);
+    }
 }
 
 static void below_answered(void *arg, int error)
@@ -228,27 +252,6 @@ static void below_answered(void *arg, int error)
         resolve->has_more = probe->count > (resolve->has_marker ? 1 : 0);
     }
     resolve_answered(resolve, error);
-}
-
-static void ask_value(struct resolve *resolve)
-{
-    struct cairn_request request = {
-        .verb = resolve->wants_value ? CAIRN_GET : CAIRN_GET_META,
-        .attributes.form = CAIRN_NAME,
-        .key = resolve->target.key,
-        .key_size = resolve->target.key_size,
-        .consistency = resolve->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
-        .snapshot = resolve->snapshot,
-    };
-    if (request.key_size == 0 || resolve->target.kind == MAPPING_PIECE) {
-        resolve_answered(resolve, 0);
-        return;
-    }
-    int status =
-        cairn_submit(resolve->cairn, &request, value_answered, resolve, &resolve->request_id);
-    if (status != 0) {
-        resolve_answered(resolve, data_errno(status));
-    }
 }
 
 static void ask_below(struct resolve *resolve)
@@ -273,7 +276,7 @@ static void ask_below(struct resolve *resolve)
 static void ask_both(struct resolve *resolve)
 {
     resolve->waiting = 2;
-    ask_value(resolve);
+    ask_value(resolve, CAIRN_GET_META, record_answered);
     ask_below(resolve);
 }
 
@@ -291,8 +294,8 @@ static void looked(void *arg, int status, const struct cairn_look *found)
     resolve->marker_meta = found->marker;
     resolve->has_more = found->has_more || resolve->has_unflagged_marker;
     resolve->has_below = resolve->has_marker || resolve->has_more;
-    if (found->has_key && is_device(&found->key)) {
-        ask_value(resolve);
+    if (found->has_key && type_is_device(meta_type(&found->key))) {
+        ask_value(resolve, CAIRN_GET, device_answered);
         return;
     }
     resolve->has_value = found->has_key && !is_marker(target->key, target->key_size, &found->key);
@@ -356,15 +359,13 @@ static bool answer_from_cache(struct resolve *resolve)
     if (state == NULL || (state->has_below && needs_contents)) {
         return false;
     }
-    if (state->has_value && (resolve->wants_value || is_device(&state->value))) {
+    if (state->has_value && type_is_device(meta_type(&state->value))) {
         const void *bytes =
             cache_value(resolve->cache, target->key, target->key_size, state->value.version);
-        resolve->value = bytes != NULL ? malloc(state->value.size + 1) : NULL;
-        if (resolve->value == NULL) {
+        if (bytes == NULL) {
             return false;
         }
-        resolve->value_size = state->value.size;
-        memcpy(resolve->value, bytes, resolve->value_size);
+        resolve->device = meta_device(bytes, state->value.size);
     }
     resolve->has_value = state->has_value;
     resolve->has_marker = state->has_marker;
@@ -465,8 +466,7 @@ void resolve_start(struct resolve *resolve, struct cache *cache,
     resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
     resolve->request_id = 0;
     resolve->looking = NULL;
-    free(resolve->value);
-    resolve->value = NULL;
+    resolve->device = 0;
     resolve->probe.scan = NULL;
     resolve->is_running = true;
     resolve->is_denied = resolve->is_allowed = false;

@@ -52,14 +52,12 @@ struct resolve {
      * instead of one for each node. */
     bool expects_directory;
     bool is_kind_enough; /* the same, but the marker is not read first */
-    bool wants_value; /* of a file, besides what its record says */
     bool is_running;  /* between resolve_start and done */
     /* The answer. */
     enum resolve_kind kind;
     bool has_value; /* the key itself stands there, and isn't a directory's marker */
     struct cairn_meta value_meta;
-    void *value;    /* if it was wanted: free it. What names the bytes of a large one (CAIRN_LARGE) */
-    size_t value_size;
+    uint64_t device; /* st_rdev; 0 unless it is a device */
     bool has_below; /* there are keys below it */
     bool has_more;  /* besides the directory's marker */
     bool has_marker;

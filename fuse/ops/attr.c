@@ -20,14 +20,9 @@ struct attr {
     unsigned refreshes;
 };
 
-static void attr_finish(struct op *op)
-{
-    refresh_fini(&OP_STATE(struct attr, op)->refresh);
-}
-
 static struct attr *attr_start(fuse_req_t request, struct inode *inode)
 {
-    struct attr *self = OP_START(struct attr, request, attr_finish);
+    struct attr *self = OP_START(struct attr, request, NULL);
     self->refresh.inode = inode;
     return self;
 }

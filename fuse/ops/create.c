@@ -28,9 +28,7 @@ struct create {
 
 static void create_finish(struct op *op)
 {
-    struct create *self = OP_STATE(struct create, op);
-    data_close(self->data);
-    name_fini(&self->name);
+    data_close(OP_STATE(struct create, op)->data);
 }
 
 static void create_reply(struct create *self, bool truncates)

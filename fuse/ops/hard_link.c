@@ -28,8 +28,6 @@ static void link_finish(struct op *op)
     op_end_retry(op);
     struct link *self = OP_STATE(struct link, op);
     file_resume(op->mount, &self->pause);
-    refresh_fini(&self->file);
-    name_fini(&self->name);
 }
 
 static void link_read(struct op *op, int error)

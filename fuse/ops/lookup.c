@@ -30,9 +30,7 @@ struct lookup {
 static void lookup_finish(struct op *op)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
-    name_fini(&self->name);
     if (self->first != NULL) {
-        name_fini(self->first);
         inode_unref(&op->mount->inodes, self->first->directory);
         free(self->first);
     }

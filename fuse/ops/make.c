@@ -29,12 +29,6 @@ struct make {
     char value[];
 };
 
-static void make_finish(struct op *op)
-{
-    op_end_retry(op);
-    name_fini(&OP_STATE(struct make, op)->name);
-}
-
 static void make_reply(struct make *self, const struct cairn_meta *meta)
 {
     struct mount *mount = self->op.mount;
@@ -44,7 +38,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
         mount_set_virtual(mount, inode, true);
     } else if (inode->is_directory) {
         dir_time_created(mount, inode);
-    } else if (S_ISCHR(self->mode) || S_ISBLK(self->mode)) {
+    } else if (type_is_device(self->mode)) {
         inode->device = meta_device(self->value, meta->size);
     }
     dir_time_touch(mount, self->name.directory, self->op.uid);
@@ -188,7 +182,7 @@ static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t
                  const char *value)
 {
     size_t size = strlen(value) + 1;
-    struct op *op = op_start(request, sizeof(struct make) + size, make_finish);
+    struct op *op = op_start(request, sizeof(struct make) + size, op_end_retry);
     struct make *self = OP_STATE(struct make, op);
     self->mode = mode;
     memcpy(self->value, value, size);
@@ -213,7 +207,7 @@ void make_special(fuse_req_t request, fuse_ino_t parent, const char *name, mode_
 {
     char value[24] = "";
     CHECK(!S_ISREG(mode));
-    if (S_ISCHR(mode) || S_ISBLK(mode)) {
+    if (type_is_device(mode)) {
         snprintf(value, sizeof value, "%u:%u", major(device), minor(device));
     }
     make(request, parent, name, mode, value);

@@ -118,10 +118,9 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
         return false;
     }
     /* These need more than their record. */
-    uint32_t type = meta_type(&state->value);
-    if (state->has_below
-            ? mount->counts_links
-            : !state->has_value || meta_is_name(&state->value) || S_ISCHR(type) || S_ISBLK(type)) {
+    if (state->has_below ? mount->counts_links
+                         : !state->has_value || meta_is_name(&state->value) ||
+                               type_is_device(meta_type(&state->value))) {
         return false;
     }
     const struct cairn_meta *meta = !state->has_below   ? &state->value

@@ -39,7 +39,6 @@ static void removal_finish(struct op *op)
     op_end_retry(op);
     struct removal *self = OP_STATE(struct removal, op);
     release(self);
-    name_fini(&self->name);
 }
 
 static void removal_reply(struct removal *self)

@@ -75,7 +75,6 @@ static void side_fini(struct side *side, struct mount *mount)
         op_queue_wake(&mount->rename_waiters);
     }
     tree_fini(&side->tree);
-    name_fini(&side->name);
 }
 
 static void rename_finish(struct op *op)

@@ -38,11 +38,6 @@ struct xattr {
 
 static void begin(struct xattr *self);
 
-static void xattr_finish(struct op *op)
-{
-    refresh_fini(&OP_STATE(struct xattr, op)->file);
-}
-
 static void again(struct xattr *self)
 {
     if (++self->attempts < ATTEMPTS_MAX) {
@@ -255,8 +250,7 @@ static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, c
     if (inode == NULL) {
         return;
     }
-    struct op *op =
-        op_start(request, sizeof(struct xattr) + (value != NULL ? size : 0), xattr_finish);
+    struct op *op = op_start(request, sizeof(struct xattr) + (value != NULL ? size : 0), NULL);
     struct xattr *self = OP_STATE(struct xattr, op);
     self->file.inode = inode;
     self->verb = verb;

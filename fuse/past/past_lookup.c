@@ -218,7 +218,7 @@ static void child_resolved(struct op *op, int error)
     } else if (is_file && meta_is_name(&found->value_meta)) {
         read_linked(op, &found->value_meta);
     } else if (is_file) {
-        file_found(op, &found->value_meta, meta_device(found->value, found->value_size), 1);
+        file_found(op, &found->value_meta, found->device, 1);
     } else if (found->kind == RESOLVE_DIRECTORY && !is_version(self)) {
         self->child->kind = PAST_DIRECTORY;
         past_inode_describe(op->mount, self->child, found->has_marker ? &found->marker_meta : NULL);

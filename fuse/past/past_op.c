@@ -29,7 +29,6 @@ static void past_op_finish(struct op *op)
     if (self->finish != NULL) {
         self->finish(op);
     }
-    free(self->found.value);
     free(self->report);
 }
 
@@ -67,7 +66,6 @@ void past_op_resolve(struct past_op *self, const char *path, size_t path_size,
     found->path.size = path_size;
     found->snapshot = snapshot;
     found->is_kind_enough = true;
-    found->wants_value = false;
     op_wait(&self->op, step, OP_UNTIL_KILLED, cancel_resolve, found);
     resolve_start(found, self->op.mount->cache, resolved, &self->op);
 }
