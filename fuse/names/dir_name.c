@@ -156,11 +156,6 @@ static void resolved(struct op *op, int error)
     }
 }
 
-static void wake(struct resolve *resolve, int error)
-{
-    op_wake(resolve->arg, error);
-}
-
 static void cancel(struct op *op)
 {
     resolve_cancel(op->awaited);
@@ -174,7 +169,7 @@ static void find(struct op *op, struct name *name)
         return;
     }
     op_wait(op, resolved, OP_UNTIL_DEADLINE, cancel, &name->found);
-    resolve_start(&name->found, op->mount->cache, wake, op);
+    resolve_start(&name->found, op->mount->cache, op_wake, op);
 }
 
 void op_find_name(struct op *op, struct name *name, op_step step)

@@ -89,7 +89,7 @@ static bool is_interrupted(struct locate *locate, int error)
 }
 
 static void resolve_part(struct locate *locate, size_t size, bool expects_directory,
-                         void (*done)(struct resolve *resolve, int error))
+                         void (*done)(void *locate, int error))
 {
     struct resolve *resolve = &locate->resolve;
     resolve->path.size = size;
@@ -213,9 +213,10 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
 
 static void walk(struct locate *locate, struct inode *directory);
 
-static void rechecked(struct resolve *found, int error)
+static void rechecked(void *arg, int error)
 {
-    struct locate *locate = found->arg;
+    struct locate *locate = arg;
+    struct resolve *found = &locate->resolve;
     bool is_directory = locate->inode->is_directory;
     const struct cairn_meta *meta = is_directory ? &found->marker_meta : &found->value_meta;
     if (is_interrupted(locate, error)) {
@@ -238,9 +239,10 @@ static void enter(struct locate *locate, struct inode *directory)
     inode_unref(&locate->mount->inodes, previous);
 }
 
-static void walked(struct resolve *found, int error)
+static void walked(void *arg, int error)
 {
-    struct locate *locate = found->arg;
+    struct locate *locate = arg;
+    struct resolve *found = &locate->resolve;
     struct inode_table *table = &locate->mount->inodes;
     if (is_interrupted(locate, error)) {
         return;
@@ -293,15 +295,15 @@ static void found_at_path(struct locate *locate, const struct cairn_meta *meta)
 /* --- Follow */
 
 /* The file "%E" has the key of its directory's marker, so the directory is implicit meanwhile. */
-static void successor_checked(struct resolve *found, int error)
+static void successor_checked(void *arg, int error)
 {
-    struct locate *locate = found->arg;
+    struct locate *locate = arg;
     if (is_interrupted(locate, error)) {
         return;
     }
     locate->path.size -= strlen("/%E");
     locate->path.text[locate->path.size] = 0;
-    if (found->has_value) {
+    if (locate->resolve.has_value) {
         found_at_path(locate, &(struct cairn_meta){ 0 });
     } else {
         give_up(locate);
@@ -460,9 +462,10 @@ static void linked_checked(struct locate *locate, int error)
     }
 }
 
-static void checked(struct resolve *found, int error)
+static void checked(void *arg, int error)
 {
-    struct locate *locate = found->arg;
+    struct locate *locate = arg;
+    struct resolve *found = &locate->resolve;
     bool is_directory = locate->inode->is_directory;
     const struct cairn_meta *meta = is_directory ? &found->marker_meta : &found->value_meta;
     bool has_record = is_directory ? found->has_marker : found->has_value;
@@ -518,7 +521,7 @@ static void cancel(struct op *op)
     locate->is_cancelled = true;
     if (locate->request_id != 0) {
         cairn_cancel(locate->mount->cairn, locate->request_id);
-    } else if (locate->resolve.is_running) {
+    } else {
         resolve_cancel(&locate->resolve);
     }
 }

@@ -39,40 +39,23 @@ static bool probe_wants(const struct probe *probe, const struct cairn_entry *ent
                             entry->key_size, &name);
 }
 
-static void probe_fetched(void *arg, int status);
-
-static void probe_read(struct probe *probe)
+static void probe_read(void *arg, int status)
 {
+    struct probe *probe = arg;
     struct cairn_entry entry;
-    int status;
-    while (probe->count < probe->wanted && (status = cairn_scan_try(probe->scan, &entry)) != 0) {
-        if (status == CAIRN_BUSY) {
-            status = cairn_scan_fetch(probe->scan, probe_fetched, probe);
-            if (status == 0) {
-                return;
-            }
-        }
-        if (status < 0) {
-            probe_finish(probe, data_errno(status));
+    while (status >= 0 && probe->count < probe->wanted &&
+           (status = cairn_scan_try(probe->scan, &entry)) != 0) {
+        if (status == CAIRN_BUSY &&
+            (status = cairn_scan_fetch(probe->scan, probe_read, probe)) == 0) {
             return;
         }
-        if (entry.key_size <= CAIRN_KEY_BYTES_MAX && probe_wants(probe, &entry)) {
+        if (status > 0 && entry.key_size <= CAIRN_KEY_BYTES_MAX && probe_wants(probe, &entry)) {
             probe->entries[probe->count].key_size = entry.key_size;
             memcpy(probe->entries[probe->count].key, entry.key, entry.key_size);
             probe->entries[probe->count++].meta = entry.meta;
         }
     }
-    probe_finish(probe, 0);
-}
-
-static void probe_fetched(void *arg, int status)
-{
-    struct probe *probe = arg;
-    if (status != 0) {
-        probe_finish(probe, data_errno(status));
-    } else {
-        probe_read(probe);
-    }
+    probe_finish(probe, status < 0 ? data_errno(status) : 0);
 }
 
 void probe_start(struct probe *probe, struct cairn *cairn, const void *prefix, size_t prefix_size,
@@ -88,18 +71,12 @@ void probe_start(struct probe *probe, struct cairn *cairn, const void *prefix, s
         .consistency = probe->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
         .snapshot = probe->snapshot,
     };
-    probe->cairn = cairn;
     probe->wanted = wanted;
     probe->count = 0;
     probe->done = done;
     probe->arg = arg;
     probe->scan = NULL;
-    int status = cairn_scan_open(cairn, &options, &probe->scan);
-    if (status != 0) {
-        probe_finish(probe, data_errno(status));
-        return;
-    }
-    probe_read(probe);
+    probe_read(probe, cairn_scan_open(cairn, &options, &probe->scan));
 }
 
 void probe_cancel(struct probe *probe)
@@ -128,11 +105,10 @@ static void fill_cache(const struct resolve *resolve)
 
 static void finish(struct resolve *resolve, int error)
 {
-    resolve->is_running = false;
     if (error == 0) {
         fill_cache(resolve);
     }
-    resolve->done(resolve, error);
+    resolve->done(resolve->arg, error);
 }
 
 static void find_kind(struct resolve *resolve)
@@ -206,7 +182,7 @@ static void ask_value(struct resolve *resolve, enum cairn_verb verb, cairn_done 
         resolve_answered(resolve, 0);
         return;
     }
-    int status = cairn_submit(resolve->cairn, &request, done, resolve, &resolve->request_id);
+    int status = cairn_submit(resolve->cache->cairn, &request, done, resolve, &resolve->request_id);
     if (status != 0) {
         resolve_answered(resolve, data_errno(status));
     }
@@ -265,11 +241,11 @@ static void ask_below(struct resolve *resolve)
         resolve_answered(resolve, 0);
         return;
     }
-    resolve->probe.mapping = below.kind == MAPPING_PIECE ? resolve->mapping : NULL;
+    resolve->probe.mapping = below.kind == MAPPING_PIECE ? resolve->cache->mapping : NULL;
     resolve->probe.snapshot = resolve->snapshot;
     resolve->probe.directory = resolve->path.text;
     resolve->probe.directory_size = resolve->path.size;
-    probe_start(&resolve->probe, resolve->cairn, below.key, prefix_size, PROBE_ENTRIES,
+    probe_start(&resolve->probe, resolve->cache->cairn, below.key, prefix_size, PROBE_ENTRIES,
                 below_answered, resolve);
 }
 
@@ -308,8 +284,9 @@ static void look(struct resolve *resolve)
 {
     const struct mapping_target *target = &resolve->target;
     resolve->waiting = 1;
-    if (target->kind != MAPPING_PLAIN || cairn_look(resolve->cairn, target->key, target->key_size,
-                                                    looked, resolve, &resolve->looking) != 0) {
+    if (target->kind != MAPPING_PLAIN ||
+        cairn_look(resolve->cache->cairn, target->key, target->key_size, looked, resolve,
+                   &resolve->looking) != 0) {
         ask_both(resolve);
     }
 }
@@ -340,12 +317,9 @@ static void ask_marker(struct resolve *resolve)
         .key = below.key,
         .key_size = mapping_directory_prefix(&below),
     };
-    int status = CAIRN_KEY_TOO_LONG;
-    if (below.kind == MAPPING_PLAIN) {
-        status =
-            cairn_submit(resolve->cairn, &request, marker_answered, resolve, &resolve->request_id);
-    }
-    if (status != 0) {
+    if (below.kind != MAPPING_PLAIN ||
+        cairn_submit(resolve->cache->cairn, &request, marker_answered, resolve,
+                     &resolve->request_id) != 0) {
         ask_both(resolve);
     }
 }
@@ -452,29 +426,25 @@ static void lease(void *arg, int error)
     }
 }
 
-void resolve_start(struct resolve *resolve, struct cache *cache,
-                   void (*done)(struct resolve *resolve, int error), void *arg)
+void resolve_start(struct resolve *resolve, struct cache *cache, void (*done)(void *arg, int error),
+                   void *arg)
 {
-    const struct mapping *mapping = cache->mapping;
     resolve->cache = cache;
     resolve->wait = NULL;
     resolve->turn = 0;
     resolve->is_partial = resolve->has_unflagged_marker = false;
-    resolve->cairn = cache->cairn;
-    resolve->mapping = mapping;
     resolve->kind = RESOLVE_NONE;
     resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
     resolve->request_id = 0;
     resolve->looking = NULL;
     resolve->device = 0;
     resolve->probe.scan = NULL;
-    resolve->is_running = true;
     resolve->is_denied = resolve->is_allowed = false;
     resolve->error = 0;
     resolve->done = done;
     resolve->arg = arg;
-    int status =
-        mapping_path_to_key(mapping, resolve->path.text, resolve->path.size, &resolve->target);
+    int status = mapping_path_to_key(cache->mapping, resolve->path.text, resolve->path.size,
+                                     &resolve->target);
     if (status != 0) {
         finish(resolve, -status);
         return;
@@ -501,11 +471,11 @@ void resolve_cancel(struct resolve *resolve)
         return;
     }
     if (resolve->request_id != 0) {
-        cairn_cancel(resolve->cairn, resolve->request_id);
+        cairn_cancel(resolve->cache->cairn, resolve->request_id);
     }
     /* Last: either may end the whole. */
     if (resolve->looking != NULL) {
-        cairn_look_cancel(resolve->cairn, resolve->looking);
+        cairn_look_cancel(resolve->cache->cairn, resolve->looking);
         resolve->looking = NULL;
         resolve_answered(resolve, EINTR);
     } else {

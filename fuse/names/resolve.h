@@ -16,7 +16,6 @@ enum { PROBE_ENTRIES = 2 };
 
 /* A look at the first keys that begin with a prefix. */
 struct probe {
-    struct cairn *cairn;
     struct cairn_scan *scan;
     const struct mapping
         *mapping; /* NULL: every key counts; else those that appear in `directory` */
@@ -42,8 +41,6 @@ void probe_cancel(struct probe *probe);
 enum resolve_kind { RESOLVE_NONE, RESOLVE_FILE, RESOLVE_DIRECTORY };
 
 struct resolve {
-    struct cairn *cairn;
-    const struct mapping *mapping;
     struct mapping_path path;
     struct mapping_target target;
     const struct cairn_snapshot *snapshot; /* NULL reads the present; else the cache is not used */
@@ -52,7 +49,6 @@ struct resolve {
      * instead of one for each node. */
     bool expects_directory;
     bool is_kind_enough; /* the same, but the marker is not read first */
-    bool is_running;  /* between resolve_start and done */
     /* The answer. */
     enum resolve_kind kind;
     bool has_value; /* the key itself stands there, and isn't a directory's marker */
@@ -74,14 +70,15 @@ struct resolve {
     unsigned waiting;
     bool is_denied, is_allowed; /* the user may not read some of it (the key, those below it); he may read some */
     int error;
-    void (*done)(struct resolve *resolve, int error);
+    void (*done)(void *arg, int error);
     void *arg;
 };
 
 /* Reads resolve->path, fills the rest. error: 0 (also for RESOLVE_NONE), ENOENT for a path that is
  * no key's, ENAMETOOLONG, EIO, EINTR. done may be called before it returns. */
-void resolve_start(struct resolve *resolve, struct cache *cache,
-                   void (*done)(struct resolve *resolve, int error), void *arg);
+void resolve_start(struct resolve *resolve, struct cache *cache, void (*done)(void *arg, int error),
+                   void *arg);
+/* Nothing happens unless it is running. */
 void resolve_cancel(struct resolve *resolve);
 
 #endif

@@ -52,11 +52,6 @@ static void cancel_resolve(struct op *op)
     resolve_cancel(op->awaited);
 }
 
-static void resolved(struct resolve *resolve, int error)
-{
-    op_wake(resolve->arg, error);
-}
-
 void past_op_resolve(struct past_op *self, const char *path, size_t path_size,
                      const struct cairn_snapshot *snapshot, op_step step)
 {
@@ -67,7 +62,7 @@ void past_op_resolve(struct past_op *self, const char *path, size_t path_size,
     found->snapshot = snapshot;
     found->is_kind_enough = true;
     op_wait(&self->op, step, OP_UNTIL_KILLED, cancel_resolve, found);
-    resolve_start(found, self->op.mount->cache, resolved, &self->op);
+    resolve_start(found, self->op.mount->cache, op_wake, &self->op);
 }
 
 static void history_done(void *arg, int status, struct cairn_history_report *report)
