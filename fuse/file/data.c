@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -69,8 +70,8 @@ static void on_progress(void *owner)
 
 static struct data *make(struct mount *mount, struct inode *inode)
 {
-    struct data *data = calloc(1, sizeof *data);
-    CHECK(data != NULL && !inode->is_directory);
+    struct data *data = mem_zalloc(sizeof *data);
+    CHECK(!inode->is_directory);
     data->mount = mount;
     data->inode = inode_ref(inode);
     data->references = 1;
@@ -366,8 +367,7 @@ void data_pump(struct data *data)
             break; /* other hosts' lines must not get into the middle of an append */
         }
         data_follow_inode(data);
-        data_ref(data)->task = calloc(1, sizeof *data->task);
-        CHECK(data->task != NULL);
+        data_ref(data)->task = mem_zalloc(sizeof *data->task);
         data->task->other.owner = data->task->retired.owner = &data->owner;
         (goal == DATA_COMMIT ? commit_start : load_start)(data);
     }
@@ -377,8 +377,7 @@ void data_pump(struct data *data)
 
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
 {
-    struct waiter *waiter = malloc(sizeof *waiter);
-    CHECK(waiter != NULL);
+    struct waiter *waiter = mem_alloc(sizeof *waiter);
     *waiter = (struct waiter){ .goal = goal, .done = done, .arg = arg };
     struct waiter **link = &data->waiters;
     while (*link != NULL) {
@@ -471,8 +470,7 @@ static void task_located(void *arg, int error)
 
 struct locate *task_locator(struct task *task)
 {
-    task->locate = task->locate != NULL ? task->locate : calloc(1, sizeof *task->locate);
-    CHECK(task->locate != NULL);
+    task->locate = task->locate != NULL ? task->locate : mem_zalloc(sizeof *task->locate);
     return task->locate;
 }
 

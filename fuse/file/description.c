@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "fuse/lock/locks.h"
 #include "fuse/sys/notifier.h"
 
@@ -48,8 +49,7 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
                                      bool has_pages)
 {
     struct inode *inode = data->inode;
-    struct description *description = malloc(sizeof *description);
-    CHECK(description != NULL);
+    struct description *description = mem_alloc(sizeof *description);
     *description = (struct description){
         .is_append = (file->flags & O_APPEND) != 0,
         .can_read = (file->flags & O_ACCMODE) != O_WRONLY,

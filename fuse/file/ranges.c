@@ -5,14 +5,14 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
 {
     CHECK(start <= end);
     if (ranges->count == ranges->capacity) {
         ranges->capacity = ranges->capacity * 2 + 4;
-        ranges->items = realloc(ranges->items, ranges->capacity * sizeof *ranges->items);
-        CHECK(ranges->items != NULL);
+        ranges->items = mem_realloc(ranges->items, ranges->capacity * sizeof *ranges->items);
     }
     /* The new range absorbs items[first] up to, but not including, items[after]. */
     struct range *items = ranges->items;

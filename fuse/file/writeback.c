@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 #include "description.h"
 #include "fuse/names/locate.h"
 #include "task.h"
@@ -94,8 +94,7 @@ static void checked(void *arg, int error)
 
 static void start_check(struct data *data)
 {
-    struct check *check = calloc(1, sizeof *check);
-    CHECK(check != NULL);
+    struct check *check = mem_zalloc(sizeof *check);
     check->data = data_ref(data);
     locate_start(&check->locate, data->mount, data->is_created ? data->inode->parent : data->inode,
                  checked, check);

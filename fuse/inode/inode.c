@@ -26,6 +26,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/mem.h"
 #include "fuse/sys/host.h"
 #include "meta.h"
 #include "revoke.h"
@@ -83,8 +84,7 @@ static void resize(struct inode_table *table, size_t bucket_count)
     struct inode_table old = *table;
     table->bucket_count = bucket_count;
     for (int index = 0; index < INODE_INDEXES; index++) {
-        table->buckets[index] = calloc(bucket_count, sizeof(struct inode *));
-        CHECK(table->buckets[index] != NULL);
+        table->buckets[index] = mem_zalloc(bucket_count * sizeof(struct inode *));
         for (size_t i = 0; i < old.bucket_count; i++) {
             for (struct inode *inode = old.buckets[index][i], *next; inode != NULL; inode = next) {
                 next = inode->next[index];
@@ -156,8 +156,7 @@ static void set_path(struct inode_table *table, struct inode *inode, const char 
     const struct inode *parent = inode->parent;
     size_t start = parent != NULL && parent->path_size > 0 ? parent->path_size + 1 : 0;
     size_t size = start + strlen(name);
-    char *path = malloc(size + 1);
-    CHECK(path != NULL);
+    char *path = mem_alloc(size + 1);
     if (start > 0) {
         memcpy(path, parent->path, start - 1);
         path[start - 1] = '/';
@@ -185,8 +184,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
     if (table->count >= table->bucket_count) {
         resize(table, table->bucket_count * 2);
     }
-    struct inode *inode = calloc(1, sizeof *inode);
-    CHECK(inode != NULL);
+    struct inode *inode = mem_zalloc(sizeof *inode);
     inode->number = ++table->last_number;
     inode->turn = ++table->turn;
     inode->is_directory = is_directory;

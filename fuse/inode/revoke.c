@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 #include "fuse/op/op.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -43,8 +43,7 @@ void revoke_init(struct revocations *revocations, struct mount *mount)
 
 static struct revocation *enqueue(struct revocations *revocations, struct revocation contents)
 {
-    struct revocation *revocation = malloc(sizeof *revocation);
-    CHECK(revocation != NULL);
+    struct revocation *revocation = mem_alloc(sizeof *revocation);
     *revocation = contents;
     revocation->revocations = revocations;
     list_append(&revocations->queue, &revocation->link);

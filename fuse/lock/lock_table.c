@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 
 enum { LINE_MAX_BYTES = 128 };
 
@@ -24,8 +24,7 @@ static void add(struct lock_table *table, const struct lock *lock)
 {
     if (table->count == table->capacity) {
         table->capacity = table->capacity > 0 ? table->capacity * 2 : 4;
-        table->locks = realloc(table->locks, table->capacity * sizeof *table->locks);
-        CHECK(table->locks != NULL);
+        table->locks = mem_realloc(table->locks, table->capacity * sizeof *table->locks);
     }
     table->locks[table->count++] = *lock;
 }
@@ -77,8 +76,7 @@ bool lock_table_parse(struct lock_table *table, const char *text, size_t size)
 
 char *lock_table_print(const struct lock_table *table, size_t *size)
 {
-    char *text = malloc(table->count * LINE_MAX_BYTES + 1);
-    CHECK(text != NULL);
+    char *text = mem_alloc(table->count * LINE_MAX_BYTES + 1);
     *size = 0;
     for (size_t i = 0; i < table->count; i++) {
         const struct lock *lock = &table->locks[i];

@@ -29,6 +29,7 @@
 #include <xxhash.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "client/file_access.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/host.h"
@@ -143,8 +144,7 @@ static struct lock_file *get_file(struct locks *locks, struct lock_id id)
 {
     struct lock_file *file = find_file(locks, id);
     if (file == NULL) {
-        file = calloc(1, sizeof *file);
-        CHECK(file != NULL);
+        file = mem_zalloc(sizeof *file);
         file->id = id;
         locks_key(id, file->key);
         file->next = locks->files;
@@ -653,8 +653,7 @@ static void look(struct lock_task *task)
 
 void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done, void *arg)
 {
-    struct lock_task **last = &locks->tasks, *task = calloc(1, sizeof *task);
-    CHECK(task != NULL);
+    struct lock_task **last = &locks->tasks, *task = mem_alloc(sizeof *task);
     *task = (struct lock_task){
         .locks = locks, .file = get_file(locks, wish->file), .wish = *wish, .done = done, .arg = arg
     };
@@ -802,8 +801,7 @@ static void begin(struct locks *locks)
 struct locks *locks_new(struct cairn *cairn, const struct lock_times *times,
                         void (*wake_at)(void *arg, uint64_t us), void *arg)
 {
-    struct locks *locks = calloc(1, sizeof *locks);
-    CHECK(locks != NULL);
+    struct locks *locks = mem_zalloc(sizeof *locks);
     locks->cairn = cairn;
     locks->times = *times;
     locks->wake_at = wake_at;

@@ -32,6 +32,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/mem.h"
 #include "cache_private.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
@@ -103,23 +104,15 @@ struct dir {
     void *arg;
 };
 
-static void *must(void *memory)
-{
-    if (memory == NULL) {
-        abort();
-    }
-    return memory;
-}
-
 struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const char *path,
                      size_t path_size, const struct mapping_target *target)
 {
-    struct dir *dir = must(calloc(1, sizeof *dir));
+    struct dir *dir = mem_zalloc(sizeof *dir);
     dir->cairn = cairn;
     dir->mapping = mapping;
     dir->target = *target;
     dir->prefix_size = mapping_directory_prefix(&dir->target);
-    dir->path = must(strndup(path, path_size));
+    dir->path = mem_printf("%.*s", (int)path_size, path);
     dir->path_size = path_size;
     return dir;
 }
@@ -198,7 +191,7 @@ void dir_close(struct dir *dir)
 void dir_add_local(struct dir *dir, const char *name)
 {
     if (dir->local_count < LOCALS_MAX) {
-        dir->locals[dir->local_count++] = must(strdup(name));
+        dir->locals[dir->local_count++] = mem_strdup(name);
     }
 }
 
@@ -233,7 +226,7 @@ bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offs
         return false;
     }
     free(dir->path);
-    dir->path = must(strndup(path, path_size));
+    dir->path = mem_printf("%.*s", (int)path_size, path);
     dir->path_size = path_size;
     dir->target = target;
     dir->prefix_size = mapping_directory_prefix(&dir->target);
@@ -291,7 +284,7 @@ static void append(struct dir *dir, struct dir_entry entry)
     slide_window(dir);
     if (dir->count == dir->capacity) {
         dir->capacity = dir->capacity * 2 + 64;
-        dir->entries = must(realloc(dir->entries, dir->capacity * sizeof *dir->entries));
+        dir->entries = mem_realloc(dir->entries, dir->capacity * sizeof *dir->entries);
     }
     dir->entries[dir->count++] = entry;
 }
@@ -300,7 +293,7 @@ static void note_given(struct dir *dir, uint64_t hash)
 {
     if (dir->given_count == dir->given_capacity) {
         dir->given_capacity = dir->given_capacity * 2 + 64;
-        dir->given = must(realloc(dir->given, dir->given_capacity * sizeof *dir->given));
+        dir->given = mem_realloc(dir->given, dir->given_capacity * sizeof *dir->given);
     }
     dir->given[dir->given_count++] = hash;
 }
@@ -335,7 +328,7 @@ static void give(struct dir *dir, struct dir_entry entry)
 static struct dir_entry make_entry(const char *name, bool is_directory,
                                    const struct cairn_meta *meta)
 {
-    struct dir_entry entry = { .name = must(strdup(name)), .is_directory = is_directory };
+    struct dir_entry entry = { .name = mem_strdup(name), .is_directory = is_directory };
     if (meta != NULL) {
         entry.has_meta = true;
         entry.meta = *meta;
@@ -357,7 +350,7 @@ static void push(struct dir *dir, struct held held)
 {
     if (dir->stack_count == dir->stack_capacity) {
         dir->stack_capacity = dir->stack_capacity * 2 + 8;
-        dir->stack = must(realloc(dir->stack, dir->stack_capacity * sizeof *dir->stack));
+        dir->stack = mem_realloc(dir->stack, dir->stack_capacity * sizeof *dir->stack);
     }
     dir->stack[dir->stack_count++] = held;
 }
@@ -425,7 +418,7 @@ static void maybe_checkpoint(struct dir *dir, size_t collapsed_size)
     if (dir->checkpoint_count == dir->checkpoint_capacity) {
         dir->checkpoint_capacity = dir->checkpoint_capacity * 2 + 4;
         dir->checkpoints =
-            must(realloc(dir->checkpoints, dir->checkpoint_capacity * sizeof *dir->checkpoints));
+            mem_realloc(dir->checkpoints, dir->checkpoint_capacity * sizeof *dir->checkpoints);
     }
     struct checkpoint *checkpoint = &dir->checkpoints[dir->checkpoint_count++];
     checkpoint->offset = offset;
@@ -446,7 +439,7 @@ static void fold_directory(struct dir *dir, const struct cairn_entry *scanned,
             give(dir, make_entry(name->name, true, NULL));
             push(dir, (struct held){ .covered = name->covered,
                                      .is_piece = true,
-                                     .entry.name = must(strdup(name->name)) });
+                                     .entry.name = mem_strdup(name->name) });
         }
         return;
     }

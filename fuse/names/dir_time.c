@@ -12,7 +12,7 @@
 
 #include <stdlib.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 #include "name_cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -130,8 +130,7 @@ static void schedule(struct dir_time *self, uint64_t now_us)
 void dir_time_created(struct mount *mount, struct inode *directory)
 {
     if (directory->dir_time == NULL) {
-        struct dir_time *self = calloc(1, sizeof *self);
-        CHECK(self != NULL);
+        struct dir_time *self = mem_zalloc(sizeof *self);
         self->mount = mount;
         self->inode = inode_ref(directory);
         directory->dir_time = self;

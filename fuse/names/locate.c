@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "cache_private.h"
 #include "fuse/op/errors.h"
 
@@ -414,8 +415,7 @@ static void follow(struct locate *locate)
 {
     struct mapping_target *target = &locate->resolve.target;
     if (locate->ancestors == NULL) {
-        locate->ancestors = malloc(INODE_DEPTH_MAX * sizeof *locate->ancestors);
-        CHECK(locate->ancestors != NULL);
+        locate->ancestors = mem_alloc(INODE_DEPTH_MAX * sizeof *locate->ancestors);
         locate->ancestor_count =
             inode_ancestors(&locate->mount->inodes, locate->inode, locate->ancestors);
     }

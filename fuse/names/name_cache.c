@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "fuse/state.h"
 
 static void discard(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
@@ -56,8 +57,7 @@ static bool may_acknowledge(void *arg, uint64_t ticket)
 
 struct cache *cache_new(struct mount *mount)
 {
-    struct cache *cache = calloc(1, sizeof *cache);
-    CHECK(cache != NULL);
+    struct cache *cache = mem_zalloc(sizeof *cache);
     cache->mount = mount;
     cache->cairn = mount->cairn;
     cache->mapping = &mount->mapping;
@@ -203,8 +203,7 @@ static void collect(void *arg, const void *component, size_t size, struct cairn_
     }
     if (listed->count == listed->capacity) {
         listed->capacity = 2 * listed->capacity + 64;
-        listed->entries = reallocarray(listed->entries, listed->capacity, sizeof(void *));
-        CHECK(listed->entries != NULL);
+        listed->entries = mem_realloc(listed->entries, listed->capacity * sizeof(void *));
     }
     listed->entries[listed->count++] = container_of(kept, struct cache_entry, kept);
 }
@@ -241,8 +240,7 @@ bool cache_list(struct cache *cache, struct span directory, cache_visit visit, v
 
 struct cache_wait *cache_wait_new(void (*done)(void *arg, int error), void *arg)
 {
-    struct cache_wait *wait = malloc(sizeof *wait);
-    CHECK(wait != NULL);
+    struct cache_wait *wait = mem_alloc(sizeof *wait);
     *wait = (struct cache_wait){ .done = done, .arg = arg };
     return wait;
 }
@@ -320,8 +318,7 @@ struct cache_entry *cache_fill(struct cache *cache, struct span name,
     bool was_valid = entry != NULL && cairn_keep_left_us(cache->keep, &entry->kept) > 0;
     bool is_new = entry == NULL;
     if (is_new) {
-        entry = calloc(1, sizeof *entry + name.size);
-        CHECK(entry != NULL);
+        entry = mem_zalloc(sizeof *entry + name.size);
     }
     if (!cairn_keep_fill(cache->keep, &entry->kept, name.data, name.size, turn,
                          flags | flags_of(state))) {

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/mem.h"
 #include "fuse/sys/host.h"
 
 enum {
@@ -63,8 +64,7 @@ static struct tree_name *tree_get(struct tree_scan *tree, struct span name)
     uint64_t hash = hash_bytes(name.data, name.size);
     struct tree_name *found = hashtab_find(&tree->names, hash);
     if (found == NULL) {
-        found = calloc(1, sizeof *found + name.size + 1);
-        CHECK(found != NULL);
+        found = mem_zalloc(sizeof *found + name.size + 1);
         found->size = name.size;
         memcpy(found->bytes, name.data, name.size);
         found->bytes[name.size] = '/';
@@ -198,8 +198,7 @@ struct cache_wait *prefetch_tree(struct cache *cache, struct span directory, boo
     if (is_cached || !is_walk) {
         return NULL;
     }
-    struct tree_scan *tree = calloc(1, sizeof *tree);
-    CHECK(tree != NULL);
+    struct tree_scan *tree = mem_zalloc(sizeof *tree);
     tree->cache = cache;
     tree->root_size = root.size;
     tree->from_size = name.size;
@@ -254,8 +253,7 @@ void prefetch_directory(struct cache *cache, const struct mapping_path *path, st
         cairn_keep_names(cache->keep, directory.data, directory.size, ignore_name, NULL)) {
         return;
     }
-    struct directory_scan *scan = malloc(sizeof *scan);
-    CHECK(scan != NULL);
+    struct directory_scan *scan = mem_alloc(sizeof *scan);
     *scan = (struct directory_scan){
         .cache = cache,
         .dir = dir_open_path(cache, path->text, mapping_parent_size(path->text, path->size), false),
@@ -321,8 +319,7 @@ void prefetch_values(struct cache *cache, struct span key)
         return;
     }
     count = count < VALUES_MAX ? count : VALUES_MAX;
-    struct value_batch *batch = malloc(sizeof *batch + count * sizeof batch->keys[0]);
-    CHECK(batch != NULL);
+    struct value_batch *batch = mem_alloc(sizeof *batch + count * sizeof batch->keys[0]);
     batch->cache = cache;
     batch->after = key;
     batch->count = batch->bytes = 0;

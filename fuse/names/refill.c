@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 #include "fuse/state.h"
 
 enum { RENAME_WRITES_MAX = 3 };
@@ -99,8 +99,7 @@ static struct refill *refill_new(struct cache *cache, const struct cairn_request
     bool has_value = request->verb == CAIRN_PUT && request->attributes.form == 0 &&
                      request->value_size <= VALUES_ONE_BYTES_MAX;
     size_t value_size = has_value ? request->value_size : 0;
-    struct refill *refill = malloc(sizeof *refill + request->key_size + value_size);
-    CHECK(refill != NULL);
+    struct refill *refill = mem_alloc(sizeof *refill + request->key_size + value_size);
     *refill = (struct refill){
         .cache = cache,
         .arg = arg,

@@ -22,6 +22,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "client/trouble.h"
 #include "fuse/sys/caller.h"
 
@@ -107,8 +108,7 @@ void op_note_answer(struct mount *mount)
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
 {
     CHECK(size >= sizeof(struct op));
-    struct op *op = calloc(1, size);
-    CHECK(op != NULL);
+    struct op *op = mem_zalloc(size);
     op->finish = finish;
     op->mount = mount_of(request);
     op->request = request;

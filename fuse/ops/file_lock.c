@@ -19,8 +19,8 @@
 #include <string.h>
 #include <sys/file.h>
 
-#include "base/check.h"
 #include "base/internal_key.h"
+#include "base/mem.h"
 #include "client/file_access.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/description.h"
@@ -547,8 +547,7 @@ void lock_release(const struct fuse_file_info *file)
         return;
     }
     data->is_conflicted |= data_is_dirty(data) && description_lock_is_lost(description);
-    struct last_release *last = malloc(sizeof *last);
-    CHECK(last != NULL);
+    struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
                                    description->lock_owner,
                                    file->flock_release ? file->lock_owner : 0 };

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "base/check.h"
+#include "base/mem.h"
 #include "fuse/file/description.h"
 #include "fuse/inode/meta.h"
 #include "fuse/sys/caller.h"
@@ -113,8 +113,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0) {
-        self->bytes = self->bytes != NULL ? self->bytes : malloc(self->size + 1);
-        CHECK(self->bytes != NULL);
+        self->bytes = self->bytes != NULL ? self->bytes : mem_alloc(self->size);
         error = buffer_read(&data->buffer, self->offset, self->bytes, self->size, &self->done);
     }
     if (error == EAGAIN) {
@@ -282,8 +281,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     self->is_page = file->writepage;
     self->op.is_close = self->is_page;
     if (error == EAGAIN) {
-        self->write.bytes = self->bytes = malloc(size + 1);
-        CHECK(self->bytes != NULL);
+        self->write.bytes = self->bytes = mem_alloc(size);
         memcpy(self->bytes + write.done, bytes + write.done, size - write.done);
     }
     if (!is_ready) {

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "base/hash.h"
+#include "base/mem.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_name.h"
@@ -267,8 +267,7 @@ static bool judge_second_link(struct lookup *self)
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, lookup_again);
     } else if (gave == CALLER_IS_HIDDEN && directory != NULL) {
-        self->first = calloc(1, sizeof *self->first);
-        CHECK(self->first != NULL);
+        self->first = mem_zalloc(sizeof *self->first);
         self->first->directory = inode_ref(directory);
         memcpy(self->first->text, last->name, sizeof last->name);
         op_find_name(op, self->first, first_found);

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/file_id.h"
 #include "base/hash.h"
+#include "base/mem.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/op_request.h"
@@ -49,15 +50,12 @@ static int add(struct tree *tree, const struct cairn_entry *entry)
     if (tree->count == TREE_KEYS_MAX || size > TREE_BYTES_MAX - tree->size) {
         return EXDEV;
     }
-    if (tree->count == tree->capacity) {
-        size_t capacity = tree->capacity * 2 + 16;
-        struct tree_item **items = realloc(tree->items, capacity * sizeof(struct tree_item *));
-        if (items == NULL) {
-            return ENOMEM;
-        }
-        tree->items = items;
-        tree->capacity = capacity;
+    size_t capacity =
+        mem_try_grow(NULL, &tree->items, tree->capacity, tree->count + 1, sizeof(void *));
+    if (capacity == 0) {
+        return ENOMEM;
     }
+    tree->capacity = capacity;
     struct tree_item *item = malloc(sizeof *item + size);
     if (item == NULL) {
         return ENOMEM;
