@@ -10,7 +10,6 @@
 #include "fuse/file/data_pool.h"
 #include "fuse/inode/inode.h"
 #include "fsformat/mapping.h"
-#include "fuse/inode/revoke.h"
 #include "fuse/names/outage.h"
 #include "fuse/op/op_queue.h"
 #include "client/capacity.h"
@@ -26,7 +25,7 @@ struct mount {
     struct cache *cache;
     struct past *past;
     struct notifier *notifier;
-    struct revocations revocations;
+    struct list revocations; /* inode/revoke.c: in progress, with their waiters, oldest first */
     struct locks *locks;     /* NULL: nobody has locked anything yet */
     uint32_t lock_generation;
     struct mapping mapping;

@@ -25,7 +25,7 @@ enum { REPEAT_US = 500 };
 
 struct revocation {
     struct list link;
-    struct revocations *revocations;
+    struct mount *mount;
     uint64_t until_us; /* 0: complete */
     uint64_t number;   /* R1: the inode; otherwise 0 */
     bool is_expiring;  /* R2: the notifier refers to it */
@@ -35,18 +35,12 @@ struct revocation {
     uint64_t ticket;
 };
 
-void revoke_init(struct revocations *revocations, struct mount *mount)
-{
-    revocations->mount = mount;
-    list_init(&revocations->queue);
-}
-
-static struct revocation *enqueue(struct revocations *revocations, struct revocation contents)
+static struct revocation *enqueue(struct mount *mount, struct revocation contents)
 {
     struct revocation *revocation = mem_alloc(sizeof *revocation);
     *revocation = contents;
-    revocation->revocations = revocations;
-    list_append(&revocations->queue, &revocation->link);
+    revocation->mount = mount;
+    list_append(&mount->revocations, &revocation->link);
     return revocation;
 }
 
@@ -57,18 +51,18 @@ static bool try_attributes(struct mount *mount, uint64_t number)
            inode->lookups == 0;
 }
 
-void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_t until_us)
+void revoke_attributes(struct mount *mount, uint64_t number, uint64_t until_us)
 {
-    if (!try_attributes(revocations->mount, number)) {
-        enqueue(revocations, (struct revocation){ .number = number, .until_us = until_us });
-        mount_tick_at(revocations->mount, clock_now_us() + REPEAT_US);
+    if (!try_attributes(mount, number)) {
+        enqueue(mount, (struct revocation){ .number = number, .until_us = until_us });
+        mount_tick_at(mount, clock_now_us() + REPEAT_US);
     }
 }
 
 static void name_expired(void *arg, int error)
 {
     struct revocation *revocation = arg;
-    struct inode *inode = inode_find(&revocation->revocations->mount->inodes, revocation->named);
+    struct inode *inode = inode_find(&revocation->mount->inodes, revocation->named);
     if (inode != NULL && inode->expiring_us == revocation->sent_us) {
         inode->expired_us = clock_now_us();
         if (!inode->has_former_name && inode->stale_until_us > inode->expired_us) {
@@ -82,15 +76,15 @@ static void name_expired(void *arg, int error)
     }
     revocation->is_expiring = false;
     revocation->until_us = 0;
-    mount_tick_at(revocation->revocations->mount, 0);
+    mount_tick_at(revocation->mount, 0);
 }
 
 /* `inode` has the name, or is NULL. */
 static void expire(struct mount *mount, uint64_t parent, const char *name, struct inode *inode,
                    uint64_t until_us)
 {
-    struct revocation *revocation = enqueue(
-        &mount->revocations, (struct revocation){ .until_us = until_us, .is_expiring = true });
+    struct revocation *revocation =
+        enqueue(mount, (struct revocation){ .until_us = until_us, .is_expiring = true });
     if (inode != NULL && inode->expiring_us == 0) {
         revocation->named = inode->number;
         revocation->sent_us = inode->expiring_us = clock_now_us();
@@ -103,10 +97,8 @@ static void expire(struct mount *mount, uint64_t parent, const char *name, struc
     notifier_expire_name(mount->notifier, parent, name, strlen(name), name_expired, revocation);
 }
 
-void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
-                 uint64_t until_us)
+void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_t until_us)
 {
-    struct mount *mount = revocations->mount;
     const struct inode *directory = inode_find(&mount->inodes, parent);
     struct inode *inode = directory != NULL ? inode_child(&mount->inodes, directory, name) : NULL;
     expire(mount, parent, name, inode, until_us);
@@ -124,32 +116,32 @@ void revoke_lost_name(struct inode_table *table, struct inode *inode)
     }
 }
 
-void revoke_moved_name(struct revocations *revocations, struct inode *inode,
-                       const struct inode *parent, const char *name)
+void revoke_moved_name(struct mount *mount, struct inode *inode, const struct inode *parent,
+                       const char *name)
 {
     inode->stale_until_us = inode->told_until_us;
     inode->expiring_us = inode->expired_us = 0;
     if (clock_now_us() < inode->told_until_us) {
-        revoke_attributes(revocations, inode->number, inode->told_until_us);
-        expire(revocations->mount, parent->number, name, inode, 0);
+        revoke_attributes(mount, inode->number, inode->told_until_us);
+        expire(mount, parent->number, name, inode, 0);
     } else {
         inode->expiring_us = inode->expired_us = clock_now_us();
     }
 }
 
-bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
-                  void *arg, uint64_t ticket)
+bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket), void *arg,
+                  uint64_t ticket)
 {
-    if (list_is_empty(&revocations->queue)) {
+    if (list_is_empty(&mount->revocations)) {
         return true;
     }
-    enqueue(revocations, (struct revocation){ .done = done, .arg = arg, .ticket = ticket });
+    enqueue(mount, (struct revocation){ .done = done, .arg = arg, .ticket = ticket });
     return false;
 }
 
-bool revoke_has_attributes(const struct revocations *revocations)
+bool revoke_has_attributes(const struct mount *mount)
 {
-    LIST_FOR(link, &revocations->queue)
+    LIST_FOR(link, &mount->revocations)
     {
         if (container_of(link, struct revocation, link)->number != 0) {
             return true;
@@ -158,10 +150,9 @@ bool revoke_has_attributes(const struct revocations *revocations)
     return false;
 }
 
-void revoke_tick(struct revocations *revocations, uint64_t now_us)
+void revoke_tick(struct mount *mount, uint64_t now_us)
 {
-    struct mount *mount = revocations->mount;
-    LIST_FOR_SAFE(link, &revocations->queue)
+    LIST_FOR_SAFE(link, &mount->revocations)
     {
         struct revocation *revocation = container_of(link, struct revocation, link);
         bool is_complete = now_us >= revocation->until_us ||
@@ -169,7 +160,7 @@ void revoke_tick(struct revocations *revocations, uint64_t now_us)
         if (!is_complete) {
             mount_tick_at(mount,
                           revocation->number != 0 ? now_us + REPEAT_US : revocation->until_us);
-        } else if (revocation->done == NULL || revocations->queue.next == link) { /* R3 */
+        } else if (revocation->done == NULL || mount->revocations.next == link) { /* R3 */
             list_remove(link);
             if (revocation->done != NULL) {
                 revocation->done(revocation->arg, revocation->ticket);

@@ -5,37 +5,26 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/list.h"
-
 struct inode;
 struct inode_table;
 struct mount;
 
-/* Revocations in progress and their waiters, in order of arrival. */
-struct revocations {
-    struct mount *mount;
-    struct list queue;
-};
-
-void revoke_init(struct revocations *revocations, struct mount *mount);
-
 /* In the next two, `until_us` is the monotonic time at which the kernel's timeout has certainly
  * passed. The revocation is complete then at the latest. */
-void revoke_attributes(struct revocations *revocations, uint64_t number, uint64_t until_us);
+void revoke_attributes(struct mount *mount, uint64_t number, uint64_t until_us);
 /* With `until_us` 0, nothing waits for the name. */
-void revoke_name(struct revocations *revocations, uint64_t parent, const char *name,
-                 uint64_t until_us);
+void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_t until_us);
 /* Notes that the inode's name no longer leads to it, and expires the name if that is still due. */
 void revoke_lost_name(struct inode_table *table, struct inode *inode);
 /* Before the reply to a rename that gives the inode's dentry this name (R5). */
-void revoke_moved_name(struct revocations *revocations, struct inode *inode,
-                       const struct inode *parent, const char *name);
+void revoke_moved_name(struct mount *mount, struct inode *inode, const struct inode *parent,
+                       const char *name);
 
 /* Returns true if all revocations so far are complete. Otherwise calls `done` once they are. */
-bool revoke_await(struct revocations *revocations, void (*done)(void *arg, uint64_t ticket),
-                  void *arg, uint64_t ticket);
+bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket), void *arg,
+                  uint64_t ticket);
 /* Whether some inode's attributes are not revoked yet. */
-bool revoke_has_attributes(const struct revocations *revocations);
-void revoke_tick(struct revocations *revocations, uint64_t now_us);
+bool revoke_has_attributes(const struct mount *mount);
+void revoke_tick(struct mount *mount, uint64_t now_us);
 
 #endif

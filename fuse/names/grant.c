@@ -21,6 +21,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "fuse/inode/revoke.h"
 #include "fuse/state.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
@@ -65,7 +66,7 @@ static void expire(struct cache *cache, const struct cache_entry *entry, uint64_
     bool is_absent = list_is_linked(&entry->negative);
     path.text[path.size] = 0;
     if (is_absent || parent != NULL) {
-        revoke_name(&cache->mount->revocations, is_absent ? entry->grant.number : parent->number,
+        revoke_name(cache->mount, is_absent ? entry->grant.number : parent->number,
                     path.text + parent_size + (parent_size > 0), until_us);
     }
 }
@@ -109,7 +110,7 @@ void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_caus
     if (list_is_linked(&entry->negative)) {
         revoke_absence(cache, entry, cause);
     } else if (grant->until_us != 0 && now_us < grant->until_us + LATE_US) {
-        revoke_attributes(&cache->mount->revocations, grant->number, grant->until_us);
+        revoke_attributes(cache->mount, grant->number, grant->until_us);
         if (cause != DROP_WRITTEN) {
             expire(cache, entry, is_symlink(&entry->state) ? grant->until_us : 0);
         } else if (!entry->is_refilled) {

@@ -16,6 +16,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "fuse/inode/revoke.h"
 #include "fuse/state.h"
 
 static void discard(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
@@ -48,11 +49,10 @@ static void acknowledge(void *keep, uint64_t ticket)
 static bool may_acknowledge(void *arg, uint64_t ticket)
 {
     struct cache *cache = arg;
-    struct revocations *revocations = &cache->mount->revocations;
     /* An own write must not wait for a name: its caller may hold that directory's lock. */
-    bool is_free = cache->is_own_batch && !revoke_has_attributes(revocations);
+    bool is_free = cache->is_own_batch && !revoke_has_attributes(cache->mount);
     cache->is_own_batch = false;
-    return is_free || revoke_await(revocations, acknowledge, cache->keep, ticket); /* C3 */
+    return is_free || revoke_await(cache->mount, acknowledge, cache->keep, ticket); /* C3 */
 }
 
 struct cache *cache_new(struct mount *mount)

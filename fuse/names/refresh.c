@@ -8,6 +8,7 @@
 
 #include <errno.h>
 
+#include "fuse/inode/revoke.h"
 #include "name_cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"

@@ -40,7 +40,7 @@ static void link_read(struct op *op, int error)
     struct inode *inode = name_get(&self->name, op->mount);
     struct cairn_meta meta = inode->meta;
     if (inode != file && cache_is_granted(file)) {
-        revoke_attributes(&op->mount->revocations, file->number, file->told_until_us);
+        revoke_attributes(op->mount, file->number, file->told_until_us);
     }
     file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &meta);
     reply_entry(op, inode, &meta);

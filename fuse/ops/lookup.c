@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "fuse/inode/known.h"
+#include "fuse/inode/revoke.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_name.h"
 #include "fuse/sys/caller.h"
@@ -165,7 +166,7 @@ static void refuse(struct lookup *self, const struct inode *directory)
         op_expect_retry(op, directory->turn); /* threads of another PID namespace share one slot */
     }
     parent->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
-    revoke_attributes(&op->mount->revocations, parent->number, parent->told_until_us);
+    revoke_attributes(op->mount, parent->number, parent->told_until_us);
     op_fail(op, ESTALE);
 }
 

@@ -123,7 +123,7 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
         return;
     }
     inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
-    revoke_moved_name(&mount->revocations, inode, to->name.directory, to->name.text);
+    revoke_moved_name(mount, inode, to->name.directory, to->name.text);
     inode->has_former_name = false;
 }
 
@@ -132,7 +132,7 @@ static void correct_kernel(struct mount *mount, const struct side *from, const s
 {
     struct inode *inode = inode_find(&mount->inodes, from->name.known);
     if (inode != NULL && inode != from->inode && cache_is_granted(inode)) {
-        revoke_moved_name(&mount->revocations, inode, to->name.directory, to->name.text);
+        revoke_moved_name(mount, inode, to->name.directory, to->name.text);
         inode->has_former_name = true;
     }
 }

@@ -6,6 +6,7 @@
 #include "client/file_access.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/writeback.h"
+#include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
@@ -26,7 +27,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     mount->inodes.mapping = &mount->mapping;
     list_init(&mount->dir_times);
     mount->cache = cache_new(mount);
-    revoke_init(&mount->revocations, mount);
+    list_init(&mount->revocations);
     data_pool_init(&mount->pool);
 }
 
@@ -42,7 +43,7 @@ void mount_tick(struct mount *mount)
     }
     op_tick(mount, now_us);
     outage_tick(mount, mount->ops != NULL); /* again, because op_tick resets the next tick */
-    revoke_tick(&mount->revocations, now_us);
+    revoke_tick(mount, now_us);
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
     writeback_tick(mount, now_us);
