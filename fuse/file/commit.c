@@ -166,15 +166,13 @@ static void parent_verified(void *arg, int error)
 
 static void stored(struct data *data, const struct cairn_meta *written)
 {
-    static const uint32_t kept_by_put =
-        CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
     struct task *task = data->task;
     struct cairn_meta *meta = &data->meta;
     const struct cairn_meta *sent = &task->other_meta;
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
-        meta->attributes.mask &= kept_by_put;
+        meta->attributes.mask &= META_KEPT_BY_PUT;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;
         data->base = task->sent;
@@ -493,7 +491,7 @@ static void meet_nothing(struct data *data)
         task_end(data, 0);
     } else {
         struct cairn_meta meta = { .attributes = data->meta.attributes, .id = inode_draw_id() };
-        meta.attributes.mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID;
+        meta.attributes.mask &= META_RIGHTS;
         data_succeed(data, &meta);
         data->is_created = true;
         send(data);

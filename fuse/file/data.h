@@ -111,6 +111,11 @@ static inline bool data_is_dirty(const struct data *data)
                                data->changes.attributes.mask != 0 || data->is_created);
 }
 
+static inline bool data_can_be_stored(const struct data *data)
+{
+    return data_is_dirty(data) && !data->is_conflicted && data->torn_error == 0;
+}
+
 /* Whether this mount knows the file better than the cluster does. Accepts NULL. */
 static inline bool data_is_changed(const struct data *data)
 {

@@ -55,7 +55,7 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
         .can_read = (file->flags & O_ACCMODE) != O_WRONLY,
         .can_write = (file->flags & O_ACCMODE) != O_RDONLY,
         .has_pages = has_pages,
-        .was_nameless = inode->is_detached && !inode->is_apart,
+        .was_nameless = inode_is_nameless(inode),
         .opened_us = clock_now_us(),
         .holders.opener = opener,
     };

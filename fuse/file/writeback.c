@@ -75,11 +75,6 @@ void writeback_start(struct data *data)
     data_request(data_ref(data), DATA_COMMIT, committed, data);
 }
 
-static bool can_be_stored(const struct data *data)
-{
-    return data_is_dirty(data) && !data->is_conflicted && data->torn_error == 0;
-}
-
 struct check {
     struct locate locate;
     struct data *data;
@@ -113,7 +108,7 @@ static void commit_if_due(struct data *data, uint64_t now_us)
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {
         data->due_us = 0;
-        if (can_be_stored(data) && (may_be_partial(data) || is_pid_file(data))) {
+        if (data_can_be_stored(data) && (may_be_partial(data) || is_pid_file(data))) {
             writeback_start(data);
         }
     }
@@ -144,7 +139,7 @@ void writeback_tick(struct mount *mount, uint64_t now_us)
 
 static void commit_if_dirty(struct data *data, uint64_t now_us)
 {
-    if (can_be_stored(data)) {
+    if (data_can_be_stored(data)) {
         writeback_start(data);
     }
 }

@@ -348,7 +348,7 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
 int inode_path_error(const struct inode *inode)
 {
     for (; inode != NULL; inode = inode->parent) {
-        if (inode->is_lost || (inode->is_detached && !inode->is_apart)) {
+        if (inode->is_lost || inode_is_nameless(inode)) {
             return ENOENT;
         }
         if (inode->is_displaced) {
@@ -408,8 +408,7 @@ static uint64_t number_to_show(const struct inode_table *table, const struct ino
     }
     uint64_t number = id;
     for (const struct inode *at = *bucket(table, INODE_BY_ID, id); at != NULL;) {
-        bool is_taken =
-            at->is_detached && !at->is_apart && at->references > 0 && at->shown_number == number;
+        bool is_taken = inode_is_nameless(at) && at->references > 0 && at->shown_number == number;
         number += is_taken;
         at = is_taken ? *bucket(table, INODE_BY_ID, id) : at->next[INODE_BY_ID];
     }

@@ -83,6 +83,17 @@ struct inode_table {
     uint64_t last_number;
 };
 
+static inline bool file_is_open(const struct inode *inode)
+{
+    return inode->data != NULL || inode->drafts != NULL;
+}
+
+/* Whether the file was deleted, or is an old version that only its readers have. */
+static inline bool inode_is_nameless(const struct inode *inode)
+{
+    return inode->is_detached && !inode->is_apart;
+}
+
 /* The new table has only the root, and maps all keys until `mapping` is set. */
 void inode_table_init(struct inode_table *table);
 void inode_table_fini(struct inode_table *table);

@@ -17,6 +17,11 @@ struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
     return inode;
 }
 
+bool mount_is_top(const struct mount *mount, const struct inode *inode)
+{
+    return inode->number == INODE_ROOT && mount->mapping.prefix_size == 0;
+}
+
 void mount_set_virtual(struct mount *mount, struct inode *inode, bool is_virtual)
 {
     if (inode->is_virtual == is_virtual) {
@@ -40,7 +45,7 @@ struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *dire
     mount_stat(mount_of(request), directory, &directory->meta, &parent);
     bool is_inherited = parent.st_mode & S_ISGID;
     return (struct cairn_attributes){
-        .mask = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID,
+        .mask = META_RIGHTS,
         .mode = (mode & 07777) | (is_inherited && S_ISDIR(mode) ? S_ISGID : 0),
         .uid = caller->uid,
         .gid = is_inherited ? parent.st_gid : caller->gid,
@@ -88,7 +93,7 @@ void mount_stat(const struct mount *mount, const struct inode *inode, const stru
     uint64_t mtime_us = mount_mtime_us(mount, inode, meta);
     uint64_t ctime_us = meta != NULL ? meta_ctime_us(meta) : mount->started_us;
     ctime_us = larger(ctime_us, larger(inode->changed_us, inode->modified_us != 0 ? mtime_us : 0));
-    bool is_gone = inode->is_lost || (inode->is_detached && !inode->is_apart);
+    bool is_gone = inode->is_lost || inode_is_nameless(inode);
     *out = (struct stat){
         .st_ino = inode->shown_number,
         .st_mode = type | (set->mask & CAIRN_ATTR_MODE ? set->mode & 07777 : permissions),

@@ -66,16 +66,14 @@ uint64_t meta_ctime_us(const struct cairn_meta *meta)
 
 bool meta_is_plain(const struct cairn_meta *meta)
 {
-    uint32_t file_only = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
-    return meta->id == 0 && !(meta->attributes.mask & file_only);
+    return meta->id == 0 && !(meta->attributes.mask & META_KEPT_BY_PUT);
 }
 
 bool meta_has_same_rights(const struct cairn_meta *a, const struct cairn_meta *b)
 {
     const struct cairn_attributes *x = &a->attributes, *y = &b->attributes;
-    uint32_t mask = x->mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID);
-    return mask == (y->mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID)) &&
-           (!(mask & CAIRN_ATTR_MODE) || x->mode == y->mode) &&
+    uint32_t mask = x->mask & META_RIGHTS;
+    return mask == (y->mask & META_RIGHTS) && (!(mask & CAIRN_ATTR_MODE) || x->mode == y->mode) &&
            (!(mask & CAIRN_ATTR_UID) || x->uid == y->uid) &&
            (!(mask & CAIRN_ATTR_GID) || x->gid == y->gid);
 }

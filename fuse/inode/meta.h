@@ -8,6 +8,11 @@
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
 
+enum {
+    META_RIGHTS = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID,
+    META_KEPT_BY_PUT = META_RIGHTS | CAIRN_ATTR_FLAGS, /* unless the put sets them */
+};
+
 /* Whether the record is a directory's marker. */
 bool key_is_marker(const struct cairn_meta *meta);
 /* S_IFLNK, S_IFIFO, S_IFSOCK, S_IFCHR or S_IFBLK; 0 for anything else. */

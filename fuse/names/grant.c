@@ -21,8 +21,8 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "fuse/inode/known.h"
 #include "fuse/inode/revoke.h"
-#include "fuse/state.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
 
@@ -155,15 +155,9 @@ static struct cache_entry *find_entry(struct cache *cache, const struct inode *i
     return has_name ? cache_entry_find(cache, cache_name_of(&target)) : NULL;
 }
 
-/* The root of the whole keyspace has no record: its attributes belong to this mount. */
-static bool is_top(const struct cache *cache, const struct inode *inode)
-{
-    return inode->number == INODE_ROOT && cache->mapping->prefix_size == 0;
-}
-
 double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta)
 {
-    if (is_top(cache, inode)) {
+    if (mount_is_top(cache->mount, inode)) {
         return TOP_S;
     }
     bool is_open = !inode->is_directory && inode->references > 0; /* G5 */

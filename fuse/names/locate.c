@@ -61,7 +61,7 @@ static void start(struct locate *locate)
     const struct inode *inode = locate->inode;
     free(locate->ancestors);
     locate->ancestors = NULL;
-    if (inode->path_size >= MAPPING_PATH_MAX || (inode->is_detached && !inode->is_apart)) {
+    if (inode->path_size >= MAPPING_PATH_MAX || inode_is_nameless(inode)) {
         finish(locate, ESTALE);
         return;
     }

@@ -36,7 +36,6 @@ struct refill {
 static bool predict_record(const struct cairn_request *request, const struct cairn_meta *old,
                            struct cairn_meta *out)
 {
-    const uint32_t lasting = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
     struct cairn_attributes given = request->attributes;
     struct cairn_meta meta = old != NULL ? *old : (struct cairn_meta){ 0 };
     bool is_put = request->verb == CAIRN_PUT;
@@ -48,17 +47,16 @@ static bool predict_record(const struct cairn_request *request, const struct cai
         (!is_put && old == NULL)) {
         return false;
     }
-    bool is_plain = meta.id == 0 && !(meta.attributes.mask & lasting);
     if (request->id != 0) {
         meta.id = request->id;
-    } else if (is_put && (is_plain || (given.mask & CAIRN_ATTR_FLAGS))) {
+    } else if (is_put && (meta_is_plain(&meta) || (given.mask & CAIRN_ATTR_FLAGS))) {
         meta.id = 0;
     } else {
         meta.id = cairn_file_id(request->key, request->key_size, &meta);
     }
     if (is_put) {
         meta.size = request->value_size;
-        meta.attributes.mask &= lasting;
+        meta.attributes.mask &= META_KEPT_BY_PUT;
         meta.attributes.form = 0;
         meta.attributes.mtime_us = 0;
     } else if (!(meta.attributes.mask & CAIRN_ATTR_MTIME)) {
@@ -89,8 +87,7 @@ static bool predict(const struct cairn_request *request, bool is_marker, struct 
     }
     *exists = true;
     state->has_below = state->has_below || is_marker;
-    return !is_marker || ((record->attributes.mask & CAIRN_ATTR_FLAGS) &&
-                          (record->attributes.flags & CAIRN_FLAG_DIRECTORY));
+    return !is_marker || key_is_marker(record);
 }
 
 static struct refill *refill_new(struct cache *cache, const struct cairn_request *request,

@@ -22,17 +22,6 @@ enum {
     POLL_US = 1000, /* for a dentry to expire, or for the caller to block */
 };
 
-/* The root of the whole keyspace has no key. Its attributes last as long as the mount. */
-static bool is_keyless(const struct mount *mount, const struct inode *inode)
-{
-    return inode->parent == NULL && mount->mapping.prefix_size == 0;
-}
-
-static bool is_open(const struct inode *inode)
-{
-    return inode->data != NULL || inode->drafts != NULL;
-}
-
 /* --- Reading */
 
 static void refresh_again(struct op *op, int error)
@@ -112,7 +101,7 @@ static void conclude(struct op *op, struct refresh *self, int error)
     uint64_t walked_us = is_missing && !inode->is_directory && !op_is_retry(op, 0)
                              ? op_refused_us(op, 0)
                              : op->started_us;
-    if (walked_us < inode->stale_until_us && (is_missing || (error == 0 && !is_open(inode)))) {
+    if (walked_us < inode->stale_until_us && (is_missing || (error == 0 && !file_is_open(inode)))) {
         self->error = error;
         self->is_retry |= (inode->is_directory || !is_missing) && op_is_retry(op, inode->turn);
         check_name(op, 0);
@@ -147,13 +136,13 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step)
 {
     struct mount *mount = op->mount;
     struct inode *inode = refresh->inode;
-    bool is_followed = inode->id != 0 && (inode->is_directory || is_open(inode) ||
+    bool is_followed = inode->id != 0 && (inode->is_directory || file_is_open(inode) ||
                                           inode->is_apart || inode->parent == mount->inodes.linked);
     refresh->refreshed = step;
     op->awaited = refresh;
-    if (is_keyless(mount, inode)) {
+    if (mount_is_top(mount, inode)) {
         step(op, 0);
-    } else if (inode->is_detached && !inode->is_apart) {
+    } else if (inode_is_nameless(inode)) {
         conclude(op, refresh, ENOENT);
     } else if (is_followed) {
         op_locate(op, &refresh->name.locate, inode, located);
@@ -183,7 +172,7 @@ static void change_answered(struct op *op, struct cairn_result *result)
         op_refresh_inode(op, self, change);
     } else if (status != 0) {
         self->changed(op, is_outdated ? EBUSY : data_errno(status));
-    } else if (inode->is_detached && !inode->is_apart) {
+    } else if (inode_is_nameless(inode)) {
         self->changed(op, 0);
     } else {
         self->result.version = inode->turn > self->name.turn ? 0 : result->meta.version;
@@ -295,7 +284,7 @@ void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_
     refresh->changed = step;
     refresh->attempts = 0;
     op->awaited = refresh;
-    if (is_keyless(op->mount, inode)) {
+    if (mount_is_top(op->mount, inode)) {
         change_keyless(op, refresh);
     } else if (is_known && is_needless(op->mount, inode, set)) {
         step(op, 0);

@@ -95,7 +95,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     lock_release(file);
     description_close(description);
     if (data_is_dirty(data) && (has_written || data->writers == 0)) {
-        if (!data->is_conflicted && data->torn_error == 0 && !may_be_stored) {
+        if (data_can_be_stored(data) && !may_be_stored) {
             writeback_start(data);
         } else if (data->writers == 0) {
             data_abandon(data);

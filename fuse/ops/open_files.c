@@ -9,11 +9,6 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 
-bool file_is_open(const struct inode *inode)
-{
-    return inode->data != NULL || inode->drafts != NULL;
-}
-
 bool file_is_unstored(const struct inode *inode)
 {
     return inode != NULL && inode->data != NULL && inode->data->is_created && !inode->is_detached;

@@ -26,7 +26,6 @@ bool repeat_is_due(const struct mount *mount, pid_t thread);
 
 /* --- open_files.c */
 
-bool file_is_open(const struct inode *inode);
 /* Whether the file was created on this host and is not in the cluster yet. Accepts NULL. */
 bool file_is_unstored(const struct inode *inode);
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory);

@@ -156,9 +156,9 @@ static void add_entry(struct readdir *self, const struct dir_entry *listed)
 
 bool mount_hides(const struct mount *mount, const struct inode *directory, const char *name)
 {
-    bool is_top = directory->number == INODE_ROOT && mount->mapping.prefix_size == 0;
-    return is_top && (strcmp(name, LOCKS_FOLDER) == 0 || strcmp(name, XATTRS_FOLDER) == 0 ||
-                      strncmp(name, CAIRN_NAMES_FOLDER, strlen(CAIRN_NAMES_FOLDER) - 1) == 0);
+    return mount_is_top(mount, directory) &&
+           (strcmp(name, LOCKS_FOLDER) == 0 || strcmp(name, XATTRS_FOLDER) == 0 ||
+            strncmp(name, CAIRN_NAMES_FOLDER, strlen(CAIRN_NAMES_FOLDER) - 1) == 0);
 }
 
 static void readdir_read(struct readdir *self);

@@ -220,8 +220,7 @@ static struct cairn_attributes moved_attributes(const struct mount *mount,
     /* A put keeps what it does not set, and the replaced record's owner must not stay. */
     struct cairn_attributes attributes = item->meta.attributes;
     struct cairn_attributes defaults = {
-        .mask =
-            replaces ? (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID) & ~attributes.mask : 0,
+        .mask = replaces ? META_RIGHTS & ~attributes.mask : 0,
         .mode = key_is_marker(&item->meta) ? mount->directory_mode : mount->file_mode,
         .uid = mount->uid,
         .gid = mount->gid,
@@ -334,10 +333,8 @@ static int compare(const struct tree *from, const struct tree_item *a, const str
     if (a == NULL || b == NULL) {
         return a == NULL ? 1 : -1;
     }
-    size_t a_size = a->key_size - from->base.key_size, b_size = b->key_size - to->base.key_size;
-    int order = memcmp(a->bytes + from->base.key_size, b->bytes + to->base.key_size,
-                       a_size < b_size ? a_size : b_size);
-    return order != 0 ? order : (a_size > b_size) - (a_size < b_size);
+    return span_compare(span_of(a->bytes + from->base.key_size, a->key_size - from->base.key_size),
+                        span_of(b->bytes + to->base.key_size, b->key_size - to->base.key_size));
 }
 
 /* The length of the longest key once the tree has moved. */

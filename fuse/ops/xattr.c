@@ -230,7 +230,7 @@ static void begin(struct xattr *self)
     const struct inode *inode = self->file.inode;
     struct cairn_meta view;
     if (file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &view) &&
-        (file_is_unstored(inode) || (inode->is_detached && !inode->is_apart) ||
+        (file_is_unstored(inode) || inode_is_nameless(inode) ||
          (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
         read_list(self, &view);
     } else {
