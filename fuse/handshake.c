@@ -5,7 +5,7 @@
  *
  * Files can be mapped though reads and writes bypass the kernel's pages. The kernel has one size for each node, and cuts what comes out of its pages to it. Here several
  * versions of a file may be open at once: that which readers keep, and those that are being written
- * anew (drafts.c). So reads must not depend on that size: they all come to this process (direct_io).
+ * anew (file/description.c). So reads must not depend on that size: they all come to this process (direct_io).
  * Since Linux 6.6 such files can still be mapped with MAP_SHARED, if the handshake says so.
  *
  * libfuse 3.14 has no callback for O_TMPFILE. FUSE_TMPFILE has the layout of FUSE_CREATE, with the name

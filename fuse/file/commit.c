@@ -124,7 +124,7 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.mask |= CAIRN_ATTR_EXPIRES;
         attributes.expires_at_us = known->expires_at_us;
     }
-    if (data->changed_us != 0 && clock_is_nodes(data->mount) &&
+    if (data->changed_us != 0 && data->mount->knows_nodes_clock &&
         (data->is_time_shown || data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;

@@ -129,7 +129,7 @@ static inline bool data_rests_on_base(const struct data *data)
            data->changes.kind != DATA_CLEAN && data->changes.kind != DATA_REPLACED;
 }
 
-/* Whether the bytes can be used without data_load. */
+/* Whether the bytes can be used without DATA_LOAD. */
 static inline bool data_is_ready(const struct data *data)
 {
     return data->is_loaded &&

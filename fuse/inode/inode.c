@@ -151,7 +151,7 @@ static struct inode *find_id(const struct inode_table *table, uint64_t id)
 /* --- Life cycle */
 
 /* I2: sets the path from the parent's, also for everything below. `name` may be the inode's own. */
-static void set_path(struct inode_table *table, struct inode *inode, const char *name)
+static void set_path(struct inode *inode, const char *name)
 {
     const struct inode *parent = inode->parent;
     size_t start = parent != NULL && parent->path_size > 0 ? parent->path_size + 1 : 0;
@@ -170,10 +170,7 @@ static void set_path(struct inode_table *table, struct inode *inode, const char 
     LIST_FOR(link, &inode->children)
     {
         struct inode *child = container_of(link, struct inode, sibling);
-        set_path(table, child, child->name);
-    }
-    if (!inode->is_directory && inode->references > 0 && table->moved != NULL) {
-        table->moved(table, inode);
+        set_path(child, child->name);
     }
 }
 
@@ -194,7 +191,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
     if (parent != NULL) {
         list_append(&parent->children, &inode->sibling);
     }
-    set_path(table, inode, name);
+    set_path(inode, name);
     index_add(table, INODE_BY_NUMBER, inode);
     table->count++;
     return inode;
@@ -297,7 +294,7 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
         list_remove(&inode->sibling);
         list_append(&directory->children, &inode->sibling);
         inode->parent = directory;
-        set_path(table, inode, name);
+        set_path(inode, name);
     }
     index_add(table, INODE_BY_NAME, inode);
     free_if_unused(table, former_parent);

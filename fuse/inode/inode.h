@@ -73,8 +73,6 @@ struct inode_table {
     const struct mapping *mapping;
     struct inode *root;
     struct inode *linked; /* the parent of all files with hard links, named by name_path */
-    /* Called after the path of an open file has changed. May be NULL. */
-    void (*moved)(struct inode_table *table, struct inode *inode);
     uint64_t turn; /* counts the names that inodes were given */
     /* Private. */
     struct inode **buckets[INODE_INDEXES];

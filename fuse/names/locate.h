@@ -11,7 +11,7 @@
  * directory may have been away. The bound is for directories whose time is written all the time. */
 enum { LOCATE_REREADS_MAX = 4 };
 
-/* A linked inode, as read by locate_linked. */
+/* A linked inode, as read by op_locate_linked. */
 struct linked {
     struct cairn_meta meta;
     uint64_t device;
@@ -22,7 +22,7 @@ struct linked {
 
 /* Zero it before its first use. It holds nothing between two uses. */
 struct locate {
-    struct linked linked; /* the result of locate_linked */
+    struct linked linked; /* the result of op_locate_linked */
     /* Private. */
     struct mount *mount;
     struct inode *inode;      /* what is sought; a reference */

@@ -16,11 +16,6 @@ uint64_t clock_wall_us(const struct mount *mount)
     return clock_host_us() + (uint64_t)mount->nodes_ahead_us;
 }
 
-bool clock_is_nodes(const struct mount *mount)
-{
-    return mount->knows_nodes_clock;
-}
-
 void mount_note_time(struct mount *mount, uint64_t time_us)
 {
     int64_t ahead_us = (int64_t)(time_us - clock_host_us());

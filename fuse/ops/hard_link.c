@@ -42,7 +42,7 @@ static void link_read(struct op *op, int error)
     if (inode != file && cache_is_granted(file)) {
         revoke_attributes(op->mount, file->number, file->told_until_us);
     }
-    file_view(op->mount, inode, fuse_req_ctx(op->request)->pid, &meta);
+    file_view(inode, fuse_req_ctx(op->request)->pid, &meta);
     reply_entry(op, inode, &meta);
 }
 

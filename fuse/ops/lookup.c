@@ -83,7 +83,7 @@ static void lookup_reply(struct op *op, struct inode *inode)
     memcpy(own->last.name, name->text, sizeof name->text);
     own->refused_hash = 0;
     struct cairn_meta meta = inode->meta;
-    bool has_view = file_view(op->mount, inode, caller, &meta);
+    bool has_view = file_view(inode, caller, &meta);
     /* The reply may revalidate a dentry that another lookup has moved since the request. */
     bool may_have_moved =
         inode->is_directory && inode->lookups > 0 && inode->turn > OP_STATE(struct lookup, op)->turn;

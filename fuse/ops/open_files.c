@@ -26,8 +26,7 @@ bool file_has_unstored_below(const struct mount *mount, const struct inode *dire
     return false;
 }
 
-bool file_view(struct mount *mount, const struct inode *inode, pid_t caller,
-               struct cairn_meta *meta)
+bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
 {
     struct data *data = drafts_or_data(inode, caller);
     bool is_seen = data_is_changed(data) || (data_is_held(data) && data->is_loaded &&
@@ -38,7 +37,7 @@ bool file_view(struct mount *mount, const struct inode *inode, pid_t caller,
     return is_seen;
 }
 
-bool file_defer_attributes(struct mount *mount, struct inode *inode, pid_t caller,
+bool file_defer_attributes(struct inode *inode, pid_t caller,
                            const struct cairn_attributes *attributes)
 {
     struct data *data = drafts_or_data(inode, caller);

@@ -30,10 +30,9 @@ bool repeat_is_due(const struct mount *mount, pid_t thread);
 bool file_is_unstored(const struct inode *inode);
 bool file_has_unstored_below(const struct mount *mount, const struct inode *directory);
 /* Whether the caller sees the open file instead of the record; *meta describes it then. */
-bool file_view(struct mount *mount, const struct inode *inode, pid_t caller,
-               struct cairn_meta *meta);
+bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta);
 /* Whether the file has unstored changes, with which these attributes will now be stored. */
-bool file_defer_attributes(struct mount *mount, struct inode *inode, pid_t caller,
+bool file_defer_attributes(struct inode *inode, pid_t caller,
                            const struct cairn_attributes *attributes);
 
 /* For a lookup: the inode of a new file or a draft that the caller sees under the name, or NULL. */
