@@ -184,6 +184,8 @@ void op_data_progress(struct op *op, struct data *data, op_step step);
 void data_replace(struct data *data);
 /* Makes the data a new, empty file with the inode's record. */
 void data_create(struct data *data, const struct creator *creator);
+/* The creator's descriptors keep their bytes as if the file had been deleted, and close fails. */
+void data_refuse_creator(struct data *data, int error);
 /* The inode of a new file has got its first name. */
 void data_take_name(struct data *data);
 /* The attributes go with the next commit. */

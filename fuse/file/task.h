@@ -54,8 +54,6 @@ void data_succeed(struct data *data, const struct cairn_meta *meta);
 bool data_is_blank(const struct data *data);
 /* A blank file gives way to the record that was stored first. */
 void data_yield(struct data *data, const struct cairn_meta *theirs);
-/* The creator's descriptors keep their bytes as if the file had been deleted, and close fails. */
-void data_refuse_creator(struct data *data, int error);
 /* Whether a new file may continue in the one that was stored first. */
 bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
 /* Starts waiting requests. */

@@ -36,8 +36,7 @@ void op_request_for(struct op *op, void *state, const struct cairn_request *requ
     op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
     int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);
     if (status != 0) {
-        op_end_wait(op);
-        op->answer(op, &(struct cairn_result){ .status = status });
+        op_answered(op, &(struct cairn_result){ .status = status });
     }
 }
 
@@ -61,7 +60,6 @@ void op_transact(struct op *op, const struct cairn_transaction *transaction, op_
     op->outcome = outcome;
     int status = cache_submit_transaction(op->mount->cache, &copy, op_transacted, op);
     if (status != 0) {
-        op_end_wait(op);
-        op->outcome(op, &(struct cairn_outcome){ .status = status });
+        op_transacted(op, &(struct cairn_outcome){ .status = status });
     }
 }

@@ -79,7 +79,7 @@ static void note_in_vain(const struct op *op)
 {
     struct mount *mount = op->mount;
     struct in_vain *last = &mount->in_vain[mount->in_vain_next++ % IN_VAIN_MAX];
-    last->thread = fuse_req_ctx(op->request)->pid;
+    last->thread = op->thread;
     last->ended_us = clock_now_us();
     mount->failed_us = last->ended_us;
     if (mount->silent_us == 0) {
@@ -122,7 +122,7 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     op->mount->ops = op;
     uint64_t now_us = clock_now_us();
     op->started_us = now_us;
-    op->ends_us = now_us + patience_us(op->mount, fuse_req_ctx(request)->pid, now_us);
+    op->ends_us = now_us + patience_us(op->mount, op->thread, now_us);
     fuse_req_interrupt_func(request, op_interrupted, op);
     return op;
 }
@@ -247,19 +247,8 @@ void op_wake(void *arg, int error)
     op->step(op, error);
 }
 
-static void cancel_sleep(struct op *op)
-{
-    op_wake(op, EINTR);
-}
-
-void op_sleep(struct op *op, uint64_t for_us, op_step step)
-{
-    op_wait(op, step, OP_UNTIL_KILLED, cancel_sleep, NULL);
-    op->wake_us = clock_now_us() + for_us;
-    mount_tick_at(op->mount, op->wake_us);
-}
-
-static void leave_queue(struct op *op)
+/* Cancels a sleep, or a wait in a queue. */
+static void cancel_wait(struct op *op)
 {
     if (op->queue != NULL) {
         struct op **link = &op->queue->first;
@@ -272,9 +261,16 @@ static void leave_queue(struct op *op)
     op_wake(op, EINTR);
 }
 
+void op_sleep(struct op *op, uint64_t for_us, op_step step)
+{
+    op_wait(op, step, OP_UNTIL_KILLED, cancel_wait, NULL);
+    op->wake_us = clock_now_us() + for_us;
+    mount_tick_at(op->mount, op->wake_us);
+}
+
 void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, op_step step)
 {
-    op_wait(op, step, until, leave_queue, NULL);
+    op_wait(op, step, until, cancel_wait, NULL);
     struct op **link = &queue->first;
     while (*link != NULL) {
         link = &(*link)->next_queued;
@@ -331,8 +327,7 @@ static void handle_due(struct op *op, uint64_t now_us)
         op->cancel(op);
     } else if (op->until != OP_UNTIL_SIGNAL && op->is_close && now_us < op->started_us + close_us) {
         op->check_us = op->started_us + close_us;
-    } else if (op->until == OP_UNTIL_SIGNAL ||
-               (!op->must_finish && caller_is_dying(fuse_req_ctx(op->request)->pid))) {
+    } else if (op->until == OP_UNTIL_SIGNAL || (!op->must_finish && caller_is_dying(op->thread))) {
         op->check_us = 0;
         op->cancel(op);
     } else {

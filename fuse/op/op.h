@@ -43,6 +43,7 @@ enum op_until {
 struct op {
     struct mount *mount;
     fuse_req_t request;
+    pid_t thread;         /* the caller; 0 if it is in another PID namespace */
     uid_t uid;            /* the caller's */
     op_hook finish;       /* releases the operation's own state; may be NULL */
     bool must_finish;     /* half done: not cancelled when the caller is killed */
@@ -56,7 +57,6 @@ struct op {
     enum op_until until;
     /* Private. */
     struct op *next, **link;
-    pid_t thread;
     bool expects_retry;
     struct op_queue *queue;
     struct op *next_queued;

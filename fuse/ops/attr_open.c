@@ -44,7 +44,7 @@ static void attr_finish(struct op *op)
 static struct attr *attr_start(fuse_req_t request, struct inode *inode, struct fuse_file_info *file)
 {
     struct attr *self = OP_START(struct attr, request, attr_finish);
-    struct data *data = drafts_or_data(inode, fuse_req_ctx(request)->pid);
+    struct data *data = drafts_or_data(inode, self->op.thread);
     self->inode = inode;
     self->description = file != NULL && file->fh != 0 ? description_of(file) : NULL;
     self->data = self->description != NULL ? data_ref(self->description->data)
@@ -68,10 +68,7 @@ static void reply(struct attr *self, bool may_hide_truncation)
         meta.size = inode->data != NULL && inode->data->is_loaded ? data_size(inode->data)
                                                                   : inode->meta.size;
     }
-    struct stat stat;
-    mount_stat(self->op.mount, inode, &meta, &stat);
-    fuse_reply_attr(self->op.request, &stat, 0);
-    op_free(&self->op);
+    reply_attr(&self->op, self->inode, &meta);
 }
 
 /* --- GETATTR */
@@ -82,7 +79,6 @@ static void getattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
     const struct inode *inode = self->inode;
-    pid_t caller = fuse_req_ctx(op->request)->pid;
     bool is_nameless = !inode->is_apart && (inode->is_detached || inode->is_displaced);
     bool may_be_stale = (is_nameless && op->started_us < inode->told_until_us) ||
                         clock_now_us() < inode->stale_until_us;
@@ -91,8 +87,8 @@ static void getattr_reply(struct op *op, int error)
         return;
     }
     bool must_check = may_be_stale && self->description == NULL && !op_is_retry(op, inode->turn) &&
-                      !repeat_is_due(op->mount, caller);
-    enum caller_gave gave = must_check ? caller_gave(caller) : CALLER_GAVE_DESCRIPTOR;
+                      !repeat_is_due(op->mount, op->thread);
+    enum caller_gave gave = must_check ? caller_gave(op->thread) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, getattr_reply);
     } else if (gave == CALLER_OPENS_NAME) {
@@ -192,7 +188,7 @@ static void set_size(struct attr *self)
     bool is_opening = description == NULL && self->size == 0;
     if (is_opening) {
         /* truncate(2) looks the same, but has no close that would store it. */
-        description = description_find_opened(self->inode, fuse_req_ctx(op->request)->pid);
+        description = description_find_opened(self->inode, op->thread);
         if (description != NULL && description->can_read &&
             clock_now_us() > description->opened_us + JUST_OPENED_US) {
             description = NULL;
@@ -240,9 +236,9 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
         return;
     }
     /* The creator of a file that O_EXCL has stored empty is about to write and close it. */
-    bool is_deferred = data_is_changed(data) ||
-                       (data->is_new && data_size(data) == 0 &&
-                        description_find_opened(inode, fuse_req_ctx(request)->pid) != NULL);
+    bool is_deferred =
+        data_is_changed(data) || (data->is_new && data_size(data) == 0 &&
+                                  description_find_opened(inode, self->op.thread) != NULL);
     if (!data_is_dirty(data)) {
         data->writer = self->op.uid;
     }

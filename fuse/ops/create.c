@@ -63,9 +63,7 @@ static void create_stored(struct op *op, int error)
     struct create *self = OP_STATE(struct create, op);
     struct data *data = self->data;
     if (error != 0) {
-        data->is_local = true;
-        data->lost_error = 0;
-        inode_detach(&op->mount->inodes, data->inode);
+        data_refuse_creator(data, 0);
         op_fail(op, error == ESTALE ? ENOENT : error);
         return;
     }

@@ -70,7 +70,6 @@ void lookup_recall(struct op *op, struct name *name, struct name *source)
 
 static void lookup_reply(struct op *op, struct inode *inode)
 {
-    pid_t caller = op->thread;
     const struct name *name = &OP_STATE(struct lookup, op)->name;
     struct last_lookup *own = own_lookups(op);
     if (own->last.name_hash != hash_name(name)) {
@@ -83,7 +82,7 @@ static void lookup_reply(struct op *op, struct inode *inode)
     memcpy(own->last.name, name->text, sizeof name->text);
     own->refused_hash = 0;
     struct cairn_meta meta = inode->meta;
-    bool has_view = file_view(inode, caller, &meta);
+    bool has_view = file_view(inode, op->thread, &meta);
     /* The reply may revalidate a dentry that another lookup has moved since the request. */
     bool may_have_moved =
         inode->is_directory && inode->lookups > 0 && inode->turn > OP_STATE(struct lookup, op)->turn;
@@ -94,8 +93,8 @@ static void lookup_reply(struct op *op, struct inode *inode)
 /* Replies with a file that exists only on this host so far, if there is one. */
 static bool lookup_local(struct lookup *self)
 {
-    struct inode *inode = file_find_local(self->op.mount, self->name.directory, self->name.text,
-                                          fuse_req_ctx(self->op.request)->pid);
+    struct inode *inode =
+        file_find_local(self->op.mount, self->name.directory, self->name.text, self->op.thread);
     if (inode != NULL) {
         lookup_reply(&self->op, inode);
     }
@@ -317,24 +316,19 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
     }
 }
 
-static void forget(struct mount *mount, uint64_t number, uint64_t lookups)
+void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets)
 {
-    struct inode *inode = inode_find(&mount->inodes, number);
-    if (inode != NULL) {
-        inode_forget(&mount->inodes, inode, lookups);
+    struct inode_table *table = &mount_of(request)->inodes;
+    for (size_t i = 0; i < count; i++) {
+        struct inode *inode = inode_find(table, forgets[i].ino);
+        if (inode != NULL) {
+            inode_forget(table, inode, forgets[i].nlookup);
+        }
     }
+    fuse_reply_none(request);
 }
 
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups)
 {
-    forget(mount_of(request), number, lookups);
-    fuse_reply_none(request);
-}
-
-void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets)
-{
-    for (size_t i = 0; i < count; i++) {
-        forget(mount_of(request), forgets[i].ino, forgets[i].nlookup);
-    }
-    fuse_reply_none(request);
+    ops_forget_multi(request, 1, &(struct fuse_forget_data){ number, lookups });
 }

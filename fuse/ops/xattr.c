@@ -123,8 +123,7 @@ static void list_written(struct op *op, struct cairn_result *result)
     int status = result->status;
     if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
         again(self);
-    } else if (status != 0 ||
-               file_defer_attributes(self->file.inode, fuse_req_ctx(op->request)->pid, &number)) {
+    } else if (status != 0 || file_defer_attributes(self->file.inode, op->thread, &number)) {
         op_fail(op, data_errno(status));
     } else if (!self->is_new) {
         op_change_inode(op, &self->file, &number, true, ctime_moved);
@@ -229,7 +228,7 @@ static void begin(struct xattr *self)
     struct op *op = &self->op;
     const struct inode *inode = self->file.inode;
     struct cairn_meta view;
-    if (file_view(inode, fuse_req_ctx(op->request)->pid, &view) &&
+    if (file_view(inode, op->thread, &view) &&
         (file_is_unstored(inode) || inode_is_nameless(inode) ||
          (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
         read_list(self, &view);
