@@ -104,22 +104,33 @@ struct dir {
     void *arg;
 };
 
+/* Returns false, and changes nothing, if no key can have the path. */
+static bool set_path(struct dir *dir, const char *path, size_t path_size)
+{
+    struct mapping_target target;
+    if (mapping_path_to_key(dir->mapping, path, path_size, &target) != 0) {
+        return false;
+    }
+    dir->target = target;
+    dir->prefix_size = mapping_directory_prefix(&dir->target);
+    free(dir->path);
+    dir->path = mem_printf("%.*s", (int)path_size, path);
+    dir->path_size = path_size;
+    return true;
+}
+
 struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const char *path,
-                     size_t path_size, const struct mapping_target *target)
+                     size_t path_size, const struct cairn_snapshot *snapshot)
 {
     struct dir *dir = mem_zalloc(sizeof *dir);
     dir->cairn = cairn;
     dir->mapping = mapping;
-    dir->target = *target;
-    dir->prefix_size = mapping_directory_prefix(&dir->target);
-    dir->path = mem_printf("%.*s", (int)path_size, path);
-    dir->path_size = path_size;
-    return dir;
-}
-
-void dir_use_snapshot(struct dir *dir, const struct cairn_snapshot *snapshot)
-{
     dir->snapshot = snapshot;
+    if (!set_path(dir, path, path_size)) {
+        free(dir);
+        return NULL;
+    }
+    return dir;
 }
 
 static void close_scan(struct dir *dir)
@@ -144,13 +155,11 @@ static void drop_entries(struct dir *dir)
 
 struct dir *dir_open_path(struct cache *cache, const char *path, size_t path_size, bool may_prefetch)
 {
-    struct mapping_target target;
-    if (mapping_path_to_key(cache->mapping, path, path_size, &target) != 0) {
-        return NULL;
+    struct dir *dir = dir_open(cache->cairn, cache->mapping, path, path_size, NULL);
+    if (dir != NULL) {
+        dir->cache = cache_is_enabled(cache) ? cache : NULL;
+        dir->may_prefetch = may_prefetch;
     }
-    struct dir *dir = dir_open(cache->cairn, cache->mapping, path, path_size, &target);
-    dir->cache = cache_is_enabled(cache) ? cache : NULL;
-    dir->may_prefetch = may_prefetch;
     return dir;
 }
 
@@ -212,7 +221,6 @@ void dir_discard(struct dir *dir, uint64_t offset)
     dir->given_count = offset < dir->given_count ? offset : dir->given_count;
     dir->first_offset = dir->given_count;
     hashtab_fini(&dir->skipped);
-    dir->skipped = (struct hashtab){ 0 };
     for (size_t i = 0; i < dir->given_count; i++) {
         hashtab_put(&dir->skipped, dir->given[i], dir);
     }
@@ -220,16 +228,10 @@ void dir_discard(struct dir *dir, uint64_t offset)
 
 bool dir_move(struct dir *dir, const char *path, size_t path_size, uint64_t offset)
 {
-    struct mapping_target target;
     if (span_equal(span_of(path, path_size), span_of(dir->path, dir->path_size)) ||
-        mapping_path_to_key(dir->mapping, path, path_size, &target) != 0) {
+        !set_path(dir, path, path_size)) {
         return false;
     }
-    free(dir->path);
-    dir->path = mem_printf("%.*s", (int)path_size, path);
-    dir->path_size = path_size;
-    dir->target = target;
-    dir->prefix_size = mapping_directory_prefix(&dir->target);
     dir->checkpoint_count = 0; /* their keys have the old prefix */
     dir_discard(dir, offset);
     return true;
@@ -767,7 +769,6 @@ static void restart(struct dir *dir)
         dir->given_count = dir->first_offset; /* after dir_discard */
     } else {
         hashtab_fini(&dir->skipped);
-        dir->skipped = (struct hashtab){ 0 };
         dir->given_count = dir->sought > 0 ? dir->given_count : 0;
         dir->first_offset = checkpoint != NULL ? checkpoint->offset : 0;
     }

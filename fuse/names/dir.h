@@ -20,17 +20,15 @@ struct dir_entry {
     struct cairn_meta meta;
 };
 
-/* Opens a listing of a path (copied) which has to mean a directory; nothing is asked yet. */
+/* Opens a listing of a directory's path (copied); nothing is asked yet. `snapshot` is NULL for the
+ * present, or must outlive the listing. Returns NULL if no key can have the path. */
 struct dir *dir_open(struct cairn *cairn, const struct mapping *mapping, const char *path,
-                     size_t path_size, const struct mapping_target *target);
-/* After dir_open: lists the keys of a snapshot, which must outlive the listing. */
-void dir_use_snapshot(struct dir *dir, const struct cairn_snapshot *snapshot);
+                     size_t path_size, const struct cairn_snapshot *snapshot);
 /* At any time; a callback under way doesn't come any more. */
 void dir_close(struct dir *dir);
 
 /* The same, but answered from the cache where possible, and filling it otherwise. With
- * `may_prefetch`, a listing that belongs to a tree walk reads further directories. Returns NULL if
- * no key can have the path. */
+ * `may_prefetch`, a listing that belongs to a tree walk reads further directories. */
 struct dir *dir_open_path(struct cache *cache, const char *path, size_t path_size, bool may_prefetch);
 
 /* Names that the cluster does not know yet (files being created here) are shown first. Change them

@@ -63,3 +63,14 @@ void op_transact(struct op *op, const struct cairn_transaction *transaction, op_
         op_transacted(op, &(struct cairn_outcome){ .status = status });
     }
 }
+
+static void cancel_seek(struct op *op)
+{
+    dir_cancel(op->awaited);
+}
+
+void op_seek(struct op *op, struct dir *dir, uint64_t offset, op_step step)
+{
+    op_wait(op, step, OP_UNTIL_KILLED, cancel_seek, dir);
+    dir_seek(dir, offset, op_wake, op);
+}

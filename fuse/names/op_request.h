@@ -2,6 +2,7 @@
 #ifndef FUSE_REQUEST_H
 #define FUSE_REQUEST_H
 
+#include "dir.h"
 #include "fuse/op/op.h"
 
 void op_request(struct op *op, const struct cairn_request *request, op_answer answer);
@@ -10,5 +11,7 @@ void op_request_for(struct op *op, void *state, const struct cairn_request *requ
                     op_answer answer);
 /* Cannot be cancelled: a transaction ends by its own timeout. */
 void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome);
+/* dir_seek as a wait of an operation. */
+void op_seek(struct op *op, struct dir *dir, uint64_t offset, op_step step);
 
 #endif

@@ -230,17 +230,11 @@ static void readdir_sought(struct op *op, int error)
     }
 }
 
-static void cancel_seek(struct op *op)
-{
-    dir_cancel(op->awaited);
-}
-
 static void readdir_read(struct readdir *self)
 {
     follow_rename(self);
     self->marker_version = inode_marker_version(self->directory);
-    op_wait(&self->op, readdir_sought, OP_UNTIL_KILLED, cancel_seek, self->dir);
-    dir_seek(self->dir, sought(self), op_wake, &self->op);
+    op_seek(&self->op, self->dir, sought(self), readdir_sought);
 }
 
 /* Files that were created on this host are listed before they are stored. */

@@ -57,19 +57,6 @@ static void count_finish(struct op *op)
     inode_unref(&op->mount->inodes, self->inode);
 }
 
-static void count_cancel(struct op *op)
-{
-    dir_cancel(op->awaited);
-}
-
-static void count_read(struct op *op, int error);
-
-static void count_seek(struct count *self)
-{
-    op_wait(&self->op, count_read, OP_UNTIL_KILLED, count_cancel, self->dir);
-    dir_seek(self->dir, self->offset, op_wake, &self->op);
-}
-
 static void count_read(struct op *op, int error)
 {
     struct count *self = OP_STATE(struct count, op);
@@ -83,7 +70,7 @@ static void count_read(struct op *op, int error)
         self->directories += entry->is_directory && !mount_hides(op->mount, inode, entry->name);
     }
     if (status == -EAGAIN) {
-        count_seek(self);
+        op_seek(op, self->dir, self->offset, count_read);
     } else {
         inode->names = self->directories + 2;
         send_reply(op, inode, inode->has_meta ? &inode->meta : NULL, self->how);
@@ -93,19 +80,19 @@ static void count_read(struct op *op, int error)
 static void reply(struct op *op, struct inode *inode, const struct cairn_meta *meta, unsigned how)
 {
     struct mount *mount = op->mount;
-    struct mapping_target target;
-    fuse_req_t request = op->request;
-    if (!mount->counts_links || !inode->is_directory || inode_path_error(inode) != 0 ||
-        mapping_path_to_key(&mount->mapping, inode->path, inode->path_size, &target) != 0) {
+    bool counts = mount->counts_links && inode->is_directory && inode_path_error(inode) == 0;
+    struct dir *dir =
+        counts ? dir_open_path(mount->cache, inode->path, inode->path_size, false) : NULL;
+    if (dir == NULL) {
         send_reply(op, inode, meta, how);
         return;
     }
-    struct count *self = OP_START(struct count, request, count_finish);
+    struct count *self = OP_START(struct count, op->request, count_finish);
     self->inode = inode_ref(inode);
     self->how = how;
-    self->dir = dir_open_path(mount->cache, inode->path, inode->path_size, false);
+    self->dir = dir;
     op_free(op);
-    count_seek(self);
+    op_seek(&self->op, self->dir, 0, count_read);
 }
 
 void reply_entry(struct op *op, struct inode *inode, const struct cairn_meta *meta)

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir.h"
+#include "fuse/names/op_request.h"
 #include "fuse/ops/handlers.h"
 #include "past_handlers.h"
 #include "past_names.h"
@@ -63,12 +64,9 @@ static void opendir_checked(struct op *op, int error)
     struct past_listing *listing = calloc(1, sizeof *listing);
     CHECK(listing != NULL);
     if (inode->kind == PAST_DIRECTORY) {
-        struct mapping_target target;
-        int status = mapping_path_to_key(&mount->mapping, inode->path, inode->path_size, &target);
-        CHECK(status == 0);
         listing->dir =
-            dir_open(mount->cairn, &mount->mapping, inode->path, inode->path_size, &target);
-        dir_use_snapshot(listing->dir, inode->snapshot);
+            dir_open(mount->cairn, &mount->mapping, inode->path, inode->path_size, inode->snapshot);
+        CHECK(listing->dir != NULL);
         past_pin_open(mount->past, &listing->pin, inode);
     }
     self->file.fh = (uintptr_t)listing;
@@ -212,16 +210,10 @@ static void reply_records(struct op *op, int error)
     }
 }
 
-static void cancel_seek(struct op *op)
-{
-    dir_cancel(op->awaited);
-}
-
 static void seek(struct op *op)
 {
     struct past_readdir *self = readdir_of(op);
-    op_wait(op, reply_records, OP_UNTIL_KILLED, cancel_seek, self->listing->dir);
-    dir_seek(self->listing->dir, self->offset < DOTS ? 0 : self->offset - DOTS, op_wake, op);
+    op_seek(op, self->listing->dir, self->offset < DOTS ? 0 : self->offset - DOTS, reply_records);
 }
 
 /* --- Snapshots, files and versions */

@@ -66,10 +66,9 @@ static void put(struct world *world, const char *key)
 
 static void open_dir(struct world *world, const char *path)
 {
-    struct mapping_target target;
     dir_close(world->dir);
-    assert_int_equal(mapping_path_to_key(&everything, path, strlen(path), &target), 0);
-    world->dir = dir_open(world->cairn, &everything, path, strlen(path), &target);
+    world->dir = dir_open(world->cairn, &everything, path, strlen(path), NULL);
+    assert_non_null(world->dir);
 }
 
 static void sought(void *arg, int error)
@@ -216,11 +215,10 @@ static void test_a_prefix_mount(void **state)
 {
     struct world *world = *state;
     struct mapping mapping = { .prefix = "users/", .prefix_size = 6 };
-    struct mapping_target target;
     put(world, "users"), put(world, "users/1"), put(world, "users/2/x"), put(world, "usersx");
     put_sized(world, "users/", 6, true);
-    assert_int_equal(mapping_path_to_key(&mapping, "", 0, &target), 0);
-    world->dir = dir_open(world->cairn, &mapping, "", 0, &target);
+    world->dir = dir_open(world->cairn, &mapping, "", 0, NULL);
+    assert_non_null(world->dir);
     list(world);
     assert_int_equal(world->count, 2);
     assert_string_equal(world->names[0], "1");
