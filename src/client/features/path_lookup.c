@@ -33,7 +33,7 @@ struct core_lookup {
     struct cairn_look result;
     uint64_t groups[GROUP_WORDS]; /* bitmap of the groups that the responses cover */
     size_t key_size;
-    uint8_t key[LIMIT_KEY_BYTES];
+    uint8_t key[LIMIT_KEY_BYTES]; /* with a slash behind it, which makes the marker's key */
     size_t part_count, waiting;
     struct lookup_part {
         struct question question;
@@ -78,11 +78,9 @@ static bool is_covered(const struct core_lookup *lookup, size_t partition)
 static bool is_certain(const struct core_lookup *lookup)
 {
     const struct topology *topology = lookup->core->topology;
-    uint8_t marker[LIMIT_KEY_BYTES + 1];
-    memcpy(marker, lookup->key, lookup->key_size);
-    marker[lookup->key_size] = '/';
+    struct span marker = span_of(lookup->key, lookup->key_size + 1);
     if (!is_covered(lookup, topology_locate(topology, span_of(lookup->key, lookup->key_size))) ||
-        !is_covered(lookup, topology_locate(topology, span_of(marker, lookup->key_size + 1)))) {
+        !is_covered(lookup, topology_locate(topology, marker))) {
         return false;
     }
     size_t at = 1;
@@ -114,10 +112,8 @@ static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *resp
     if (response->marker) {
         result->has_marker = true;
         exchange_take_meta(response->marker, &result->marker);
-        uint8_t marker[LIMIT_KEY_BYTES + 1];
-        memcpy(marker, lookup->key, lookup->key_size);
-        marker[lookup->key_size] = '/';
-        tickets_note_meta(lookup->core, span_of(marker, lookup->key_size + 1), response->marker, 0);
+        struct span marker = span_of(lookup->key, lookup->key_size + 1);
+        tickets_note_meta(lookup->core, marker, response->marker, 0);
     }
 }
 
@@ -186,6 +182,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
     lookup->timer.fire = lookup_timer_fired;
     lookup->key_size = key.size;
     memcpy(lookup->key, key.data, key.size);
+    lookup->key[key.size] = '/';
     list_append(&core->looks, &lookup->node);
     timer_set(core, &lookup->timer, core->now_us + PATIENCE_US);
     lookup->waiting = count + 1; /* one extra, because question_ask may report a failure at once */
