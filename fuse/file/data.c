@@ -127,15 +127,14 @@ struct data *data_next(const struct inode *inode, const struct data *previous)
     return previous == NULL || previous == inode->data ? inode->drafts : previous->next_draft;
 }
 
-void data_visit_all(struct mount *mount, void (*visit)(struct data *data, uint64_t now_us),
-                    uint64_t now_us)
+void data_visit_all(struct mount *mount, void (*visit)(struct data *data))
 {
     struct list *all = &mount->pool.all;
     struct data *previous = NULL;
     for (struct list *link = all->next; link != all; link = link->next) {
         struct data *data = data_ref(container_of(link, struct data, link));
         data_close(previous);
-        visit(data, now_us);
+        visit(data);
         previous = data;
     }
     data_close(previous);

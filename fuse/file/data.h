@@ -96,8 +96,7 @@ void data_close(struct data *data);
 /* Visits inode->data and then the drafts. Start with NULL; NULL is the end. */
 struct data *data_next(const struct inode *inode, const struct data *previous);
 /* Visits all open files. The visitor may close any of them. */
-void data_visit_all(struct mount *mount, void (*visit)(struct data *data, uint64_t now_us),
-                    uint64_t now_us);
+void data_visit_all(struct mount *mount, void (*visit)(struct data *data));
 
 static inline uint64_t data_size(const struct data *data)
 {

@@ -61,11 +61,6 @@ void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op
     }
 }
 
-static void pump(struct data *data, uint64_t now_us)
-{
-    data_pump(data);
-}
-
 void file_resume(struct mount *mount, struct file_pause *pause)
 {
     if (pause->inode != NULL) {
@@ -73,6 +68,6 @@ void file_resume(struct mount *mount, struct file_pause *pause)
         data_close(pause->data);
         inode_unref(&mount->inodes, pause->inode);
         *pause = (struct file_pause){ 0 };
-        data_visit_all(mount, pump, 0);
+        data_visit_all(mount, data_pump);
     }
 }

@@ -95,9 +95,10 @@ static void start_check(struct data *data)
                  checked, check);
 }
 
-static void commit_if_due(struct data *data, uint64_t now_us)
+static void commit_if_due(struct data *data)
 {
     struct data_pool *pool = &data->mount->pool;
+    uint64_t now_us = clock_now_us();
     uint64_t resume_us = data->task != NULL ? data->task->yields_until_us : 0;
     if (resume_us > now_us) {
         pool->due_us = resume_us < pool->due_us ? resume_us : pool->due_us;
@@ -114,7 +115,7 @@ static void commit_if_due(struct data *data, uint64_t now_us)
     }
 }
 
-static void check_if_named(struct data *data, uint64_t now_us)
+static void check_if_named(struct data *data)
 {
     writeback_note_open(data->mount);
     if (!data->is_local && !data_is_current(data)) {
@@ -127,17 +128,17 @@ void writeback_tick(struct mount *mount, uint64_t now_us)
     struct data_pool *pool = &mount->pool;
     if (now_us >= pool->due_us) {
         pool->due_us = UINT64_MAX;
-        data_visit_all(mount, commit_if_due, now_us);
+        data_visit_all(mount, commit_if_due);
     }
     if (pool->check_us != 0 && now_us >= pool->check_us) {
         pool->check_us = 0;
-        data_visit_all(mount, check_if_named, now_us);
+        data_visit_all(mount, check_if_named);
     }
     mount_tick_at(mount, pool->due_us);
     mount_tick_at(mount, pool->check_us != 0 ? pool->check_us : UINT64_MAX);
 }
 
-static void commit_if_dirty(struct data *data, uint64_t now_us)
+static void commit_if_dirty(struct data *data)
 {
     if (data_can_be_stored(data)) {
         writeback_start(data);
@@ -147,7 +148,7 @@ static void commit_if_dirty(struct data *data, uint64_t now_us)
 bool writeback_finish(struct mount *mount)
 {
     if (mount->pool.background_count == 0) {
-        data_visit_all(mount, commit_if_dirty, 0);
+        data_visit_all(mount, commit_if_dirty);
     }
     return mount->pool.background_count > 0;
 }

@@ -554,7 +554,7 @@ void lock_release(const struct fuse_file_info *file)
     data_request(data, DATA_COMMIT, release_last, last);
 }
 
-static void drop_if_lock_lost(struct data *data, uint64_t now_us)
+static void drop_if_lock_lost(struct data *data)
 {
     data->is_conflicted |= data_is_dirty(data) && description_has_lost_lock(data);
 }
@@ -567,6 +567,6 @@ void lock_tick(struct mount *mount, uint64_t now_us)
     mount_tick_at(mount, locks_tick(mount->locks, now_us));
     if (mount->lock_generation != locks_generation(mount->locks)) {
         mount->lock_generation = locks_generation(mount->locks);
-        data_visit_all(mount, drop_if_lock_lost, now_us);
+        data_visit_all(mount, drop_if_lock_lost);
     }
 }
