@@ -24,11 +24,10 @@
 #include "task.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "description.h"
-#include "fuse/inode/known.h"
+#include "fuse/op/clock.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
 

@@ -25,7 +25,6 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
-#include "fuse/op/errors.h"
 #include "pause.h"
 #include "writeback.h"
 

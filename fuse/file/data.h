@@ -10,7 +10,6 @@
 #include "creator.h"
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
-#include "data_pool.h"
 #include "ranges.h"
 
 /* How the bytes differ from the base, the version that was read or stored last. This decides what

@@ -15,7 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"

@@ -6,7 +6,6 @@
  * Open files are also located once a minute, because a forwarding note lasts only ten. */
 #include "writeback.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,7 +1,6 @@
 #include "known.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"

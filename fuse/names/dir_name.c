@@ -5,10 +5,9 @@
 #include "dir_name.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "fuse/inode/known.h"
+#include "fuse/op/clock.h"
 #include "fuse/inode/meta.h"
 #include "name_cache.h"
 

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fuse/state.h"
 
 enum { RENAME_WRITES_MAX = 3 };
 

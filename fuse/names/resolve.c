@@ -12,9 +12,7 @@
 #include "resolve.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "cache_private.h"
 #include "fuse/inode/meta.h"

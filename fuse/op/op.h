@@ -24,9 +24,6 @@
 #include "fuse/sys/host.h"
 #include "fuse/state.h"
 
-struct mount;
-struct op;
-
 /* `error` is 0 or an errno. */
 typedef void (*op_step)(struct op *op, int error);
 typedef void (*op_answer)(struct op *op, struct cairn_result *result);

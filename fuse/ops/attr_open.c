@@ -5,8 +5,7 @@
 #include <errno.h>
 
 #include "fuse/file/description.h"
-#include "fuse/inode/known.h"
-#include "fuse/inode/meta.h"
+#include "fuse/op/clock.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"
 #include "fuse/sys/caller.h"

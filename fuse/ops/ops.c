@@ -1,11 +1,9 @@
 /* The table of handlers, and the features that the mount agrees with the kernel. */
-#include "fuse/op/op.h"
 #include "fuse/ops/tick.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 
 #include "handlers.h"
 

@@ -9,7 +9,6 @@
  * The kernel's offset of an entry is that of its successor: 1 for ".", 2 for "..", and the
  * directory's own entries follow. */
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
