@@ -173,4 +173,7 @@ for my $more (1 .. 3) {
 sh('rmdir a/more*');
 is((run_command(['find', $counting->path('a'), '-type', 'd', '-links', '2', '-printf', '%P '], timeout => 20))[1] =~ s/ $//r, 'b/d new', 'find sees them, too');
 
+is(sh('touch .cairn-links-backup && ln .cairn-links-backup z && ls -A | grep cairn-links'), ".cairn-links-backup\n",
+    'a listing hides the linked inodes, but not a name that begins like their directory');
+
 done_testing;

@@ -155,9 +155,10 @@ static void add_entry(struct readdir *self, const struct dir_entry *listed)
 
 bool mount_hides(const struct mount *mount, const struct inode *directory, const char *name)
 {
+    struct span links = span_of(CAIRN_NAMES_FOLDER, strlen(CAIRN_NAMES_FOLDER) - 1); /* no slash */
     return mount_is_top(mount, directory) &&
            (strcmp(name, LOCKS_FOLDER) == 0 || strcmp(name, XATTRS_FOLDER) == 0 ||
-            strncmp(name, CAIRN_NAMES_FOLDER, strlen(CAIRN_NAMES_FOLDER) - 1) == 0);
+            span_equal(span_of_string(name), links));
 }
 
 static void readdir_read(struct readdir *self);
