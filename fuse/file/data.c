@@ -516,9 +516,8 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
 /* Returns why the file cannot be changed up to this size now, or 0. */
 static int prepare_change(struct data *data, uint64_t size)
 {
-    CHECK(data->is_loaded); /* I3 */
-    if (data->is_conflicted) {
-        return ESTALE;
+    if (data->is_conflicted || !data->is_loaded) {
+        return ESTALE; /* its changes may have been abandoned while the caller waited (I3) */
     }
     if (size > data_bytes_max(data->mount)) {
         return EFBIG;

@@ -223,9 +223,6 @@ static void write_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
     struct data *data = self->data;
-    if (error == 0 && !data->is_loaded) {
-        error = ESTALE; /* its changes were abandoned meanwhile */
-    }
     if (error == 0) {
         error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
     }

@@ -244,6 +244,23 @@ static void test_a_replacement_that_does_not_fit_replaces_nothing(void **state)
     assert_bytes(world->data, "old");
 }
 
+/* A change that got EAGAIN is repeated later, when another open may have dropped the bytes. */
+static void test_a_change_of_abandoned_data_is_refused(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "k", "old");
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
+    assert_int_equal(write_text(world, 0, "new"), 0);
+    put(world->other, "k", "other");
+    assert_int_equal(commit(world), ESTALE);
+    data_abandon(world->data);
+    assert_int_equal(data_resize(world->data, 2, DATA_EDITED), ESTALE);
+    assert_int_equal(write_text(world, 0, "x"), ESTALE);
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "k", "other");
+}
+
 static void test_files_beyond_the_budget_are_spilled(void **state)
 {
     struct world *world = *state;
@@ -1064,6 +1081,7 @@ int main(void)
         TEST(test_holes_are_zero),
         TEST(test_a_file_has_a_greatest_size),
         TEST(test_a_replacement_that_does_not_fit_replaces_nothing),
+        TEST(test_a_change_of_abandoned_data_is_refused),
         TEST(test_files_beyond_the_budget_are_spilled),
         TEST(test_a_created_file_is_stored_empty),
         TEST(test_an_untouched_created_file_erases_nothing),
