@@ -27,6 +27,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/name.h"
 #include "fuse/sys/host.h"
 #include "meta.h"
 #include "revoke.h"
@@ -453,10 +454,25 @@ void inode_rebind(struct inode_table *table, struct inode *inode, const struct c
     inode_note(inode, meta);
 }
 
+/* An open file may have read its key after that had become a hard link. Such a version is higher
+ * than that of any file which takes the key later, and than those under the linked inode's key. */
+static bool is_older(const struct cairn_meta *meta, const struct inode *inode)
+{
+    const struct cairn_meta *known = &inode->meta;
+    if (meta == NULL || meta->version == 0) {
+        return false;
+    }
+    if (name_is_version_at_link(meta->version) && inode->path_size > 0 && inode->path[0] == '/') {
+        return true; /* it was read under the former key */
+    }
+    return meta->version < known->version &&
+           (!name_is_version_at_link(known->version) || meta->id == known->id);
+}
+
 void inode_note(struct inode *inode, const struct cairn_meta *meta)
 {
     inode->noted_us = clock_now_us();
-    if (meta != NULL && meta->version != 0 && meta->version < inode->meta.version) {
+    if (is_older(meta, inode)) {
         return;
     }
     if (meta != NULL && inode->modified_us != 0 && meta_sets_time(&inode->meta, meta)) {
@@ -488,8 +504,7 @@ struct inode *inode_match(struct inode_table *table, struct inode *directory, co
     } else if (named != NULL) {
         inode_displace(table, named);
     }
-    if (inode != NULL &&
-        (meta == NULL || meta->version == 0 || meta->version >= inode->meta.version)) {
+    if (inode != NULL && !is_older(meta, inode)) {
         inode_rebind(table, inode, meta);
     }
     return inode;

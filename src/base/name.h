@@ -12,13 +12,26 @@
  * A write to a hard link is intended for the inode, unless it has a condition on the link's own
  * version, which is marked by adding NAME_VERSION. Nodes refuse all other writes to a hard link
  * with ERR_LINKED. So a client that does not support hard links, or does not know that this key is
- * one, cannot destroy it. */
+ * one, cannot destroy it.
+ *
+ * A version is unique only within one record, and a key can show the versions of several: its own,
+ * and those of each inode that it links to. So clients add an offset to the version of an inode
+ * that they reach through a link, and subtract it from a condition. The offset depends on NUMBER:
+ *
+ *   below 2^52     a stored version (docs/internals/decisions.md says why it stays there)
+ *   below 2^53     an inode's version at a link; it is still exact as a double
+ *   from 2^63      a link's own version
+ *
+ * Versions of two inodes are equal at their links with a probability of 2^-48. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 
 #include "base/attributes.h"
+#include "base/hash.h"
 
 #define NAME_VERSION (1ull << 63)
+#define NAME_OFFSET_MIN (1ull << 52)
+#define NAME_NO_VERSION (1ull << 62) /* no record has it */
 
 enum {
     NAME_MODE = 0150000, /* a file type that stat(2) does not use */
@@ -29,6 +42,33 @@ enum {
 static inline bool attributes_are_name(const struct attributes *attributes)
 {
     return (attributes->mode & NAME_MODE_MASK) == NAME_MODE && (attributes->mask & ATTRIBUTE_MODE);
+}
+
+static inline uint64_t name_offset(uint64_t number)
+{
+    return NAME_OFFSET_MIN + (hash_u64(number) >> 16);
+}
+
+/* Returns what the links of inode `number` show for its stored version. 0 (absent) stays 0. */
+static inline uint64_t name_version_at_link(uint64_t number, uint64_t stored)
+{
+    return stored != 0 ? stored + name_offset(number) : 0;
+}
+
+/* Returns whether the version was obtained through a hard link. */
+static inline bool name_is_version_at_link(uint64_t version)
+{
+    return version >= NAME_OFFSET_MIN && version < NAME_NO_VERSION;
+}
+
+/* The inverse of name_version_at_link. The version of another record gives one that the inode does
+ * not have. */
+static inline uint64_t name_version_at_inode(uint64_t number, uint64_t shown)
+{
+    uint64_t offset = name_offset(number);
+    return shown == 0                                  ? 0
+           : shown > offset && shown < NAME_NO_VERSION ? shown - offset
+                                                       : NAME_NO_VERSION;
 }
 
 #endif

@@ -29,6 +29,7 @@
 #include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
+#include "client/features/names.h"
 
 enum {
     AHEAD_CELLS = 6,     /* read ahead during sequential reads */
@@ -664,6 +665,10 @@ static void published(void *arg, struct cairn_result *result)
 {
     struct core_content *content = arg;
     content->is_publishing = false;
+    if (content->inode_key.size > 0) {
+        result->meta.version =
+            name_version_at_link(name_read_number(target(content)), result->meta.version);
+    }
     if (result->status == 0) {
         content->has_base = true;
         content->base_sum = content->sent_sum;
@@ -753,6 +758,9 @@ static void publish(struct core_content *content)
     request.key_size = target(content).size;
     if (content->inode_key.size > 0 && request.condition == CAIRN_ALWAYS) {
         request.condition = CAIRN_IF_PRESENT; /* do not recreate an inode whose last link is gone */
+    }
+    if (content->inode_key.size > 0) {
+        request.version = name_version_at_inode(name_read_number(target(content)), request.version);
     }
     request.ancestors = (const uint64_t *)(const void *)content->ancestors.data;
     request.ancestor_count = content->ancestors.size / ANCESTOR_BYTES;

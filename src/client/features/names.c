@@ -21,6 +21,8 @@
  * N1  The link count of an inode equals the number of links that refer to it. Every transaction
  *     that creates or removes a link updates the count, with the writes of cairn_link_writes.
  * N2  No inode exists without a link.
+ * N3  Every version that passes through a link, in a result or in a condition, is converted
+ *     (base/name.h). So it matches only the inode that it came from, and only through a link.
  *
  * call.c and transport/exchange.c start following with names_follow. The operation owns that state,
  * and names_abandon frees it. A write that would give the inode an expiry or turn it into a link
@@ -63,6 +65,11 @@ void cairn_content_key(const struct cairn_meta *name, char *key)
 void cairn_names_key(const struct cairn_meta *name, char *key)
 {
     memcpy(key, name_key_of(name_number(name), NAME_COUNT).text, CAIRN_CONTENT_KEY_BYTES);
+}
+
+uint64_t cairn_content_version(const struct cairn_meta *name, uint64_t version)
+{
+    return name_version_at_inode(name_number(name), version);
 }
 
 uint64_t cairn_link_count(const struct cairn_result *result)
@@ -175,6 +182,8 @@ static void submit(struct following *following, struct span key, enum cairn_cond
     if (span_equal(key, operation->key)) {
         request.ancestors = (const uint64_t *)(const void *)operation->ancestors.data;
         request.ancestor_count = operation->ancestors.size / ANCESTOR_BYTES;
+    } else {
+        request.version = cairn_content_version(&following->name, operation->version);
     }
     request.attributes.form = operation->is_write ? 0 : request.attributes.form;
     if (operation_reads_snapshot(operation)) {
@@ -260,6 +269,8 @@ static void on_read(void *arg, struct cairn_result *result)
         struct name_key key = name_key_of(name_number(&following->name), "");
         result->meta.id = meta_file_id(span_of_string(key.text), &result->meta);
     }
+    result->meta.version =
+        name_version_at_link(name_number(&following->name), result->meta.version);
     bool is_answer = result->status == 0 || result->status == ERR_NOT_FOUND;
     if (!is_answer || consistency == CAIRN_STALE || operation_reads_snapshot(following->operation)) {
         adopt(following, result);
@@ -290,6 +301,8 @@ static void on_written(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
     following->request = 0;
+    result->meta.version =
+        name_version_at_link(name_number(&following->name), result->meta.version);
     bool is_gone = result->status == ERR_NOT_FOUND ||
                    (result->status == ERR_CONDITION_FAILED && result->meta.version == 0);
     if (is_gone) {
@@ -357,7 +370,8 @@ static void on_counted(void *arg, struct cairn_result *result)
     struct cairn_check check = { .key = content.text,
                                  .key_size = strlen(content.text),
                                  .condition = (enum cairn_condition)operation->condition,
-                                 .version = operation->version,
+                                 .version =
+                                     cairn_content_version(&following->name, operation->version),
                                  .id = operation->id };
     struct cairn_request writes[3] = { { .verb = CAIRN_DELETE,
                                          .key = operation->key.data,

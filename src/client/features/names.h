@@ -34,6 +34,9 @@ struct span txn_names_batch(const struct txn_names *names);
 /* Returns whether item `failed` has a condition that the rewrite added, not one of the caller's. If
  * so, the links have changed and must be resolved again. */
 bool txn_names_is_ours(const struct txn_names *names, size_t failed);
+/* Given the version that a commit has stored, returns the one that all written keys show, or 0 if
+ * they differ. */
+uint64_t txn_names_version(const struct txn_names *names, uint64_t stored);
 /* May be called at any time. Accepts NULL. */
 void txn_names_free(struct txn_names *names);
 

@@ -337,7 +337,8 @@ static void on_tried(void *arg, struct cairn_result *result)
     if (find_names(txn, status, result->meta.size & UINT32_MAX)) {
         return;
     }
-    txn->outcome.version = status == 0 ? result->meta.version : 0;
+    uint64_t version = status == 0 ? result->meta.version : 0;
+    txn->outcome.version = txn->names ? txn_names_version(txn->names, version) : version;
     txn->outcome.commit = call_mark(txn->core, txn->request).commit;
     txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED && status != ERR_MOVED ? 0
                           : txn->stage ? stage_item(txn->stage, result->meta.size)

@@ -2,7 +2,7 @@
  * as the caller wrote it, and most involve no links. If it is refused with ERR_LINKED, this file
  * finds out which keys are links and replaces their items:
  *
- *   a condition        is checked on the linked inode
+ *   a condition        is checked on the linked inode; a version is converted (names.c, N3)
  *   a put or setattr   is applied to the inode, on condition that it exists
  *   a delete           removes the link, and lowers the link count or deletes the inode
  *
@@ -103,6 +103,9 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
     bool has_condition = has_inode_condition(from);
     if (from->kind == BATCH_DELETE && from->fence != 0) {
         return ERR_LINKED; /* as for a delete outside a transaction */
+    }
+    if (from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE) {
+        item.version = cairn_content_version(&named->name, from->version);
     }
     if (from->kind == BATCH_DELETE) {
         names->items[find_same(names, index, false)].deleted++;
@@ -327,6 +330,23 @@ struct span txn_names_batch(const struct txn_names *names)
 bool txn_names_is_ours(const struct txn_names *names, size_t failed)
 {
     return failed >= names->count || names->items[failed].is_ours;
+}
+
+uint64_t txn_names_version(const struct txn_names *names, uint64_t stored)
+{
+    struct batch_item item;
+    uint64_t common = stored;
+    size_t index = 0, written = 0;
+    for (struct span rest = names->batch; batch_next(&rest, &item); index++) {
+        const struct named_item *named = &names->items[index];
+        if (item.kind == BATCH_PUT || item.kind == BATCH_SETATTR) {
+            uint64_t shown = named->is_written
+                                 ? name_version_at_link(name_number(&named->name), stored)
+                                 : stored;
+            common = written++ == 0 || shown == common ? shown : 0;
+        }
+    }
+    return common;
 }
 
 void txn_names_free(struct txn_names *names)
