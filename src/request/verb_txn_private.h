@@ -100,9 +100,9 @@ void txn_end_own(struct request *request);
 void txn_note_commit(struct request *request, struct span commit);
 /* These build an abort or a settle command, and return NULL if out of memory.
  *
- * `client_time` is the transaction's, or 0 if the caller's partition holds one of its locks. In
- * that case home is sure to remember a commit. Other callers get ERR_LATE if the transaction is so
- * old that home may have forgotten it. */
+ * `client_time` is the transaction's or a later one. Home remembers the abort until a decision with
+ * that time is too late. It answers ERR_LATE if the transaction is so old that it may have been
+ * forgotten. If the caller's partition holds one of its locks, that means it has not committed. */
 struct blob *txn_make_abort(const struct request *request, const struct txn_id *id,
                             uint64_t client_time);
 struct blob *txn_make_settle(const struct request *request, const struct txn_id *ids, size_t count,

@@ -47,8 +47,12 @@ static void home_answered(struct request *request)
     txn_go_on(request);
 }
 
-static void ask_home(struct requests *requests, uint32_t group, const struct txn_prepared *prepared)
+/* Home must remember the abort until the transaction is too late to commit. That depends on its
+ * client's time, which may be far ahead of all logs if the client has it from a wrong clock. */
+static void ask_home(struct requests *requests, struct replica *replica,
+                     const struct txn_prepared *prepared)
 {
+    uint64_t client_time = store_client_time_bound(replica_store(replica), prepared->id.session);
     struct request *request = txn_begin_own(requests, TRY_MS, 2);
     if (!request) {
         return;
@@ -56,10 +60,10 @@ static void ask_home(struct requests *requests, uint32_t group, const struct txn
     struct txn *txn = request->txn;
     txn->id = prepared->id;
     txn->steps[0].group = prepared->home;
-    txn->steps[1].group = group;
+    txn->steps[1].group = replica_group(replica);
     txn->next = home_answered;
     requests->host.counters->txns_resolved++;
-    txn_step_begin(request, &txn->steps[0], txn_make_abort(request, &txn->id, 0));
+    txn_step_begin(request, &txn->steps[0], txn_make_abort(request, &txn->id, client_time));
     txn_go_on(request);
 }
 
@@ -150,7 +154,7 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
     {
         struct txn_prepared *prepared = container_of(link, struct txn_prepared, link);
         if (is_due(&prepared->seen_ms, now_ms, is_primary, lock_ms(prepared, partition_count))) {
-            ask_home(requests, group, prepared);
+            ask_home(requests, replica, prepared);
         }
     }
     LIST_FOR(link, &txns->decisions)

@@ -13,7 +13,8 @@
  *       is forgotten only when any retry of its numbers is too late by SESSION_RETRY_US. Its last
  *       use is therefore the later of the entry's time and the client's: a client may have its time
  *       from a node whose clock is far ahead of the primary's, and the log's time may leap there
- *       under the next primary.
+ *       under the next primary. From LEVEL_0_2 a command that the session answers also extends it
+ *       to the client's time, because the answer may be that of an abort without that time.
  *   I4  Made-up client times cannot fill the table for ever: a full table forgets the sessions that
  *       are more than SESSION_AHEAD_US ahead of the log. Only then is I3 given up for them. Entries
  *       below LEVEL_0_2 instead cap the client's time there, as older nodes do.
@@ -323,6 +324,30 @@ static bool is_late(const struct command *command)
            command->time - command->client_time > hlc_from_us(SESSION_RETRY_US);
 }
 
+/* Puts the session where I2 wants it: at the end, nearly always. */
+static void use(struct session_table *table, struct session *session, uint64_t time)
+{
+    session->last_time = time > session->last_time ? time : session->last_time;
+    list_remove(&session->by_use);
+    struct list *after = table->by_use.prev;
+    while (after != &table->by_use &&
+           container_of(after, struct session, by_use)->last_time > session->last_time) {
+        after = after->prev;
+    }
+    list_append(after->next, &session->by_use);
+}
+
+/* I3 */
+static void keep_answer(struct session_table *table, struct session *session,
+                        const struct command *command)
+{
+    if (session && command->feature_level >= LEVEL_0_2 &&
+        command->client_time > session->last_time) {
+        use(table, session, command->client_time);
+        mark_dirty(table, session);
+    }
+}
+
 int session_admit(struct session_table *table, const struct command *command,
                   struct session_result *known)
 {
@@ -331,9 +356,11 @@ int session_admit(struct session_table *table, const struct command *command,
     struct session_result *result = session ? find_result(session, command->number) : NULL;
     if (result) {
         *known = *result;
+        keep_answer(table, session, command);
         return 1;
     }
     if (command->number < command->lowest || (session && command->number < session->lowest)) {
+        keep_answer(table, session, command);
         return ERR_UNKNOWN_OUTCOME;
     }
     if (is_late(command)) {
@@ -357,6 +384,12 @@ bool session_recall(struct session_table *table, struct session_id id, uint64_t 
     return result != NULL;
 }
 
+uint64_t session_last_use(struct session_table *table, struct session_id id)
+{
+    const struct session *session = find(table, id);
+    return session ? session->last_time : 0;
+}
+
 /* reserve_result made room. */
 static void insert_result(struct session *session, const struct session_result *result)
 {
@@ -376,19 +409,6 @@ static uint64_t last_use(const struct command *command)
                           : command->time + hlc_from_us(SESSION_AHEAD_US);
     uint64_t client_time = command->client_time < latest ? command->client_time : latest;
     return command->time > client_time ? command->time : client_time;
-}
-
-/* Puts the session where I2 wants it: at the end, nearly always. */
-static void use(struct session_table *table, struct session *session, uint64_t time)
-{
-    session->last_time = time > session->last_time ? time : session->last_time;
-    list_remove(&session->by_use);
-    struct list *after = table->by_use.prev;
-    while (after != &table->by_use &&
-           container_of(after, struct session, by_use)->last_time > session->last_time) {
-        after = after->prev;
-    }
-    list_append(after->next, &session->by_use);
 }
 
 void session_record(struct session_table *table, const struct command *command,

@@ -66,6 +66,8 @@ int session_admit(struct session_table *table, const struct command *command,
 /* What the write of that number was answered; changes nothing. False: it is not remembered. */
 bool session_recall(struct session_table *table, struct session_id id, uint64_t number,
                     struct session_result *known);
+/* Returns the time from which the session's SESSION_KEEP_US count, or 0 if it is not known. */
+uint64_t session_last_use(struct session_table *table, struct session_id id);
 /* Remembers the result of an admitted command; needs no memory after session_reserve. */
 void session_record(struct session_table *table, const struct command *command,
                     const struct session_result *result);

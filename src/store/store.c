@@ -875,6 +875,12 @@ bool store_recall(struct store_replica *replica, struct session_id id, uint64_t 
     return is_known;
 }
 
+uint64_t store_client_time_bound(struct store_replica *replica, struct session_id id)
+{
+    uint64_t last_use = session_last_use(replica->sessions, id);
+    return last_use > replica->time ? last_use : replica->time;
+}
+
 /* Has the command's session anything to say? True: *result is the answer, nothing is to be
  * applied. */
 static bool answer_from_session(struct store_replica *replica, const struct command *command,

@@ -139,6 +139,9 @@ struct store_result {
 };
 /* What a write of that session and number was answered, if it is applied here and remembered. */
 bool store_recall(struct store_replica *replica, struct session_id id, uint64_t number, struct store_result *out);
+/* Returns a time that is not before the client_time of any write of the session that was applied
+ * here. */
+uint64_t store_client_time_bound(struct store_replica *replica, struct session_id id);
 
 /* Applies entry `index`, whose payload is `payload` (referenced if its value is too large for the overlay to copy). Indices come in order without
  * holes; time must be above the replica's. Deterministic: the same entries give the same state and results on every replica.

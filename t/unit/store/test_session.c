@@ -292,6 +292,38 @@ static void a_session_outlives_any_jump_to_the_time_of_its_client(void **state)
     session_table_fini(&table);
 }
 
+/* Recovery aborts a transaction whose client's time is a year ahead. If home forgot that when the
+ * log's time jumps there, a delayed decision would commit without the other parts. */
+static void an_abort_outlives_a_jump_to_the_time_of_its_transaction(void **state)
+{
+    (void)state;
+    struct session_table participant, home;
+    struct session_result known;
+    struct command part = numbered(1, 1, 1, 1), abort = numbered(1, 1, 0, 2);
+    part.feature_level = abort.feature_level = LEVEL_0_2;
+    part.client_time = hlc_from_us(start_us + 365 * SESSION_AHEAD_US);
+    session_table_init(&participant);
+    assert_int_equal(session_last_use(&participant, part.session), 0);
+    assert_int_equal(admit(&participant, &part), 0);
+    record(&participant, &part, 0);
+
+    /* The first abort comes from home itself, which does not know the client's time. */
+    session_table_init(&home);
+    abort.client_time = abort.time;
+    assert_int_equal(admit(&home, &abort), 0);
+    record(&home, &abort, ERR_ABORTED);
+    abort.time++;
+    abort.client_time = session_last_use(&participant, part.session);
+    assert_int_equal(session_admit(&home, &abort, &known), 1);
+
+    part.time = part.client_time + 1;
+    session_table_expire(&home, part.time);
+    assert_int_equal(session_admit(&home, &part, &known), 1);
+    assert_int_equal(known.status, ERR_ABORTED);
+    session_table_fini(&participant);
+    session_table_fini(&home);
+}
+
 static void made_up_times_give_way_when_the_table_is_full(void **state)
 {
     (void)state;
@@ -446,6 +478,7 @@ int main(void)
         cmocka_unit_test(a_client_ahead_of_the_log_keeps_its_session),
         cmocka_unit_test(a_made_up_time_holds_no_place_for_ever),
         cmocka_unit_test(a_session_outlives_any_jump_to_the_time_of_its_client),
+        cmocka_unit_test(an_abort_outlives_a_jump_to_the_time_of_its_transaction),
         cmocka_unit_test(made_up_times_give_way_when_the_table_is_full),
         cmocka_unit_test(the_number_of_sessions_is_bounded),
         cmocka_unit_test(packed_sessions_come_back),
