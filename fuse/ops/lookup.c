@@ -135,6 +135,9 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
 {
     struct op *op = &self->op;
     uint64_t refused_us = op_refused_us(op, 0);
+    if (directory->lookups == 0) {
+        return false; /* the kernel has forgotten it */
+    }
     if (held_since_us(self, directory) > refused_us) {
         return true;
     }
