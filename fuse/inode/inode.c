@@ -9,7 +9,8 @@
  *    for hard links.
  * 3. The name's inode is a closed file with the record's type, mode and owner. It is rebound to the
  *    new id. Only system calls that were given the name can be using it, and they would otherwise
- *    fail whenever another host replaces the file twice in a row.
+ *    fail whenever another host replaces the file twice in a row. This excludes a renamed inode,
+ *    which a system call may have found by its former name.
  * 4. The name's inode is displaced. names/locate.c finds out where it went, if it is used again.
  *
  * Invariants:
@@ -295,6 +296,7 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
         list_remove(&inode->sibling);
         list_append(&directory->children, &inode->sibling);
         inode->parent = directory;
+        inode->is_renamed = true;
         set_path(inode, name);
     }
     index_add(table, INODE_BY_NAME, inode);
@@ -436,7 +438,7 @@ bool inode_is_file(const struct inode_table *table, const struct inode *inode,
 
 bool inode_may_rebind(const struct inode *inode, const struct cairn_meta *meta)
 {
-    return !inode->is_directory && meta_has_same_rights(&inode->meta, meta);
+    return !inode->is_directory && !inode->is_renamed && meta_has_same_rights(&inode->meta, meta);
 }
 
 void inode_rebind(struct inode_table *table, struct inode *inode, const struct cairn_meta *meta)

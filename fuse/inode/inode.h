@@ -32,6 +32,7 @@ struct inode {
     bool is_lost;      /* displaced, and it has left no forwarding note */
     bool is_detached;  /* final: deleted, an old version that readers keep, or apart */
     bool is_apart;     /* a second inode of the file that has its name */
+    bool is_renamed;   /* it has had another name, so it must not be rebound */
     bool is_virtual;   /* an empty piece of a long name, known only here; holds a reference */
     bool is_moving;    /* a directory that this mount is renaming */
     /* Where the file was seen last. These follow renames, so do not keep copies across a wait. */
@@ -153,7 +154,7 @@ bool inode_is_within(const struct inode *inode, const struct inode *directory);
 /* Whether a record under the inode's key is still the inode's file. */
 bool inode_is_file(const struct inode_table *table, const struct inode *inode,
                    const struct cairn_meta *meta);
-/* Whether the kernel's checks of the inode's type and permissions also hold for this record. */
+/* Whether the kernel's checks of the name, the type and the permissions hold for this record. */
 bool inode_may_rebind(const struct inode *inode, const struct cairn_meta *meta);
 /* Makes the inode stand for the record that is under its key now. */
 void inode_rebind(struct inode_table *table, struct inode *inode, const struct cairn_meta *meta);

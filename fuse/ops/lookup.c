@@ -235,6 +235,8 @@ static void lookup_bind(struct op *op, int error)
         struct inode *original = inode_ref(inode);
         inode = inode_make_apart(&op->mount->inodes, original);
         inode_unref(&op->mount->inodes, original);
+    } else if (op_is_retry(op, 0)) {
+        inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
     }
     lookup_reply(op, inode);
 }

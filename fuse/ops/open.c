@@ -7,7 +7,6 @@
 #include <errno.h>
 #include <fcntl.h>
 
-#include "base/hash.h"
 #include "fuse/file/description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -57,7 +56,6 @@ struct open {
     struct fuse_file_info file;
     struct data *data;
     struct cairn_meta checked; /* the record by which the kernel has checked permissions */
-    uint64_t path_hash;        /* of the inode's path when the request arrived */
     bool is_repeated, has_abandoned;
     uint64_t pages_version; /* to be kept by the kernel; 0: none */
 };
@@ -115,11 +113,8 @@ static void open_refreshed(struct op *op, int error)
         return;
     }
     bool has_other_rights = data->is_late && !meta_has_same_rights(&self->checked, &data->meta);
-    /* A refresh reads whatever has the inode's name. After a rename, that can be a file which never
-     * had the name that the caller gave. */
-    bool has_moved = self->path_hash != hash_bytes(data->inode->path, data->inode->path_size);
-    if (error == 0 && (has_other_rights ||
-                       (!self->is_repeated && (has_moved || is_stale(op, data->inode, data))))) {
+    if (error == 0 &&
+        (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
         error = ESTALE;
     }
     if (error == ESTALE && !self->is_repeated) {
@@ -161,7 +156,6 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
         return;
     }
     self->file = *file;
-    self->path_hash = hash_bytes(inode->path, inode->path_size);
     self->is_repeated = repeat != NULL;
     if (repeat != NULL) {
         repeat->refused_us = 0;
