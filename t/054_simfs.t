@@ -23,6 +23,8 @@ while (<$seeds>) {
     passes("seed $1: $2", '--seed', $1) if /^(\d+) (.*)/;
 }
 
+passes('the scripted races', '--seed', 99);
+
 my $out = passes('fixed seeds have no violation', '--first', 1000, '--seeds', $ENV{SIMFS_SEEDS} // 24);
 like($out, qr/^determinism: [1-9]/m, 'one of them runs twice, with the same trace');
 like($out, qr/^clients: [1-9]\d{4,} operations .* 0 histories undecided/m, 'system calls were made and judged');

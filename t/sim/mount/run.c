@@ -27,7 +27,8 @@ enum {
     EMPTY_MAX_US = 20 * SECOND_US,  /* M3 */
     STEPS_PER_ACTOR = 200,          /* in a run, about */
     BURST_STEPS_MAX = 5,
-    SHRINK_EVERY = 30, /* steps */
+    SHRINK_EVERY = 30,    /* steps */
+    SCRIPTED_EVERY = 100, /* seeds: 99, 199 and so on */
 };
 
 static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names, &mount_log,
@@ -51,9 +52,11 @@ static void run_bend(struct world *world)
     struct run *run = the_run = MEM_NEW(struct run);
     struct random *shape = &run->shape;
     run->world = world;
-    run->shape = random_stream(options->like ? options->like : options->seed, 0x5000);
+    uint64_t like = options->like ? options->like : options->seed;
+    run->shape = random_stream(like, 0x5000);
     run->nemesis = random_stream(options->seed, 0x5001);
-    run->is_calm = random_percent(shape, CALM_PERCENT);
+    run->is_scripted = like % SCRIPTED_EVERY == SCRIPTED_EVERY - 1;
+    run->is_calm = run->is_scripted || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++) {
@@ -94,6 +97,9 @@ static void draw_load(struct run *run)
     run->timeout_ms = run->is_calm || random_one_in(shape, 2) ? 5000 : 1000;
     run->burst_us =
         (uint32_t)(run->world->trouble_us * (BURST_STEPS_MAX + 1) / 2 / STEPS_PER_ACTOR);
+    if (run->is_scripted) {
+        return;
+    }
     for (int i = 1; i < RUN_WORKLOADS; i++) {
         run->weights[i] = random_percent(shape, 25) ? 1 : 0;
     }
@@ -149,7 +155,7 @@ static void add_machine(struct run *run)
     snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
              run->prefix[0] ? "/" : "", run->prefix);
     snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s", run->timeout_ms,
-             random_one_in(&run->shape, 8) ? "noac" : "ac");
+             run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac");
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
     machine->stages_transactions = random_one_in(&run->shape, 6);
@@ -352,6 +358,17 @@ static void run_load(struct run *run)
     }
 }
 
+static void run_scripts(struct run *run)
+{
+    for (uint32_t i = 0; i < run->actor_count; i++) {
+        if (run->actors[i].machine) {
+            attach(&run->actors[i]);
+        }
+    }
+    run_alone(&run->actors[0], script_open_during_rename);
+    run_alone(&run->actors[0], script_link_over_source);
+}
+
 static void run_live(struct world *world)
 {
     struct run *run = the_run;
@@ -362,7 +379,7 @@ static void run_live(struct world *world)
     }
     add_actor(run, NULL);
     run_alone(&run->actors[0], actor_prepare);
-    run_load(run);
+    (run->is_scripted ? run_scripts : run_load)(run);
     for (uint32_t i = 0; i < run->actor_count; i++) {
         struct actor *actor = &run->actors[i];
         if (actor->machine && (i == 0 || actor->machine != actor[-1].machine)) {

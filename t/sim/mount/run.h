@@ -52,6 +52,7 @@ struct run {
     uint32_t timeout_ms;
     uint32_t host_faults; /* a bit for each kind that may strike */
     bool is_calm;         /* no fault can explain an error or a delay */
+    bool is_scripted;     /* scripts.c takes the place of the workloads */
     bool is_ending;
     struct schedule_event strike, heal;
 };
@@ -80,6 +81,11 @@ int actor_write_file(struct actor *actor, const char *path, int flags, const voi
  * VFS_FILE_BYTES bytes. Returns the value's size, -ENOENT, or -EIO for any other error. */
 int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, const void *value,
                   size_t size, uint8_t *out);
+
+/* --- scripts.c: the main functions of the first actor's fiber */
+
+void script_open_during_rename(struct fiber *fiber);
+void script_link_over_source(struct fiber *fiber);
 
 /* --- run_faults.c */
 

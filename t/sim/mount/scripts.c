@@ -1,0 +1,230 @@
+/* Scripted races, which the workloads meet less than once in 10,000 runs.
+ *
+ * Host B has a slow link, and renames a file in each round. The other side of the race starts a
+ * little later in each round, until the rename has already ended. So it meets every step of the
+ * rename. The hosts do not cache, and no fault strikes. A file is recognized by its size. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "cluster/topology.h"
+#include "sim/mount/run.h"
+
+enum { SLOW_US = 50 * 1000, STEP_US = SLOW_US / 2, POLL_US = 1000, LEVEL_PUTS_MAX = 1000 };
+enum { SOURCE_BYTES = 3, RIVAL_BYTES = 5 };
+
+struct round {
+    struct actor *director;         /* on host A; it runs the script */
+    struct actor *renamer, *reader; /* on host B */
+    uint32_t number;
+    char source[RUN_PATH_BYTES], target[RUN_PATH_BYTES], rival[RUN_PATH_BYTES];
+};
+
+/* A fiber has no argument. One round runs at a time. */
+static struct round the_round;
+
+/* --- Rounds */
+
+static void make_file(struct actor *actor, const char *path, size_t size)
+{
+    int result = actor_write_file(actor, path, O_WRONLY | O_CREAT | O_TRUNC, "12345678", size);
+    actor_expect(actor, result, "creating a file");
+}
+
+/* Returns the size, or an error. */
+static off_t size_of(struct actor *actor, const char *path)
+{
+    struct stat attr;
+    int result = vfs_stat(&actor->process, path, &attr);
+    return result == 0 ? attr.st_size : result;
+}
+
+static void begin_round(struct round *round)
+{
+    uint32_t number = ++round->number;
+    snprintf(round->source, sizeof round->source, "/source%u", number);
+    snprintf(round->target, sizeof round->target, "/target%u", number);
+    snprintf(round->rival, sizeof round->rival, "/rival%u", number);
+    make_file(round->director, round->source, SOURCE_BYTES);
+    make_file(round->director, round->rival, RIVAL_BYTES);
+}
+
+/* Slows down either the requests of host B or their replies. */
+static struct round *begin_script(struct fiber *fiber, bool are_requests_slow)
+{
+    struct round *round = &the_round;
+    struct run *run = container_of(fiber, struct actor, process.fiber)->run;
+    round->director = &run->actors[0];
+    round->renamer = round->director;
+    while (round->renamer->machine != &run->machines[1]) {
+        round->renamer++;
+    }
+    round->reader = round->renamer + 1;
+    CHECK(round->reader->machine == round->renamer->machine);
+    uint32_t host = run->machines[1].caller.env->machine;
+    for (uint32_t node = 0; node < run->world->node_count; node++) {
+        run->world->network.latency_us[host][node] = are_requests_slow ? SLOW_US : POLL_US;
+        run->world->network.latency_us[node][host] = are_requests_slow ? POLL_US : SLOW_US;
+    }
+    return round;
+}
+
+static void start(struct actor *actor, void (*main)(struct fiber *fiber))
+{
+    fiber_start(&actor->process.fiber, &actor->run->world->schedule, main);
+}
+
+static bool is_done(const struct actor *actor)
+{
+    return actor->process.fiber.is_done;
+}
+
+static void join(struct round *round, const struct actor *actor)
+{
+    while (!is_done(actor)) {
+        fiber_sleep(&round->director->process.fiber, POLL_US);
+    }
+}
+
+static void rename_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    int result = vfs_rename(&round->renamer->process, round->source, round->target, 0);
+    actor_expect(round->renamer, result, "the slow rename");
+}
+
+/* Returns false if the rename has ended within `head_start_us`. */
+static bool start_rename(struct round *round, uint64_t head_start_us)
+{
+    start(round->renamer, rename_source);
+    fiber_sleep(&round->director->process.fiber, head_start_us);
+    return !is_done(round->renamer);
+}
+
+/* --- An open waits for the rename, and host A replaces the target before B has the reply */
+
+static void read_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    uint8_t bytes[VFS_FILE_BYTES];
+    struct vfs_file *file;
+    int result = vfs_open(&round->reader->process, round->source, O_RDONLY, &file);
+    if (result == -ENOENT || !actor_expect(round->reader, result, "opening the source")) {
+        return;
+    }
+    if (actor_read_all(file, bytes) != SOURCE_BYTES) {
+        run_fail(round->reader->run, "an open got a file that never had the name %s",
+                 round->source);
+    }
+    vfs_close(file);
+}
+
+void script_open_during_rename(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct actor *director = round->director;
+    for (uint64_t head_start_us = STEP_US;; head_start_us += STEP_US) {
+        begin_round(round);
+        if (!start_rename(round, head_start_us)) {
+            return;
+        }
+        start(round->reader, read_source);
+        while (size_of(director, round->target) == -ENOENT) {
+            fiber_sleep(fiber, POLL_US);
+        }
+        actor_expect(director, vfs_rename(&director->process, round->rival, round->target, 0),
+                     "replacing the target");
+        join(round, round->renamer);
+        join(round, round->reader);
+    }
+}
+
+/* --- Host A replaces the source by a hard link whose inode has the source's version */
+
+struct answer {
+    struct fiber *fiber;
+    struct cairn_meta meta;
+};
+
+static void on_answer(void *arg, struct cairn_result *result)
+{
+    struct answer *answer = arg;
+    CHECK(result->status == 0);
+    answer->meta = result->meta;
+    fiber_wake(answer->fiber, 0);
+}
+
+/* A GET_META returns the key's own record. A PUT writes `size` bytes. */
+static struct cairn_meta ask(struct actor *actor, enum cairn_verb verb, const char *key,
+                             size_t size)
+{
+    struct caller *caller = &actor->run->world->workload.callers[1];
+    struct cairn_request request = { .verb = verb,
+                                     .key = key,
+                                     .key_size = strlen(key),
+                                     .value = "12345678",
+                                     .value_size = size,
+                                     .attributes.form = verb == CAIRN_GET_META ? CAIRN_NAME : 0 };
+    struct answer answer = { .fiber = &actor->process.fiber };
+    CHECK(core_submit(caller->core, &request, on_answer, &answer, caller_now_us(caller), NULL) ==
+          0);
+    caller_rouse(caller);
+    fiber_wait(answer.fiber);
+    return answer.meta;
+}
+
+/* Makes the rival a hard link, and writes to its inode and the source until their versions are
+ * equal. Returns false if both are in one partition, where that cannot happen. */
+static bool level_versions(struct round *round)
+{
+    struct actor *actor = round->director;
+    char spare[RUN_PATH_BYTES + 2], source[2 * RUN_PATH_BYTES], rival[2 * RUN_PATH_BYTES];
+    char inode[CAIRN_CONTENT_KEY_BYTES];
+    struct stat attr;
+    snprintf(spare, sizeof spare, "%s.2", round->rival);
+    snprintf(source, sizeof source, "%s%s", actor->run->prefix, round->source + 1);
+    snprintf(rival, sizeof rival, "%s%s", actor->run->prefix, round->rival + 1);
+    actor_expect(actor, vfs_link(&actor->process, round->rival, spare, &attr), "link");
+    struct cairn_meta link = ask(actor, CAIRN_GET_META, rival, 0);
+    cairn_content_key(&link, inode);
+    const struct topology *topology = core_topology(actor->run->world->workload.callers[1].core);
+    if (topology_locate(topology, span_of_string(source)) ==
+        topology_locate(topology, span_of_string(inode))) {
+        return false;
+    }
+    uint64_t of_source = ask(actor, CAIRN_GET_META, source, 0).version;
+    uint64_t of_inode = ask(actor, CAIRN_GET_META, inode, 0).version;
+    for (int puts = 0; of_source != of_inode; puts++) {
+        CHECK(puts < LEVEL_PUTS_MAX);
+        if (of_source < of_inode) {
+            of_source = ask(actor, CAIRN_PUT, source, SOURCE_BYTES).version;
+        } else {
+            of_inode = ask(actor, CAIRN_PUT, inode, RIVAL_BYTES).version;
+        }
+    }
+    return true;
+}
+
+void script_link_over_source(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, true);
+    struct actor *director = round->director;
+    for (uint64_t head_start_us = STEP_US;; head_start_us += STEP_US) {
+        do {
+            begin_round(round);
+        } while (!level_versions(round));
+        if (!start_rename(round, head_start_us)) {
+            return;
+        }
+        actor_expect(director, vfs_rename(&director->process, round->rival, round->source, 0),
+                     "replacing the source");
+        join(round, round->renamer);
+        if (size_of(director, round->source) != RIVAL_BYTES &&
+            size_of(director, round->target) != RIVAL_BYTES) {
+            run_fail(director->run, "a rename has lost the hard link that replaced %s",
+                     round->source);
+        }
+    }
+}
