@@ -117,16 +117,26 @@ int access_identify(const struct access *access, struct principal *principal, co
 
 /* --- Logging denials */
 
-const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
+static const char *escape(struct span bytes, uint8_t least_plain, char out[ACCESS_TEXT_BYTES])
 {
     char *at = out;
     for (size_t i = 0; i < bytes.size && i < KEY_TEXT_BYTES; i++) {
         uint8_t byte = bytes.data[i];
-        bool is_plain = byte > ' ' && byte < 0x7f && byte != '"' && byte != '\\';
+        bool is_plain = byte >= least_plain && byte < 0x7f && byte != '"' && byte != '\\';
         at += is_plain ? snprintf(at, 5, "%c", byte) : snprintf(at, 5, "\\x%02x", byte);
     }
     snprintf(at, 4, "%s", bytes.size > KEY_TEXT_BYTES ? "..." : "");
     return out;
+}
+
+const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES])
+{
+    return escape(bytes, '!', out);
+}
+
+const char *access_escape_quoted(struct span bytes, char out[ACCESS_TEXT_BYTES])
+{
+    return escape(bytes, ' ', out);
 }
 
 void access_log_refusal(struct access *access, struct env *env, struct logger *logger,

@@ -62,6 +62,8 @@ int access_identify(const struct access *access, struct principal *principal, co
  * so it escapes all that could break or forge a log line. It truncates long keys. */
 enum { ACCESS_TEXT_BYTES = 4 * 64 + 4 };
 const char *access_escape(struct span bytes, char out[ACCESS_TEXT_BYTES]);
+/* The same for text that the message puts in double quotes, where spaces need no escape. */
+const char *access_escape_quoted(struct span bytes, char out[ACCESS_TEXT_BYTES]);
 
 /* A denied request. access_log_refusal logs at most one per second. */
 struct access_refusal {

@@ -350,7 +350,7 @@ static int validate(const HistoryRequest *asked, struct err *err)
     struct point point;
     bool has_name = asked->action == HISTORY_ACTION(SNAPSHOT_CREATE) ||
                     asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE);
-    access_escape(span_of_string(asked->name), text);
+    access_escape_quoted(span_of_string(asked->name), text);
     if ((unsigned)asked->action > HISTORY_ACTION(SNAPSHOT_REMOVE) || asked->token == 0) {
         return err_set(err, ERR_BAD_REQUEST, "malformed history request");
     }
@@ -402,7 +402,7 @@ static int authorize(struct request *request, HistoryRequest *asked, struct err 
         return err_set(err, request_deny(request, "snapshot", prefix),
                        "user %s may not write all keys with the prefix \"%.100s\", which a "
                        "snapshot of them requires",
-                       name, access_escape(prefix, text));
+                       name, access_escape_quoted(prefix, text));
     }
     return 0;
 }

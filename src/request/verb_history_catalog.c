@@ -138,7 +138,7 @@ static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked
     }
     if (asked->action == HISTORY_ACTION(STOP)) {
         return err_set(err, ERR_NOT_FOUND, "no history rule has the prefix \"%s\"",
-                       access_escape(prefix, text));
+                       access_escape_quoted(prefix, text));
     }
     if (catalog->message->n_rules >= HISTORY_RULES_MAX) {
         return err_set(err, ERR_LIMIT,
