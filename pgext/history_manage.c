@@ -73,6 +73,14 @@ static const struct cairn_history_report *perform(struct connection *connection,
         ereport(ERROR, (errcode(ERRCODE_DUPLICATE_OBJECT),
                         errmsg("snapshot \"%s\" already exists", request.name)));
     }
+    if (status == CAIRN_CONDITION_FAILED) { /* its usual SQLSTATE would invite a retry */
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("lowering the limits of the rule for prefix %s may discard history "
+                               "at once",
+                               key_quote(request.prefix, (int)request.prefix_size)),
+                        errhint("cairn_history_rules() shows the present limits. Pass force => "
+                                "true to lower them.")));
+    }
     if (status != 0) {
         connection_raise(connection, status, NULL);
     }
@@ -109,7 +117,7 @@ static uint64 interval_us(const Interval *interval)
 
 Datum cairn_fdw_history_keep(PG_FUNCTION_ARGS)
 {
-    enum { PREFIX, KEEP, MAX_BYTES, SERVER };
+    enum { PREFIX, KEEP, MAX_BYTES, FORCE, SERVER };
     struct connection *connection = connect_argument(fcinfo, SERVER);
     struct cairn_history_request request = {
         .verb = CAIRN_HISTORY_KEEP,
@@ -125,6 +133,7 @@ Datum cairn_fdw_history_keep(PG_FUNCTION_ARGS)
                         errmsg("\"max_bytes\" must be positive, or null for no limit")));
     }
     request.max_bytes = PG_ARGISNULL(MAX_BYTES) ? 0 : (uint64)PG_GETARG_INT64(MAX_BYTES);
+    request.is_forced = !PG_ARGISNULL(FORCE) && PG_GETARG_BOOL(FORCE);
     check_may_change(connection, "cairn_history_keep()");
     perform(connection, request);
     PG_RETURN_VOID();

@@ -32,7 +32,7 @@ CREATE FUNCTION cairn_undo_transaction(id text, on_conflict text DEFAULT 'error'
 COMMENT ON FUNCTION cairn_undo_transaction IS 'undoes one transaction of the cluster';
 
 CREATE FUNCTION cairn_history_keep(prefix text, keep interval, max_bytes bigint DEFAULT NULL,
-    server text DEFAULT 'cairn')
+    force boolean DEFAULT false, server text DEFAULT 'cairn')
     RETURNS void LANGUAGE C VOLATILE AS 'MODULE_PATHNAME', 'cairn_fdw_history_keep';
 COMMENT ON FUNCTION cairn_history_keep IS 'keeps the old versions of the keys with a prefix';
 

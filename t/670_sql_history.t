@@ -108,6 +108,10 @@ END
     fails(["SELECT cairn_log('users', 'now', 'first')"], qr/22023/, 'points in the wrong order');
     fails(["SELECT cairn_snapshot_create('first')"], qr/42710/, 'a name that is taken');
     fails(["SELECT cairn_history_keep('x/', '-1 day')"], qr/22023/, 'a negative retention');
+    fails(["SELECT cairn_history_keep('users/', $_)"], qr/55000.*force => true/s, "a rule is not lowered to $_")
+        for "'1 minute'", "'1 hour', 1000";
+    is(sql("SELECT cairn_history_keep('users/', '2 hours')", "SELECT cairn_history_keep('users/', '50 minutes', force => true)",
+        'SELECT keep, max_bytes FROM cairn_history_rules()'), "\n\n00:50:00|", 'but raised, or lowered with force');
 };
 
 subtest 'privileges' => sub {

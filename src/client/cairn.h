@@ -1619,6 +1619,7 @@ struct cairn_history_request {
     uint64_t keep_us;   /* KEEP: how long a version is kept after it was replaced; not 0 */
     uint64_t max_bytes; /* KEEP: trim the oldest versions beyond this size; 0: no limit */
     uint32_t timeout_ms;
+    bool is_forced; /* KEEP: it may lower a rule's limits, which discards history at once */
 };
 
 struct cairn_history_rule {
@@ -1654,7 +1655,8 @@ struct cairn_history_report {
 
 /* Blocking. Performs the request and stores the report in *out; free it with free(3). Returns
  * CAIRN_NOT_FOUND for an unknown rule or snapshot, CAIRN_EXISTS for a name that is taken, and
- * CAIRN_USAGE for a malformed point or one in the future. */
+ * CAIRN_USAGE for a malformed point or one in the future. Without `is_forced`, a KEEP that would
+ * shorten a rule's time, or add or lower its limit on size, returns CAIRN_CONDITION_FAILED. */
 int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *request,
                        struct cairn_history_report **out);
 

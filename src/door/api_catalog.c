@@ -167,6 +167,7 @@ static void keep_run(struct api_call *call)
     } else {
         keep.keep_us = request->keep_ms * 1000;
         keep.max_bytes = request->max_bytes;
+        keep.is_forced = request->force;
         ask(call, CAIRN_HISTORY_KEEP, keep, answer_rule);
     }
 }

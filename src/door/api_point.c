@@ -8,17 +8,18 @@ const char *api_history_detail(const struct cairn *cairn, int code, char out[API
 {
     const char *text = cairn_last_error(cairn);
     const char *colon = strstr(text, ": ");
+    bool is_about_catalog =
+        code == ERR_NOT_FOUND || code == ERR_EXISTS || code == ERR_CONDITION_FAILED;
 
     /* The standard texts of these codes speak of keys, but this is about a snapshot or a rule. */
-    if (colon && (code == ERR_NOT_FOUND || code == ERR_EXISTS)) {
+    if (colon && is_about_catalog) {
         text = colon + 2;
     }
     size_t size = strnlen(text, API_DETAIL_BYTES - 1);
 
     /* Other messages may name the addresses of nodes. */
-    if (size == 0 || (code != ERR_USAGE && code != ERR_NOT_FOUND && code != ERR_EXISTS &&
-                      code != ERR_NO_HISTORY && code != ERR_PURGED && code != ERR_LIMIT &&
-                      code != ERR_UNSUPPORTED)) {
+    if (size == 0 || (!is_about_catalog && code != ERR_USAGE && code != ERR_NO_HISTORY &&
+                      code != ERR_PURGED && code != ERR_LIMIT && code != ERR_UNSUPPORTED)) {
         return NULL;
     }
     for (size_t i = 0; i < size; i++) { /* it may quote a key that is not UTF-8 */

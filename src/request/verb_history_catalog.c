@@ -129,11 +129,27 @@ bool catalog_has_token(const struct catalog *catalog, uint64_t token)
 
 /* --- Judging requests */
 
+/* Trimming begins at once, so a typing error such as 1M for a month could not be corrected. The
+ * rule's present size is not considered: it is measured too low while a partition is silent. */
+static bool lowers_limits(const HistoryRule *rule, const HistoryRequest *asked)
+{
+    bool is_smaller =
+        asked->max_bytes != 0 && (rule->max_bytes == 0 || asked->max_bytes < rule->max_bytes);
+    return asked->action == HISTORY_ACTION(KEEP) && (is_smaller || asked->keep_us < rule->keep_us);
+}
+
 static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
 {
     char text[ACCESS_TEXT_BYTES];
     struct span prefix = span_of_field(asked->prefix);
-    if (catalog_find_rule(catalog, prefix)) {
+    const HistoryRule *rule = catalog_find_rule(catalog, prefix);
+    if (rule && lowers_limits(rule, asked) && !asked->is_forced) {
+        return err_set(err, ERR_CONDITION_FAILED,
+                       "lowering the limits of the rule for \"%.100s\" may discard history at "
+                       "once; set force to do that",
+                       access_escape_quoted(prefix, text));
+    }
+    if (rule) {
         return CATALOG_APPLIES;
     }
     if (asked->action == HISTORY_ACTION(STOP)) {

@@ -206,6 +206,8 @@ def history(p, a, b, c):
     p += "kept/"
     refused("the past without a rule", "ERR_NO_HISTORY", "", a.call, "read", keys=[p + "a"], at="1s")
     check("a rule", a.call("history/keep", prefix=p, keep_ms="3600000")["keep_ms"], "3600000")
+    refused("a shorter one", "ERR_CONDITION_FAILED", "set force", b.call, "history/keep", prefix=p, keep_ms="3000000")
+    check("needs force", b.call("history/keep", prefix=p, keep_ms="3000000", force=True)["keep_ms"], "3000000")
     check("is listed at another node", p in [rule["prefix"] for rule in b.call("history/rules")["rules"]])
     a.call("txn", writes=[{"key": p + name, "value": "1"} for name in "abcde"])
     check("a named snapshot", b.call("snapshots/create", name=front, prefix=p)["prefix"], p)

@@ -118,7 +118,8 @@ static void ask_rule(struct session *session, struct past_slot *slot, uint64_t k
         session,
         (struct cairn_history_request){ .verb = keep_us ? CAIRN_HISTORY_KEEP : CAIRN_HISTORY_STOP,
                                         .keep_us = keep_us,
-                                        .max_bytes = max_bytes },
+                                        .max_bytes = max_bytes,
+                                        .is_forced = true },
         slot->prefix, hear_rule);
 }
 

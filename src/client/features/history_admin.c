@@ -132,6 +132,7 @@ int core_history_submit(struct core *core, const struct cairn_history_request *r
     message.name = (char *)(request->name ? request->name : "");
     message.keep_us = request->keep_us;
     message.max_bytes = request->max_bytes;
+    message.is_forced = request->is_forced;
     message.token = core_random(core) | 1;
     CHECK(message_size(&message.base) <= sizeof packed);
     struct history_call call = { core, done, arg };

@@ -87,7 +87,7 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
     return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
 }
 
-/* Copies the limits and the size of the rule that `request` changes; all zero if there is none. */
+/* Copies the limits of the rule that `request` changes; all zero if there is none. */
 static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
                      struct cairn_history_rule *out)
 {
@@ -102,22 +102,12 @@ static int find_rule(struct ctl *ctl, const struct cairn_history_request *reques
         const struct cairn_history_rule *rule = &catalog->rules[i];
         if (span_equal(span_of(rule->prefix, rule->prefix_size),
                        span_of(request->prefix, request->prefix_size))) {
-            *out = (struct cairn_history_rule){ .keep_us = rule->keep_us,
-                                                .max_bytes = rule->max_bytes,
-                                                .bytes = rule->bytes };
+            out->keep_us = rule->keep_us;
+            out->max_bytes = rule->max_bytes;
         }
     }
     free(catalog);
     return 0;
-}
-
-/* Trimming begins at once, so a typing error such as 1M for a month could not be corrected. */
-static bool may_discard(const struct cairn_history_rule *old,
-                        const struct cairn_history_request *request)
-{
-    bool is_smaller = request->max_bytes != 0 && request->max_bytes != old->max_bytes &&
-                      request->max_bytes < old->bytes;
-    return is_smaller || (old->bytes > 0 && request->keep_us < old->keep_us);
 }
 
 int ctl_history_keep(struct ctl *ctl)
@@ -133,14 +123,15 @@ int ctl_history_keep(struct ctl *ctl)
     const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
     format_limits(old.keep_us, old.max_bytes, before);
     format_limits(request.keep_us, request.max_bytes, after);
-    if (may_discard(&old, &request) && !ctl_flag(ctl, "force")) {
-        return ctl_fail(CAIRN_CONDITION_FAILED,
+    request.is_forced = ctl_flag(ctl, "force");
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl->cairn, &request, &report);
+    if (status == CAIRN_CONDITION_FAILED) {
+        return ctl_fail(status,
                         "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
                         "once; add --force to do that",
                         prefix, before, after);
     }
-    struct cairn_history_report *report;
-    int status = cairn_history_call(ctl->cairn, &request, &report);
     if (status != 0) {
         return ctl_fail_last(ctl, status);
     }

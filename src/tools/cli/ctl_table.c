@@ -442,7 +442,7 @@ const struct ctl_command ctl_commands[] = {
             { "for", 0, "DURATION", "keep a version this long after it was replaced (required)" },
             { "bytes", 0, "SIZE",
               "remove the oldest versions beyond this size, such as 1GiB (default: no limit)" },
-            { "force", 0, NULL, "lower a rule's limits even if that discards history" },
+            { "force", 0, NULL, "needed to lower a rule's limits, which discards history" },
         },
         .details =
             "Creates or changes the rule for PREFIX ('' for all keys). From then on, every change "
