@@ -61,8 +61,6 @@ static bool may_list(const struct request *request, ProtobufCBinaryData key)
            rights_list(request->origin->principal->user, span_of(key.data, key.len));
 }
 
-/* The numbers of internal records give no access to them (request/tickets.c), so every user may
- * learn which have changed. */
 static bool is_shown(const struct request *request, const Cairn__V1__JournalEntry *entry)
 {
     const Cairn__V1__JournalRequest *asked = request->log->asked;
@@ -92,6 +90,25 @@ static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
                                       entry->time - 1, room);
     }
     return room != NULL;
+}
+
+/* A user who may not list the internal records learns only that this partition has a change of
+ * some. The client then asks about those for which it has tickets (client/features/log_links.c). */
+static void hide_internal(const struct request *request, Cairn__V1__JournalResponse *page)
+{
+    const Cairn__V1__JournalRequest *asked = request->log->asked;
+    if (!is_internal_scope(asked) || page->n_entries == 0 ||
+        may_list(request, page->entries[0]->key)) {
+        return;
+    }
+    Cairn__V1__JournalEntry *entry = page->entries[0];
+    cairn__v1__journal_entry__init(entry);
+    entry->key =
+        (ProtobufCBinaryData){ strlen(INTERNAL_PREFIX), (uint8_t *)(uintptr_t)INTERNAL_PREFIX };
+    entry->time = asked->until;
+    entry->home = asked->group;
+    page->n_entries = 1;
+    page->resume.len = 0;
 }
 
 static void hide_rules(const struct request *request, Cairn__V1__JournalResponse *page)
@@ -138,6 +155,7 @@ static void answer(struct request *request, Cairn__V1__JournalResponse *page)
     }
     page->n_entries = kept;
     if (status == 0 && request_is_judged(request)) {
+        hide_internal(request, page);
         hide_rules(request, page);
     }
     status = status ? status : seal_resume(request, page);

@@ -16,6 +16,8 @@
 #include <string.h>
 
 #include "client/cairn.h"
+#include "client/client_private.h"
+#include "client/features/log_merge.h"
 
 enum { MIB = 1 << 20, TEXT_BYTES = 4096, PENDING = 1, ACCOUNTS = 12, TRANSFER_KEYS = 3 };
 #define SECOND (1000000ull << 12) /* as a difference of commit times */
@@ -531,6 +533,40 @@ static void reopen(const char *endpoints, const char *token_file)
     }
 }
 
+static void on_moved(void *arg)
+{
+    *(bool *)arg = true;
+}
+
+/* Asks the nodes which internal records have changed, as the first step of a log does. cairn.h does
+ * not show their answer. Returns how many entries reveal a record's number or a change's time. */
+static int count_revealed(uint64_t since, uint64_t until, bool is_commit)
+{
+    bool has_moved;
+    struct log_merge_options options = { .request = CAIRN__V1__JOURNAL_REQUEST__INIT,
+                                         .moved = on_moved,
+                                         .arg = &has_moved };
+    options.request.since = since;
+    options.request.until = until;
+    options.request.is_commit = is_commit;
+    struct log_merge *merge = log_merge_new(cairn->core, &options);
+    must(log_merge_add(merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL, span_of(NULL, 0), NULL,
+                       false));
+    const Cairn__V1__JournalEntry *entry;
+    const void *tag;
+    int status, count = 0;
+    while ((status = log_merge_try(merge, &entry, &tag)) != 0) {
+        if (status == 1) {
+            count += entry->key.len > strlen(".cairn-") || entry->time != until;
+        } else {
+            has_moved = false;
+            must(status == ERR_BUSY ? client_wait_for(cairn, &has_moved, 0) : status);
+        }
+    }
+    log_merge_free(merge);
+    return count;
+}
+
 static void check_users(const char *endpoints, const char *root, const char *ann)
 {
     struct cairn_commit last;
@@ -558,9 +594,13 @@ static void check_users(const char *endpoints, const char *root, const char *ann
     load_keys("u/bob/many", 6000); /* so that pages end at keys that ann may not see */
     is_text(log_of(key_since("u/ann/moved", start)), "create u/ann/moved>u/bob/secret root; ",
             "a change has its user, and a rename its other key");
+    is(count_revealed(start, now(), false), 2, "an administrator learns which inodes have changed");
+    must(count_log(key_since("u/bob/other", start), &last) != 1);
 
     reopen(endpoints, ann);
     put("u/ann/own", "1");
+    is(count_revealed(start, now(), false), 0, "a user does not");
+    is(count_revealed(last.time - 1, last.time, true), 0, "nor those of a transaction");
     erase("u/ann/link");
     const char *all = "update u/ann/link* root; create u/ann/moved root; create u/ann/own ann; "
                       "delete u/ann/link ann; ";

@@ -1,4 +1,4 @@
-/* Relates keys to internal records over time; see log_links.h. The search has five phases:
+/* Relates keys to internal records over time; see log_links.h. The search has six phases:
  *
  *   CHANGED   Lists the internal records that changed in the period, anywhere. Usually there are
  *             none, and the search ends. The log of one key skips this phase.
@@ -7,27 +7,40 @@
  *   TRACE     Walks the range's journal backwards. Each change ends the present reference of its
  *             key, and begins the one that the replaced record had.
  *   INODES    Reads the linked inodes, whose attribute lists belong to their links.
+ *   PROBE     Only for a user who may not list internal records, to whom CHANGED names no more than
+ *             the partitions that have changes. Reads the journals of the records that the other
+ *             phases have found in those partitions, with their tickets.
  *
- * Memory grows with the changed internal records and the keys that refer to them, and with the
- * range's hard links if an attribute list has changed.
+ * Memory grows with the changed or probed internal records and the keys that refer to them, and
+ * with the range's hard links if an attribute list may have changed.
  *
- * The log of a commit reports internal records under their own keys. There CHANGED lists only those
- * that the user may not list, and the other phases serve to collect their tickets. */
+ * The log of a commit reports internal records under their own keys. There the search is needed
+ * only for a user who may not list them, and it probes all records that the handle knows. */
 #include "client/features/log_links.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "client/features/ticket_cache.h"
 #include "wire/attributes_message.h"
 
 enum {
     RECORDS_MAX = 1 << 22,
     STREAMS_MAX = 1 << 16, /* each holds a page */
     INODE_BATCH = 128,
+    PROBE_BATCH = 1024,
 };
 
-enum phase { PHASE_CHANGED, PHASE_HOLDERS, PHASE_NOW, PHASE_TRACE, PHASE_INODES, PHASE_DONE };
+enum phase {
+    PHASE_CHANGED,
+    PHASE_HOLDERS,
+    PHASE_NOW,
+    PHASE_TRACE,
+    PHASE_INODES,
+    PHASE_PROBE,
+    PHASE_DONE
+};
 
 struct log_links {
     struct core *core;
@@ -40,6 +53,7 @@ struct log_links {
     struct hashtab by_id;
     struct hashtab open; /* by key hash: referrers whose start is not known yet */
     struct log_record *records;
+    struct hashtab hidden; /* by hash: the groups with changes of records that were not named */
     bool has_list_changes;
     /* History does not cover the end of the period, so the present stands in for it. */
     bool reads_present;
@@ -49,7 +63,7 @@ struct log_links {
     struct core_scan *scan;
     bool is_scan_fetching;
     uint64_t request;
-    struct log_record *next_inode, *batch[INODE_BATCH];
+    struct log_record *next_inode, *batch[INODE_BATCH], *next_probe;
 };
 
 static bool is_of_key(const struct log_links *links)
@@ -97,6 +111,7 @@ void log_links_free(struct log_links *links)
         end_phase(links);
         hashtab_fini(&links->by_id);
         hashtab_fini(&links->open);
+        hashtab_fini(&links->hidden);
         arena_fini(&links->arena);
         mem_free(links);
     }
@@ -146,11 +161,39 @@ static int find_or_add(struct log_links *links, struct internal_id id, struct lo
     return 0;
 }
 
+static struct span format_count(struct internal_id id, char out[INTERNAL_KEY_BYTES])
+{
+    size_t size = internal_key_format(id, out).size;
+    snprintf(out + size, INTERNAL_KEY_BYTES - size, ".names");
+    return span_of_string(out);
+}
+
+static bool is_in_hidden_group(const struct log_links *links, struct span key)
+{
+    const struct topology *topology = links->core->topology;
+    return links->hidden.count > 0 &&
+           hashtab_find(&links->hidden,
+                        hash_u64(topology->partitions[topology_locate(topology, key)].group));
+}
+
+static bool needs_probe(const struct log_links *links, struct internal_id id)
+{
+    char room[INTERNAL_KEY_BYTES];
+    return links->hidden.count > 0 && is_in_hidden_group(links, internal_key_format(id, room));
+}
+
+static bool needs_count_probe(const struct log_links *links, struct internal_id id)
+{
+    char room[INTERNAL_KEY_BYTES];
+    return links->options.request.is_commit && id.kind == INTERNAL_CONTENT &&
+           is_in_hidden_group(links, format_count(id, room));
+}
+
 static bool matters(const struct log_links *links, struct internal_id id)
 {
     return id.kind != INTERNAL_NONE &&
            (is_of_key(links) || (id.kind == INTERNAL_CONTENT && links->has_list_changes) ||
-            hashtab_find(&links->by_id, hash_id(id)));
+            hashtab_find(&links->by_id, hash_id(id)) || needs_probe(links, id));
 }
 
 /* Notes that until `end` the key had a record with these attributes. */
@@ -189,17 +232,10 @@ static void wake(struct log_links *links, int status)
     links->options.moved(links->options.arg);
 }
 
-static int walk(struct log_links *links, Cairn__V1__JournalRequest__Scope scope,
-                int (*take)(struct log_links *links, const Cairn__V1__JournalEntry *entry))
+typedef int take_fn(struct log_links *links, const Cairn__V1__JournalEntry *entry);
+
+static int drain(struct log_links *links, take_fn *take)
 {
-    if (!links->merge) {
-        struct log_merge_options options = links->options;
-        options.request.until = links->walked_until;
-        links->merge = log_merge_new(links->core, &options);
-        if (!links->merge || log_merge_add(links->merge, scope, links->key, NULL, false) != 0) {
-            return starve(links);
-        }
-    }
     const Cairn__V1__JournalEntry *entry;
     const void *tag;
     int status;
@@ -212,10 +248,36 @@ static int walk(struct log_links *links, Cairn__V1__JournalRequest__Scope scope,
     return status;
 }
 
+static int walk(struct log_links *links, Cairn__V1__JournalRequest__Scope scope, take_fn *take)
+{
+    if (!links->merge) {
+        struct log_merge_options options = links->options;
+        options.request.until = links->walked_until;
+        links->merge = log_merge_new(links->core, &options);
+        if (!links->merge || log_merge_add(links->merge, scope, links->key, NULL, false) != 0) {
+            return starve(links);
+        }
+    }
+    return drain(links, take);
+}
+
+static int take_hidden(struct log_links *links, uint32_t group)
+{
+    if (!hashtab_try_reserve(&links->hidden, links->core->gate)) {
+        return starve(links);
+    }
+    hashtab_put(&links->hidden, hash_u64(group), links);
+    links->has_list_changes = true;
+    return 0;
+}
+
 static int take_changed(struct log_links *links, const Cairn__V1__JournalEntry *entry)
 {
     char room[INTERNAL_KEY_BYTES];
     struct span key = span_of(entry->key.data, entry->key.len);
+    if (span_equal(key, span_of_string(INTERNAL_PREFIX))) {
+        return take_hidden(links, entry->home);
+    }
     struct internal_id id = internal_key_parse(key);
     if (id.kind != INTERNAL_CONTENT && id.kind != INTERNAL_XATTR_LIST) {
         return 0;
@@ -444,6 +506,61 @@ static int read_inodes(struct log_links *links)
     return status ? status : ERR_BUSY;
 }
 
+static int take_known(void *arg, struct internal_id id)
+{
+    struct log_links *links = arg;
+    struct log_record *record;
+    return needs_probe(links, id) || needs_count_probe(links, id) ? find_or_add(links, id, &record)
+                                                                  : 0;
+}
+
+static int begin_probes(struct log_links *links)
+{
+    if (links->hidden.count == 0) {
+        return 0;
+    }
+    int status =
+        links->options.request.is_commit ? tickets_list_records(links->core, take_known, links) : 0;
+    links->next_probe = links->records;
+    return status;
+}
+
+/* A name that was read in the present may be gone by now, and then yields no ticket. */
+static int add_probe(struct log_links *links, struct span key)
+{
+    return log_merge_add(links->merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY, key, NULL,
+                         links->reads_present);
+}
+
+static int open_probes(struct log_links *links)
+{
+    links->merge = log_merge_new(links->core, &links->options);
+    int status = links->merge ? 0 : ERR_NO_MEMORY;
+    for (size_t i = 0; status == 0 && links->next_probe && i < PROBE_BATCH; i++) {
+        char room[INTERNAL_KEY_BYTES];
+        struct internal_id id = links->next_probe->id;
+        links->next_probe = links->next_probe->next;
+        status = needs_probe(links, id) ? add_probe(links, internal_key_format(id, room)) : 0;
+        if (status == 0 && needs_count_probe(links, id)) {
+            status = add_probe(links, format_count(id, room));
+        }
+    }
+    return status ? starve(links) : 0;
+}
+
+static int probe(struct log_links *links)
+{
+    while (links->merge || links->next_probe) {
+        int status = links->merge ? 0 : open_probes(links);
+        status = status ? status : drain(links, take_changed);
+        if (status != 0) {
+            return status;
+        }
+        end_phase(links);
+    }
+    return 0;
+}
+
 static int run_phase(struct log_links *links)
 {
     int status;
@@ -458,8 +575,11 @@ static int run_phase(struct log_links *links)
         status = walk(links, links->scope, take_traced);
         links->next_inode = is_of_key(links) || links->has_list_changes ? links->records : NULL;
         return status;
+    case PHASE_INODES:
+        status = read_inodes(links);
+        return status ? status : begin_probes(links);
     default:
-        return read_inodes(links);
+        return probe(links);
     }
 }
 
@@ -472,7 +592,7 @@ int log_links_try(struct log_links *links)
         }
         end_phase(links);
         links->status = status;
-        links->phase = links->phase == PHASE_CHANGED && !links->records
+        links->phase = links->phase == PHASE_CHANGED && !links->records && links->hidden.count == 0
                            ? PHASE_DONE
                            : (enum phase)(links->phase + 1);
     }
@@ -506,8 +626,7 @@ int log_links_add_streams(const struct log_links *links, struct log_merge *merge
                          : log_merge_add(merge, scope, key, is_commit ? NULL : at, is_commit);
         }
         if (status == 0 && at->has_count_change) {
-            snprintf(room + key.size, sizeof room - key.size, ".names");
-            status = log_merge_add(merge, scope, span_of_string(room), NULL, true);
+            status = log_merge_add(merge, scope, format_count(at->id, room), NULL, true);
         }
     }
     return status;

@@ -309,6 +309,24 @@ bool tickets_may_write(const struct core *core, const struct rights_user *user, 
            span_has_prefix(key, span_of_string(INTERNAL_LOCAL_PLACE));
 }
 
+int tickets_list_records(const struct core *core, int (*take)(void *arg, struct internal_id id),
+                         void *arg)
+{
+    if (!core->tickets) {
+        return 0;
+    }
+    LIST_FOR(node, &core->tickets->by_use)
+    {
+        struct internal_id id = container_of(node, struct entry, node)->id;
+        bool is_of_file = id.kind == INTERNAL_CONTENT || id.kind == INTERNAL_XATTR_LIST;
+        int status = is_of_file ? take(arg, id) : 0;
+        if (status != 0) {
+            return status;
+        }
+    }
+    return 0;
+}
+
 /* --- The entries that an operation needs */
 
 struct visit {
