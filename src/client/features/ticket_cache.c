@@ -309,6 +309,12 @@ bool tickets_may_write(const struct core *core, const struct rights_user *user, 
            span_has_prefix(key, span_of_string(INTERNAL_LOCAL_PLACE));
 }
 
+bool tickets_have_write(const struct core *core, struct span key)
+{
+    const struct entry *entry = find(core->tickets, internal_key_parse(key));
+    return entry && entry->has_ticket && (entry->ticket[TICKET_RIGHTS_AT] & TICKET_WRITE);
+}
+
 int tickets_list_records(const struct core *core, int (*take)(void *arg, struct internal_id id),
                          void *arg)
 {

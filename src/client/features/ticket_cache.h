@@ -50,6 +50,8 @@ bool tickets_need_one_frame(struct span batch);
 
 /* Whether the user may write an internal key, judged by the key that last referred to it. */
 bool tickets_may_write(const struct core *core, const struct rights_user *user, struct span key);
+/* Whether the handle has a ticket to write it, which may have come through another hard link. */
+bool tickets_have_write(const struct core *core, struct span key);
 
 /* Passes the linked inodes and attribute lists that the handle knows to `take`, possibly more than
  * once. Stops at the first result that is not 0, and returns it. `take` must not use the cache. */
