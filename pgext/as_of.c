@@ -8,6 +8,8 @@
  * refused wherever a table is read with another role's privileges, and under row security. */
 #include "as_of.h"
 
+#include <ctype.h>
+
 #include "access/parallel.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
@@ -16,6 +18,7 @@
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/rls.h"
+#include "utils/timestamp.h"
 
 struct resolved {
     const struct connection *connection;
@@ -28,6 +31,9 @@ struct held_snapshot {
     struct cairn_snapshot *snapshot;
     MemoryContextCallback callback;
 };
+
+static const char point_hint[] =
+    "Specify a snapshot's name, a timestamp, a transaction id, or an age such as '10m'.";
 
 static char *setting;
 static List *resolved_points; /* struct resolved *, in TopTransactionContext */
@@ -73,14 +79,21 @@ void as_of_explain(const struct table *table, ExplainState *es)
 
 /* --- Points */
 
+static bool begins_with_year(const char *point)
+{
+    const size_t year_size = strlen("2026");
+
+    return strspn(point, "0123456789") == year_size && point[year_size] == '-';
+}
+
 /* True for a date in ISO's order without a "T", and for a timestamp in any other DateStyle. Those
- * have a year, a space and a time. Neither an age nor a name has all three. */
+ * have a year, a space and a time. No name has all three, and an age only with "days". */
 static bool is_postgres_date(const char *point)
 {
     const size_t year_size = strlen("2026"), date_size = strlen("2026-03-01");
     bool has_year = false;
 
-    if (strspn(point, "0123456789") == year_size && point[year_size] == '-') {
+    if (begins_with_year(point)) {
         return strlen(point) <= date_size || point[date_size] != 'T';
     }
     for (const char *at = point; *at != '\0'; at++) {
@@ -89,10 +102,42 @@ static bool is_postgres_date(const char *point)
         has_year |= begins_field && strspn(at, "0123456789") == year_size &&
                     (at[year_size] == ' ' || at[year_size] == '/');
     }
-    return has_year && strchr(point, ' ') != NULL && strchr(point, ':') != NULL;
+    return has_year && strchr(point, ' ') != NULL && strchr(point, ':') != NULL &&
+           strstr(point, " days") == NULL;
 }
 
-/* A date in PostgreSQL's own form is read in the session's time zone, and converted to ISO 8601. */
+/* PostgreSQL would also read "10" and "12:00" as intervals, but people mean other things by those,
+ * and no interval is written so. */
+static bool looks_like_interval(const char *point)
+{
+    bool has_seconds = strchr(point, ':') != strrchr(point, ':');
+    bool has_unit = strchr(point, ' ') != NULL && strpbrk(point, "ymdhs") != NULL;
+
+    return (isdigit((unsigned char)point[0]) || point[0] == '@') && (has_seconds || has_unit);
+}
+
+/* Converts the text of an interval, such as "1 day 02:00:00", to an age. A month has 30 days.
+ * Returns any other text unchanged. */
+static const char *interval_to_age(const char *point)
+{
+    char room[256], *fields[MAXDATEFIELDS];
+    int types[MAXDATEFIELDS], count, type;
+    struct pg_itm_in parts = { 0 };
+    double days, ms;
+
+    if (cairn_point_is_valid(point) || !looks_like_interval(point) ||
+        ParseDateTime(point, room, sizeof room, fields, types, MAXDATEFIELDS, &count) != 0 ||
+        DecodeInterval(fields, types, count, INTERVAL_FULL_RANGE, &type, &parts) != 0 ||
+        type != DTK_DELTA) {
+        return point;
+    }
+    days =
+        ((double)parts.tm_year * MONTHS_PER_YEAR + parts.tm_mon) * DAYS_PER_MONTH + parts.tm_mday;
+    ms = (days * USECS_PER_DAY + (double)parts.tm_usec) / 1000;
+    return ms >= 0 ? psprintf("%.0fms", ms) : point;
+}
+
+/* Converts PostgreSQL's own forms to those of cairn.h. A date is in the session's time zone. */
 static const char *normalize(const char *point)
 {
     struct pg_tm date;
@@ -100,7 +145,7 @@ static const char *normalize(const char *point)
     Datum time;
 
     if (!is_postgres_date(point)) {
-        return point;
+        return interval_to_age(point);
     }
     time = DirectFunctionCall3(timestamptz_in, CStringGetDatum(point), ObjectIdGetDatum(InvalidOid),
                                Int32GetDatum(-1));
@@ -109,6 +154,18 @@ static const char *normalize(const char *point)
     }
     return psprintf("%04d-%02d-%02dT%02d:%02d:%02d.%06dZ", date.tm_year, date.tm_mon, date.tm_mday,
                     date.tm_hour, date.tm_min, date.tm_sec, (int)microseconds);
+}
+
+void as_of_validate(const char *point)
+{
+    /* Another session, such as one that restores a dump, may have another DateStyle. */
+    bool depends_on_style = is_postgres_date(point) && !begins_with_year(point);
+
+    if (point[0] != '\0' && !depends_on_style && !cairn_point_is_valid(normalize(point))) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("invalid value for option \"as_of\": \"%s\"", point),
+                        errhint("%s", point_hint)));
+    }
 }
 
 uint64 as_of_resolve(struct connection *connection, const char *point)
@@ -127,8 +184,7 @@ uint64 as_of_resolve(struct connection *connection, const char *point)
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid point in the past: \"%s\"", point),
                         errdetail("%s", cairn_last_error(connection->handle)),
-                        errhint("Specify a snapshot's name, a timestamp, a transaction id, or an "
-                                "age such as '10m'.")));
+                        errhint("%s", point_hint)));
     }
     if (status != 0) {
         connection_raise(connection, status, NULL);

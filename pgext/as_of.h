@@ -13,6 +13,8 @@
 
 /* Defines the setting. */
 extern void as_of_init(void);
+/* Raises an error if the value of the table option can never be a point. */
+extern void as_of_validate(const char *point);
 /* Returns the point at which the table is read, or NULL for the present. */
 extern const char *as_of_point(const struct table *table);
 /* Returns the snapshot that a scan must read, or NULL for the present. It lives as long as the
@@ -25,7 +27,7 @@ extern void as_of_refuse(const struct table *table, const char *action);
 extern void as_of_explain(const struct table *table, ExplainState *es);
 
 /* Returns the commit time of a point (cairn.h, "History"), which may also be the text of a
- * timestamptz. It asks the cluster each time. */
+ * timestamptz or of an interval. It asks the cluster each time. */
 extern uint64 as_of_resolve(struct connection *connection, const char *point);
 /* Returns a snapshot at a commit time, which is freed with the memory context. */
 extern const struct cairn_snapshot *as_of_snapshot(struct connection *connection, uint64 time,

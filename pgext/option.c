@@ -5,6 +5,7 @@
  * is checked when the table is first used: a validator does not see a table's columns. */
 #include "cairn_fdw.h"
 #include "option.h"
+#include "as_of.h"
 #include "dump_loss.h"
 #include "flat_option.h"
 #include "segment.h"
@@ -219,6 +220,8 @@ static void validate_value(DefElem *option)
         parse_on_invalid(value);
     } else if (strcmp(name, "on_read_only") == 0) {
         parse_on_read_only(value);
+    } else if (strcmp(name, "as_of") == 0) {
+        as_of_validate(value);
     } else if (strcmp(name, "rows") == 0) {
         parse_rows(value);
     } else if (strcmp(name, "exclude") == 0) {

@@ -75,6 +75,17 @@ subtest 'as of' => sub {
     fails(["SET cairn.as_of = 'missing'", $ROWS], qr/42704/, 'an unknown snapshot');
     fails(["SET cairn.as_of = 'last week'", $ROWS], qr/22023/, 'a malformed point, set before the library is loaded');
     fails(["SET cairn.as_of = '2001-01-01'", $ROWS], qr/55C02/, 'a time before the history');
+
+    my $set = 'ALTER FOREIGN TABLE users_now OPTIONS (SET as_of';
+    fails(["$set '$_')"], qr/22023.*option "as_of"/, "the option cannot be $_") for 'a b', '10', '12:00', '-00:10:00', '10 parsecs';
+    fails(["$set '2026-13-01')"], qr/22008/, 'or a date that does not exist');
+    is(sql(map { "$set '$_')" } 'not-yet-taken', '10m', '2026-03-01 12:00', '26.12.2026 12:00:00 CET', ''), '', 'but any point');
+    is(sql("SET cairn.as_of = '00:00:00'", $ROWS), $NOW, 'the text of an interval is an age');
+    for my $style (qw(postgres postgres_verbose sql_standard)) {
+        fails(["SET IntervalStyle = $style", "SELECT set_config('cairn.as_of', (interval '$_')::text, false)", $ROWS],
+            qr/55C02/, "$_ in the style $style is before the history") for '10 minutes', '26 hours 1 day';
+    }
+    fails(["SET cairn.as_of = '1000 days 02:00:00'", $ROWS], qr/55C02/, 'and 1000 days are no year');
 };
 
 subtest 'history, log and diff' => sub {

@@ -1597,6 +1597,9 @@ enum { CAIRN_CLAIM_BYTES_MAX = 96, CAIRN_COMMIT_ID_BYTES = 32 };
 void cairn_commit_format(struct cairn_commit commit, char out[CAIRN_COMMIT_ID_BYTES]);
 bool cairn_commit_parse(const char *text, struct cairn_commit *out);
 
+/* Whether the text has one of the forms under POINTS. It does not contact the cluster. */
+bool cairn_point_is_valid(const char *text);
+
 /* Sets the claim of the writes that are submitted from now on without a `claim` of their own. NULL
  * sets none. The text is copied. Returns 0 or CAIRN_USAGE. */
 int cairn_claim(struct cairn *cairn, const char *claim);

@@ -62,6 +62,11 @@ bool cairn_commit_parse(const char *text, struct cairn_commit *out)
     return false;
 }
 
+bool cairn_point_is_valid(const char *text)
+{
+    return false;
+}
+
 const char *cairn_log_kind_name(enum cairn_log_kind kind)
 {
     abort();
