@@ -21,6 +21,7 @@ subtest 'a full store' => sub {
     $put->('f/', 30, $_ x 100_000) for 'b' .. 'p';
     cmp_ok(total($cluster, 'history_trims_for_space'), '>', 0, 'writing more than fits trims history');
     like(join('', map { $cluster->log_text($_) } $cluster->nodes), qr/event=history_trimmed_for_space/, 'the log says so');
+    ok(wait_until('health', sub { ($cluster->cairn('health'))[1] =~ /trimmed history for space/ }), 'and so does cairn health');
     cmp_ok(rule($cluster, 'f/')->{bytes}, '>', 3 << 20, 'but not all of it');
     is(must($cluster, 'get', '--at', 'kept', 'f/1'), 'a' x 100_000, 'and no snapshot');
 

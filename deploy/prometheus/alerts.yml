@@ -131,6 +131,14 @@ groups:
           runbook: docs/operations/troubleshooting.md#signs-of-damage
           entry: "event=log_hole"
 
+      - alert: CairnHistoryTrimmedEarly
+        expr: cairn_history_trimmed_early == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is short of space, and has trimmed the cluster's history"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "trimmed history"
+
       - alert: CairnDiskSlow
         expr: cairn_disk_slow == 1 or cairn_flush_slow == 1
         for: 5m

@@ -223,6 +223,19 @@ tests:
           - { labels: '{alertname="CairnDamageFound", instance="log"}', value: 1 }
           - { labels: '{alertname="CairnDamageFound", instance="store"}', value: 1 }
 
+  - name: CairnHistoryTrimmedEarly
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_history_trimmed_early{instance="short"}', values: 0x4 1x9 }
+      - { series: 'cairn_history_trimmed_early{instance="good"}', values: 0x14 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnHistoryTrimmedEarly", instance="short"}', value: 1 }
+
   - name: CairnDiskSlow
     interval: 1m
     input_series:

@@ -27,6 +27,7 @@ enum {
     SPACE_LEAST_BYTES = 1 << 20,
     SPACE_FLUSHES = 2, /* the first may have begun before the trimming */
     SPACE_WAIT_US = 10 * SECOND_US,
+    SPACE_REPORTED_US = 600 * SECOND_US, /* how long `cairn health` reports a trimming for space */
     SURVEY_US = 2 * SECOND_US,
 };
 
@@ -201,6 +202,8 @@ static void look_at_space(struct history_admin *admin, const struct history_view
     struct history_trimmer *trimmer = &admin->trimmer;
     const struct request_host *host = &admin->requests->host;
     uint64_t now_us = env_now_us(host->env);
+    host->counters->history_trimmed_early =
+        trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_REPORTED_US;
     if (trimmer->is_freeing) {
         trimmer->flushes = view->flushes;
         trimmer->freed_us = now_us;
@@ -222,8 +225,9 @@ static void look_at_space(struct history_admin *admin, const struct history_view
     trimmer->freed_us = now_us;
     host->counters->history_trims_for_space++;
     LOG_WARN(host->logger,
-             "event=history_trimmed_for_space bytes=%llu left=%llu the disk or the store is full, "
-             "so the oldest history is given up early; named snapshots are kept",
+             "event=history_trimmed_for_space bytes=%llu left=%llu this node's disk or store is "
+             "nearly full, so the rules reach less far back in the whole cluster; named snapshots "
+             "are kept",
              (unsigned long long)(bytes - trimmer->goal_bytes),
              (unsigned long long)trimmer->goal_bytes);
 }
