@@ -78,11 +78,12 @@ is(shell('cat shared/moved'), "ann\n", 'also a write to an inode that has other 
 cairn(qw(user add eve --read shared/ --save), "$folder/eve");
 shell('cd shared; echo 1 > plain; echo 1 > one; ln one two; setfattr -n user.a -v 1 plain');
 for my $change ('echo 2 > plain', 'echo 2 >> one', 'setfattr -n user.a -v 2 plain', 'rm two') {
+    my $before = last_transaction('shared/');
     shell("cd shared; $change");
-    my $last = last_transaction('shared/');
-    like((attempt(qw(--token-file), "$folder/eve", 'undo', $last, @$_))[2], qr/permission denied/,
+    my $first = json(qw(log shared/ --since), $before)->[-1]{transaction};
+    like((attempt(qw(--token-file), "$folder/eve", 'undo', $first, @$_))[2], qr/permission denied/,
         "a reader's undo @$_ of `$change` is denied") for ['-n'], [];
-    like(as_ann('undo', $last, '-n'), qr/would change/, "a writer's dry run is not");
+    like(as_ann('undo', $first, '-n'), qr/would change/, "a writer's dry run is not");
 }
 
 my %known = map { $_ => 1 } split /\n/, cairn(qw(ls -R .cairn-links/));

@@ -34,7 +34,7 @@ says('--by without a kind', 0, qr/login:ann/, qw(log a/ --by ann));
 
 cairn(qw(snapshot create first a/));
 says('a read before the rule', 7, qr/rule for a\/ reaches back to 2\S+Z/, qw(get a/k --at 1h));
-says('a malformed point is quoted with its spaces', 7, qr/"Sat Dec 26\\x1b" is not a point/, qw(get a/k --at), "Sat Dec 26\e");
+says('a malformed point is quoted with its spaces', 2, qr/"Sat Dec 26\\x1b" is not a point/, qw(get a/k --at), "Sat Dec 26\e");
 says('a read beyond a snapshot', 7, qr/first has only the keys that begin with a\//, qw(ls --at first));
 unlike((attempt(qw(diff a/k 1h)))[2], qr/directory|127\.0/, 'a kept key is not mistaken for a directory');
 says('a transaction with --to', 7, qr/cairn undo ID/, 'undo', $id, qw(--to first));
