@@ -35,6 +35,21 @@ subtest 'a full store' => sub {
     ok($put->('f/', 30, 'z' x 100_000), 'which makes room');
 };
 
+subtest 'an undo that does not fit' => sub {
+    my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --map-bytes 48MiB --flush-idle-ms 100)]);
+    must($cluster, 'history', 'keep', 'f/', '--for', '1h');
+    must($cluster, 'mput', lines('f/', 240, 'a' x 100_000));
+    my $point = json_of($cluster, 'log', 'f/', '--limit', 1)->[0]{transaction};
+    must($cluster, 'del', '--prefix', 'f/');
+    like(fails($cluster, 'undo', 'f/', '--to', $point), qr/export --at.*ERR_STORE_FULL/s, 'fails');
+    wait_until('the older history to be trimmed', sub { counter($cluster, 1, 'history_trimmed_bytes') > 0 });
+    wait_until('its report', sub { counter($cluster, 1, 'history_trimmed_early') });
+    $cluster->kill9(1);
+    $cluster->start(1, '--map-bytes', '256MiB');
+    $cluster->wait_ready;
+    like(must($cluster, 'undo', 'f/', '--to', $point), qr/changed 240 keys/, 'and succeeds once there is room');
+};
+
 SKIP: {
     my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp');
     my $is_mounted = system("mount -t tmpfs -o size=220m tmpfs $disk 2>/dev/null") == 0;

@@ -154,7 +154,10 @@ struct history_trimmer {
     bool is_freeing; /* trims for space until the rules have only goal_bytes */
     uint64_t goal_bytes;
     uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
-    struct survey survey;       /* of GROWN */
+    uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
+    /* The earliest `since` of the logs that were read in this period of time and in the last. */
+    uint64_t spared[2], spared_period;
+    struct survey survey; /* of GROWN */
     bool is_reporting;
     uint64_t mark, reported_mark;
 };
@@ -260,6 +263,8 @@ void history_pause_fini(struct history_admin *admin);
 
 void history_trim_init(struct history_admin *admin);
 void history_trim(struct history_admin *admin, const struct history_view *view);
+/* Notes that a log after `since` was read from the store, which trimming for space then spares. */
+void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since);
 void history_trim_fini(struct history_admin *admin);
 
 #endif

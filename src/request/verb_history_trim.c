@@ -16,7 +16,11 @@
  * T1 Age is measured against the earliest that the date can be according to most clocks, never
  *    against the log's time alone, which one wrong clock can move ahead.
  * T2 A forward jump of that date is ignored until the rule's retention time has passed on the
- *    monotonic clock. All changes from before the jump are then old enough in any case. */
+ *    monotonic clock. All changes from before the jump are then old enough in any case.
+ * T3 Trimming for space spares the period of a log that was read in the last SPARED_US, unless the
+ *    node has been short of space for SPARED_MOST_US. Every undo begins with a log. One that does
+ *    not fit fills the store until its staged writes expire, and must not thereby destroy the
+ *    versions that it was to restore. */
 #include "request/verb_history_private.h"
 
 enum {
@@ -27,6 +31,8 @@ enum {
     SPACE_LEAST_BYTES = 1 << 20,
     SPACE_FLUSHES = 2, /* the first may have begun before the trimming */
     SPACE_WAIT_US = 10 * SECOND_US,
+    SPARED_US = 180 * SECOND_US, /* at least, and at most twice as long */
+    SPARED_MOST_US = 600 * SECOND_US,
     SPACE_REPORTED_US = 600 * SECOND_US, /* how long `cairn health` reports a trimming for space */
     SURVEY_US = 2 * SECOND_US,
 };
@@ -197,11 +203,48 @@ static uint64_t guess_horizon(const struct request_host *host, uint64_t oldest, 
     return now > oldest ? oldest + (now - oldest) / TRIM_PARTS * parts : oldest;
 }
 
+static void age_spared(struct history_trimmer *trimmer, uint64_t now_us)
+{
+    uint64_t period = now_us / SPARED_US;
+    if (period != trimmer->spared_period) {
+        trimmer->spared[1] =
+            period == trimmer->spared_period + 1 ? trimmer->spared[0] : UINT64_MAX;
+        trimmer->spared[0] = UINT64_MAX;
+        trimmer->spared_period = period;
+    }
+}
+
+void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since)
+{
+    struct history_trimmer *trimmer = &requests->history->trimmer;
+    const struct history_hold_state *hold;
+    for (size_t i = 0; (hold = store_history_hold(store, i)); i++) {
+        if (hold->hold.time == since) {
+            return; /* a named snapshot keeps that state, and may be very old */
+        }
+    }
+    age_spared(trimmer, env_now_us(requests->host.env));
+    trimmer->spared[0] = since < trimmer->spared[0] ? since : trimmer->spared[0];
+}
+
+/* Returns the latest commit time that may be trimmed for space (T3). */
+static uint64_t space_horizon(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    age_spared(trimmer, now_us);
+    if (trimmer->short_us != 0 && now_us - trimmer->short_us >= SPARED_MOST_US) {
+        return UINT64_MAX;
+    }
+    return trimmer->spared[0] < trimmer->spared[1] ? trimmer->spared[0] : trimmer->spared[1];
+}
+
 static void look_at_space(struct history_admin *admin, const struct history_view *view)
 {
     struct history_trimmer *trimmer = &admin->trimmer;
     const struct request_host *host = &admin->requests->host;
     uint64_t now_us = env_now_us(host->env);
+    trimmer->short_us = !view->is_full ? 0 : trimmer->short_us ? trimmer->short_us : now_us;
     host->counters->history_trimmed_early =
         trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_REPORTED_US;
     if (trimmer->is_freeing) {
@@ -213,8 +256,9 @@ static void look_at_space(struct history_admin *admin, const struct history_view
                            view->flushes < trimmer->flushes + SPACE_FLUSHES)) {
         return;
     }
-    uint64_t bytes = add_up_rules(host).bytes;
-    if (bytes == 0) {
+    struct rule_totals totals = add_up_rules(host);
+    uint64_t bytes = totals.bytes;
+    if (bytes == 0 || totals.oldest > space_horizon(admin)) {
         return;
     }
     uint64_t share =
@@ -240,9 +284,12 @@ static struct history_step plan_space(struct history_admin *admin)
     struct rule_totals totals =
         trimmer->is_freeing ? add_up_rules(host) : (struct rule_totals){ 0 };
     struct history_step step = { .action = HISTORY_TRIM };
-    trimmer->is_freeing = totals.bytes > trimmer->goal_bytes && totals.primaries > 0;
+    uint64_t horizon = space_horizon(admin);
+    trimmer->is_freeing =
+        totals.bytes > trimmer->goal_bytes && totals.primaries > 0 && totals.oldest <= horizon;
     if (trimmer->is_freeing) {
         step.time = guess_horizon(host, totals.oldest, TRIM_PARTS / SPACE_PARTS);
+        step.time = step.time < horizon ? step.time : horizon;
         step.number = (totals.bytes - trimmer->goal_bytes) / totals.primaries + 1;
     }
     return step;
@@ -431,6 +478,7 @@ void history_trim_init(struct history_admin *admin)
 {
     list_init(&admin->trimmer.proposals);
     admin->trimmer.timer.fire = run_round;
+    admin->trimmer.spared[0] = admin->trimmer.spared[1] = UINT64_MAX;
 }
 
 /* All partitions get the same policy, so a cluster without history pays for one look per tick. */

@@ -11,6 +11,7 @@
 #include "request/log_position.h"
 #include "request/past_read.h"
 #include "request/tickets.h"
+#include "request/verb_history_private.h"
 #include "wire/attributes_message.h"
 
 enum log_state { LOG_NEW, LOG_READING, LOG_READABLE, LOG_FORWARDED };
@@ -204,6 +205,9 @@ static void read_when_final(struct request *request)
     struct err err;
     int status = log_page_read(request, log->asked, replica_store(replica), &page, &err);
     if (status == 0) {
+        if (log->asked->since != 0 && !is_internal_scope(log->asked)) {
+            history_spare(request_owner(request), replica_store(replica), log->asked->since);
+        }
         answer(request, &page);
     } else if (store_replica_is_damaged(replica_store(replica)) &&
                replica_topology(replica)->replica_count > 1) {

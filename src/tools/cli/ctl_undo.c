@@ -167,6 +167,11 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
     if (has_committed) {
         fprintf(stderr, "cairn: some parts were committed; repeat the command to undo the rest\n");
     }
+    if (status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL) {
+        fputs("cairn: a full node trims history within minutes; make room and repeat the command, "
+              "or save the old versions with `cairn export --at`\n",
+              stderr);
+    }
     if (status == CAIRN_CONDITION_FAILED && report) {
         return ctl_fail(status,
                         "%zu key%s changed since%s; use --skip-conflicts to undo only the other "
