@@ -181,10 +181,10 @@ uint64 as_of_resolve(struct connection *connection, const char *point)
                                connection->server_name)));
     }
     if (status == CAIRN_USAGE) {
-        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-                        errmsg("invalid point in the past: \"%s\"", point),
-                        errdetail("%s", cairn_last_error(connection->handle)),
-                        errhint("%s", point_hint)));
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                 errmsg("invalid point in the past: \"%s\"", point),
+                 errdetail("%s", cairn_last_error(connection->handle)), errhint("%s", point_hint)));
     }
     if (status != 0) {
         connection_raise(connection, status, NULL);

@@ -281,7 +281,8 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
         { "store_full", "store full", "delete keys, or restart it with a larger --map-bytes" },
         { "history_trimmed_early", "trimmed history for space",
-          "give it more space, or lower the rules' limits; `cairn history list` shows what is left" },
+          "give it more space, or lower the rules' limits; `cairn history list` shows what is "
+          "left" },
         { "flush_awaited", "waits for a flush", "if this lasts, check its disk" },
         { "disk_slow", "slow log", "check its disk; other nodes lead its partitions" },
         { "flush_slow", "slow flushes", "check its disk; other nodes lead its partitions" },

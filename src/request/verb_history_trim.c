@@ -207,8 +207,7 @@ static void age_spared(struct history_trimmer *trimmer, uint64_t now_us)
 {
     uint64_t period = now_us / SPARED_US;
     if (period != trimmer->spared_period) {
-        trimmer->spared[1] =
-            period == trimmer->spared_period + 1 ? trimmer->spared[0] : UINT64_MAX;
+        trimmer->spared[1] = period == trimmer->spared_period + 1 ? trimmer->spared[0] : UINT64_MAX;
         trimmer->spared[0] = UINT64_MAX;
         trimmer->spared_period = period;
     }
