@@ -113,6 +113,12 @@ void revoke_lost_name(struct inode_table *table, struct inode *inode)
             expire(container_of(table, struct mount, inodes), inode->parent->number, inode->name,
                    inode, 0);
         }
+    } else if (inode->is_directory && inode->parent != NULL &&
+               clock_now_us() < inode->told_until_us) {
+        /* A reply that was on its way may have renewed the expired name. Refusals cover that, except
+         * for a thread that has been refused in its working directory (names/refresh.c). */
+        expire(container_of(table, struct mount, inodes), inode->parent->number, inode->name, NULL,
+               0);
     }
 }
 
