@@ -63,8 +63,11 @@ static void check_name(struct op *op, int error)
     bool is_past = inode->expired_us != 0 && (inode->is_directory || self->error == 0) &&
                    walked_afresh_us(op, inode) >= inode->expired_us;
     bool is_expired = inode->expired_us != 0 || clock_now_us() >= inode->stale_until_us;
+    /* A new grant clears expired_us. The caller of an older request may have used its retry. */
+    bool is_granted_again = inode->is_directory && inode->expiring_us == 0 && is_expired &&
+                            op_is_retry(op, 0) && op_refused_us(op, inode->turn) != 0;
     enum caller_gave gave = self->is_retry ? CALLER_GAVE_NAME : caller_gave(op->thread);
-    if (error != 0 || is_by_descriptor(inode, gave) || is_past) {
+    if (error != 0 || is_by_descriptor(inode, gave) || is_past || is_granted_again) {
         self->refreshed(op, error != 0 ? error : self->error);
     } else if (gave == CALLER_IS_BUSY || (self->is_retry && !is_expired)) {
         op_sleep(op, POLL_US, check_name);
