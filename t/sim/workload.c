@@ -1016,6 +1016,18 @@ bool workload_end(struct workload *workload)
     return is_over;
 }
 
+uint64_t workload_longest_bound_us(const struct workload *workload)
+{
+    uint64_t longest_us = 0;
+    for (uint32_t i = 0; i < workload->config.sessions; i++) {
+        const struct session *session = &workload->sessions[i];
+        if (session->is_waiting && session->bound_us > longest_us) {
+            longest_us = session->bound_us;
+        }
+    }
+    return longest_us;
+}
+
 void workload_tell_waiting(const struct workload *workload)
 {
     for (uint32_t i = 0; i < workload->config.sessions; i++) {

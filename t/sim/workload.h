@@ -172,6 +172,8 @@ bool workload_is_answered(const struct workload *workload);
 void workload_tell_open(const struct workload *workload);
 /* Every client has reached a node. */
 bool workload_is_connected(const struct workload *workload);
+/* Returns the longest time that an unanswered call may take, or 0. */
+uint64_t workload_longest_bound_us(const struct workload *workload);
 /* Logs who waits for an answer. */
 void workload_tell_waiting(const struct workload *workload);
 /* Reads back everything once; workload->final_left counts down to 0. After workload_end. */

@@ -810,7 +810,9 @@ static void live(struct world *world)
     world_end_old_image(world);
     world_heal(world);
     recover(world);
-    expect(world, world_run_until(world, schedule->now_us + ANSWERS_MAX_US, world_are_clients_idle),
+    uint64_t answers_us = workload_longest_bound_us(&world->workload); /* an undo has many steps */
+    answers_us = answers_us > ANSWERS_MAX_US ? answers_us : ANSWERS_MAX_US;
+    expect(world, world_run_until(world, schedule->now_us + answers_us, world_are_clients_idle),
            "requests stay unanswered");
     if (world->report->violations == 0) {
         workload_read_all(&world->workload);
