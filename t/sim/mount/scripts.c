@@ -1,8 +1,9 @@
 /* Scripted races, which the workloads meet less than once in 10,000 runs.
  *
- * Host B has a slow link, and renames a file in each round. The other side of the race starts a
- * little later in each round, until the rename has already ended. So it meets every step of the
- * rename. The hosts do not cache, and no fault strikes. A file is recognized by its size. */
+ * Host B has a slow link. In the first two scripts it renames a file in each round. The other side
+ * of the race starts a little later in each round, until the rename has already ended. So it meets
+ * every step of the rename. The hosts do not cache, and no random fault strikes. A file is
+ * recognized by its size. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -226,5 +227,42 @@ void script_link_over_source(struct fiber *fiber)
             run_fail(director->run, "a rename has lost the hard link that replaced %s",
                      round->source);
         }
+    }
+}
+
+/* --- A create on host B times out although it has landed, and host A renames the file */
+
+static void set_deaf(struct run *run, bool is_deaf)
+{
+    for (uint32_t node = 0; node < run->world->node_count; node++) {
+        network_block(&run->world->network, node, run->machines[1].caller.env->machine, is_deaf);
+    }
+}
+
+static void create_unheard(struct fiber *fiber)
+{
+    struct actor *actor = the_round.renamer;
+    struct vfs_file *file;
+    int result = vfs_open(&actor->process, "/log", O_WRONLY | O_CREAT | O_APPEND, &file);
+    CHECK(result == 0 && vfs_write(file, "12345678", SOURCE_BYTES) == SOURCE_BYTES);
+    set_deaf(actor->run, true);
+    CHECK(vfs_fsync(file) == -EIO);
+    set_deaf(actor->run, false);
+    actor_expect(actor, vfs_close(file), "closing the log");
+}
+
+void script_rename_unknown_create(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct actor *director = round->director;
+    director->run->is_calm = false;
+    start(round->renamer, create_unheard);
+    while (size_of(director, "/log") == -ENOENT) {
+        fiber_sleep(fiber, POLL_US);
+    }
+    actor_expect(director, vfs_rename(&director->process, "/log", "/log.1", 0), "rotating the log");
+    join(round, round->renamer);
+    if (size_of(director, "/log") > 0 || size_of(director, "/log.1") != SOURCE_BYTES) {
+        run_fail(director->run, "a line that was written once is missing or stored twice");
     }
 }
