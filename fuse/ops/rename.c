@@ -44,6 +44,7 @@ struct rename {
     struct side *reading;
     unsigned flags, attempts;
     uint64_t asks_again_us;
+    uint64_t same_version; /* of the source link when the target was last found to be its file */
     bool replaces_any;
     bool is_target_gone; /* the directory that the kernel has for the new name */
     bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
@@ -472,6 +473,20 @@ static void mistaken_located(struct op *op, int error)
     }
 }
 
+/* POSIX leaves two links of one file in place. The names are read one after the other, so this may
+ * also be one link that another host has just renamed. Then the source is gone at the next attempt.
+ * The first attempt proves nothing, because it may go by guesses. */
+static void keep_both_links(struct rename *self)
+{
+    const struct name *source = &self->from.name;
+    if (!name_is_link(source) || source->found.value_meta.version == self->same_version) {
+        op_fail(&self->op, 0);
+        return;
+    }
+    self->same_version = self->attempts > 0 ? source->found.value_meta.version : 0;
+    again(self);
+}
+
 static void target_found(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -482,7 +497,7 @@ static void target_found(struct op *op, int error)
     take_inode(&self->to, op->mount);
     if (self->from.name.found.kind != RESOLVE_NONE && !(self->flags & RENAME_NOREPLACE) &&
         is_same_file(&self->from.name, target)) {
-        op_fail(op, 0); /* POSIX leaves both links in place */
+        keep_both_links(self);
         return;
     }
     if (op_failed(op, check_names(self)) || op_failed(op, check_kernel(self))) {
