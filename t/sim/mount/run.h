@@ -86,6 +86,7 @@ int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, c
 
 void script_open_during_rename(struct fiber *fiber);
 void script_link_over_source(struct fiber *fiber);
+void script_rename_link_twice(struct fiber *fiber);
 void script_rename_unknown_create(struct fiber *fiber);
 
 /* --- run_faults.c */

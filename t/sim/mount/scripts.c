@@ -1,6 +1,6 @@
 /* Scripted races, which the workloads meet less than once in 10,000 runs.
  *
- * Host B has a slow link. In the first two scripts it renames a file in each round. The other side
+ * Host B has a slow link. In the first three scripts it renames a file in each round. The other side
  * of the race starts a little later in each round, until the rename has already ended. So it meets
  * every step of the rename. The hosts do not cache, and no random fault strikes. A file is
  * recognized by its size. */
@@ -20,6 +20,9 @@ struct round {
     struct actor *director;         /* on host A; it runs the script */
     struct actor *renamer, *reader; /* on host B */
     uint32_t number;
+    /* Of the rename on host B. */
+    unsigned flags;
+    int result;
     char source[RUN_PATH_BYTES], target[RUN_PATH_BYTES], rival[RUN_PATH_BYTES];
 };
 
@@ -57,6 +60,7 @@ static struct round *begin_script(struct fiber *fiber, bool are_requests_slow)
 {
     struct round *round = &the_round;
     struct run *run = container_of(fiber, struct actor, process.fiber)->run;
+    round->flags = 0;
     round->director = &run->actors[0];
     round->renamer = round->director;
     while (round->renamer->machine != &run->machines[1]) {
@@ -92,8 +96,9 @@ static void join(struct round *round, const struct actor *actor)
 static void rename_source(struct fiber *fiber)
 {
     struct round *round = &the_round;
-    int result = vfs_rename(&round->renamer->process, round->source, round->target, 0);
-    actor_expect(round->renamer, result, "the slow rename");
+    round->result =
+        vfs_rename(&round->renamer->process, round->source, round->target, round->flags);
+    actor_expect(round->renamer, round->result == -ENOENT ? 0 : round->result, "the slow rename");
 }
 
 /* Returns false if the rename has ended within `head_start_us`. */
@@ -226,6 +231,30 @@ void script_link_over_source(struct fiber *fiber)
             size_of(director, round->target) != RIVAL_BYTES) {
             run_fail(director->run, "a rename has lost the hard link that replaced %s",
                      round->source);
+        }
+    }
+}
+
+/* --- Host B exchanges a hard link with a file, over which host A renames it */
+
+void script_rename_link_twice(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, true);
+    struct vfs_process *process = &round->director->process;
+    struct stat attr;
+    round->flags = RENAME_EXCHANGE;
+    for (uint64_t head_start_us = STEP_US;; head_start_us += STEP_US) {
+        begin_round(round);
+        CHECK(vfs_rename(process, round->source, round->target, 0) == 0);
+        CHECK(vfs_link(process, round->rival, round->source, &attr) == 0);
+        if (!start_rename(round, head_start_us)) {
+            return;
+        }
+        CHECK(vfs_rename(process, round->source, round->target, 0) == 0);
+        join(round, round->renamer);
+        off_t expected = round->result == 0 ? SOURCE_BYTES : RIVAL_BYTES;
+        if (size_of(round->director, round->target) != expected) {
+            run_fail(round->director->run, "two renames of one link fit no order");
         }
     }
 }
