@@ -5,7 +5,7 @@ use strict;
 use warnings;
 use Test::More;
 use Time::HiRes qw(time);
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(bin wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of total drive iso_date);
 
 sub rule { my ($cluster, $prefix) = @_; return (grep { $_->{prefix} eq $prefix } @{ json_of($cluster, 'history', 'list') })[0] }
@@ -57,6 +57,21 @@ subtest 'by age and by size' => sub {
     wait_until('the clock to be judged', sub { $cluster->log_text(1) =~ /event=clock_wrong/ });
     let_trim($cluster);
     is(must($cluster, 'get', '--at', $date, 'age/long/k'), 'first', "one node's clock trims nothing");
+};
+
+subtest 'trimming overtakes a log' => sub {
+    my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--partitions', '16' ]);
+    must($cluster, 'history', 'keep', 'o/', '--for', '1h');
+    # Each partition has several pages, and the full pipe stops the command within the first.
+    must($cluster, 'mput', lines('o/' . 'k' x 400, 20_000, 'x'));
+    open my $log, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', bin('cairn'), '--endpoints', $cluster->endpoints,
+        qw(log --all o/) or die "cairn log: $!";
+    ok(scalar(<$log>), 'the log has begun');
+    must($cluster, 'history', 'keep', 'o/', '--for', '1ms', '--force');
+    wait_until('the rule to be empty', sub { rule($cluster, 'o/')->{bytes} == 0 });
+    like(join('', grep { !/kkkk/ } <$log>), qr/trimmed while it was read/, 'it says that changes are missing');
+    close $log;
+    is($? >> 8, 7, 'and fails');
 };
 
 subtest 'a crash after a jump' => sub {
