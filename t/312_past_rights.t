@@ -86,6 +86,20 @@ for my $change ('echo 2 > plain', 'echo 2 >> one', 'setfattr -n user.a -v 2 plai
     like(as_ann('undo', $first, '-n'), qr/would change/, "a writer's dry run is not");
 }
 
+for my $file (qw(plain pair)) {
+    shell('cd shared; echo 1 > pair; ln pair ../private/pair; setfattr -n user.a -v 2 pair') if $file eq 'pair';
+    shell("setfattr -n user.a -v 3 shared/$file");
+    my ($named) = as_ann('undo', last_transaction("shared/$file")) =~ /extended attributes changed.*: cairn undo (\S+)/;
+    like(as_ann('undo', $named), qr{^attributes +shared/$file  \(its extended attributes\)$}m,
+        "undoing the newest transaction of a setfattr on $file names the right one, whose undo names the file");
+    is(shell("a shared/$file"), '2', 'and restores the attribute');
+}
+shell('echo 2 >> private/pair');
+$id = last_transaction('shared/pair');
+shell('echo 3 >> private/pair');
+like((attempt(qw(--token-file), "$folder/ann", 'undo', $id))[1], qr{\Aconflict +shared/pair  \(and its other hard links\)},
+    'a conflict of a linked inode names a link that the user may read');
+
 my %known = map { $_ => 1 } split /\n/, cairn(qw(ls -R .cairn-links/));
 shell('echo secret > private/a; ln private/a private/b');
 my ($inode) = grep { !$known{$_} && !/names$/ } split /\n/, cairn(qw(ls -R .cairn-links/));

@@ -1,8 +1,10 @@
 /* `cairn undo`: reads the options, calls cairn_undo, and explains its report. */
 #include <stdlib.h>
 
+#include "base/internal_key.h"
 #include "tools/cli/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
+#include "tools/cli/ctl_undo_files.h"
 
 enum { CHANGES_SHOWN = 20 }; /* after an undo; a dry run and conflicts are listed whole */
 
@@ -82,7 +84,20 @@ static void print_json(const struct ctl *ctl, const struct cairn_undo_options *o
                    ctl->output == CTL_JSON);
 }
 
-static void print_conflicts(const struct cairn_undo_report *report)
+/* `files` is from undo_files_find. */
+static void print_key(const struct cairn_undo_report *report, char *const *files, size_t index)
+{
+    const struct cairn_undo_item *item = &report->items[index];
+    if (!files || !files[index]) {
+        ctl_print_escaped(item->key, item->key_size);
+    } else if (internal_key_parse(span_of(item->key, item->key_size)).kind == INTERNAL_XATTR_LIST) {
+        printf("%s  (its extended attributes)", files[index]);
+    } else {
+        printf("%s  (and its other hard links)", files[index]);
+    }
+}
+
+static void print_conflicts(const struct cairn_undo_report *report, char *const *files)
 {
     for (size_t i = 0; i < report->item_count; i++) {
         const struct cairn_undo_item *item = &report->items[i];
@@ -91,7 +106,7 @@ static void print_conflicts(const struct cairn_undo_report *report)
             continue;
         }
         printf("%-10s  ", "conflict");
-        ctl_print_escaped(item->key, item->key_size);
+        print_key(report, files, i);
         cairn_commit_format(item->commit, id);
         if (item->commit.time != 0) {
             printf("  changed by %s in %s\n", past_author(item->user, item->claim, author), id);
@@ -101,14 +116,14 @@ static void print_conflicts(const struct cairn_undo_report *report)
     }
 }
 
-static void print_changes(const struct cairn_undo_report *report, size_t most)
+static void print_changes(const struct cairn_undo_report *report, char *const *files, size_t most)
 {
     size_t count = 0;
     for (size_t i = 0; i < report->item_count; i++) {
         const struct cairn_undo_item *item = &report->items[i];
         if (!item->is_conflict && count++ < most) {
             printf("%-10s  ", cairn_log_kind_name(item->action));
-            ctl_print_escaped(item->key, item->key_size);
+            print_key(report, files, i);
             putchar('\n');
         }
     }
@@ -129,18 +144,30 @@ static void print_commits(const struct cairn_undo_report *report)
     }
 }
 
+static void print_nothing(struct ctl *ctl, const struct cairn_undo_options *options)
+{
+    struct cairn_commit xattrs;
+    printf("nothing to undo%s\n", options->by ? " by this author"
+                                  : options->key_size > 0
+                                      ? ": the key is as it was (for a directory, end it with /)"
+                                      : ": the keys are as they were");
+    if (options->to == 0 && undo_files_find_xattr_change(ctl, options->commit, &xattrs)) {
+        char id[CAIRN_COMMIT_ID_BYTES];
+        cairn_commit_format(xattrs, id);
+        printf("the file's extended attributes changed in the transaction before: cairn undo %s\n",
+               id);
+    }
+}
+
 static void print_result(struct ctl *ctl, const struct cairn_undo_options *options,
-                         const struct cairn_undo_report *report)
+                         const struct cairn_undo_report *report, char *const *files)
 {
     bool skips = options->on_conflict == CAIRN_CONFLICT_SKIP;
     size_t count = report->item_count - (skips ? report->conflict_count : 0);
-    print_changes(report, options->is_dry_run ? SIZE_MAX : CHANGES_SHOWN);
-    print_conflicts(report);
+    print_changes(report, files, options->is_dry_run ? SIZE_MAX : CHANGES_SHOWN);
+    print_conflicts(report, files);
     if (report->item_count == 0) {
-        printf("nothing to undo%s\n",
-               options->by             ? " by this author"
-               : options->key_size > 0 ? ": the key is as it was (for a directory, end it with /)"
-                                       : ": the keys are as they were");
+        print_nothing(ctl, options);
         return;
     }
     printf("%s %zu key%s", options->is_dry_run ? "would change" : "changed", count,
@@ -160,6 +187,25 @@ static void print_result(struct ctl *ctl, const struct cairn_undo_options *optio
     }
 }
 
+static void print_text(struct ctl *ctl, int status, const struct cairn_undo_options *options,
+                       const struct cairn_undo_report *report)
+{
+    /* After any other failure, more requests would replace the handle's last error. */
+    char **files = status == 0 || status == CAIRN_CONDITION_FAILED
+                       ? undo_files_find(ctl, options->commit, report->items, report->item_count)
+                       : NULL;
+    if (status == 0) {
+        print_result(ctl, options, report, files);
+    } else {
+        if (options->is_dry_run) {
+            print_changes(report, files, SIZE_MAX);
+        }
+        print_conflicts(report, files);
+        print_commits(report);
+    }
+    undo_files_free(files, report->item_count);
+}
+
 static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *options,
                 const struct cairn_undo_report *report)
 {
@@ -168,8 +214,9 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
         fprintf(stderr, "cairn: some parts were committed; repeat the command to undo the rest\n");
     }
     if (status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL) {
-        fputs("cairn: a full node trims history within minutes; make room and repeat the command, "
-              "or save the old versions with `cairn export --at`\n",
+        fputs("cairn: the failed undo may take space for a minute, and a full node trims history "
+              "within minutes; make room and repeat the command, or save the old versions with "
+              "`cairn export --at`\n",
               stderr);
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
@@ -211,14 +258,8 @@ int ctl_undo(struct ctl *ctl)
     progress_end(&progress);
     if (report && ctl_is_json(ctl)) {
         print_json(ctl, &options, report);
-    } else if (report && status == 0) {
-        print_result(ctl, &options, report);
     } else if (report) {
-        if (options.is_dry_run) {
-            print_changes(report, SIZE_MAX);
-        }
-        print_conflicts(report);
-        print_commits(report);
+        print_text(ctl, status, &options, report);
     }
     fflush(stdout);
     if (report && status == 0 && options.to == 0) {
