@@ -98,6 +98,7 @@ subtest 'recovery without the catalog and some partitions' => sub {
     ok(json_of($cluster, 'history', 'list')->[0]{since}, 'a rule says how far back it reaches');
     $cluster->stop($n);
     is(json_of($cluster, 'history', 'list')->[0]{since}, undef, 'but not while a partition is missing');
+    like(($cluster->cairn($_, 'list'))[2], qr/sizes may be too low/, "$_ list warns of that") for qw(history snapshot);
     $cluster->stop($_) for grep { $_ != $n } $cluster->nodes;
     my ($exit, $out, $err) = run_command([ bin('cairnd'), 'recover', $cluster->folder($n), '--accept-loss' ]);
     is($exit, 0, "n$n is recovered") or diag $out, $err;

@@ -160,6 +160,17 @@ static void print_rules(const struct cairn_history_report *report)
     }
 }
 
+/* A listing succeeds even if some partitions do not answer. Only its rules show that. */
+static void warn_if_partial(const struct cairn_history_report *report)
+{
+    if (report->rule_count > 0 && report->rules[0].since == 0) {
+        fflush(stdout);
+        fputs("cairn: some partitions did not answer, so the sizes may be too low; try again, or "
+              "run `cairn health`\n",
+              stderr);
+    }
+}
+
 int ctl_history_list(struct ctl *ctl)
 {
     struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
@@ -179,6 +190,7 @@ int ctl_history_list(struct ctl *ctl)
     } else {
         puts("no rules; add one with `cairn history keep PREFIX --for 30d`");
     }
+    warn_if_partial(report);
     free(report);
     return 0;
 }
@@ -280,6 +292,7 @@ int ctl_snapshot_list(struct ctl *ctl)
     } else {
         puts("no snapshots; create one with `cairn snapshot create NAME [PREFIX]`");
     }
+    warn_if_partial(report);
     free(report);
     return 0;
 }
