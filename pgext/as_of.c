@@ -111,13 +111,14 @@ static bool is_postgres_date(const char *point)
 static bool looks_like_interval(const char *point)
 {
     bool has_seconds = strchr(point, ':') != strrchr(point, ':');
-    bool has_unit = strchr(point, ' ') != NULL && strpbrk(point, "ymdhs") != NULL;
+    bool has_unit = strchr(point, ' ') != NULL && strpbrk(point, "ymdhsYMDHS") != NULL;
 
     return (isdigit((unsigned char)point[0]) || point[0] == '@') && (has_seconds || has_unit);
 }
 
 /* Converts the text of an interval, such as "1 day 02:00:00", to an age. A month has 30 days.
- * Returns any other text unchanged. */
+ * Returns any other text unchanged. PostgreSQL negates an interval that ends in "ago". That applies
+ * here only to its own verbose output, which begins with "@". People mean the past by the word. */
 static const char *interval_to_age(const char *point)
 {
     char room[256], *fields[MAXDATEFIELDS];
@@ -134,6 +135,9 @@ static const char *interval_to_age(const char *point)
     days =
         ((double)parts.tm_year * MONTHS_PER_YEAR + parts.tm_mon) * DAYS_PER_MONTH + parts.tm_mday;
     ms = (days * USECS_PER_DAY + (double)parts.tm_usec) / 1000;
+    if (point[0] != '@' && pg_strcasecmp(fields[count - 1], "ago") == 0) {
+        ms = 0 - ms;
+    }
     return ms >= 0 ? psprintf("%.0fms", ms) : point;
 }
 
