@@ -42,6 +42,8 @@ subtest 'an undo that does not fit' => sub {
     my $point = json_of($cluster, 'log', 'f/', '--limit', 1)->[0]{transaction};
     must($cluster, 'del', '--prefix', 'f/');
     like(fails($cluster, 'undo', 'f/', '--to', $point), qr/export --at.*ERR_STORE_FULL/s, 'fails');
+    ok(wait_until('room', sub { !fails($cluster, 'put', 'other', 'x' x 100_000) }, 30),
+        'its staged writes do not keep the store full for their minute');
     wait_until('the older history to be trimmed', sub { counter($cluster, 1, 'history_trimmed_bytes') > 0 });
     wait_until('its report', sub { counter($cluster, 1, 'history_trimmed_early') });
     $cluster->kill9(1);

@@ -634,6 +634,7 @@ static int take_staged(struct request *request, const Cairn__V1__TxnRequest *mes
         }
     }
     txn->is_staged = true;
+    txn->pieces = (struct txn_id){ head->session, message->staged };
     return value ? 0 : ERR_NO_MEMORY;
 }
 
@@ -757,6 +758,7 @@ static void stage_done(struct request *request)
 {
     const struct txn_step *step = &request->txn->steps[0];
     Cairn__V1__StageResponse response = CAIRN__V1__STAGE_RESPONSE__INIT;
+    txn_discard_if_full(request, step->result.status);
     if (step->result.status == 0) {
         request_answer(request, 0, 0, &response.base, NULL, 0);
     } else { /* staging is idempotent, so an unknown outcome is safe to retry */
@@ -854,6 +856,7 @@ static void stage_start(struct request *request, const struct frame *frame)
                                .value = buf_span(&value) };
     struct blob *packed = command_try_pack(&command, gate);
     buf_fini(&value);
+    request->txn->pieces = id;
     request->txn->next = request->txn->expired = stage_done;
     request->txn->steps[0].group = message->group;
     txn_step_begin(request, &request->txn->steps[0], packed);

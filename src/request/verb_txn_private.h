@@ -64,6 +64,7 @@ struct txn {
     struct blob **prepares; /* per step: the command that is still to be sent; [0] is home's */
     struct blob *own;       /* staged transactions only: home's prepare, which is sent last */
     bool is_staged;         /* home is prepared and settled like the others */
+    struct txn_id pieces; /* under which they are staged; number 0: there are none */
     /* The first failure, which is reported to the client. */
     int status;
     uint32_t failed, failed_group;
@@ -113,5 +114,8 @@ struct blob *txn_make_settle(const struct request *request, const struct txn_id 
 /* Called when the steps that send the outcome to the groups have ended. If all groups have applied
  * a commit, home may forget its decision. Ends the request. */
 void txn_settled(struct request *request);
+/* If a transaction with staged pieces has failed for lack of space, starts to remove them from all
+ * partitions. Its client does not retry, and they would keep the cluster full until they expire. */
+void txn_discard_if_full(struct request *request, int status);
 
 #endif

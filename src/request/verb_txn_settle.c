@@ -69,6 +69,26 @@ static void ask_home(struct requests *requests, struct replica *replica,
 
 /* --- Decided here */
 
+void txn_discard_if_full(struct request *request, int status)
+{
+    const struct txn_id *pieces = &request->txn->pieces;
+    if (pieces->number == 0 || (status != ERR_STORE_FULL && status != ERR_DISK_FULL)) {
+        return;
+    }
+    const struct topology *topology = request->host->groups->topology;
+    uint32_t count = (uint32_t)topology->partition_count - 1; /* the first is the control group */
+    struct request *own = txn_begin_own(request_owner(request), TRY_MS, count);
+    if (!own) {
+        return; /* they expire after STAGED_MS */
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        struct txn_step *step = &own->txn->steps[i];
+        step->group = topology->partitions[i + 1].group;
+        txn_step_begin(own, step, txn_make_settle(own, pieces, 1, TXN_UNSTAGED));
+    }
+    txn_go_on(own);
+}
+
 void txn_settled(struct request *request)
 {
     struct txn *txn = request->txn;
@@ -84,6 +104,7 @@ void txn_settled(struct request *request)
     if (decision) {
         decision->is_confirmed = true;
     }
+    txn_discard_if_full(request, txn->status); /* only now is no piece prepared */
     txn_end_own(request);
 }
 

@@ -214,9 +214,8 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
         fprintf(stderr, "cairn: some parts were committed; repeat the command to undo the rest\n");
     }
     if (status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL) {
-        fputs("cairn: the failed undo may take space for a minute, and a full node trims history "
-              "within minutes; make room and repeat the command, or save the old versions with "
-              "`cairn export --at`\n",
+        fputs("cairn: a full node trims history within minutes; make room and repeat the command, "
+              "or save the old versions with `cairn export --at`\n",
               stderr);
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
