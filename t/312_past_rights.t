@@ -94,6 +94,16 @@ for my $file (qw(plain pair)) {
         "undoing the newest transaction of a setfattr on $file names the right one, whose undo names the file");
     is(shell("a shared/$file"), '2', 'and restores the attribute');
 }
+for my $file (qw(plain pair)) {
+    shell("truncate -s 0 shared/$file; setfattr -n user.a -v secret shared/$file");
+    my $point = last_transaction("shared/$file");
+    shell("setfattr -n user.a -v public shared/$file");
+    my $read = "getfattr --only-values -n user.a shared/.cairn-snap/$point/$file 2>&1 || true";
+    is(shell($read), 'secret', "an old attribute of $file can be read");
+    cairn(qw(history purge), "shared/$file");
+    unlike(shell($read), qr/secret/, 'until the key is purged');
+    is(json('diff', "shared/$file", $point)->[0]{kind}, 'attributes', 'a diff still shows that it changed');
+}
 shell('echo 2 >> private/pair');
 $id = last_transaction('shared/pair');
 shell('echo 3 >> private/pair');

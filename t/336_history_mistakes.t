@@ -49,7 +49,6 @@ $id = last_transaction('a/secret');
 cairn(qw(put a/secret changed!));
 cairn(qw(put a/z new));
 says('purging a directory', 0, qr/NOT purged/, qw(history purge a/));
-like(cairn(qw(history purge a/k)), qr/may remain.*extended attributes/s, 'a purge says that it leaves attributes');
 says('purging a misspelt key', 0, qr/check its name/, qw(history purge a/secert));
 cairn(qw(history purge a/secret));
 says('a purged value is named', 7, qr/purged.*a\/secret/, qw(get a/secret --at), $id);

@@ -1608,7 +1608,7 @@ enum cairn_history_verb {
     CAIRN_HISTORY_LIST,    /* report the rules and snapshots that overlap the user's grants */
     CAIRN_HISTORY_KEEP,    /* create or change the rule for `prefix`; for administrators */
     CAIRN_HISTORY_STOP,    /* remove the rule for `prefix`, and its history; for administrators */
-    CAIRN_HISTORY_PURGE,   /* erase the old values of the key `prefix`; for administrators */
+    CAIRN_HISTORY_PURGE,   /* erase the old values and xattrs of the key `prefix`; for admins */
     CAIRN_HISTORY_RESOLVE, /* report the commit time of the point `name` */
     CAIRN_HISTORY_SNAPSHOT_CREATE, /* of `prefix`, which the user must be allowed to write */
     CAIRN_HISTORY_SNAPSHOT_REMOVE, /* for its creator and for administrators */

@@ -136,11 +136,12 @@ void history_list(struct history_request *history)
 /* --- PURGE
  *
  * Each step purges some versions of one key in its partition, and says where to continue. It also
- * names the linked inodes to which those versions referred, which are purged afterwards. */
+ * names the linked inodes and attribute lists to which those versions referred, which are purged
+ * afterwards. */
 
 struct purging {
-    struct buf inodes; /* their numbers, 8 bytes each */
-    size_t done;       /* keys that are finished: first the requested one, then the inodes */
+    struct buf inodes, lists; /* their numbers, 8 bytes each */
+    size_t done;              /* keys that are finished: the requested one, inodes, then lists */
     uint64_t resume;
     uint64_t purged;
     struct buf holds; /* ids of the snapshots that still have a value, 8 bytes each */
@@ -166,6 +167,19 @@ static bool add_numbers(struct buf *set, struct mem_gate *gate, const uint64_t *
         if (!has_number(set, numbers[i])) {
             put_u64(buf_extend(set, sizeof *numbers), numbers[i]);
         }
+    }
+    return true;
+}
+
+/* A file that is replaced often has had many lists. Purging one twice does no harm. */
+static bool add_lists(struct buf *lists, struct mem_gate *gate, const StepResponse *answer)
+{
+    size_t size = answer->n_xattr_lists * sizeof *answer->xattr_lists;
+    if (size > 0 && !buf_try_reserve(lists, gate, size)) {
+        return false;
+    }
+    for (size_t i = 0; i < answer->n_xattr_lists; i++) {
+        put_u64(buf_extend(lists, sizeof(uint64_t)), answer->xattr_lists[i]);
     }
     return true;
 }
@@ -198,6 +212,21 @@ static void answer_purge(struct history_request *history)
     history_answer(request, &report);
 }
 
+static size_t count_targets(const struct purging *purging)
+{
+    return (purging->inodes.size + purging->lists.size) / sizeof(uint64_t);
+}
+
+/* Only the requested key names inodes, so their positions are fixed before the first is purged. */
+static struct internal_id target_at(const struct purging *purging, size_t index)
+{
+    size_t at = index * sizeof(uint64_t), lists_at = purging->inodes.size;
+    return at < lists_at
+               ? (struct internal_id){ INTERNAL_CONTENT, get_u64(purging->inodes.data + at) }
+               : (struct internal_id){ INTERNAL_XATTR_LIST,
+                                       get_u64(purging->lists.data + at - lists_at) };
+}
+
 static void purged(struct survey *survey);
 
 static void purge(struct history_request *history)
@@ -205,17 +234,14 @@ static void purge(struct history_request *history)
     struct request *request = history->request;
     const struct topology *topology = request->host->groups->topology;
     const struct purging *purging = history->purging;
-    char inode[sizeof INTERNAL_LINKS + 16];
+    char room[INTERNAL_KEY_BYTES];
     struct span key = span_of_field(history->asked->prefix);
-    if (purging->done > purging->inodes.size / sizeof(uint64_t)) {
+    if (purging->done > count_targets(purging)) {
         answer_purge(history);
         return;
     }
     if (purging->done > 0) {
-        snprintf(inode, sizeof inode, INTERNAL_LINKS "%016llx",
-                 (unsigned long long)get_u64(purging->inodes.data +
-                                             (purging->done - 1) * sizeof(uint64_t)));
-        key = span_of_string(inode);
+        key = internal_key_format(target_at(purging, purging->done - 1), room);
     }
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(PURGE);
@@ -240,6 +266,7 @@ static void purged(struct survey *survey)
     history->missing = survey->missing;
     purging->purged += answer ? answer->purged : 0;
     if (!answer || !add_numbers(&purging->inodes, gate, answer->inodes, answer->n_inodes) ||
+        !add_lists(&purging->lists, gate, answer) ||
         !add_numbers(&purging->holds, gate, answer->holds, answer->n_holds)) {
         request_park(history->request);
         return;
@@ -444,6 +471,7 @@ static void history_drop(struct request *request)
     list_remove(&history->link);
     survey_stop(&history->survey);
     buf_fini(&history->purging->inodes);
+    buf_fini(&history->purging->lists);
     buf_fini(&history->purging->holds);
     request->history = NULL;
 }

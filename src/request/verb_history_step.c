@@ -360,36 +360,52 @@ static void trim(struct step_work *work, struct replica *replica)
 
 /* --- PURGE */
 
-struct inode_walk {
-    struct buf numbers;
+/* Collects the numbers of the internal records to which a key has referred. */
+struct target_walk {
+    struct buf inodes, lists;
     struct mem_gate *gate;
     bool is_starved;
 };
 
-static bool note_inode(struct inode_walk *walk, const struct attributes *attributes)
+static bool note_target(struct target_walk *walk, const struct attributes *attributes)
 {
-    uint64_t number = (uint64_t)attributes->uid << 32 | attributes->gid;
-    const struct buf *all = &walk->numbers;
-    if (!attributes_are_name(attributes) ||
-        (all->size > 0 && get_u64(all->data + all->size - sizeof number) == number)) {
+    struct internal_id id = internal_content_of(attributes);
+    struct buf *all = id.kind != INTERNAL_NONE ? &walk->inodes : &walk->lists;
+    id = id.kind != INTERNAL_NONE ? id : internal_xattrs_of(attributes);
+    if (id.kind == INTERNAL_NONE ||
+        (all->size > 0 && get_u64(all->data + all->size - sizeof id.number) == id.number)) {
         return true;
     }
-    walk->is_starved |= !buf_try_reserve(&walk->numbers, walk->gate, sizeof number);
+    walk->is_starved |= !buf_try_reserve(all, walk->gate, sizeof id.number);
     if (!walk->is_starved) {
-        buf_append(&walk->numbers, &number, sizeof number);
+        buf_append(all, &id.number, sizeof id.number);
     }
     return !walk->is_starved;
 }
 
 static bool visit_change(void *ctx, const struct history_change *change)
 {
-    return change->old_version == 0 || note_inode(ctx, &change->old_attributes);
+    return change->old_version == 0 || note_target(ctx, &change->old_attributes);
 }
 
-/* Lists the linked inodes of the versions that this entry has passed, and of the present one. */
-static bool list_inodes(struct step_work *work, struct store_replica *store, uint64_t until)
+/* Moves the numbers into the request's memory. Returns false if there is none. */
+static bool take_numbers(struct step_work *work, struct buf *numbers, uint64_t **out, size_t *count)
 {
-    struct inode_walk walk = { .gate = env_gate(work->request->host->env, MEM_REQUEST) };
+    *out = request_try_alloc(work->request, numbers->size + 1);
+    *count = *out ? numbers->size / sizeof **out : 0;
+    if (*count > 0) {
+        memcpy(*out, numbers->data, numbers->size);
+    }
+    buf_fini(numbers);
+    return *out != NULL;
+}
+
+/* Lists the linked inodes and attribute lists of the versions that this entry has passed, and of
+ * the present one. */
+static bool list_targets(struct step_work *work, struct store_replica *store, uint64_t until)
+{
+    StepResponse *out = &work->response;
+    struct target_walk walk = { .gate = env_gate(work->request->host->env, MEM_REQUEST) };
     struct journal_query query = { .key = span_of_field(work->asked->key),
                                    .since = work->asked->time,
                                    .until = until,
@@ -399,21 +415,16 @@ static bool list_inodes(struct step_work *work, struct store_replica *store, uin
     struct err err;
     int status = store_get(store, query.key, &record, &err);
     if (status == 0) {
-        note_inode(&walk, &record.attributes);
+        note_target(&walk, &record.attributes);
     }
     status = status == 0 || status == ERR_NOT_FOUND ? 1 : status;
     while (status == 1 && !walk.is_starved) {
         status = store_journal_walk(store, &query, visit_change, &walk, &last, &err);
         query.after = status == 1 ? last : query.after;
     }
-    work->response.inodes = request_try_alloc(work->request, walk.numbers.size + 1);
-    bool is_listed = status == 0 && !walk.is_starved && work->response.inodes;
-    if (is_listed && walk.numbers.size > 0) {
-        memcpy(work->response.inodes, walk.numbers.data, walk.numbers.size);
-        work->response.n_inodes = walk.numbers.size / sizeof(uint64_t);
-    }
-    buf_fini(&walk.numbers);
-    return is_listed;
+    bool has_inodes = take_numbers(work, &walk.inodes, &out->inodes, &out->n_inodes);
+    bool has_lists = take_numbers(work, &walk.lists, &out->xattr_lists, &out->n_xattr_lists);
+    return status == 0 && !walk.is_starved && has_inodes && has_lists;
 }
 
 static bool list_holders(struct step_work *work, struct store_replica *store)
@@ -439,7 +450,7 @@ static bool report_purge(struct step_work *work, struct store_replica *store,
 {
     work->response.purged = result->version;
     work->response.time = result->time;
-    return list_inodes(work, store, result->time ? result->time : UINT64_MAX) &&
+    return list_targets(work, store, result->time ? result->time : UINT64_MAX) &&
            (result->time != 0 || list_holders(work, store));
 }
 

@@ -349,9 +349,10 @@ static int judge_results(struct core_diff *diff)
             diff->phase == PHASE_METADATA && diff->key_at <= BATCH_KEYS) {
             return restart_with_snapshot(diff);
         }
-        if (diff->phase == PHASE_VALUES &&
+        if (diff->phase != PHASE_METADATA &&
             (results[0].status == ERR_PURGED || results[1].status == ERR_PURGED)) {
-            pair->kind = CAIRN_LOG_UPDATE; /* it was written, and cannot be compared */
+            /* It was written, and cannot be compared. */
+            pair->kind = diff->phase == PHASE_VALUES ? CAIRN_LOG_UPDATE : CAIRN_LOG_ATTRIBUTES;
             continue;
         }
         for (size_t side = 0; side < 2; side++) {

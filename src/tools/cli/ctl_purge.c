@@ -14,7 +14,6 @@ static const struct {
     const char *name, *text;
 } remains[] = {
     { "other_keys", "other keys to which the value was copied; purge those too" },
-    { "xattrs", "the old extended attributes of a file, which a purge does not erase" },
     { "backups", "backups and exports" },
     { "disk", "the nodes' write-ahead logs and free disk pages, until they are overwritten" },
     { "absent_nodes", "nodes that are down, until they have caught up, and removed nodes" },
