@@ -4,14 +4,15 @@
 use strict;
 use warnings;
 use Test::More;
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster qw(free_ports run_command);
 use Cairn::Mount qw(write_bytes xattr);
 use IO::Handle;
 use JSON::PP qw(decode_json);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my $http    = '127.0.0.1:' . (free_ports(1))[0];
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [ qw(--partitions 16 --http), $http ]);
 my ($mount, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
 my $root  = $mount->root;
 my $large = 'x' x (9 << 20);
@@ -98,6 +99,19 @@ is(version('f.2'), $version, 'so does a large put');
 $version = decode_json(txn("if f version $version\nput f small\n"))->{version};
 is(version('f.2'), $version, 'and a transaction');
 is(cairn('del', 'f', '--if-version', $version), 1, 'a delete accepts it');
+
+# The log, a refusal and a watch's listing describe the file, not the link's own record.
+make_linked('g');
+cairn(qw(history keep g --for 1h));
+$version = cairn('put', 'g', 'newer');
+is(decode_json(cairn(qw(-o jsonl log g --limit 1)))->{version}, $version, 'the log shows the version of a write');
+for my $case ([ 'PUT', 'If-None-Match: *' ], [ 'PUT', 'If-Match: "1"' ], [ 'DELETE', 'If-Match: "1"' ]) {
+    my (undef, $head) = run_command([ qw(curl -si -X), $case->[0], '-H', $case->[1], "http://$http/v1/kv/g" ]);
+    like($head, qr/^HTTP\S+ 412 .*^etag: "$version"/msi, "412 for @$case has the current version");
+}
+my (undef, $events) = run_command([ 'sh', '-c', "curl -sN 'http://$http/v1/watch?key=g&initial=1' --max-time 1" ]);
+my $modified = decode_json(cairn(qw(-o json get g)))->{modified_at};
+like($events, qr/"version":$version,.*"modified_at":"\Q$modified"/, 'a watch lists the time of the last write');
 
 # A descriptor writes through a link, and then a plain file with a lower version takes the name.
 write_bytes("$root/log", 'one');

@@ -382,7 +382,7 @@ struct cairn_result {
     size_t value_size;
     /* GET and GET_META fill in all of it; PUT and SETATTR only the version and time. With
      * CAIRN_EXISTS and CAIRN_CONDITION_FAILED, `version` is the key's current version, or 0 if the
-     * key is absent or the user may not read it. */
+     * key is absent or the user may not read it. CAIRN_EXISTS does not follow a hard link. */
     struct cairn_meta meta;
     bool existed;           /* DELETE: whether the key existed; deleting an absent key succeeds */
     /* With CAIRN_STALE, also if the status is CAIRN_NOT_FOUND: the result reflects every write that

@@ -585,6 +585,9 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
         change->meta.version = result->meta.version;
         change->meta.attributes = result->meta.attributes;
         change->meta.size = result->meta.size;
+        if (change->kind == CAIRN_CHANGE_PRESENT) { /* no change, so it has the file's time */
+            change->meta.time_us = result->meta.time_us;
+        }
     }
     change->value = result->value;
     change->value_size = result->value_size;

@@ -282,13 +282,37 @@ void rest_fail_write(struct exchange *exchange, int code)
     exchange_fail(exchange, code, detail);
 }
 
+static void existing_fetched(void *arg, struct cairn_result *found)
+{
+    struct exchange *exchange = arg;
+
+    if (found->status == 0) {
+        add_etag(exchange, found->meta.version);
+    }
+    rest_fail_write(exchange, CAIRN_EXISTS);
+}
+
+/* CAIRN_EXISTS carries the version of the key's own record, which a hard link does not show. So the
+ * ETag takes a read. Returns false if that could not be started. */
+static bool fetch_existing(struct exchange *exchange)
+{
+    struct buf key = { 0 };
+    bool is_started = take_key(exchange, &key) &&
+                      rest_fetch_date(exchange, buf_span(&key), existing_fetched, exchange) == 0;
+
+    buf_fini(&key);
+    return is_started;
+}
+
 void rest_write_done(void *arg, struct cairn_result *result)
 {
     struct exchange *exchange = arg;
     bool is_delete = exchange->method == EXCHANGE_DELETE;
-    bool was_refused = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
 
-    if (was_refused && result->meta.version) {
+    if (result->status == CAIRN_EXISTS && result->meta.version && fetch_existing(exchange)) {
+        return;
+    }
+    if (result->status == CAIRN_CONDITION_FAILED && result->meta.version) {
         add_etag(exchange, result->meta.version); /* the key's current version */
     }
     if (result->status == CAIRN_NOT_FOUND &&

@@ -337,6 +337,29 @@ static void write_content(struct following *following)
 
 static void on_named(void *arg, struct cairn_result *result);
 
+/* A failed condition reports the current version, which the outcome of a transaction lacks. */
+static void on_refusal_read(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    following->request = 0;
+    adopt(following,
+          &(struct cairn_result){ .status = ERR_CONDITION_FAILED,
+                                  .meta.version = result->status == 0 ? result->meta.version : 0 });
+}
+
+static void refuse_delete(struct following *following)
+{
+    struct core *core = following->core;
+    struct cairn_request ask = { .verb = CAIRN_GET_META,
+                                 .key = following->operation->key.data,
+                                 .key_size = following->operation->key.size,
+                                 .timeout_ms = left_ms(following) };
+    if (core_submit(core, &ask, on_refusal_read, following, core->now_us, &following->request)) {
+        following->request = 0;
+        finish(following, ERR_CONDITION_FAILED);
+    }
+}
+
 static void on_deleted(void *arg, struct cairn_outcome *outcome)
 {
     struct following *following = arg;
@@ -349,6 +372,8 @@ static void on_deleted(void *arg, struct cairn_outcome *outcome)
                 status == ERR_LINKED) &&
                !(has_condition && outcome->failed == 0) && !is_over(following)) {
         read_link(following, on_named);
+    } else if (status == ERR_CONDITION_FAILED && has_condition && outcome->failed == 0) {
+        refuse_delete(following);
     } else {
         finish(following, status == ERR_NOT_FOUND ? ERR_CONDITION_FAILED : status);
     }
