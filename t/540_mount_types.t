@@ -45,6 +45,8 @@ is(sh('mkfifo -m 600 p && mknod null c 1 3 && mknod disk b 259 1048575 && (echo 
 is(join(' ', map { sprintf '%o:%d', (lstat "$n/$_")[2, 6] } qw(p null)), '10600:0 20644:259', 'types and devices as another host sees them');
 is(sh('stat -c %t:%T disk'), "103:fffff\n", 'large numbers, too');
 is(sh('chmod 640 p && stat -c "%F %a" p && ls -l null | cut -c 1-11'), "fifo 640\ncrw-r--r-- \n", 'chmod keeps the type');
+is(sh("stat -c %T null && rm $n/null && mknod $n/null c 1 5 && stat -c %T null"), "3\n5\n", 'another host replaces a device');
+is(cairn('put', 'null', '1:7') && sh('stat -c %T null'), "7\n", 'or changes its value');
 my $server = IO::Socket::UNIX->new(Local => "$m/socket", Listen => 1) or diag $!;
 ok(IO::Socket::UNIX->new(Peer => "$m/socket"), 'a socket');
 is(sh('rm p null disk socket; ls'), "dangling\ne\nfile\nlong\nsd\n", 'removed');

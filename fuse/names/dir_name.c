@@ -227,6 +227,9 @@ static struct inode *bind(struct name *name, struct inode_table *table,
         return named != NULL && named->is_virtual ? named : NULL;
     }
     if (!name_is_link(name)) {
+        if (named != NULL && type_is_device(named->type) && named->device != found->device) {
+            inode_displace(table, named); /* the kernel never updates an inode's st_rdev */
+        }
         inode = match_or_get(table, name->directory, name->text, found->kind == RESOLVE_DIRECTORY,
                              name_record(name));
         if (inode != NULL && found->kind == RESOLVE_FILE) {
