@@ -322,6 +322,16 @@ is(sh('rm -r inside "by path" race; ls'), '', 'nothing else is left');
     like(names("$there/k"), qr/^d(\d+) f\1$/, 'and each name stands once');
 }
 
+# --- A directory that this host has cached and another host has moved to another parent
+for my $case ([ 'onward', 'done', 0 ], [ 'back', 'new', 0 ], [ 'later', 'done', 1 ], [ 'later_back', 'new', 1 ]) {
+    my ($name, $to, $is_expired) = @$case;
+    sh("mkdir $name && cd $name && mkdir -p new/job/sub taken done && echo data >new/job/sub/f && ls -R");
+    rename "$there/$name/new/job", "$there/$name/taken/job" or die "rename: $!";
+    sleep 1 if $is_expired;    # past the kernel's timeouts, which no event announces
+    is(error_of(sub { rename "$root/$name/taken/job", "$root/$name/$to/job" }), 'none', "a moved directory is moved again: $name");
+    is(read_bytes("$there/$name/$to/job/sub/f"), "data\n", 'with its contents');
+}
+
 is($_->unmount, 0, 'umount') for $mount, $other;
 
 # --- Nodes are upgraded before mounts

@@ -209,6 +209,7 @@ static void free_if_unused(struct inode_table *table, struct inode *inode)
         }
         list_remove(&inode->sibling);
         table->count--;
+        free(inode->dentry_name);
         free(inode->path);
         free(inode);
         inode = parent;
@@ -233,6 +234,7 @@ void inode_table_fini(struct inode_table *table)
         for (struct inode *at = table->buckets[INODE_BY_NUMBER][i], *next; at != NULL; at = next) {
             next = at->next[INODE_BY_NUMBER];
             free(at->dir_time);
+            free(at->dentry_name);
             free(at->path);
             free(at);
         }

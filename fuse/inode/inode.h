@@ -58,6 +58,10 @@ struct inode {
     uint64_t expired_us;       /* when it confirmed that; 0 after a grant */
     uint64_t uncached_until_us; /* the kernel gets no timeout until then */
     bool has_former_name;      /* a rename(2) in progress may have found it by a cached name */
+    /* Where the kernel still has a directory's dentry after a rename elsewhere (revoke.c, R6). */
+    uint64_t dentry_parent; /* that directory's number; 0: unknown, or nowhere else */
+    char *dentry_name;
+    bool is_dropping_dentry;
     uint32_t listings;         /* open descriptors of a directory */
     struct data *data;         /* while open; not a reference */
     struct data *drafts;

@@ -9,7 +9,10 @@
  * R4  rename(2) holds that lock from its first lookup on. So once a name has expired, no rename in
  *     progress has taken it from the kernel's cache, however long its caller was stopped.
  * R5  After a rename by this mount, the dentry keeps its old name until the caller runs again, and
- *     then takes its timeout along. The new name's expiry comes after that, and so ends both. */
+ *     then takes its timeout along. The new name's expiry comes after that, and so ends both.
+ * R6  A directory has one dentry, which a lookup of its new name moves. Moving it to another parent
+ *     takes the lock that rename(2) between two directories holds during its last lookups, so these
+ *     fail with ESTALE in the kernel. They succeed once the old dentry is freed. */
 #include "revoke.h"
 
 #include <errno.h>
@@ -106,6 +109,11 @@ void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_
 
 void revoke_lost_name(struct inode_table *table, struct inode *inode)
 {
+    if (inode->is_directory && inode->dentry_parent == 0 && inode->parent != NULL) {
+        free(inode->dentry_name);
+        inode->dentry_name = strdup(inode->name);
+        inode->dentry_parent = inode->dentry_name != NULL ? inode->parent->number : 0;
+    }
     inode->stale_until_us = inode->told_until_us;
     if (inode->told_until_us != 0 && inode->expired_us == 0 && inode->parent != NULL) {
         inode->has_former_name = true;
@@ -122,11 +130,42 @@ void revoke_lost_name(struct inode_table *table, struct inode *inode)
     }
 }
 
+bool revoke_has_far_dentry(const struct inode *inode)
+{
+    return inode->dentry_parent != 0 && inode->dentry_parent != inode->parent->number &&
+           inode->lookups > 0;
+}
+
+static void dentry_dropped(void *arg, int error)
+{
+    struct revocation *revocation = arg;
+    struct inode *inode = inode_find(&revocation->mount->inodes, revocation->named);
+    if (inode != NULL) {
+        inode->is_dropping_dentry = false;
+    }
+    free(revocation);
+}
+
+void revoke_dentry(struct mount *mount, struct inode *inode)
+{
+    const struct inode *parent = inode_find(&mount->inodes, inode->dentry_parent);
+    inode->dentry_parent = 0;
+    /* If another file has the name, its lookup has dropped the dentry already. */
+    if (parent != NULL && inode_child(&mount->inodes, parent, inode->dentry_name) == NULL) {
+        struct revocation *revocation = mem_alloc(sizeof *revocation);
+        *revocation = (struct revocation){ .mount = mount, .named = inode->number };
+        inode->is_dropping_dentry = true;
+        notifier_drop_name(mount->notifier, parent->number, inode->dentry_name,
+                           strlen(inode->dentry_name), dentry_dropped, revocation);
+    }
+}
+
 void revoke_moved_name(struct mount *mount, struct inode *inode, const struct inode *parent,
                        const char *name)
 {
     inode->stale_until_us = inode->told_until_us;
     inode->expiring_us = inode->expired_us = 0;
+    inode->dentry_parent = 0;
     if (clock_now_us() < inode->told_until_us) {
         revoke_attributes(mount, inode->number, inode->told_until_us);
         expire(mount, parent->number, name, inode, 0);

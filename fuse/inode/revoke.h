@@ -16,6 +16,10 @@ void revoke_attributes(struct mount *mount, uint64_t number, uint64_t until_us);
 void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_t until_us);
 /* Notes that the inode's name no longer leads to it, and expires the name if that is still due. */
 void revoke_lost_name(struct inode_table *table, struct inode *inode);
+/* Whether the kernel may have this directory's dentry under a former parent (R6). */
+bool revoke_has_far_dentry(const struct inode *inode);
+/* Makes the kernel free that dentry, unless it is in use. Sets is_dropping_dentry meanwhile. */
+void revoke_dentry(struct mount *mount, struct inode *inode);
 /* Before the reply to a rename that gives the inode's dentry this name (R5). */
 void revoke_moved_name(struct mount *mount, struct inode *inode, const struct inode *parent,
                        const char *name);

@@ -47,6 +47,13 @@ static void getattr_refreshed(struct op *op, int error)
     }
 }
 
+static void getattr_refresh(struct op *op, int error)
+{
+    if (!op_failed(op, error) && !lookup_await_drop(op, getattr_refresh)) {
+        op_refresh_inode(op, &OP_STATE(struct attr, op)->refresh, getattr_refreshed);
+    }
+}
+
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct inode *inode = mount_inode(request, number);
@@ -55,7 +62,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     } else if (inode != NULL) {
         struct attr *self = attr_start(request, inode);
         lookup_notice_retry(&self->op);
-        op_refresh_inode(&self->op, &self->refresh, getattr_refreshed);
+        getattr_refresh(&self->op, 0);
     }
 }
 

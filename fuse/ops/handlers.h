@@ -14,6 +14,8 @@ void lookup_recall(struct op *op, struct name *name, struct name *source);
 void lookup_expect_retry(struct op *op, uint64_t turn);
 /* For any other request of a thread whose LOOKUP was refused: its system call has restarted. */
 void lookup_notice_retry(struct op *op);
+/* Returns true, and runs `again` later, while a dentry is being dropped for the caller's rename. */
+bool lookup_await_drop(struct op *op, op_step again);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 

@@ -17,6 +17,7 @@
 enum {
     RETRY_WITHIN_US = 1000 * 1000,
     CALLER_BUSY_US = 300, /* until /proc is read again */
+    DROP_WAIT_US = 100 * 1000,
 };
 
 struct lookup {
@@ -81,6 +82,7 @@ static void lookup_reply(struct op *op, struct inode *inode)
                                     .parent = name->directory->number };
     memcpy(own->last.name, name->text, sizeof name->text);
     own->refused_hash = 0;
+    inode->dentry_parent = 0; /* the reply moves the dentry here */
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(inode, op->thread, &meta);
     /* The reply may revalidate a dentry that another lookup has moved since the request. */
@@ -187,6 +189,22 @@ void lookup_notice_retry(struct op *op)
     }
 }
 
+/* The caller may hold the old parent's lock, which the drop needs. Then the wait times out, the call
+ * fails, and the drop completes during the retry's path walk, which holds no lock. */
+bool lookup_await_drop(struct op *op, op_step again)
+{
+    const struct last_lookup *own = op_last_lookup(op);
+    const struct inode *inode = own->thread == op->thread && own->dropping != 0
+                                    ? inode_find(&op->mount->inodes, own->dropping)
+                                    : NULL;
+    bool waits = inode != NULL && inode->is_dropping_dentry &&
+                 clock_now_us() < op->started_us + DROP_WAIT_US;
+    if (waits) {
+        op_sleep(op, CALLER_BUSY_US, again);
+    }
+    return waits;
+}
+
 /* --- Requests */
 
 /* `error` is 0 if the name is absent. The kernel may cache that, as an entry without an inode. */
@@ -214,6 +232,8 @@ static void lookup_fail(struct lookup *self, int error)
     }
 }
 
+static void lookup_again(struct op *op, int error);
+
 static void lookup_bind(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
@@ -222,8 +242,15 @@ static void lookup_bind(struct op *op, int error)
         lookup_fail(self, error);
         return;
     }
+    if (revoke_has_far_dentry(inode) && may_rename(op)) {
+        revoke_dentry(op->mount, inode);
+        own_lookups(op)->dropping = inode->number;
+    }
     if (inode->is_directory && may_hold(self, inode) && may_rename(op)) {
         refuse(self, inode);
+        return;
+    }
+    if (lookup_await_drop(op, lookup_again)) {
         return;
     }
     if (inode->is_directory) {

@@ -18,6 +18,7 @@ struct job {
     uint64_t number; /* of the inode, or of the name's directory */
     notifier_done done;
     void *arg;
+    bool only_expires;
     size_t size; /* of the name; 0 for pages */
     char name[];
 };
@@ -79,8 +80,10 @@ static void *work(void *arg)
     struct notifier *notifier = worker->notifier;
     for (;;) {
         struct job *job = await_job(worker);
-        if (job->size > 0) {
+        if (job->only_expires) {
             expire_name(notifier->session, job);
+        } else if (job->size > 0) {
+            fuse_lowlevel_notify_inval_entry(notifier->session, job->number, job->name, job->size);
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         }
@@ -155,11 +158,13 @@ int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
 }
 
 static void submit(struct worker *worker, uint64_t number, const char *name, size_t size,
-                   notifier_done done, void *arg)
+                   bool only_expires, notifier_done done, void *arg)
 {
     struct job *job = calloc(1, sizeof *job + size + 1);
     CHECK(job != NULL);
-    *job = (struct job){ .number = number, .done = done, .arg = arg, .size = size };
+    *job = (struct job){
+        .number = number, .done = done, .arg = arg, .only_expires = only_expires, .size = size
+    };
     memcpy(job->name, name, size);
     worker->notifier->job_count++;
     if (worker->notifier->is_unmounted) {
@@ -174,12 +179,19 @@ static void submit(struct worker *worker, uint64_t number, const char *name, siz
 
 void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
 {
-    submit(&notifier->pages, number, "", 0, done, arg);
+    submit(&notifier->pages, number, "", 0, false, done, arg);
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg)
 {
     CHECK(size > 0);
-    submit(&notifier->names, parent, name, size, done, arg);
+    submit(&notifier->names, parent, name, size, true, done, arg);
+}
+
+void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                        notifier_done done, void *arg)
+{
+    CHECK(size > 0);
+    submit(&notifier->names, parent, name, size, false, done, arg);
 }

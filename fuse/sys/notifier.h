@@ -33,5 +33,9 @@ void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_do
 /* Makes the kernel look a name up again; waits for the directory's lock. `done` may be NULL. */
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg);
+/* The same, but the kernel also frees the name's dentry unless it is in use, and detaches whatever
+ * is mounted on or below it. */
+void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                        notifier_done done, void *arg);
 
 #endif

@@ -142,6 +142,7 @@ struct notice {
     struct list link;
     uint64_t number;
     char name[VFS_NAME_BYTES]; /* empty: drop pages */
+    bool drops_name;
     notifier_done done;
     void *arg;
 };
@@ -180,7 +181,8 @@ static void notifier_work(struct fiber *fiber)
         if (notice->name[0] == 0) {
             vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
         } else {
-            vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name);
+            vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name,
+                              notice->drops_name);
         }
         list_remove(&notice->link);
         list_append(&thread->notifier->finished, &notice->link);
@@ -234,6 +236,15 @@ static void thread_give(struct notifier_thread *thread, const struct notice *not
 void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
 {
     thread_give(&notifier->pages, &(struct notice){ .number = number, .done = done, .arg = arg });
+}
+
+void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
+                        notifier_done done, void *arg)
+{
+    struct notice notice = { .number = parent, .drops_name = true, .done = done, .arg = arg };
+    CHECK(size > 0 && size < sizeof notice.name);
+    memcpy(notice.name, name, size);
+    thread_give(&notifier->names, &notice);
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,

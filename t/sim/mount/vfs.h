@@ -120,7 +120,8 @@ int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name)
 
 int vfs_notify_attributes(struct vfs *vfs, uint64_t number);
 int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number);
-int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name);
+int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name,
+                      bool drops);
 
 /* --- The daemon's side */
 

@@ -545,8 +545,9 @@ int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number)
     return log_notification(vfs, "pages", number, true);
 }
 
-/* fuse_reverse_inval_entry with FUSE_EXPIRE_ONLY */
-int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name)
+/* fuse_reverse_inval_entry with FUSE_EXPIRE_ONLY, or without it if `drops` */
+int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name,
+                      bool drops)
 {
     struct vfs_inode *directory = inode_find(vfs, parent);
     if (!directory) {
@@ -558,6 +559,9 @@ int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, co
     if (dentry) {
         directory->attr_until_us = 0;
         dentry->until_us = 0;
+    }
+    if (dentry && drops) {
+        vfs_unhash(vfs, dentry);
     }
     vfs_unlock(directory);
     inode_put(vfs, directory);
