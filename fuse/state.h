@@ -88,6 +88,9 @@ struct mount {
         } last, before; /* `before` has another name: the kernel may look one up twice */
         /* A refusal that may have ended only a revalidation, and the turn for op_expect_retry. */
         uint64_t refused_hash, refused_turn;
+        /* The retry has yet to look up this name again, or else the rename's target. */
+        uint64_t retried_hash;
+        bool awaits_target;
         uint64_t dropping; /* the directory whose old dentry its rename waits for; or 0 */
     } last_lookups[LAST_LOOKUPS];
     unsigned virtual_count;

@@ -67,12 +67,34 @@ void lookup_recall(struct op *op, struct name *name, struct name *source)
     recall(&own->before, source);
     recall(&own->last, source);
     own->last.number = own->before.number = 0;
+    own->retried_hash = 0;
+    own->awaits_target = false;
+}
+
+static bool is_at_or_above(const struct inode *directory, uint64_t number)
+{
+    while (directory != NULL && directory->number != number) {
+        directory = directory->parent;
+    }
+    return directory != NULL;
+}
+
+/* A retried rename looks up its source and then its target, one of which was refused. That name is
+ * the source if the lookup before it has only led to its directory. */
+static void follow_retry(struct last_lookup *own, const struct name *name)
+{
+    bool is_refused_name = own->retried_hash == hash_name(name);
+    own->awaits_target = is_refused_name && is_at_or_above(name->directory, own->last.number);
+    own->retried_hash = is_refused_name ? 0 : own->retried_hash;
 }
 
 static void lookup_reply(struct op *op, struct inode *inode)
 {
     const struct name *name = &OP_STATE(struct lookup, op)->name;
     struct last_lookup *own = own_lookups(op);
+    if (own->last.name_hash != hash_name(name) || own->retried_hash != 0) {
+        follow_retry(own, name);
+    }
     if (own->last.name_hash != hash_name(name)) {
         own->before = own->last;
     }
@@ -143,6 +165,10 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
     if (held_since_us(self, directory) > refused_us) {
         return true;
     }
+    const struct last_lookup *own = own_lookups(op);
+    if ((own->retried_hash != 0 || own->awaits_target) && op->thread != 0 && op_is_retry(op, 0)) {
+        return false; /* a retry takes no name from the kernel's cache */
+    }
     if (directory->has_former_name) {
         return refused_us <= directory->stale_until_us && op_refused_us(op, directory->turn) == 0;
     }
@@ -185,6 +211,7 @@ void lookup_notice_retry(struct op *op)
     struct last_lookup *last = op_last_lookup(op);
     if (last->thread == op->thread && last->refused_hash != 0) {
         lookup_expect_retry(op, last->refused_turn);
+        last->retried_hash = last->refused_hash;
         last->refused_hash = 0;
     }
 }
@@ -220,6 +247,8 @@ static void lookup_fail(struct lookup *self, int error)
     if (op_last_lookup(&self->op)->last.name_hash == hash_name(&self->name)) {
         op_last_lookup(&self->op)->last.number = 0;
     }
+    own_lookups(&self->op)->retried_hash = 0; /* the call ends, or this was its last lookup */
+    own_lookups(&self->op)->awaits_target = false;
     if (error == 0) {
         absent.entry_timeout = cache_grant_absence(self->op.mount->cache, self->name.directory,
                                                    &self->name.found.target, self->op.thread);
