@@ -111,7 +111,11 @@ static void getattr_located(struct op *op, int error)
     } else if (error == 0) {
         data_note_version(data);
     }
-    getattr_reply(op, error);
+    if (error == 0 && data->is_outdated && data_is_held(data)) {
+        op_data(op, data, DATA_REFRESH, getattr_reply); /* a reader's OPEN has ended meanwhile */
+    } else {
+        getattr_reply(op, error);
+    }
 }
 
 void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info *file)
