@@ -63,10 +63,11 @@ static inline uint64_t hlc_now(const struct hlc *clock, uint64_t wall_us, uint64
     return wall > time ? wall : time;
 }
 
-/* There is an entry of that time. */
-static inline void hlc_hear(struct hlc *clock, uint64_t time, uint64_t wall_us, uint64_t now_us)
+/* There is an entry of that time. The wall clock plays no part: if it is ahead now and is set back
+ * later, the log's time must go on from here instead of standing still. */
+static inline void hlc_hear(struct hlc *clock, uint64_t time, uint64_t now_us)
 {
-    if (time > hlc_now(clock, wall_us, now_us)) {
+    if (time > hlc_now(clock, 0, now_us)) {
         clock->base = time;
         clock->base_us = now_us;
     }

@@ -45,8 +45,7 @@ void node_hear_time(struct node *node, uint64_t time)
 {
     /* However far ahead of the clock here: nodes whose logs' times differed would refuse the writes of each other's clients as late, or
      * keep their sessions for a day. */
-    uint64_t wall_us = hlc_wall(&node->hlc, env_wall_us(node->env));
-    hlc_hear(&node->hlc, time, wall_us, env_now_us(node->env));
+    hlc_hear(&node->hlc, time, env_now_us(node->env));
 }
 
 uint64_t node_time(const struct node *node)

@@ -168,7 +168,7 @@ void replica_propose_queued(struct replica *replica)
     uint64_t latest_us = replica->host->latest_date_us(replica->host->ctx);
     uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
     uint64_t now_us = env_now_us(replica->host->env);
-    hlc_hear(replica->host->hlc, store_replica_time(replica->store), wall_us, now_us); /* I3 */
+    hlc_hear(replica->host->hlc, store_replica_time(replica->store), now_us); /* I3 */
     bool is_dated = hlc_is_ahead(replica->host->hlc, wall_us, now_us);
     uint32_t count = 0, sizes[PROPOSE_ENTRIES_MAX];
     LIST_FOR_SAFE(node, &replica->queued)
@@ -227,8 +227,7 @@ void replica_propose_queued(struct replica *replica)
 
 void replica_hear_time(const struct replica *replica, uint64_t time)
 {
-    uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
-    hlc_hear(replica->host->hlc, time, wall_us, env_now_us(replica->host->env));
+    hlc_hear(replica->host->hlc, time, env_now_us(replica->host->env));
 }
 
 bool replica_pause(struct replica *replica)
@@ -256,7 +255,7 @@ void replica_stamp(struct replica *replica, struct blob *payload)
 {
     uint64_t wall_us = hlc_wall(replica->host->hlc, env_wall_us(replica->host->env));
     uint64_t now_us = env_now_us(replica->host->env);
-    hlc_hear(replica->host->hlc, store_replica_time(replica->store), wall_us, now_us); /* I3 */
+    hlc_hear(replica->host->hlc, store_replica_time(replica->store), now_us); /* I3 */
     bool is_dated = hlc_is_ahead(replica->host->hlc, wall_us, now_us);
     uint64_t time = hlc_next(replica->host->hlc, wall_us, now_us, is_dated);
     command_set_time(payload, time, is_dated ? wall_us : hlc_to_us(time));

@@ -84,8 +84,7 @@ static void hear(const struct request *request, uint64_t time)
 {
     const struct request_host *host = request->host;
     if (time > host->hlc->time) {
-        uint64_t wall_us = hlc_wall(host->hlc, env_wall_us(host->env));
-        hlc_hear(host->hlc, time, wall_us, env_now_us(host->env));
+        hlc_hear(host->hlc, time, env_now_us(host->env));
     }
 }
 

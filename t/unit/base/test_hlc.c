@@ -79,17 +79,27 @@ static void hears_others(void **state)
 {
     (void)state;
     struct hlc clock = { 0 };
-    hlc_hear(&clock, hlc_from_us(BEGIN_US), BEGIN_US, 0);
+    hlc_hear(&clock, hlc_from_us(BEGIN_US), 0);
     assert_true(hlc_next(&clock, BEGIN_US, 0, false) > hlc_from_us(BEGIN_US));
     clock = (struct hlc){ 0 };
-    hlc_hear(&clock, hlc_from_us(BEGIN_US - 5), BEGIN_US, 0);
+    hlc_hear(&clock, hlc_from_us(BEGIN_US - 5), 0);
     assert_int_equal(hlc_now(&clock, BEGIN_US, 0), hlc_from_us(BEGIN_US));
-    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US), BEGIN_US, 0);
+    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US), 0);
     assert_int_equal(hlc_to_us(hlc_now(&clock, BEGIN_US, 8000000)), BEGIN_US + DAY_US + 7000000);
-    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US + 6000000), BEGIN_US, 8000000);
+    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US + 6000000), 8000000);
     assert_int_equal(hlc_to_us(hlc_now(&clock, BEGIN_US, 8000000)), BEGIN_US + DAY_US + 7000000);
-    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US + 9000000), BEGIN_US, 8000000);
+    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US + 9000000), 8000000);
     assert_int_equal(hlc_to_us(hlc_now(&clock, BEGIN_US, 16000000)), BEGIN_US + DAY_US + 16000000);
+}
+
+/* A node restarts while its wall clock is ahead, and the clock is corrected before the first entry. */
+static void goes_on_from_a_time_that_the_wall_clock_had_passed(void **state)
+{
+    (void)state;
+    struct hlc clock = { 0 };
+    hlc_hear(&clock, hlc_from_us(BEGIN_US + DAY_US), 0);
+    assert_int_equal(hlc_to_us(hlc_now(&clock, BEGIN_US + DAY_US + 5, 0)), BEGIN_US + DAY_US + 5);
+    assert_int_equal(hlc_to_us(hlc_now(&clock, BEGIN_US, 8000000)), BEGIN_US + DAY_US + 7000000);
 }
 
 /* Two nodes whose clocks are right answer each other, each a moment after it has read its clocks: no answer's time is ahead of them. */
@@ -103,7 +113,7 @@ static void is_not_pushed_ahead_by_answers(void **state)
         uint64_t time = hlc_next(clock, BEGIN_US + passed_us, passed_us, false);
         assert_true(hlc_to_us(time) <= BEGIN_US + passed_us);
         passed_us += (uint64_t)i * 7919 % 300 + 1;
-        hlc_hear(other, time, BEGIN_US + passed_us, passed_us);
+        hlc_hear(other, time, passed_us);
         passed_us += (uint64_t)i % 3;
     }
 }
@@ -123,6 +133,7 @@ int main(void)
         cmocka_unit_test(goes_on_by_itself_when_it_is_ahead),
         cmocka_unit_test(is_caught_up_with),
         cmocka_unit_test(hears_others),
+        cmocka_unit_test(goes_on_from_a_time_that_the_wall_clock_had_passed),
         cmocka_unit_test(is_not_pushed_ahead_by_answers),
         cmocka_unit_test(holds_the_year_2112),
     };

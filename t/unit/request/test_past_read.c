@@ -22,7 +22,7 @@ static void pass(struct primary *primary, uint64_t us)
 static void open_primary(struct primary *primary)
 {
     primary_init(primary);
-    hlc_hear(&primary->world.hlc, store_replica_time(replica_store(primary->world.replica)), 0,
+    hlc_hear(&primary->world.hlc, store_replica_time(replica_store(primary->world.replica)),
              primary->world.fake->now_us);
     pass(primary, TICK_US);
 }
