@@ -9,7 +9,8 @@
  *   LISTS     the extended attributes of the keys that are equal so far
  *
  * If `to` is now and only a named snapshot keeps history, nothing can be read at now's commit time.
- * The diff then starts again with a read snapshot in its place. */
+ * The diff then starts again with a read snapshot in its place. That can happen in any round,
+ * because a named snapshot that is being created keeps all times for a moment. */
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -41,7 +42,7 @@ struct core_diff {
     struct core *core;
     struct cairn_log_options options; /* the key or prefix is in key_bytes */
     struct cairn_snapshot sides[2];   /* from, to */
-    bool is_to_now;
+    bool is_to_now, has_reported;
     enum phase phase;
     int status;
     struct core_log *log;
@@ -345,10 +346,6 @@ static int judge_results(struct core_diff *diff)
     for (; diff->asked_at < diff->asked_count; diff->asked_at++) {
         struct pair *pair = diff->asked[diff->asked_at];
         const struct cairn_result *results = &diff->results[2 * diff->asked_at];
-        if (results[1].status == ERR_NO_HISTORY && diff->is_to_now && diff->sides[1].is_past &&
-            diff->phase == PHASE_METADATA && diff->key_at <= BATCH_KEYS) {
-            return restart_with_snapshot(diff);
-        }
         if (diff->phase != PHASE_METADATA &&
             (results[0].status == ERR_PURGED || results[1].status == ERR_PURGED)) {
             /* It was written, and cannot be compared. */
@@ -424,6 +421,10 @@ static int find_difference(struct core_diff *diff)
 static int advance(struct core_diff *diff)
 {
     int status = diff->status ? diff->status : find_difference(diff);
+    if (status == ERR_NO_HISTORY && diff->is_to_now && diff->sides[1].is_past &&
+        diff->phase != PHASE_KEYS && !diff->has_reported) {
+        status = restart_with_snapshot(diff);
+    }
     diff->status = status < 0 && status != ERR_BUSY ? status : 0;
     return status;
 }
@@ -441,6 +442,7 @@ int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry)
     int status = advance(diff);
     if (status == 1) {
         const struct pair *pair = &diff->pairs[diff->pair_at++];
+        diff->has_reported = true;
         *entry = (struct cairn_diff_entry){ .kind = pair->kind,
                                             .key = pair->key.data,
                                             .key_size = pair->key.size,
