@@ -23,6 +23,7 @@ enum {
        rarely. */
     DEAF_MAX_US = 1000 * 1000,
     LATE_MAX_US = 5 * 1000 * 1000,
+    SWEPT_WITHIN_US = 500 * 1000,
     OVERLAY_SLACK_BYTES = 16 << 20, /* what was admitted before the limit was reached */
 };
 
@@ -620,7 +621,7 @@ static bool is_deaf(const struct raft *raft, uint64_t now_us)
 
 /* C14. A process that wakes from a pause has not swept yet. */
 static void check_queues(struct checker *checker, uint32_t node, const struct node *of,
-                         uint64_t now_us)
+                         uint64_t now_us, uint64_t awake_us)
 {
     for (size_t i = 0; i < of->links.count; i++) {
         size_t waiting = of->links.items[i]->conn ? conn_out_bytes(of->links.items[i]->conn) : 0;
@@ -632,7 +633,7 @@ static void check_queues(struct checker *checker, uint32_t node, const struct no
     LIST_FOR(at, &of->requests.all)
     {
         const struct request *request = container_of(at, struct request, link);
-        if (now_us > request->deadline_us + LATE_MAX_US) {
+        if (now_us > request->deadline_us + LATE_MAX_US && awake_us > SWEPT_WITHIN_US) {
             checker_fail(checker,
                          "n%u has a request of verb %u unanswered %lu ms past its deadline",
                          node + 1, request->verb, (now_us - request->deadline_us) / 1000);
@@ -648,11 +649,11 @@ static void check_queues(struct checker *checker, uint32_t node, const struct no
     }
 }
 
-void checker_look(struct checker *checker, uint32_t node, uint64_t now_us)
+void checker_look(struct checker *checker, uint32_t node, uint64_t now_us, uint64_t awake_us)
 {
     struct node *of = checker->nodes[node];
     if (of) {
-        check_queues(checker, node, of, now_us);
+        check_queues(checker, node, of, now_us, awake_us);
         check_recall(checker, node, of);
     }
     for (size_t i = 0; of && i < of->groups.count; i++) {

@@ -142,8 +142,8 @@ bool checker_old_is_whole(const struct checker *checker, uint32_t node);
 void checker_old_ended(struct checker *checker, uint32_t node);
 /* After a step of a node. */
 void checker_step(struct checker *checker, uint32_t node, struct node *of);
-/* Now and then, of a node that is not paused: C13, C14. */
-void checker_look(struct checker *checker, uint32_t node, uint64_t now_us);
+/* Now and then, of a node that is not paused: C13, C14. Its last pause ended `awake_us` ago. */
+void checker_look(struct checker *checker, uint32_t node, uint64_t now_us, uint64_t awake_us);
 /* From node_config.observe_turn: the next step looks at this replica. */
 void checker_turn(struct checker *checker, uint32_t node, uint32_t group);
 /* From node_config.observe. */

@@ -262,7 +262,8 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (step % LOOK_EVERY == 0) {
                 world_judge_log(node);
-                checker_look(&world->checker, node->number, env_now_us(&node->env->env));
+                checker_look(&world->checker, node->number, env_now_us(&node->env->env),
+                             world->schedule.now_us - node->env->paused_until_us);
             }
         }
     }
