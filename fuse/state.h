@@ -93,6 +93,11 @@ struct mount {
         bool awaits_target;
         uint64_t dropping; /* the directory whose old dentry its rename waits for; or 0 */
     } last_lookups[LAST_LOOKUPS];
+    /* The inode whose dentry the last rename moved, although it renamed another file. The kernel
+     * has it under this name until that has expired (rename.c). */
+    struct misplaced {
+        uint64_t number, parent, name_hash;
+    } misplaced;
     unsigned virtual_count;
 };
 

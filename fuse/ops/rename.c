@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/inode/revoke.h"
@@ -135,6 +136,20 @@ static void correct_kernel(struct mount *mount, const struct side *from, const s
     if (inode != NULL && inode != from->inode && cache_is_granted(inode)) {
         revoke_moved_name(mount, inode, to->name.directory, to->name.text);
         inode->has_former_name = true;
+        mount->misplaced = (struct misplaced){ inode->number, to->name.directory->number,
+                                               hash_bytes(to->name.text, strlen(to->name.text)) };
+    }
+}
+
+/* The next rename may take that dentry from the kernel's cache, before it has expired. */
+static void recall_misplaced(struct mount *mount, struct name *name)
+{
+    const struct misplaced *misplaced = &mount->misplaced;
+    const struct inode *inode = inode_find(&mount->inodes, misplaced->number);
+    if (inode != NULL && inode->expired_us == 0 && inode->has_former_name &&
+        misplaced->parent == name->directory->number &&
+        misplaced->name_hash == hash_bytes(name->text, strlen(name->text))) {
+        name->known = inode->number;
     }
 }
 
@@ -594,6 +609,8 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
     int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
     int source_error = name_init(&self->from.name, self->op.mount, parent, name);
     if (error == 0 && source_error == 0) {
+        recall_misplaced(self->op.mount, &self->from.name);
+        recall_misplaced(self->op.mount, &self->to.name);
         lookup_recall(&self->op, &self->to.name, &self->from.name);
     }
     const struct inode *known = inode_find(&self->op.mount->inodes, self->to.name.known);
