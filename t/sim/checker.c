@@ -146,6 +146,26 @@ static bool lacks_replica(const struct node *of)
     return of->followed != topology;
 }
 
+/* A primary still counts a member there that the old disk has lost. The node may already have opened
+ * its successor. */
+static bool has_lost_member(const struct checker *checker, struct node *of, uint32_t group)
+{
+    struct replica *own = node_find_replica(of, group);
+    for (uint32_t i = 0; i < CHECKER_NODES_MAX; i++) {
+        struct replica *other =
+            checker->nodes[i] ? node_find_replica(checker->nodes[i], group) : NULL;
+        const struct topology_partition *members =
+            other && replica_is_primary(other) ? replica_topology(other) : NULL;
+        for (int j = 0; members && j < members->replica_count; j++) {
+            if (members->replicas[j].node_id == of->id &&
+                (!own || replica_raft(own)->config.self != members->replicas[j].id)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 /* Whether a restart would rightly report the old disk again. A node that has lost starts does so
  * until it has adopted them, and must itself wait for its topology to be saved (R6 in rollback.c).
  * Any other node may reopen a lost replica that the old disk's topology names, and then its peers
@@ -168,6 +188,9 @@ bool checker_old_is_whole(const struct checker *checker, uint32_t node)
         const struct raft *raft = partition ? replica_raft(partition) : NULL;
         if (raft && (raft->is_suspect || raft_is_short(raft) ||
                      raft->durable_index < checker->groups[i].committed_before)) {
+            return false;
+        }
+        if (has_lost_member(checker, of, i)) {
             return false;
         }
     }
