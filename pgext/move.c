@@ -146,9 +146,8 @@ static void take_hard_link(struct connection *connection, struct write_key *key)
                        "expiry.");
     }
     cairn_content_key(&origin->move->stored, content);
-    write_buffer_lock(
-        connection, content, (int)strlen(content),
-        cairn_content_version(&origin->move->stored, write_oldest(origin)->version)); /* I1 */
+    write_buffer_lock(connection, content, (int)strlen(content),
+                      write_oldest(origin)->version); /* I1 */
     origin->move->is_left_by_link = true;
     key->move->reference = "";
 }

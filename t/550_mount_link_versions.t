@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that a version matches only the file that it was read from, also if a hard link takes the
-# key's place or leaves it. Each case first writes to two files until their stored versions are equal.
+# Shows that all interfaces report one version for a file with hard links, and accept it as a
+# condition. The mount's simulator covers links that replace a file of the same version.
 use strict;
 use warnings;
 use Test::More;
@@ -21,76 +21,14 @@ sub cairn { my ($exit, $out, $err) = $cluster->cairn(@_); return $exit ? "exit $
 sub txn { return cairn('-o', 'json', 'txn', { input => $_[0] }) }
 sub version { return (cairn('get', $_[0], '--meta') =~ /version\s+(\d+)/)[0] }
 sub sh { my ($exit, $out, $err) = run_command([ 'sh', '-c', "cd $root && $_[0]" ]); die $err if $exit }
-sub inodes { return grep { /^\.cairn-links\/\w+$/ } split /\n/, cairn('ls', '-R', '.cairn-links/') }
+sub make_linked { sh("printf linked >$_[0] && ln $_[0] $_[0].2") }
 
-# Makes a file with hard links, and returns the key of its inode.
-sub make_linked {
-    my ($name) = @_;
-    my %known = map { $_ => 1 } inodes();
-    sh("printf linked >$name && ln $name $name.2");
-    return (grep { !$known{$_} } inodes())[0];
-}
-
-# Keys in one partition get equal versions from one transaction. Otherwise the lower one catches up.
-sub level {
-    my @keys = @_;
-    txn(join '', map { "put $_ level\n" } @keys);
-    my @versions = map { version($_) } @keys;
-    for (1 .. 1000) {
-        return if $versions[0] == $versions[1];
-        my $lower = $versions[0] < $versions[1] ? 0 : 1;
-        $versions[$lower] = cairn('put', $keys[$lower], 'level');
-    }
-    die "@keys do not reach one version";
-}
-
-sub refuses {
-    my ($case, $key, $version) = @_;
-    my $before = version($key);
-    my @if     = ('--if-version', $version);
-    is(txn("if $key version $version\nput moved 1\n"), 'exit 4', "$case: a transaction's condition fails");
-    is(cairn('put', $key, 'stale', @if), 'exit 4', "$case: so does a put");
-    is(cairn('put', $key, @if, { input => $large }), 'exit 4', "$case: a large put");
-    is(cairn('del', $key, @if), 'exit 4', "$case: a delete");
-    is(version($key), $before, "$case: the file is unchanged");
-}
-
-my $inode = make_linked('a');
-cairn('put', 'plain', 'old');
-level('plain', $inode);
-my $version = version('plain');
-sh('mv a.2 plain');
-is(version($inode), $version, 'a link has replaced a key of the same version');
-refuses('plain key, then link', 'plain', $version);
-
-my ($first, $second) = map { make_linked($_) } qw(b c);
-level($first, $second);
-$version = version('b');
-sh('mv c.2 b');
-is(version($first), version($second), 'a link has replaced a link to an inode of the same version');
-refuses('link, then other link', 'b', $version);
-
-# The link must be in another partition than its inode, so that a later put can get the same version.
-$inode = make_linked('d');
-my ($key) = grep { !decode_json(txn("put $_ 1\nput $inode 1\n"))->{version} } map { "e$_" } 1 .. 4;
-for (1 .. 10) {    # a log entry that is not a put makes the key skip a version
-    level($key, $inode);
-    cairn('put', $inode, 'ahead') for 1 .. 12;
-    sh("ln -f d $key");
-    $version = version($key);
-    cairn('del', $key);
-    my $stored = version($inode);
-    1 while cairn('put', $key, 'plain') < $stored;
-    last if version($key) == $stored;
-}
-is(version($key), version($inode), 'a key has replaced a link to an inode of the same version');
-refuses('link, then plain key', $key, $version);
-
-# The current version still matches, whichever way it was obtained.
+# The current version matches, whichever way it was obtained.
 make_linked('f');
-$version = version('f');
+my $version = version('f');
 is(version('f.2'), $version, 'all links show one version');
-cmp_ok($version, '<', 2**53, 'which is exact as a double');
+is(version((grep { /^\.cairn-links\/\w+$/ } split /\n/, cairn('ls', '-R', '.cairn-links/'))[0]), $version,
+    "which is the inode's");
 is(xattr($other->path('f'), 'user.cairn.version'), $version, 'the mount shows it too');
 $version = cairn('put', 'f', 'new', '--if-version', $version);
 is(version('f.2'), $version, 'a put returns the new one');
@@ -118,7 +56,9 @@ write_bytes("$root/log", 'one');
 open my $log, '>>', "$root/log" or die "log: $!";
 link $other->path('log'), $other->path('log.2') or die "link: $!";
 syswrite $log, 'two';
-ok($log->sync && close $log, 'a descriptor writes to a file that another host has linked');
+ok($log->sync, 'a descriptor writes to a file that another host has linked');
+is(xattr("$root/log", 'user.cairn.version'), version('log'), 'and its host shows the stored version');
+close $log or die "close: $!";
 cairn('del', 'log');
 write_bytes($other->path('log'), 'a longer successor');
 is_deeply([ map { -s "$root/$_" } qw(log log.2) ], [ 18, 6 ], 'and its host sees the next file of that name');

@@ -26,6 +26,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     inode_table_init(&mount->inodes);
     mount->inodes.mapping = &mount->mapping;
     list_init(&mount->dir_times);
+    file_access_separate_links(mount->cairn);
     mount->cache = cache_new(mount);
     list_init(&mount->revocations);
     data_pool_init(&mount->pool);

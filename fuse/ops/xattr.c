@@ -11,7 +11,6 @@
 #include <string.h>
 #include <sys/xattr.h>
 
-#include "base/internal_key.h"
 #include "base/name.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/known.h"
@@ -63,22 +62,13 @@ static void reply(struct xattr *self, const void *bytes, size_t size)
     op_free(&self->op);
 }
 
-/* The version that other interfaces show under the file's names. */
-static uint64_t shown_version(const struct xattr *self, uint64_t version)
-{
-    struct mapping_target target;
-    if (inode_key(&self->op.mount->inodes, self->file.inode, &target) != 0) {
-        return version;
-    }
-    struct internal_id id = internal_key_parse(span_of(target.key, target.key_size));
-    return id.kind == INTERNAL_CONTENT ? name_version_at_link(id.number, version) : version;
-}
-
 static void reply_built_in(struct xattr *self, const struct cairn_meta *meta)
 {
     char text[META_XATTR_BYTES];
     struct cairn_meta shown = *meta;
-    shown.version = shown_version(self, meta->version);
+    if (name_is_version_at_link(meta->version)) { /* an open file has read it through a new link */
+        shown.version = self->file.inode->meta.version;
+    }
     size_t size = meta_format_xattr(&shown, self->name, text);
     if (size == 0) {
         op_fail(&self->op, ENODATA);

@@ -13,8 +13,6 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/internal_key.h"
-#include "base/name.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
@@ -186,14 +184,10 @@ static void linked_read(struct op *op, struct cairn_result *results, size_t coun
         file->status != 0 || links->status == CAIRN_NOT_FOUND ? file->status : links->status;
     if (status != 0) {
         op_fail(op, data_errno(status));
-        return;
+    } else {
+        file_found(op, &file->meta, meta_device(file->value, file->value_size),
+                   cairn_link_count(links));
     }
-    char key[CAIRN_CONTENT_KEY_BYTES];
-    cairn_content_key(&OP_STATE(struct past_op, op)->found.value_meta, key);
-    struct cairn_meta meta = file->meta;
-    meta.version =
-        name_version_at_link(internal_key_parse(span_of_string(key)).number, meta.version);
-    file_found(op, &meta, meta_device(file->value, file->value_size), cairn_link_count(links));
 }
 
 static void read_linked(struct op *op, const struct cairn_meta *link)

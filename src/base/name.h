@@ -15,14 +15,15 @@
  * one, cannot destroy it.
  *
  * A version is unique only within one record, and a key can show the versions of several: its own,
- * and those of each inode that it links to. So clients add an offset to the version of an inode
- * that they reach through a link, and subtract it from a condition. The offset depends on NUMBER:
+ * and those of each inode that it links to. The mount must not confuse them, so its handle adds an
+ * offset to the version of an inode that it reaches through a link, and subtracts it from a condition
+ * (client/file_access.h). Other handles show the stored version, as in 0.1.0.
  *
  *   below 2^52     a stored version (docs/internals/decisions.md says why it stays there)
- *   below 2^53     an inode's version at a link; it is still exact as a double
+ *   below 2^62     an inode's version with the offset, which depends on NUMBER
  *   from 2^63      a link's own version
  *
- * Versions of two inodes are equal at their links with a probability of 2^-48. */
+ * With their offsets, versions of two inodes are equal with a probability of 2^-48. */
 #ifndef BASE_NAME_H
 #define BASE_NAME_H
 
@@ -49,13 +50,13 @@ static inline uint64_t name_offset(uint64_t number)
     return NAME_OFFSET_MIN + (hash_u64(number) >> 16);
 }
 
-/* Returns what the links of inode `number` show for its stored version. 0 (absent) stays 0. */
-static inline uint64_t name_version_at_link(uint64_t number, uint64_t stored)
+/* Adds an offset, which may be 0, to an inode's stored version. 0 (absent) stays 0. */
+static inline uint64_t name_version_at_link(uint64_t offset, uint64_t stored)
 {
-    return stored != 0 ? stored + name_offset(number) : 0;
+    return stored != 0 ? stored + offset : 0;
 }
 
-/* Returns whether the version was obtained through a hard link. */
+/* Returns whether the version has an offset. */
 static inline bool name_is_version_at_link(uint64_t version)
 {
     return version >= NAME_OFFSET_MIN && version < NAME_NO_VERSION;
@@ -63,10 +64,9 @@ static inline bool name_is_version_at_link(uint64_t version)
 
 /* The inverse of name_version_at_link. The version of another record gives one that the inode does
  * not have. */
-static inline uint64_t name_version_at_inode(uint64_t number, uint64_t shown)
+static inline uint64_t name_version_at_inode(uint64_t offset, uint64_t shown)
 {
-    uint64_t offset = name_offset(number);
-    return shown == 0                                  ? 0
+    return shown == 0 || offset == 0                   ? shown
            : shown > offset && shown < NAME_NO_VERSION ? shown - offset
                                                        : NAME_NO_VERSION;
 }

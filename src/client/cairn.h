@@ -529,9 +529,7 @@ struct cairn_outcome {
      * - Any other error: nothing was written. */
     int status;
     size_t failed;    /* index of the failed condition or fence, counting checks and then writes */
-    /* The new version of the written keys. It is 0 if they are in several partitions, or if there
-     * are several and one is a hard link. */
-    uint64_t version;
+    uint64_t version; /* the new version of the written keys if all are in one partition; else 0 */
     struct cairn_result *reads; /* if a condition failed, one result for each read; else NULL */
     char id[CAIRN_TXN_ID_BYTES]; /* for cairn_txn_outcome, for ten minutes; "" if never sent */
     struct cairn_commit commit;  /* if it committed; zero from nodes of 0.1.0 */
@@ -698,8 +696,7 @@ void cairn_content_fetch(struct cairn_content *content, void (*moved)(void *arg)
  *
  * Several keys can be hard links ("names") to one *linked inode* ("content"), which holds the value
  * and the attributes. A request on a link applies to the inode: a value that is put through one
- * link is read through all, and conditions are checked on the inode. All links of an inode show one
- * version, which no other file shows. It differs from the version under the inode's own key.
+ * link is read through all, and versions and conditions are the inode's.
  *
  * A DELETE removes the link, and with the last link the inode. result.meta.size is the number of
  * links that remain. The delete is faster if the request has attributes.form = CAIRN_NAME. A hard
@@ -731,10 +728,6 @@ enum { CAIRN_CONTENT_KEY_BYTES = 40 };
 #define CAIRN_NAMES_FOLDER ".cairn-links/"
 void cairn_content_key(const struct cairn_meta *name, char *key);
 void cairn_names_key(const struct cairn_meta *name, char *key);
-
-/* Converts a version that was read through a hard link, for a condition on cairn_content_key. If it
- * came from another file, that condition fails. */
-uint64_t cairn_content_version(const struct cairn_meta *name, uint64_t version);
 
 /* Returns the link count in the result of a GET of cairn_names_key, or 0 if there is none. */
 uint64_t cairn_link_count(const struct cairn_result *result);

@@ -64,6 +64,11 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
     core_note_lock_place(cairn->core, span_of(place, place_size), sockets_now_us());
 }
 
+void file_access_separate_links(struct cairn *cairn)
+{
+    core_separate_links(cairn->core);
+}
+
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)
 {
     core_cache_access(cairn->core, span_of(key, key_size), sockets_now_us());

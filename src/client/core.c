@@ -525,6 +525,11 @@ void core_stats(const struct core *core, struct cairn_stats *out)
     *out = core->stats;
 }
 
+void core_separate_links(struct core *core)
+{
+    core->separates_links = true;
+}
+
 void core_read_stale(struct core *core, bool is_on)
 {
     if (core->keep && core->reads_stale) {

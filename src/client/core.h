@@ -157,6 +157,8 @@ int core_want_topology(struct core *core, core_asked done, void *arg, uint32_t t
 const struct topology *core_topology(const struct core *core);
 /* As client_read_stale. */
 void core_read_stale(struct core *core, bool is_on);
+/* As file_access_separate_links. */
+void core_separate_links(struct core *core);
 uint64_t core_value_bytes_max(const struct core *core);
 /* Node believed to be the primary of the partition at this index of topology->partitions; 0:
  * unknown. */

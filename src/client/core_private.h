@@ -624,6 +624,7 @@ struct core {
     struct list asks, asks_done;
     struct list looks, looks_done;
     bool reads_stale; /* see client_read_stale */
+    bool separates_links; /* see file_access_separate_links */
     uint64_t look_pause_us, look_again_us; /* none is tried before */
     struct own_rights *own_rights; /* NULL: nobody wants to know */
     struct tickets *tickets;       /* NULL: no internal record has been seen */

@@ -4,7 +4,7 @@
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
  * place* is the key that identifies it for locking, and a *ticket* is a node's signed permission
- * for one such record. Both calls only update the handle's memory, keep no pointer to their
+ * for one such record. The calls only update the handle's memory, keep no pointer to their
  * arguments, and report no error. If a hint is missing, a node may deny a later request for the
  * record. */
 #ifndef CLIENT_FILE_ACCESS_H
@@ -19,5 +19,9 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
  * FILE_ACCESS_KEEP_US for each internal key that may be needed without another lookup. */
 enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
+
+/* From now on, a version that the handle reads through a hard link has an offset, so that it never
+ * matches another file that takes the key (base/name.h). Such versions must not be shown to users. */
+void file_access_separate_links(struct cairn *cairn);
 
 #endif

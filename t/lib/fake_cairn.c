@@ -728,6 +728,11 @@ const char *cairn_last_error(const struct cairn *cairn)
     return cairn->last_error;
 }
 
+void file_access_separate_links(struct cairn *cairn)
+{
+    (void)cairn; /* all its keys share one counter of versions */
+}
+
 void client_read_stale(struct cairn *cairn, bool is_on)
 {
     /* there is only one copy */

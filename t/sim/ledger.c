@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/reference.h"
-#include "client/features/names.h"
 #include "client/features/undo.h"
 #include "replica/replica.h"
 #include "store/command_txn.h"
@@ -327,14 +326,6 @@ const struct ledger_change *ledger_file_at(struct ledger *ledger, const struct l
     const struct ledger_change *record = ledger_record_at(key, time);
     const struct ledger_key *inode = ledger_inode_of(ledger, record);
     return inode ? ledger_record_at(inode, time) : record;
-}
-
-uint64_t ledger_version_of(const struct ledger_key *key, const struct ledger_change *file)
-{
-    return !file ? 0
-           : file->key == key
-               ? file->version
-               : name_version_at_link(name_read_number(file->key->name), file->version);
 }
 
 enum cairn_log_kind ledger_difference(const struct ledger_change *from,

@@ -85,8 +85,6 @@ struct ledger_key *ledger_inode_of(struct ledger *ledger, const struct ledger_ch
 /* Like ledger_record_at, but follows a hard link. */
 const struct ledger_change *ledger_file_at(struct ledger *ledger, const struct ledger_key *key,
                                            uint64_t time);
-/* Returns the version that `key` shows for a result of ledger_file_at. 0 for NULL. */
-uint64_t ledger_version_of(const struct ledger_key *key, const struct ledger_change *file);
 /* Returns how `to` differs from `from` in value, mode or owner, or 0. NULL and deletes mean absent. */
 enum cairn_log_kind ledger_difference(const struct ledger_change *from,
                                       const struct ledger_change *to);

@@ -349,8 +349,8 @@ static bool is_right(struct past *past, const struct diff_call *diff, const stru
         kind = CAIRN_LOG_UPDATE; /* a purged value counts as different */
     }
     return !seen ? kind == 0
-                 : seen->kind == kind && seen->from_version == ledger_version_of(key, before) &&
-                       seen->to_version == ledger_version_of(key, after);
+                 : seen->kind == kind && seen->from_version == (before ? before->version : 0) &&
+                       seen->to_version == (after ? after->version : 0);
 }
 
 /* The present may come from a read snapshot, which need not be the state at any one commit time. So

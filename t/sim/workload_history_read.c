@@ -129,10 +129,10 @@ static bool is_same(const struct read *read, const struct seen *seen,
                     const struct ledger_change *record)
 {
     uint32_t sum = read->range.is_key ? record->value_sum : record->stored_sum;
-    return (!read->has_meta || (seen->version == ledger_version_of(seen->key, record) &&
-                                seen->size == record->value.size &&
-                                (seen->mode == record->attributes.mode ||
-                                 attributes_are_name(&record->attributes)))) &&
+    return (!read->has_meta ||
+            (seen->version == record->version && seen->size == record->value.size &&
+             (seen->mode == record->attributes.mode ||
+              attributes_are_name(&record->attributes)))) &&
            (!read->has_values || seen->sum == sum);
 }
 

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "client/features/log_links.h"
-#include "client/features/names.h"
 #include "client/features/pending_fetch.h"
 
 enum phase { PHASE_PERIOD, PHASE_WINDOW, PHASE_LINKS, PHASE_ENTRIES };
@@ -263,8 +262,6 @@ static struct cairn_log_entry entry_under(const Cairn__V1__JournalEntry *from, s
     bool is_list = internal_key_parse(span_of(entry.key, entry.key_size)).kind != INTERNAL_CONTENT;
     entry.kind =
         is_list || entry.kind == CAIRN_LOG_ATTRIBUTES ? CAIRN_LOG_ATTRIBUTES : CAIRN_LOG_UPDATE;
-    uint64_t number = name_read_number(span_of(entry.key, entry.key_size));
-    entry.version = number != 0 ? name_version_at_link(number, entry.version) : entry.version;
     entry.internal_key = entry.key;
     entry.internal_key_size = entry.key_size;
     entry.key = key.data;

@@ -661,13 +661,17 @@ static void pump(struct core_content *content)
 
 /* --- Publishing */
 
+static uint64_t link_offset(const struct core_content *content)
+{
+    return name_link_offset(content->core, name_read_number(target(content)));
+}
+
 static void published(void *arg, struct cairn_result *result)
 {
     struct core_content *content = arg;
     content->is_publishing = false;
     if (content->inode_key.size > 0) {
-        result->meta.version =
-            name_version_at_link(name_read_number(target(content)), result->meta.version);
+        result->meta.version = name_version_at_link(link_offset(content), result->meta.version);
     }
     if (result->status == 0) {
         content->has_base = true;
@@ -760,7 +764,7 @@ static void publish(struct core_content *content)
         request.condition = CAIRN_IF_PRESENT; /* do not recreate an inode whose last link is gone */
     }
     if (content->inode_key.size > 0) {
-        request.version = name_version_at_inode(name_read_number(target(content)), request.version);
+        request.version = name_version_at_inode(link_offset(content), request.version);
     }
     request.ancestors = (const uint64_t *)(const void *)content->ancestors.data;
     request.ancestor_count = content->ancestors.size / ANCESTOR_BYTES;

@@ -21,8 +21,8 @@
  * N1  The link count of an inode equals the number of links that refer to it. Every transaction
  *     that creates or removes a link updates the count, with the writes of cairn_link_writes.
  * N2  No inode exists without a link.
- * N3  Every version that passes through a link, in a result or in a condition, is converted
- *     (base/name.h). So it matches only the inode that it came from, and only through a link.
+ * N3  Every version that passes through a link, in a result or in a condition, is converted by the
+ *     handle's offset (base/name.h). With an offset, it matches only the inode that it came from.
  *
  * call.c and transport/exchange.c start following with names_follow. The operation owns that state,
  * and names_abandon frees it. A write that would give the inode an expiry or turn it into a link
@@ -67,9 +67,9 @@ void cairn_names_key(const struct cairn_meta *name, char *key)
     memcpy(key, name_key_of(name_number(name), NAME_COUNT).text, CAIRN_CONTENT_KEY_BYTES);
 }
 
-uint64_t cairn_content_version(const struct cairn_meta *name, uint64_t version)
+uint64_t name_link_offset(const struct core *core, uint64_t number)
 {
-    return name_version_at_inode(name_number(name), version);
+    return core->separates_links ? name_offset(number) : 0;
 }
 
 uint64_t cairn_link_count(const struct cairn_result *result)
@@ -160,6 +160,11 @@ static uint32_t left_ms(const struct following *following)
 }
 
 /* Submits the caller's operation for `key`, with `condition`. */
+static uint64_t offset_of(const struct following *following)
+{
+    return name_link_offset(following->core, name_number(&following->name));
+}
+
 static void submit(struct following *following, struct span key, enum cairn_condition condition,
                    cairn_done done)
 {
@@ -183,7 +188,7 @@ static void submit(struct following *following, struct span key, enum cairn_cond
         request.ancestors = (const uint64_t *)(const void *)operation->ancestors.data;
         request.ancestor_count = operation->ancestors.size / ANCESTOR_BYTES;
     } else {
-        request.version = cairn_content_version(&following->name, operation->version);
+        request.version = name_version_at_inode(offset_of(following), operation->version);
     }
     request.attributes.form = operation->is_write ? 0 : request.attributes.form;
     if (operation_reads_snapshot(operation)) {
@@ -269,8 +274,7 @@ static void on_read(void *arg, struct cairn_result *result)
         struct name_key key = name_key_of(name_number(&following->name), "");
         result->meta.id = meta_file_id(span_of_string(key.text), &result->meta);
     }
-    result->meta.version =
-        name_version_at_link(name_number(&following->name), result->meta.version);
+    result->meta.version = name_version_at_link(offset_of(following), result->meta.version);
     bool is_answer = result->status == 0 || result->status == ERR_NOT_FOUND;
     if (!is_answer || consistency == CAIRN_STALE || operation_reads_snapshot(following->operation)) {
         adopt(following, result);
@@ -301,8 +305,7 @@ static void on_written(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
     following->request = 0;
-    result->meta.version =
-        name_version_at_link(name_number(&following->name), result->meta.version);
+    result->meta.version = name_version_at_link(offset_of(following), result->meta.version);
     bool is_gone = result->status == ERR_NOT_FOUND ||
                    (result->status == ERR_CONDITION_FAILED && result->meta.version == 0);
     if (is_gone) {
@@ -395,8 +398,8 @@ static void on_counted(void *arg, struct cairn_result *result)
     struct cairn_check check = { .key = content.text,
                                  .key_size = strlen(content.text),
                                  .condition = (enum cairn_condition)operation->condition,
-                                 .version =
-                                     cairn_content_version(&following->name, operation->version),
+                                 .version = name_version_at_inode(offset_of(following),
+                                                                  operation->version),
                                  .id = operation->id };
     struct cairn_request writes[3] = { { .verb = CAIRN_DELETE,
                                          .key = operation->key.data,

@@ -20,6 +20,8 @@ struct name_key name_key_of(uint64_t number, const char *suffix);
 uint64_t name_number(const struct cairn_meta *name);
 /* Returns the number in a linked inode's key, or 0 if `key` is not such a key. */
 uint64_t name_read_number(struct span key);
+/* Returns what this handle adds to the versions that it reads through links to an inode. */
+uint64_t name_link_offset(const struct core *core, uint64_t number);
 
 /* --- txn_names.c */
 

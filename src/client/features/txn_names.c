@@ -105,7 +105,8 @@ static int place(struct txn_names *names, size_t index, const struct batch_item 
         return ERR_LINKED; /* as for a delete outside a transaction */
     }
     if (from->condition == BATCH_IF_VERSION || from->condition == BATCH_IF_VALUE) {
-        item.version = cairn_content_version(&named->name, from->version);
+        item.version = name_version_at_inode(
+            name_link_offset(names->core, name_number(&named->name)), from->version);
     }
     if (from->kind == BATCH_DELETE) {
         names->items[find_same(names, index, false)].deleted++;
@@ -340,9 +341,9 @@ uint64_t txn_names_version(const struct txn_names *names, uint64_t stored)
     for (struct span rest = names->batch; batch_next(&rest, &item); index++) {
         const struct named_item *named = &names->items[index];
         if (item.kind == BATCH_PUT || item.kind == BATCH_SETATTR) {
-            uint64_t shown = named->is_written
-                                 ? name_version_at_link(name_number(&named->name), stored)
-                                 : stored;
+            uint64_t offset =
+                named->is_written ? name_link_offset(names->core, name_number(&named->name)) : 0;
+            uint64_t shown = name_version_at_link(offset, stored);
             common = written++ == 0 || shown == common ? shown : 0;
         }
     }

@@ -5,7 +5,6 @@
  * to a transaction's keys, to the outside key of a rename, or to the internal records of deleted
  * files. Those records read a log of their own, if their current version does not settle it. */
 #include "base/internal_key.h"
-#include "client/features/names.h"
 #include "client/features/ticket_cache.h"
 #include "client/features/undo_private.h"
 
@@ -113,11 +112,7 @@ static int note_internal(struct undo *undo, struct undo_record *record,
     }
     int status = undo_add(undo, key, &internal);
     if (status == 0 && internal->role != UNDO_COUNT) {
-        uint64_t number = name_read_number(key);
         note_selected(undo, internal, entry);
-        if (number != 0) { /* the log shows the version of the links */
-            internal->own_version = name_version_at_inode(number, entry->version);
-        }
         if (!internal->referrer) {
             internal->referrer = record;
             tickets_note_source(undo->core, internal_key_parse(key), record->key, internal->time);
