@@ -341,7 +341,8 @@ static void trim(struct step_work *work, struct replica *replica)
     const struct history_rule_state *found;
     struct history_step step = { .action = HISTORY_TRIM,
                                  .time = work->asked->time,
-                                 .bytes = span_of_field(work->asked->key) };
+                                 .bytes = span_of_field(work->asked->key),
+                                 .generation = work->asked->id };
     size_t at = 0;
     uint64_t oldest, wall_us;
     struct err err;

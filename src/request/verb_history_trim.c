@@ -317,6 +317,7 @@ static void trim_partition(struct history_admin *admin, struct replica *replica,
                                          age_horizon(admin, rule->rule.keep_us, oldest, wall_us) };
         step = step.time == 0 ? *for_space : step;
         step.bytes = rule->rule.prefix;
+        step.generation = store_history_generation(store);
         if (step.time >= oldest) {
             propose(admin, replica, &step);
             count++;

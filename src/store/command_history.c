@@ -83,6 +83,7 @@ struct span history_step_pack(const struct history_step *step, uint8_t room[HIST
     room[0] = (uint8_t)step->action;
     put_u64(room + 1, step->time);
     put_u64(room + 9, step->number);
+    put_u64(room + 17, step->generation);
     if (step->bytes.size > 0) {
         memcpy(room + HISTORY_STEP_HEAD_BYTES, step->bytes.data, step->bytes.size);
     }
@@ -98,6 +99,7 @@ bool history_step_unpack(struct span value, struct history_step *out)
     *out = (struct history_step){ .action = (enum history_action)value.data[0],
                                   .time = get_u64(value.data + 1),
                                   .number = get_u64(value.data + 9),
+                                  .generation = get_u64(value.data + 17),
                                   .bytes = span_of(value.data + HISTORY_STEP_HEAD_BYTES, size) };
     switch (value.data[0]) {
     case HISTORY_TRIM:

@@ -7,7 +7,7 @@
  *                   and the holds sorted by prefix and id
  *                   a rule: keep_us 8, max_bytes 8, size of the prefix 2, prefix
  *                   a hold: id 8, time 8, size of the prefix 2, prefix
- *   all others      time 8, number 8, bytes to the end */
+ *   all others      time 8, number 8, generation 8, bytes to the end */
 #ifndef STORE_COMMAND_HISTORY_H
 #define STORE_COMMAND_HISTORY_H
 
@@ -18,7 +18,7 @@ enum {
     HISTORY_RULES_MAX = 256,
     HISTORY_HOLDS_MAX = 4096,
     HISTORY_OFFER_CHUNKS = 64, /* one bit each in the result */
-    HISTORY_STEP_HEAD_BYTES = 17,
+    HISTORY_STEP_HEAD_BYTES = 25,
     HISTORY_STEP_BYTES_MAX = HISTORY_STEP_HEAD_BYTES + 1280,
 };
 
@@ -87,6 +87,9 @@ struct history_step {
     enum history_action action;
     uint64_t time, number;
     struct span bytes;
+    /* If not 0, the entry is ignored unless this generation is in effect. A trim must not follow a
+     * policy that has raised the limit which it enforces. */
+    uint64_t generation;
 };
 
 /* Returns the command's value, which is written to `room`. */

@@ -199,7 +199,8 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
         return is_repeated ? 0 : apply_gap(replica, step.time, command->time, err);
     }
     result->time = step.action == HISTORY_PURGE ? 0 : result->time;
-    if (!replica->history) {
+    if (!replica->history ||
+        (step.generation != 0 && step.generation != store_history_generation(replica))) {
         return 0;
     }
     switch (step.action) {

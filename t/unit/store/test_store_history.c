@@ -328,7 +328,12 @@ static void trimming_and_purging_take_bounded_steps(void **state)
 
     const struct history_rule_state *rule = store_history_rule(fixture->replica, 0);
     struct history_step trim = { HISTORY_TRIM, .time = UINT64_MAX, .number = 1000, .bytes = key };
-    uint64_t bytes = rule->bytes, freed = step(fixture, trim).version;
+    uint64_t bytes = rule->bytes;
+    trim.generation = store_history_generation(fixture->replica) + 1; /* not the one in effect */
+    assert_int_equal(step(fixture, trim).version, 0);
+    assert_int_equal(rule->bytes, bytes);
+    trim.generation--;
+    uint64_t freed = step(fixture, trim).version;
     assert_in_range(freed, 1000, 1300);
     assert_int_equal(rule->bytes, bytes - freed);
     expect_status(fixture, "k", first, ERR_NO_HISTORY);
