@@ -1,6 +1,7 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/features/ticket_cache.c).
- * base/internal_key.h defines the terms. Not part of the public interface.
+ * base/internal_key.h defines the terms. file_access_separate_links is a setting instead of a hint.
+ * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
  * place* is the key that identifies it for locking, and a *ticket* is a node's signed permission

@@ -93,8 +93,8 @@ static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
     return room != NULL;
 }
 
-/* A user who may not list the internal records learns only that this partition has a change of
- * some. The client then asks about those for which it has tickets (client/features/log_links.c). */
+/* If the user may not list internal records, the page says only that one has changed in this
+ * partition. The client then asks about those for which it has tickets (log_links.c). */
 static void hide_internal(const struct request *request, Cairn__V1__JournalResponse *page)
 {
     const Cairn__V1__JournalRequest *asked = request->log->asked;

@@ -7,15 +7,15 @@
  *   TRACE     Walks the range's journal backwards. Each change ends the present reference of its
  *             key, and begins the one that the replaced record had.
  *   INODES    Reads the linked inodes, whose attribute lists belong to their links.
- *   PROBE     Only for a user who may not list internal records, to whom CHANGED names no more than
- *             the partitions that have changes. Reads the journals of the records that the other
- *             phases have found in those partitions, with their tickets.
+ *   PROBE     Runs only if the user may not list internal records. CHANGED then names only the
+ *             partitions that have changes. This phase uses tickets to read the journals of the
+ *             records that the other phases have found in those partitions.
  *
  * Memory grows with the changed or probed internal records and the keys that refer to them, and
  * with the range's hard links if an attribute list may have changed.
  *
  * The log of a commit reports internal records under their own keys. There the search is needed
- * only for a user who may not list them, and it probes all records that the handle knows. */
+ * only if the user may not list them. It probes all records that the handle knows. */
 #include "client/features/log_links.h"
 
 #include <stdio.h>

@@ -6,7 +6,8 @@
  *
  * Items are grouped by partition as they are added, and sent in pieces (the verb `stage`). The
  * nodes keep the pieces, without taking locks, until the transaction uses them or for one minute.
- * So the client buffers a bounded amount, whatever the size of the transaction.
+ * So the client buffers a bounded amount, whatever the size of the transaction. The nodes drop the
+ * pieces at once if the transaction fails for lack of space.
  *
  * txn.c is the only caller, and each transaction owns its stage. The first error is permanent:
  * stage_status returns it from then on, and the transaction fails. Staged pieces change no key, so
