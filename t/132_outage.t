@@ -16,8 +16,10 @@ $cluster->wait_ready;
 
 my ($exit, $out, $err) = $cluster->cairn('health');
 is("$exit $out", "0 ok: 3 nodes, 128 partitions\n", 'all is well: exit 0');
-is((grep { !defined $_->{primary} } @{ decode_json(($cluster->cairn('partition', 'list', '-o', 'json'))[1]) }), 0,
-    'every partition has a primary, group 0 included');
+
+# A new cluster hands groups over to their preferred primaries. Each has none for a moment.
+sub without_primary { return grep { !defined $_->{primary} } @{ decode_json(($cluster->cairn('partition', 'list', '-o', 'json'))[1]) }; }
+ok(eval { wait_until('primaries', sub { !without_primary() }, 20) }, 'every partition has a primary, group 0 included');
 is((run_command([bin('cairn'), '--endpoints', 'localhost:' . ($cluster->address(1) =~ /(\d+)$/)[0], 'put', 'a', '1']))[0], 0, 'a node is reached as localhost');
 
 like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of 5\d.* GiB, disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
