@@ -1818,6 +1818,7 @@ struct cairn_undo_report {
     size_t item_count, conflict_count;
     const struct cairn_commit *commits;  /* the transactions that the undo has committed */
     size_t commit_count;
+    uint32_t restarts;                   /* how often it started again, because keys had changed */
 };
 
 /* Blocking. Stores a report in *out, or NULL if it failed before it had one; free it with free(3).

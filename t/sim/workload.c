@@ -29,7 +29,7 @@ enum {
     SCAN_PAGES_TYPICAL = 20, /* each page has a deadline of its own */
     TRANSACTION_MS = 6 * 1000,
     CALM_TRANSACTION_US = 8 * 1000 * 1000, /* W3, where others hold the keys */
-    CALM_STEPS_US = 40 * 1000 * 1000,      /* W3, for an undo that has to start again and again */
+    CALM_STEPS_US = 40 * 1000 * 1000,      /* W3, for a whole log or one attempt of an undo */
     REST_US = 50 * 1000,  /* how often one who rests looks whether the lull is over */
     THINK_LEAST_US = 500, /* of one whose answer came when its next question was due */
 };
@@ -690,11 +690,16 @@ void session_submitted(struct session *session)
 
 void session_end(struct session *session, const char *what, int status)
 {
+    session_end_attempts(session, what, status, 1);
+}
+
+void session_end_attempts(struct session *session, const char *what, int status, uint32_t attempts)
+{
     struct workload *workload = session->part->workload;
     /* Such a call may write, and other clients may get to its keys first every time. */
     session->is_calm =
         session->is_calm && session->flush_waits == workload->flush_waits && status != ERR_ABORTED;
-    end_call(session, what, CALM_STEPS_US);
+    end_call(session, what, (uint64_t)attempts * CALM_STEPS_US);
     judge_status(session, CAIRN_PUT, status);
     schedule_note(workload->schedule, (uint64_t)-status);
     think(session);

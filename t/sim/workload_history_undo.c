@@ -50,7 +50,7 @@ static void on_undone(void *arg, int status, struct cairn_undo_report *report)
             undo->claim, ledger_name(undo->range.text), options->commit.time, options->to,
             options->by ? options->by : "", options->on_conflict, past_status_name(status),
             undo->conflict_count);
-        session_end(session, "an undo", status);
+        session_end_attempts(session, "an undo", status, report ? 1 + report->restarts : 1);
     }
     free(report);
 }

@@ -96,6 +96,8 @@ void session_look(struct session *session, struct span key,
 uint64_t session_begin(struct session *session);
 void session_submitted(struct session *session);
 void session_end(struct session *session, const char *what, int status);
+/* The same for a call that has done all its work `attempts` times. */
+void session_end_attempts(struct session *session, const char *what, int status, uint32_t attempts);
 /* The next place in the real order of calls and replies. */
 uint64_t session_place(struct session *session);
 /* What a status means: LINEAR_OK, _ABSENT, _REFUSED, _UNKNOWN or _NOTHING. */

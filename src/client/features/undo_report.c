@@ -101,7 +101,7 @@ struct cairn_undo_report *undo_report(struct undo *undo)
     struct cairn_commit *commits = (void *)(items + count);
     char *text = (void *)(commits + undo->commit_count);
     *report = (struct cairn_undo_report){
-        .items = items, .item_count = count, .commits = commits, .commit_count = undo->commit_count
+        .items = items, .item_count = count, .commits = commits, .commit_count = undo->commit_count, .restarts = undo->attempts,
     };
     collect(undo, items, &bytes);
     qsort(items, count, sizeof *items, compare_items);
