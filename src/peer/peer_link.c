@@ -185,6 +185,8 @@ static void settle_hello(struct peer_link *link, const Cairn__V1__Hello *hello)
         link->advertised = mem_strdup(hello->address);
         peer_link_move(link, hello->address);
     }
+    mem_free(link->relayed);
+    link->relayed = NULL;
     env_timer_stop(links->env, &link->retry);
     links->events->greeted(links->ctx, link, hello);
 }
@@ -322,6 +324,20 @@ static void on_close(void *ctx, struct conn *conn, int status, const char *reaso
 
 static const struct conn_events link_events = { on_open, on_frame, on_close };
 
+/* Returns the address for the next connection attempt. The known addresses take turns. */
+static const char *next_address(struct peer_link *link)
+{
+    const char *known[3] = { link->address };
+    size_t count = 1;
+    if (link->listed) {
+        known[count++] = link->listed;
+    }
+    if (link->relayed) {
+        known[count++] = link->relayed;
+    }
+    return known[link->attempts++ % count];
+}
+
 static void dial(struct env_timer *timer)
 {
     struct peer_link *link = container_of(timer, struct peer_link, retry);
@@ -337,10 +353,8 @@ static void dial(struct env_timer *timer)
     }
     uint64_t greet_us = link->greet_us ? link->greet_us : GREET_MIN_US;
     link->greet_us = greet_us < GREET_MAX_US / 2 ? 2 * greet_us : GREET_MAX_US;
-    bool is_second = link->attempts++ % 2 != 0 && link->listed;
     link->connected_us = env_now_us(links->env);
-    int status = conn_connect(links->env, is_second ? link->listed : link->address, &link_events,
-                              link, &link->conn, &err);
+    int status = conn_connect(links->env, next_address(link), &link_events, link, &link->conn, &err);
     if (status != 0) {
         LOG_WARN(links->logger, "peer=%s cannot connect: %s", link->name, err.text);
     }
@@ -461,6 +475,12 @@ void peer_link_move(struct peer_link *link, const char *address)
     }
 }
 
+void peer_link_relay(struct peer_link *link, const char *address)
+{
+    mem_free(link->relayed);
+    link->relayed = strcmp(link->address, address) != 0 ? mem_strdup(address) : NULL;
+}
+
 void peer_link_rename(struct peer_link *link, const char *own_name, const char *name)
 {
     char *copy = mem_strdup(name);
@@ -523,6 +543,7 @@ static void free_link(struct peer_link *link)
     mem_free(link->name);
     mem_free(link->address);
     mem_free(link->listed);
+    mem_free(link->relayed);
     mem_free(link->advertised);
     mem_free(link);
 }

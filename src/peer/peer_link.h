@@ -34,6 +34,7 @@ struct peer_link {
     size_t slot;
     char *name, *address;
     char *listed;     /* a second address, tried in turn with the first; NULL: none */
+    char *relayed;    /* a third one, at which another node has seen the peer; NULL: none */
     char *advertised; /* the address that the peer advertises; NULL: none */
     uint64_t node_id; /* 0: not known yet */
     uint64_t boot_id; /* of the process that greeted last */
@@ -124,6 +125,9 @@ struct peer_link *peer_links_add(struct peer_links *links, const char *own_name,
                                  const char *address);
 /* Sets the peer's address. The previous address is still tried in turn. */
 void peer_link_move(struct peer_link *link, const char *address);
+/* Notes that another node has seen the peer at `address`. It is tried in turn with the link's own
+ * addresses until the peer has greeted. */
+void peer_link_relay(struct peer_link *link, const char *address);
 /* Adds a link for which only the address is known. */
 struct peer_link *peer_links_add_seed(struct peer_links *links, const char *address);
 /* Starts dialing, unless the link has a connection. */

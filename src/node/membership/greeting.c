@@ -23,6 +23,53 @@ enum {
     STARTING_US = 15 * 1000 * 1000,
 };
 
+/* --- Members that have moved
+ *
+ * A new address normally spreads through the topology. That takes a majority of the control group,
+ * which may need two members that have both moved and so cannot dial each other. A node that both
+ * have called therefore tells each where the other is. */
+
+struct moved_list {
+    Cairn__V1__MovedNode items[LIMIT_NODES], *pointers[LIMIT_NODES];
+};
+
+static bool has_moved(const struct node *node, const struct peer_link *link)
+{
+    const struct topology *topology = node->groups.topology;
+    const struct topology_node *member =
+        topology ? topology_find_node(topology, link->node_id) : NULL;
+    return member && link->is_introduced && link->advertised &&
+           strcmp(member->address, link->advertised) != 0;
+}
+
+static void report_moved(const struct node *node, const struct peer_link *receiver,
+                         struct moved_list *list, Cairn__V1__Hello *hello)
+{
+    hello->moved = list->pointers;
+    for (size_t i = 0; i < node->links.count; i++) {
+        const struct peer_link *link = node->links.items[i];
+        if (link != receiver && has_moved(node, link)) {
+            Cairn__V1__MovedNode *moved = &list->items[hello->n_moved];
+            cairn__v1__moved_node__init(moved);
+            moved->node_id = link->node_id;
+            moved->address = link->advertised;
+            list->pointers[hello->n_moved++] = moved;
+        }
+    }
+}
+
+static void receive_moved(struct node *node, const Cairn__V1__Hello *hello)
+{
+    for (size_t i = 0; i < hello->n_moved; i++) {
+        struct peer_link *link = peer_links_find(&node->links, hello->moved[i]->node_id);
+        if (link) {
+            peer_link_relay(link, hello->moved[i]->address);
+        }
+    }
+}
+
+/* --- Greetings */
+
 static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, struct buf *message)
 {
     struct node *node = ctx;
@@ -91,6 +138,10 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     hello.cannot_reach =
         (ProtobufCBinaryData){ peer_links_list_broken(&node->links, broken), broken };
     hello.users_version = node_users_version(node);
+    struct moved_list moved;
+    if (link) {
+        report_moved(node, link, &moved, &hello);
+    }
     size_t size = cairn__v1__hello__get_packed_size(&hello);
     bool has_memory = buf_try_reserve(message, env_gate(node->env, MEM_CONN), size);
     if (has_memory) {
@@ -285,6 +336,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     link->told_us = env_now_us(node->env);
     balance_hear(link, hello);
     trust_note_greeting(node->trust, hello);
+    receive_moved(node, hello);
     link->users_version = hello->users_version;
     if (hello->tells_users) {
         node_hear_users(node, span_of(hello->users.data, hello->users.len), hello->users_version);
@@ -305,6 +357,9 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
         }
         if (!link->peer.conn) {
             node_link_up(node, link);
+            if (has_moved(node, link)) {
+                node_greet_again(node);
+            }
         }
     }
 }
