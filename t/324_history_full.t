@@ -54,19 +54,17 @@ subtest 'an undo that does not fit' => sub {
 
 SKIP: {
     my $disk = tempdir('cairn-disk-XXXXXX', DIR => '/tmp');
-    # The log keeps up to 160 MiB, and writes resume only with room for another 32 MiB segment.
-    my $is_mounted = system("mount -t tmpfs -o size=440m tmpfs $disk 2>/dev/null") == 0;
+    my $is_mounted = system("mount -t tmpfs -o size=220m tmpfs $disk 2>/dev/null") == 0;
     my $cluster = $is_mounted && Cairn::Cluster->new(standalone => 1, folder => $disk, start => 0,
         args => [ '--partitions', '16', '--flush-idle-ms', '100', '--flush-bytes', '16MiB', '--reserve-bytes', '16MiB' ]);
-    my $has_snapshot;
     eval {
         $cluster->start(1);
         $cluster->wait_ready;
         must($cluster, 'history', 'keep', 'f/', '--for', '1h');
-        for my $value (('a' .. 'z') x 4) {
+        for my $value ('a' .. 'z') {
             my $input = lines('f/', 3, $value x 1_000_000);
             wait_until('room', sub { !fails($cluster, 'mput', $input) }, 60);
-            must($cluster, 'snapshot', 'create', 'kept') if !$has_snapshot++;
+            must($cluster, 'snapshot', 'create', 'kept') if $value eq 'a';
         }
         cmp_ok(counter($cluster, 1, 'history_trims_for_space'), '>', 0, 'a disk takes more versions than fit');
         ok(must($cluster, 'get', '--at', 'kept', 'f/1') eq 'a' x 1_000_000, 'and keeps the snapshot');

@@ -419,6 +419,12 @@ void log_keep_bytes(struct log *log, uint64_t bytes)
     log_keeper_step(log);
 }
 
+void log_release_freed(struct log *log, bool is_releasing)
+{
+    log->freed_max = is_releasing ? 0 : LOG_FREED_MAX;
+    log_keeper_step(log);
+}
+
 uint64_t log_live_bytes(const struct log *log)
 {
     uint64_t sum = 0;

@@ -179,7 +179,7 @@ void log_keeper_step(struct log *log)
             log->is_retry_due = false;
             keeper_start(log, reuse, 0);
         }
-    } else if (log->freed_count > LOG_FREED_MAX &&
+    } else if (log->freed_count > log->freed_max &&
                log->stats.segments * log->config.segment_bytes > log->keep_bytes) {
         uint32_t remove = freed_take(log, false);
         if (remove != 0) {
@@ -190,6 +190,7 @@ void log_keeper_step(struct log *log)
 
 void log_arm(struct log *log)
 {
+    log->freed_max = LOG_FREED_MAX;
     log->task.run = log_task_run;
     log->retry.fire = retry_fire;
     log->memory_retry.fire = memory_retry_fire;

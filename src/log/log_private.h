@@ -188,6 +188,7 @@ struct log {
     struct log_segment **freed;
     size_t freed_count, freed_capacity;
     uint64_t keep_bytes; /* log_keep_bytes */
+    size_t freed_max;    /* log_release_freed */
     bool is_tight;       /* log_tighten */
     uint64_t next_number;
     struct log_keeper keeper;

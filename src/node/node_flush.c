@@ -323,6 +323,7 @@ static void tick_reserve(struct node *node)
     uint64_t budget = node_log_budget(node);
     bool is_ample = !is_short && disk_reserve_room(node->reserve) / LOG_KEEP_ROOM >= budget;
     log_keep_bytes(node->log, is_ample ? budget : 0);
+    log_release_freed(node->log, node->is_tight);
 }
 
 void node_flush_tick(struct node *node)

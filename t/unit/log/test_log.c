@@ -265,7 +265,11 @@ static void test_freed_files_are_kept(void **state)
     assert_true(log_stats(world->log)->recycled > 15);
     log_keep_bytes(world->log, 0);
     fake_run(world->fake);
-    assert_true(log_stats(world->log)->segments <= 6);
+    uint64_t kept = log_stats(world->log)->segments;
+    assert_true(kept <= 6);
+    log_release_freed(world->log, true);
+    fake_run(world->fake);
+    assert_int_equal(log_stats(world->log)->segments, kept - 2);
     reopen(world);
     check_all_recovered(world);
     world_free(world);
