@@ -992,6 +992,12 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
     LOG_INFO(workload->logger, "clients: a lull, only %s goes on", workload_name(kind));
 }
 
+void workload_pause(struct workload *workload, uint64_t until_us)
+{
+    workload->lull = (struct workload_lull){ 0, until_us, WORKLOAD_COUNT };
+    LOG_INFO(workload->logger, "clients: all pause");
+}
+
 void workload_end_lull(struct workload *workload)
 {
     workload->lull.until_us = 0;

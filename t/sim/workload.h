@@ -157,6 +157,8 @@ void workload_probe(struct workload *workload);
 void workload_probe_again(struct workload *workload, enum cairn_verb verb);
 /* Between these times the sessions of all workloads but one, drawn, rest once they have their answers. */
 void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_us);
+/* A lull for all workloads, from now on. */
+void workload_pause(struct workload *workload, uint64_t until_us);
 /* Those that rest go on. */
 void workload_end_lull(struct workload *workload);
 /* From now on all is well: a call that does not end with a definite answer, or not soon, is a violation. */

@@ -805,9 +805,7 @@ static void live(struct world *world)
     schedule_remove(schedule, &world->strike);
     world_end_starving(world); /* an image of many allocations may never find them all */
     world_end_guest(world);    /* nor is a node ever whole whose replicas go on changing */
-    expect(world,
-           world_run_until(world, schedule->now_us + world_images_max_us(world), world_is_old_over),
-           "a node whose disk was put back is not made whole");
+    expect(world, world_await_old_over(world), "a node whose disk was put back is not made whole");
     world_end_old_image(world);
     world_heal(world);
     recover(world);

@@ -13,6 +13,7 @@
 
 enum {
     AMNESIA_MAX_US = SECOND_US / 2, /* of commits that are forgotten */
+    OVERRUN_RECENT_US = 5 * SECOND_US,
     AMNESIA_ALL_PERCENT = 20,       /* everything that was written lately is */
 };
 
@@ -346,7 +347,7 @@ bool world_is_old_whole(struct world *world)
     return !old->is_healing;
 }
 
-bool world_is_old_over(struct world *world)
+static bool is_old_over(struct world *world)
 {
     struct world_old *old = &world->old;
     if (old->image && !old->is_healing && is_void(world)) {
@@ -355,5 +356,29 @@ bool world_is_old_over(struct world *world)
     if (old->image && !old->is_healing) {
         world_calm(world);
     }
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        struct server *server = world->nodes[i].server;
+        if (server && server_node(server)->cut_level == RAFT_CUT_ALL) {
+            old->overrun_us = world->schedule.now_us;
+        }
+    }
     return world_is_old_whole(world) && !old->image;
+}
+
+/* A primary abandons a replica snapshot rather than refuse writes for it (node/node_flush.c). If
+ * clients still overrun a log when the time is up, the repair must succeed once they pause. */
+bool world_await_old_over(struct world *world)
+{
+    const struct schedule *schedule = &world->schedule;
+    if (world_run_until(world, schedule->now_us + world_images_max_us(world), is_old_over)) {
+        return true;
+    }
+    if (world->old.overrun_us + OVERRUN_RECENT_US < schedule->now_us) {
+        return false;
+    }
+    uint64_t end_us = schedule->now_us + world_images_max_us(world);
+    workload_pause(&world->workload, end_us);
+    bool is_over = world_run_until(world, end_us, is_old_over);
+    workload_end_lull(&world->workload);
+    return is_over;
 }

@@ -142,6 +142,7 @@ struct world {
         struct world_node *behind;  /* that one, from then on: lacks what came just before */
         struct schedule_event put;
         bool is_healing;
+        uint64_t overrun_us; /* when a node last cut its log regardless of replica snapshots */
     } old;
     struct world_reigns {
         uint32_t group;
@@ -252,8 +253,9 @@ bool world_strike_old_image(struct world *world);
 void world_run_put(struct schedule_event *event);
 /* The node whose disk was put back holds again what it should. */
 bool world_is_old_whole(struct world *world);
-/* The same, and no image waits to be put back; what would be in its way is healed. */
-bool world_is_old_over(struct world *world);
+/* Runs until that is so and no image waits to be put back, healing what would be in its way.
+ * Returns false if it takes too long. */
+bool world_await_old_over(struct world *world);
 
 /* --- world_members.c */
 
