@@ -118,6 +118,20 @@ static void put_mark(struct reader *reader, const char *token)
     tuplestore_putvalues(reader->result->setResult, reader->result->setDesc, values, nulls);
 }
 
+static bool is_linked_inode(const void *key, size_t size)
+{
+    return size >= strlen(CAIRN_NAMES_FOLDER) &&
+           memcmp(key, CAIRN_NAMES_FOLDER, strlen(CAIRN_NAMES_FOLDER)) == 0;
+}
+
+/* Whether a scan of the table would skip the key. */
+static bool is_hidden(const struct table *table, const struct cairn_change *change)
+{
+    return (change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) != 0 ||
+           (is_linked_inode(change->key, change->key_size) &&
+            !is_linked_inode(table->prefix, table->prefix_size));
+}
+
 static void put_change(struct reader *reader, const struct cairn_change *change, const char *token)
 {
     static const struct key_filter no_filter;
@@ -130,7 +144,7 @@ static void put_change(struct reader *reader, const struct cairn_change *change,
     Datum values[COLUMNS];
     bool nulls[COLUMNS] = { false };
 
-    if ((change->meta.attributes.flags & CAIRN_FLAG_DIRECTORY) != 0 ||
+    if (is_hidden(reader->table, change) ||
         !row_store(reader->table, &row, NULL, &no_filter, reader->slot, &reader->oddities)) {
         return;
     }

@@ -82,6 +82,12 @@ subtest 'what was committed just now' => sub {
     $session->close;
 };
 
+subtest 'the inodes of hard links' => sub {
+    my $token = $postgres->value("SELECT token FROM cairn_changes('kv')");
+    is(($cluster->cairn('put', $_, '1'))[0], 0, "$_ is written") for '.cairn-links/0000000000000001', 'plain';
+    is($postgres->value("SELECT string_agg(data ->> 'key', ' ') FROM cairn_changes('kv', '$token')"), 'plain', 'are no rows, as in a scan');
+};
+
 subtest 'too old' => sub {
     is($postgres->value("INSERT INTO kv SELECT 'other/' || g, repeat('x', 200) FROM generate_series(1, 30000) g"), '', 'much else has changed since');
     like($postgres->value($round), qr/^ERROR:  55C01: .*the change history no longer reaches back to that position.*HINT:  Call cairn_changes\(\) without a token to get a new one/s, 'an error that programs can tell from others');
