@@ -421,7 +421,7 @@ void log_keep_bytes(struct log *log, uint64_t bytes)
 
 void log_release_freed(struct log *log, bool is_releasing)
 {
-    log->freed_max = is_releasing ? 0 : LOG_FREED_MAX;
+    log->freed_max = is_releasing ? 1 : LOG_FREED_MAX;
     log_keeper_step(log);
 }
 

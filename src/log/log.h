@@ -159,8 +159,8 @@ void log_reset(struct log *log, uint32_t group, uint64_t start_index, uint64_t s
  * new file's blocks cost twice: once for the zeroes, once for their allocation. So while the disk has room, the log should
  * keep what one flush frees until the next one. */
 void log_keep_bytes(struct log *log, uint64_t bytes);
-/* While the disk is nearly full, the log keeps no freed file beyond its spare segments. The store's
- * file never shrinks, so this may be the only space that the node can give back. */
+/* While the disk is nearly full, the log keeps only the one freed file that its next segment needs.
+ * The store's file never shrinks, so the others may be all that the node can give back. */
 void log_release_freed(struct log *log, bool is_releasing);
 /* Bytes on disk in segments that hold something needed; the node flushes the store when this passes its limit. */
 uint64_t log_live_bytes(const struct log *log);

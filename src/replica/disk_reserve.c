@@ -16,7 +16,8 @@
  * none.
  *
  * I3  Going from SPENT to READY takes room for as much as was given back, beside a segment: so it
- * can't be spent again before much was freed, and writes don't flap.
+ * can't be spent again before much was freed, and writes don't flap. That room may lie inside the
+ * store's file, which never shrinks. The new reserve then takes what the file system has left.
  *
  * Room is what the file system says, and what the store's file holds beyond what is in use: deletes
  * make that, so they bring writes back on a disk where nothing else changes. The reserve's own
@@ -288,7 +289,7 @@ static uint64_t target(const struct disk_reserve *reserve)
     uint64_t part = reserve->room > UINT64_MAX / 2 ? bytes : free / SMALL_PART;
     uint64_t scaled = min_u64(bytes, part);
     if (reserve->is_spent && reserve->given_back > 0) {
-        return reserve->given_back; /* I3 */
+        return reserve->given_back;
     }
     return scaled > bytes / SMALLEST ? scaled : bytes / SMALLEST;
 }
@@ -296,7 +297,9 @@ static uint64_t target(const struct disk_reserve *reserve)
 static bool is_room_for(const struct disk_reserve *reserve, uint64_t bytes)
 {
     uint64_t more = bytes - min_u64(bytes, reserve->file);
-    return reserve->room > UINT64_MAX / 2 || reserve->room >= more + reserve->config.segment_bytes;
+    return reserve->room > UINT64_MAX / 2 ||
+           reserve->room >= more + reserve->config.segment_bytes ||
+           (reserve->is_spent && free_room(reserve) >= more); /* I3 */
 }
 
 void disk_reserve_tick(struct disk_reserve *reserve, uint64_t unflushed, uint64_t store_used,
@@ -316,7 +319,8 @@ void disk_reserve_tick(struct disk_reserve *reserve, uint64_t unflushed, uint64_
         start(reserve, RESERVE_REMOVE, 0);
     } else if (is_due && !is_short && is_room_for(reserve, wanted) &&
                (reserve->is_spent || reserve->file < wanted - wanted / 4)) {
-        start(reserve, RESERVE_MAKE, wanted);
+        uint64_t possible = reserve->file + min_u64(wanted, reserve->room);
+        start(reserve, RESERVE_MAKE, min_u64(wanted, possible));
     } else if (is_due) {
         start(reserve, RESERVE_LOOK, 0);
     }

@@ -269,7 +269,7 @@ static void test_freed_files_are_kept(void **state)
     assert_true(kept <= 6);
     log_release_freed(world->log, true);
     fake_run(world->fake);
-    assert_int_equal(log_stats(world->log)->segments, kept - 2);
+    assert_int_equal(log_stats(world->log)->segments, kept - 1);
     reopen(world);
     check_all_recovered(world);
     world_free(world);

@@ -242,6 +242,24 @@ static void what_deletes_free_in_the_store_is_room(void **state)
     disk_reserve_close(reserve);
 }
 
+static void deletes_alone_bring_a_spent_reserve_back(void **state)
+{
+    struct disk disk = { .now_us = 1, .room = 10000 * MB, .store = 800 * MB };
+    struct disk_reserve *reserve = open_on(&disk);
+    tick(&disk, reserve, 0, 800 * MB, false);
+    disk.room = 0;
+    tick(&disk, reserve, 0, 800 * MB, true);
+    disk.room -= 10 * MB; /* the deletes have needed some of it */
+    tick(&disk, reserve, 0, 780 * MB, false);
+    tick(&disk, reserve, 0, 780 * MB, false);
+    assert_true(disk_reserve_is_spent(reserve));
+    tick(&disk, reserve, 0, 600 * MB, false);
+    assert_false(disk_reserve_is_spent(reserve));
+    assert_int_equal(disk.reserve, (RESERVE_MB - 10) * MB);
+    assert_int_equal(disk_reserve_admit(reserve, MB), 0);
+    disk_reserve_close(reserve);
+}
+
 static void a_full_disk_at_start(void **state)
 {
     struct disk disk = { .now_us = 1, .room = 0, .has_reserve = true, .reserve = RESERVE_MB * MB };
@@ -284,6 +302,7 @@ int main(void)
         cmocka_unit_test(a_small_disk_has_a_small_reserve_that_grows),
         cmocka_unit_test(writes_are_refused_while_what_was_admitted_can_be_flushed),
         cmocka_unit_test(what_deletes_free_in_the_store_is_room),
+        cmocka_unit_test(deletes_alone_bring_a_spent_reserve_back),
         cmocka_unit_test(a_full_disk_at_start),
         cmocka_unit_test(a_disk_that_tells_nothing_has_room),
         cmocka_unit_test(closing_leaves_a_job_alone),
