@@ -74,10 +74,16 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
 {
     const char *duration = ctl_option(ctl, "for"), *bytes = ctl_option(ctl, "bytes");
     uint64_t keep_ms;
-    /* Elsewhere a plain number means seconds, but here people mean days. */
-    if (!duration || !units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0) {
+    if (!duration) {
         return ctl_usage("say how long to keep old versions, with a unit, such as --for 30d, 12h "
                          "or 52w; `cairn history stop` removes a rule");
+    }
+    /* Elsewhere a plain number means seconds and M minutes, but here people mean days and months. */
+    if (!units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0 ||
+        duration[strlen(duration) - 1] == 'M') {
+        return ctl_usage("--for: \"%s\" is not a number above 0 with a unit (s, min, h, d or w), "
+                         "such as 30d; `cairn history stop` removes a rule",
+                         duration);
     }
     if (!ctl_parse_life_ms("--for", duration, &keep_ms) ||
         (bytes && !ctl_parse_bytes("--bytes", bytes, &request->max_bytes))) {
