@@ -354,7 +354,8 @@ static void dial(struct env_timer *timer)
     uint64_t greet_us = link->greet_us ? link->greet_us : GREET_MIN_US;
     link->greet_us = greet_us < GREET_MAX_US / 2 ? 2 * greet_us : GREET_MAX_US;
     link->connected_us = env_now_us(links->env);
-    int status = conn_connect(links->env, next_address(link), &link_events, link, &link->conn, &err);
+    int status =
+        conn_connect(links->env, next_address(link), &link_events, link, &link->conn, &err);
     if (status != 0) {
         LOG_WARN(links->logger, "peer=%s cannot connect: %s", link->name, err.text);
     }

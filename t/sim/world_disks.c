@@ -14,7 +14,7 @@
 enum {
     AMNESIA_MAX_US = SECOND_US / 2, /* of commits that are forgotten */
     OVERRUN_RECENT_US = 5 * SECOND_US,
-    AMNESIA_ALL_PERCENT = 20,       /* everything that was written lately is */
+    AMNESIA_ALL_PERCENT = 20, /* everything that was written lately is */
 };
 
 /* Amnesia. One node is cut off for a moment, so that it lacks what the others commit meanwhile; then
