@@ -144,6 +144,43 @@ is(shell('stat -c %n:%h p/l/* out/l/*'), "p/l/a:3\np/l/b:3\nout/l/c:3\n",
 cairn('undo', $undo);
 is(shell('stat -c %n:%h p/l/* out/l/*'), "p/l/b:3\np/l/c:3\nout/l/a:3\n", 'and that can be undone');
 
+for my $change ('echo precious >> out/kept', 'setfattr -n user.a -v 2 out/kept') {
+    shell('echo old > p/kept; setfattr -n user.a -v 1 p/kept; ln p/kept out/kept');
+    my $state = sub { shell("cat $_[0]; getfattr --only-values -n user.a $_[0]") };
+    $point = snapshot();
+    shell("rm p/kept; $change");
+    my $outside = $state->('out/kept');
+    cairn(qw(undo w/p/ --to), $point);
+    is($state->('p/kept'), "old\n1", "a deleted link returns as it was, after $change");
+    is($state->('out/kept'), $outside, 'and the file outside the prefix keeps that change');
+    shell('rm p/kept out/kept');
+}
+
+shell('mkdir p/e; echo a > p/e/saved; echo other > p/e/other');
+$point = snapshot();
+shell('sed -i s/a/b/ p/e/saved; sed -i s/b/c/ p/e/saved');
+cairn(qw(undo w/p/e/saved --to), $point);
+is(shell('ls p/e; cat p/e/saved'), "other\nsaved\na\n", "the undo of one file leaves an editor's temporary files deleted");
+shell('mv p/e/other p/e/saved');
+cairn(qw(undo w/p/e/saved --to), $point);
+is(shell('cat p/e/saved p/e/other'), "a\nother\n", 'but restores a file that was renamed over it');
+
+$point = snapshot();
+shell('mv p/e/other out/other; echo later >> out/other');
+like(cairn(qw(undo w/p/ -n --overwrite-conflicts --to), $point), qr{^no rule keeps w/out/other, so its changes would be lost}m,
+    'overwriting a key without history is announced');
+
+shell('echo secret > p/e/saved');
+$point = last_transaction('w/p/e/saved');
+shell('echo new | tee p/e/saved > p/run');
+{
+    local $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
+    cairn(qw(history purge w/p/e/saved));
+}
+like((attempt(qw(undo w/p/ --to), $point))[2], qr{--skip-conflicts.*w/p/e/saved.*ERR_PURGED}s, 'a purged value stops an undo');
+like(cairn(qw(undo w/p/ --skip-conflicts --to), $point), qr{^conflict +w/p/e/saved +its old value was purged}m, 'unless it is skipped');
+is(shell('cat p/e/saved p/run'), "new\n#!/bin/sh\n", 'and the other keys return');
+
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
 cairn(qw(user revoke ann --write w/));
 $point = snapshot();

@@ -1808,6 +1808,7 @@ struct cairn_undo_item {
     size_t key_size;
     enum cairn_log_kind action; /* what the undo does to it: CREATE, UPDATE, ATTRIBUTES or DELETE */
     bool is_conflict;
+    bool is_purged; /* its old value was purged; CAIRN_CONFLICT_SKIP treats that as a conflict */
     /* Of a conflict: the latest change by others. The strings are never NULL. */
     struct cairn_commit commit;
     const char *user, *claim;

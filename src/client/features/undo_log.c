@@ -67,6 +67,22 @@ static int note_other(struct undo *undo, struct undo_record *record,
     return 0;
 }
 
+static struct span directory_of(struct span key)
+{
+    while (key.size > 0 && key.data[key.size - 1] != '/') {
+        key.size--;
+    }
+    return key;
+}
+
+/* Editors save a file by renaming a temporary one over it. An undo of the file treats that key as an
+ * undo of their directory would, so it does not return unless it existed at the old time. */
+static bool is_saved_from(const struct cairn_log_entry *entry, struct span other_key)
+{
+    return entry->kind == CAIRN_LOG_UPDATE &&
+           span_equal(directory_of(span_of(entry->key, entry->key_size)), directory_of(other_key));
+}
+
 /* Groups the two keys of a rename. Until the other key has an entry of its own, it is outside. */
 static int note_rename(struct undo *undo, struct undo_record *record,
                        const struct cairn_log_entry *entry)
@@ -84,9 +100,10 @@ static int note_rename(struct undo *undo, struct undo_record *record,
     undo_join(record, other);
     if (!other->is_selected) {
         other->is_selected = other->is_outside = true;
-        other->time = undo_is_selective(undo) || !undo_is_in_scope(undo, key)
-                          ? entry->commit.time - 1
-                          : undo->options.to;
+        bool is_inside = undo_is_in_scope(undo, key) || is_saved_from(entry, key);
+        other->time =
+            undo_is_selective(undo) || !is_inside ? entry->commit.time - 1 : undo->options.to;
+        other->moved_time = entry->commit.time;
         other->moved_to = has_arrived ? record : NULL;
     }
     if (other->is_outside) {

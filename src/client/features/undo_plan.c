@@ -50,7 +50,7 @@ static enum cairn_log_kind action_of(const struct undo_record *record, enum undo
                                  : CAIRN_LOG_CREATE;
 }
 
-static void judge_record(struct undo_record *record)
+static void judge_record(const struct undo *undo, struct undo_record *record)
 {
     if (record->is_touched && record->write != UNDO_NOTHING && record->has_current &&
         record->has_old && !record->is_as_needed) {
@@ -59,6 +59,11 @@ static void judge_record(struct undo_record *record)
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
         record->has_conflict = false;
+    }
+    if (undo->options.on_conflict == CAIRN_CONFLICT_SKIP && record->is_purged &&
+        record->write == UNDO_PUT && !record->is_as_needed) {
+        record->has_conflict =
+            true; /* one purged value must not keep all other keys from returning */
     }
     if (record->current_target && record->current_target->is_selected) {
         undo_join(record, record->current_target);
@@ -95,7 +100,7 @@ int undo_judge(struct undo *undo)
     }
     undo_avoid_reused(undo);
     for (size_t i = 0; i < plan->count; i++) {
-        judge_record(plan->records[i]);
+        judge_record(undo, plan->records[i]);
     }
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *root = undo_root(record);

@@ -45,6 +45,7 @@ struct undo_record {
     uint64_t own_until;   /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version; /* the version that the last selected change has left, or 0 */
     uint64_t own_us;      /* for an outside key: the date of that change */
+    uint64_t moved_time;  /* for an outside key: the commit time of its first rename */
     struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
     struct undo_record *returns_to; /* where its file was before a rename across the boundary */
     struct undo_change other;       /* the latest change by others */

@@ -145,7 +145,7 @@ static bool read_elsewhere(struct undo_record *record)
     if (!record->moved_to || record->time == 0) {
         return false;
     }
-    record->time = span_equal(record->source, record->key) ? record->time + 1 : 0;
+    record->time = span_equal(record->source, record->key) ? record->moved_time : 0;
     record->source = record->moved_to->key;
     return true;
 }

@@ -16,6 +16,7 @@ static struct cairn_undo_item item_of(const struct undo_record *record)
                                     .key_size = record->key.size,
                                     .action = record->action,
                                     .is_conflict = record->is_conflict,
+                                    .is_purged = record->is_conflict && record->is_purged,
                                     .user = "",
                                     .claim = "" };
     if (record->is_conflict) {
@@ -101,7 +102,11 @@ struct cairn_undo_report *undo_report(struct undo *undo)
     struct cairn_commit *commits = (void *)(items + count);
     char *text = (void *)(commits + undo->commit_count);
     *report = (struct cairn_undo_report){
-        .items = items, .item_count = count, .commits = commits, .commit_count = undo->commit_count, .restarts = undo->attempts,
+        .items = items,
+        .item_count = count,
+        .commits = commits,
+        .commit_count = undo->commit_count,
+        .restarts = undo->attempts,
     };
     collect(undo, items, &bytes);
     qsort(items, count, sizeof *items, compare_items);

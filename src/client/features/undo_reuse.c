@@ -1,4 +1,5 @@
-/* Keeps an undo from restoring a file into another user's inode or attribute list.
+/* Keeps an undo from restoring a file into an inode or attribute list that belongs to others: to
+ * another user, or to hard links outside the undone keys.
  *
  * Any writer can create an internal record under a free number, and so get a ticket for it. An undo
  * therefore uses an old number only with a proof that it has meant the same file all the time:
@@ -115,8 +116,34 @@ static void avoid_role(struct undo_plan *plan, enum undo_role role)
     }
 }
 
+static bool is_written(const struct undo_record *record)
+{
+    return record && record->write != UNDO_NOTHING;
+}
+
+/* An inode whose present links all lie outside the plan is no longer a file of the undone keys. If
+ * it has changed, it stays as it is, and the links that return get a copy of its old state. */
+static void spare_outside_inode(const struct undo *undo, struct undo_record *inode)
+{
+    struct undo_record *lists[] = { inode->old_target, inode->current_target };
+    if (inode->role != UNDO_INODE || !inode->has_current || inode->is_current_target ||
+        undo_is_in_scope(undo, inode->key) ||
+        !(is_written(inode) || is_written(lists[0]) || is_written(lists[1]))) {
+        return;
+    }
+    detach(inode);
+    for (size_t i = 0; i < 2; i++) {
+        if (lists[i]) {
+            lists[i]->is_detached = true;
+        }
+    }
+}
+
 void undo_avoid_reused(struct undo *undo)
 {
+    for (size_t i = 0; !undo_is_selective(undo) && i < undo->plan.count; i++) {
+        spare_outside_inode(undo, undo->plan.records[i]);
+    }
     avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */
     avoid_role(&undo->plan, UNDO_INODE);
 }

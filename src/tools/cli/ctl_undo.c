@@ -61,6 +61,22 @@ static bool is_undoable(struct ctl *ctl, const struct cairn_undo_options *option
     return options->to == 0 || past_is_kept(ctl, span_of_string(ctl->argv[0]));
 }
 
+/* An overwritten conflict can be the outside key of a rename, which no rule may keep. */
+static void warn_of_lost_conflicts(struct ctl *ctl, const struct cairn_undo_options *options,
+                                   const struct cairn_undo_report *report)
+{
+    for (size_t i = 0; i < report->item_count; i++) {
+        const struct cairn_undo_item *item = &report->items[i];
+        struct span key = span_of(item->key, item->key_size);
+        if (item->is_conflict && item->commit.time == 0 && !internal_key_is_inside(key) &&
+            !past_is_kept(ctl, key)) {
+            fputs("no rule keeps ", stdout);
+            ctl_print_escaped(item->key, item->key_size);
+            printf(", so its changes %s lost for good\n", options->is_dry_run ? "would be" : "are");
+        }
+    }
+}
+
 static void print_json(const struct ctl *ctl, const struct cairn_undo_options *options,
                        const struct cairn_undo_report *report)
 {
@@ -108,7 +124,9 @@ static void print_conflicts(const struct cairn_undo_report *report, char *const 
         printf("%-10s  ", "conflict");
         print_key(report, files, i);
         cairn_commit_format(item->commit, id);
-        if (item->commit.time != 0) {
+        if (item->is_purged) {
+            puts("  its old value was purged");
+        } else if (item->commit.time != 0) {
             printf("  changed by %s in %s\n", past_author(item->user, item->claim, author), id);
         } else {
             puts("  changed where its history cannot be read");
@@ -177,6 +195,9 @@ static void print_result(struct ctl *ctl, const struct cairn_undo_options *optio
                past_plural(report->conflict_count));
     }
     putchar('\n');
+    if (options->on_conflict == CAIRN_CONFLICT_OVERWRITE) {
+        warn_of_lost_conflicts(ctl, options, report);
+    }
     if (count > 0 && !is_undoable(ctl, options)) {
         puts(options->is_dry_run
                  ? "no rule keeps these keys, so create a snapshot first if you may "
@@ -216,6 +237,10 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
     if (status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL) {
         fputs("cairn: a full node trims history within minutes; make room and repeat the command, "
               "or save the old versions with `cairn export --at`\n",
+              stderr);
+    }
+    if (status == CAIRN_PURGED && options->on_conflict != CAIRN_CONFLICT_SKIP) {
+        fputs("cairn: a purged value cannot return; --skip-conflicts undoes the other keys\n",
               stderr);
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
