@@ -4,8 +4,8 @@
  *   H9   An undo commits at most once. A dry run, and an undo that is refused, change nothing.
  *   H10  Each key that it writes gets the value and mode from before the first selected change.
  *   H11  It overwrites a change by others only if it was told to.
- *   H12  If it succeeds, it has restored every selected key, except conflicts that it was told to
- *        skip. If it reports conflicts, there are some.
+ *   H12  If it succeeds, it has restored every selected key, except conflicts and purged values
+ *        that it was told to skip. If it reports conflicts, there are some.
  *   H13  After every commit, each hard link has its inode, and each inode the right link count. */
 #include "sim/workload_history.h"
 
@@ -232,13 +232,21 @@ static void judge_written(struct past *past, const struct undo_call *undo, const
     past->checked[CHECKED_UNDONE_KEYS]++;
 }
 
+/* An undo that skips conflicts also skips the keys whose old values were purged. */
+static bool may_be_purged(const struct past *past, const struct undo_call *undo,
+                          const struct ledger_key *key)
+{
+    return undo->options.on_conflict == CAIRN_CONFLICT_SKIP &&
+           past_may_be_purged(past, &undo->call, (struct past_range){ key->name, true });
+}
+
 /* H12, for a key that a successful undo has not written */
 static void judge_unwritten(struct past *past, const struct undo_call *undo,
                             const struct plan *plan)
 {
     bool is_skipped = undo->options.on_conflict == CAIRN_CONFLICT_SKIP &&
                       undo->conflict_count > 0 &&
-                      (plan->may_be_renamed ||
+                      (plan->may_be_renamed || may_be_purged(past, undo, plan->first->key) ||
                        (plan->conflict && plan->conflict->decided_us <= undo->call.end_us));
     if (plan->first->decided_us < undo->call.begin_us && !plan->was_restored && !is_skipped) {
         past_fail(past, &undo->call, "%s succeeds without restoring %s, changed at %016lx",
@@ -300,6 +308,7 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
         may_conflict =
             may_conflict || key->was_link ||
             (plan.first && plan.first->next && plan.first->next->decided_us <= call->end_us);
+        may_conflict |= plan.first && may_be_purged(past, undo, key);
         /* A rename during the undo may be in its log, and not in its read snapshot. */
         may_conflict |= plan.first && plan.may_be_renamed &&
                         plan.first->decided_us >= call->begin_us &&
