@@ -51,6 +51,7 @@ enum {
     WRITABLE_MAX_US = 2 * SECOND_US,
     FULL_MAX_US = 3 * SECOND_US,
     DELETES_MAX_US = 3 * SECOND_US,
+    FIT_MAX_US = 10 * SECOND_US,
     LOOKED_US = 1500 * 1000,     /* a node has looked at its disk and the clocks */
     ROOM_MAX_US = 6 * SECOND_US, /* until writes go on after disks were full */
     CALM_MAX_US = 4 * SECOND_US,
@@ -400,6 +401,17 @@ static bool are_disks_well(struct world *world)
     return true;
 }
 
+/* A node still counts as full for some seconds after its disk has room again. */
+static bool have_all_room(struct world *world)
+{
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        if (server_node(world->nodes[i].server)->disks.room.is_full) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* It is not taken for wrong, nor about to be. */
 static bool is_clock_trusted(const struct clock_verdict *verdict)
 {
@@ -462,7 +474,8 @@ static bool can_all_lead(struct world *world)
         tell_clocks(world);
     }
     expect(world, are_right, "a clock that is right again is taken for wrong");
-    return world->report->violations == 0 && world_are_replicas_whole(world) &&
+    bool has_room = world_run_until(world, world->schedule.now_us + FIT_MAX_US, have_all_room);
+    return world->report->violations == 0 && has_room && world_are_replicas_whole(world) &&
            are_disks_well(world);
 }
 
