@@ -77,6 +77,7 @@ struct mount {
         pid_t thread;
         uint64_t turn, us, until_us;
         bool has_returned; /* to the inode of that turn */
+        bool may_rename;   /* the refused call may be rename(2) */
     } refusals[REFUSALS_MAX];
     unsigned refusal_next;
     /* The inodes that each thread has looked up last (lookup.c). */
@@ -98,6 +99,7 @@ struct mount {
     struct misplaced {
         uint64_t number, parent, name_hash;
     } misplaced;
+    unsigned stand_in_count; /* ops/stand_in.c */
     unsigned virtual_count;
 };
 

@@ -332,6 +332,38 @@ for my $case ([ 'onward', 'done', 0 ], [ 'back', 'new', 0 ], [ 'later', 'done', 
     is(read_bytes("$there/$name/$to/job/sub/f"), "data\n", 'with its contents');
 }
 
+# The same while the directory is in use, so that the kernel cannot free its dentry.
+sub hold_and_move {
+    my ($name) = @_;
+    sh("mkdir $name && cd $name && mkdir -p new/job taken done && echo data >new/job/f && ls -R");
+    opendir my $held, "$root/$name/new/job" or die "opendir: $!";
+    rename "$there/$name/new/job", "$there/$name/taken/job" or die "rename: $!";
+    return $held;
+}
+for my $case ([ 'onward', 'taken/job', 'done/job', 'none', 'done/job/f' ],
+    [ 'back', 'taken/job', 'new/job', 'none', 'new/job/f' ],
+    [ 'beside', 'taken/job', 'taken/other', 'none', 'taken/other/f' ],
+    [ 'within', 'taken/job/f', 'taken/job/g', 'none', 'taken/job/g' ],
+    [ 'too_late', 'new/job', 'taken/job', 'ENOENT', 'taken/job/f' ],
+    [ 'onto', 'done', 'taken/job', 'ENOTEMPTY', 'taken/job/f' ]) {
+    my ($name, $from, $to, $error, $file) = @$case;
+    my $held = hold_and_move("held_$name");
+    is(error_of(sub { rename "$root/held_$name/$from", "$root/held_$name/$to" }), $error,
+        "a rename with a moved directory that is in use: $name");
+    is(read_bytes("$_/held_$name/$file"), "data\n", 'both hosts find its file') for $root, $there;
+    is((stat "$root/held_$name/$file" =~ s{/\w+$}{}r)[1], (stat $held)[1], 'the descriptor follows');
+}
+{
+    my $held = hold_and_move('held_often');
+    my $top = "$root/held_often";
+    ok(!-e "$top/new/job", 'the old name is gone');
+    is(error_of(sub { rename "$top/$_->[0]/job", "$top/$_->[1]/job" }), 'none', "it moves on from $_->[0]")
+        for [qw(taken done)], [qw(done new)], [qw(new taken)];
+}
+is(sh('mkdir -p cwd/new/j cwd/cur cwd/done && cd cwd/new/j && mv $N/cwd/new/j $N/cwd/cur/ && '
+        . 'mv $M/cwd/cur/j $M/cwd/done/ && echo x >f && ls $N/cwd/done/j $M/cwd/done/j | grep -cx f && pwd -P'),
+    "2\n$root/cwd/done/j\n", 'a working directory follows both moves');
+
 is($_->unmount, 0, 'umount') for $mount, $other;
 
 # --- Nodes are upgraded before mounts

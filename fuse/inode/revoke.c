@@ -12,7 +12,8 @@
  *     then takes its timeout along. The new name's expiry comes after that, and so ends both.
  * R6  A directory has one dentry, which a lookup of its new name moves. Moving it to another parent
  *     takes the lock that rename(2) between two directories holds during its last lookups, so these
- *     fail with ESTALE in the kernel. They succeed once the old dentry is freed. */
+ *     fail with ESTALE in the kernel. They succeed with a stand-in (ops/stand_in.c), or once the
+ *     old dentry is freed. */
 #include "revoke.h"
 
 #include <errno.h>

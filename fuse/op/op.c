@@ -160,12 +160,22 @@ bool op_failed(struct op *op, int error)
     return error != 0;
 }
 
+bool op_may_rename(const struct op *op)
+{
+    enum caller_gave gave = caller_gave(op->thread);
+    return gave == CALLER_RENAMES || gave == CALLER_IS_HIDDEN || gave == CALLER_IS_BUSY;
+}
+
 void op_expect_retry(struct op *op, uint64_t turn)
 {
     struct mount *mount = op->mount;
     uint64_t now_us = clock_now_us();
     mount->refusals[mount->refusal_next++ % REFUSALS_MAX] = (struct refusal){
-        .thread = op->thread, .turn = turn, .us = now_us, .until_us = now_us + RETRY_US
+        .thread = op->thread,
+        .turn = turn,
+        .us = now_us,
+        .until_us = now_us + RETRY_US,
+        .may_rename = op_may_rename(op),
     };
     op->expects_retry = true;
 }
@@ -177,6 +187,18 @@ bool op_is_retry(struct op *op, uint64_t turn)
         if (refusal->thread == op->thread && op->started_us < refusal->until_us &&
             (turn == 0 || (refusal->turn == turn && !refusal->has_returned))) {
             refusal->has_returned |= turn != 0; /* a retry comes only once */
+            return true;
+        }
+    }
+    return false;
+}
+
+bool op_is_rename_retry(const struct op *op)
+{
+    for (size_t i = 0; i < REFUSALS_MAX; i++) {
+        const struct refusal *refusal = &op->mount->refusals[i];
+        if (refusal->thread == op->thread && op->started_us < refusal->until_us &&
+            refusal->may_rename) {
             return true;
         }
     }

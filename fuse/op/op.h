@@ -100,6 +100,10 @@ void op_queue_wake(struct op_queue *queue);
 void op_expect_retry(struct op *op, uint64_t turn);
 bool op_is_retry(struct op *op, uint64_t turn);
 void op_end_retry(struct op *op);
+/* Whether the caller is in rename(2), or /proc does not show its call. */
+bool op_may_rename(const struct op *op);
+/* Like op_is_retry with `turn` 0, but counts only an ESTALE that such a caller got. */
+bool op_is_rename_retry(const struct op *op);
 /* When the caller last got such an ESTALE, or 0. Its current path walk has begun since then. */
 uint64_t op_refused_us(const struct op *op, uint64_t turn);
 /* The slot for the caller's last lookup. It may hold that of another thread. */

@@ -11,6 +11,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
+#include "stand_in.h"
 
 enum { REFRESHES_MAX = 32 }; /* of a symbolic link that keeps being replaced */
 
@@ -56,6 +57,9 @@ static void getattr_refresh(struct op *op, int error)
 
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
+    if (stand_in_reply_attr(request, number)) {
+        return;
+    }
     struct inode *inode = mount_inode(request, number);
     if (inode != NULL && file_is_open(inode)) {
         file_getattr(request, inode, file);

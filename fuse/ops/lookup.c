@@ -13,6 +13,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
+#include "stand_in.h"
 
 enum {
     RETRY_WITHIN_US = 1000 * 1000,
@@ -88,7 +89,8 @@ static void follow_retry(struct last_lookup *own, const struct name *name)
     own->retried_hash = is_refused_name ? 0 : own->retried_hash;
 }
 
-static void lookup_reply(struct op *op, struct inode *inode)
+/* Records the caller's lookup. `number` is 0 if it does not get the inode's own dentry. */
+static void note_lookup(struct op *op, uint64_t number)
 {
     const struct name *name = &OP_STATE(struct lookup, op)->name;
     struct last_lookup *own = own_lookups(op);
@@ -98,12 +100,17 @@ static void lookup_reply(struct op *op, struct inode *inode)
     if (own->last.name_hash != hash_name(name)) {
         own->before = own->last;
     }
-    own->last = (struct looked_up){ .number = inode->number,
+    own->last = (struct looked_up){ .number = number,
                                     .us = clock_now_us(),
                                     .name_hash = hash_name(name),
                                     .parent = name->directory->number };
     memcpy(own->last.name, name->text, sizeof name->text);
     own->refused_hash = 0;
+}
+
+static void lookup_reply(struct op *op, struct inode *inode)
+{
+    note_lookup(op, inode->number);
     inode->dentry_parent = 0; /* the reply moves the dentry here */
     struct cairn_meta meta = inode->meta;
     bool has_view = file_view(inode, op->thread, &meta);
@@ -130,7 +137,7 @@ static bool lookup_local(struct lookup *self)
  * The caller may hold the inode by its old name, although another host has just done that same
  * rename. The kernel would see one inode under both names, and report success without asking. So a
  * file is given a second inode. A directory cannot have two, so its lookup is refused, which makes
- * the kernel start the call again. */
+ * the kernel start the call again. One that has changed its parent gets a stand-in (stand_in.c). */
 
 /* The caller's last lookup of another name. */
 static const struct looked_up *other_lookup(const struct lookup *self)
@@ -175,12 +182,6 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
     /* A reply that was on its way may have renewed the expired name. */
     return op->started_us < directory->stale_until_us && !op_is_retry(op, 0) &&
            !repeat_is_due(op->mount, op->thread);
-}
-
-static bool may_rename(const struct op *op)
-{
-    enum caller_gave gave = caller_gave(op->thread);
-    return gave == CALLER_RENAMES || gave == CALLER_IS_HIDDEN || gave == CALLER_IS_BUSY;
 }
 
 /* If the kernel had a dentry for the name, the error only ends its revalidation, and the same LOOKUP
@@ -263,6 +264,23 @@ static void lookup_fail(struct lookup *self, int error)
 
 static void lookup_again(struct op *op, int error);
 
+/* A stand-in may cost the call its one retry, so a retry gets none. Returns true if it has replied
+ * or waits. */
+static bool offer_stand_in(struct op *op, const struct inode *directory)
+{
+    if (op_is_rename_retry(op)) {
+        return false;
+    }
+    enum caller_gave gave = caller_gave(op->thread);
+    if (gave == CALLER_IS_BUSY) {
+        op_sleep(op, CALLER_BUSY_US, lookup_again);
+    } else if (gave == CALLER_RENAMES) {
+        note_lookup(op, 0);
+        stand_in_reply_entry(op, directory);
+    }
+    return gave == CALLER_IS_BUSY || gave == CALLER_RENAMES;
+}
+
 static void lookup_bind(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
@@ -271,11 +289,14 @@ static void lookup_bind(struct op *op, int error)
         lookup_fail(self, error);
         return;
     }
-    if (revoke_has_far_dentry(inode) && may_rename(op)) {
+    if (revoke_has_far_dentry(inode) && offer_stand_in(op, inode)) {
+        return;
+    }
+    if (revoke_has_far_dentry(inode) && op_may_rename(op)) {
         revoke_dentry(op->mount, inode);
         own_lookups(op)->dropping = inode->number;
     }
-    if (inode->is_directory && may_hold(self, inode) && may_rename(op)) {
+    if (inode->is_directory && may_hold(self, inode) && op_may_rename(op)) {
         refuse(self, inode);
         return;
     }
@@ -363,6 +384,10 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
     self->turn = mount->inodes.turn;
     int error = name_init(&self->name, mount, parent, text);
     if (error != 0) {
+        const struct inode *directory = stand_in_directory(mount, parent);
+        if (directory != NULL) {
+            lookup_expect_retry(&self->op, directory->turn);
+        }
         op_fail(&self->op, error);
         return;
     }

@@ -131,6 +131,7 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
         return false;
     }
     inode->lookups++;
+    inode->dentry_parent = 0; /* the reply moves the dentry here */
     *out = (struct fuse_entry_param){ .ino = inode->number, .generation = 1 };
     mount_stat(mount, inode, meta, &out->attr);
     out->entry_timeout = out->attr_timeout = reply_timeout(mount, inode, meta);

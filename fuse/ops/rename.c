@@ -124,6 +124,10 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
         inode_is_within(to->name.directory, inode)) {
         return;
     }
+    if (revoke_has_far_dentry(inode)) { /* the kernel moves only a stand-in */
+        inode_follow(&mount->inodes, inode, to->name.directory, to->name.text);
+        return;
+    }
     inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
     revoke_moved_name(mount, inode, to->name.directory, to->name.text);
     inode->has_former_name = false;
