@@ -1,16 +1,17 @@
-/* What is agreed with the kernel beyond what libfuse 3.14 can say. It hands out the messages: flags are put into its answer to FUSE_INIT.
+/* Negotiates the kernel features that libfuse 3.14 does not support. This file reads and writes
+ * libfuse's messages, so the flags are added to its reply to FUSE_INIT.
  *
- * Names of one folder may be looked up at the same time (FUSE_PARALLEL_DIROPS): libfuse takes that as agreed and forgets to say it. Each lookup waits
- * for the cluster, so a program that uses threads waits for many at once. Making and removing names excludes lookups as before.
+ * FUSE_PARALLEL_DIROPS allows concurrent lookups in one directory. libfuse treats it as enabled,
+ * but does not send the flag. Each lookup waits for the cluster, so with the flag the threads of a
+ * program wait at the same time. Creating or removing a name still excludes lookups.
  *
- * Files can be mapped though reads and writes bypass the kernel's pages. The kernel has one size for each node, and cuts what comes out of its pages to it. Here several
- * versions of a file may be open at once: that which readers keep, and those that are being written
- * anew (file/description.c). So reads must not depend on that size: they all come to this process (direct_io).
- * Since Linux 6.6 such files can still be mapped with MAP_SHARED, if the handshake says so.
+ * FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6) allows MAP_SHARED on a file that bypasses the page cache.
+ * The kernel has one size per inode, and cuts reads from the page cache to that size. But several
+ * versions of a file can be open at once: the one that readers keep, and the drafts that replace it
+ * (file/description.c). Their reads must not depend on the kernel's size, so they use direct_io.
  *
- * libfuse 3.14 has no callback for O_TMPFILE. FUSE_TMPFILE has the layout of FUSE_CREATE, with the name
- * "/", so it is passed on as that.
- */
+ * libfuse 3.14 has no callback for O_TMPFILE. FUSE_TMPFILE has the layout of FUSE_CREATE, with the
+ * name "/", so it is passed to libfuse as FUSE_CREATE. */
 #include "handshake.h"
 
 #define FUSE_USE_VERSION 314

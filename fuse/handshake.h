@@ -1,11 +1,11 @@
-/* What this mount and the kernel agree on beyond what libfuse knows of. */
+/* Negotiates the kernel features that libfuse does not support. */
 #ifndef FUSE_HANDSHAKE_H
 #define FUSE_HANDSHAKE_H
 
 struct fuse_session;
 
-/* Before the session's first message, after it was mounted; its user data is a struct mount, whose
- * maps_direct the handshake sets. 0 or a negative errno. */
+/* Call this after mounting and before the session's first message. The session's user data must be
+ * a struct mount, in which the handshake sets maps_direct. Returns 0 or a negative errno. */
 int handshake_extend(struct fuse_session *session);
 
 #endif
