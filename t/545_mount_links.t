@@ -33,6 +33,14 @@ is(sh('[ $(stat -c %i a) = $(stat -c %i b) ] && [ $(stat -c %i $n/a) = $(stat -c
 is(sh('echo two >>b; cat a; cat $n/a; echo three >$n/a; cat b'), "one\ntwo\none\ntwo\nthree\n", 'what is written through one name is read through the other');
 is(sh('chmod 600 $n/b; touch -d @1000000000 a; stat -c "%a %Y" a b | uniq'), "600 1000000000\n", 'and so are mode and time');
 
+# Right after a first link, the kernel repeats each open. All of them must still reach one inode.
+for my $case (['here', 'ln q q2'], ['elsewhere', 'ln $n/q $n/q2'], ['here, with a reader', 'ln q q2; exec 4<q']) {
+    my ($where, $link) = @$case;
+    is(sh("echo 1 >q; stat q >/dev/null; $link; exec 3>>q; echo 2 >&3; touch -d \@1600000000 q; "
+            . 'exec 3>&- 4<&-; stat -c %Y q $n/q2; cat $n/q; rm q q2'),
+        "1600000000\n1600000000\n1\n2\n", "a time set before the close stays, after a first link $where");
+}
+
 like(cairn('put', 'a', 'by key'), qr/^\d+$/, 'put by one name');
 is(cairn('get', 'b'), 'by key', 'get by the other');
 my ($version) = cairn('get', 'b', '--meta') =~ /version\s+(\d+)/;

@@ -368,6 +368,11 @@ uint64_t inode_marker_version(const struct inode *directory)
     return directory != NULL ? directory->meta.version : 0;
 }
 
+bool inode_is_newly_linked(const struct inode_table *table, const struct inode *inode)
+{
+    return inode->parent == table->linked && clock_now_us() < inode->stale_until_us;
+}
+
 bool inode_is_within(const struct inode *inode, const struct inode *directory)
 {
     while (inode != NULL && inode != directory) {

@@ -153,6 +153,9 @@ int inode_path_error(const struct inode *inode);
 /* The marker's version, as last seen, of the nearest directory that has an id. A rename changes it,
  * also one that brings the directory back to its path. */
 uint64_t inode_marker_version(const struct inode *directory);
+/* Whether the file has just got its first hard link, so that the kernel may still have cached the
+ * name that it had as a plain file. */
+bool inode_is_newly_linked(const struct inode_table *table, const struct inode *inode);
 bool inode_is_within(const struct inode *inode, const struct inode *directory);
 
 /* Whether a record under the inode's key is still the inode's file. */

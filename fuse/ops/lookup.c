@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "fuse/file/description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/names/name_cache.h"
@@ -161,6 +162,15 @@ static bool needs_twin(const struct lookup *self, const struct inode *file)
            self->op.started_us < file->stale_until_us;
 }
 
+/* A repeated open gets a second inode, so that readers of the kernel's pages cannot make it fail
+ * again (attr_open.c). After a first link all opens are repeated, and they must share their
+ * unstored changes. So they keep the inode, and get no pages meanwhile (open.c). */
+static bool repeat_needs_twin(const struct op *op, const struct inode *file)
+{
+    return file->type == 0 && repeat_is_due(op->mount, op->thread) &&
+           (!inode_is_newly_linked(&op->mount->inodes, file) || description_has_page_readers(file));
+}
+
 /* The kernel retries a call only once, so a caller that cannot hold the directory must pass. */
 static bool may_hold(struct lookup *self, const struct inode *directory)
 {
@@ -307,11 +317,12 @@ static void lookup_bind(struct op *op, int error)
         if (self->name.found.kind == RESOLVE_DIRECTORY && inode->lookups > 0) {
             mount_set_virtual(op->mount, inode, false);
         }
-    } else if (needs_twin(self, inode) ||
-               (inode->type == 0 && repeat_is_due(op->mount, op->thread))) {
+    } else if (needs_twin(self, inode) || repeat_needs_twin(op, inode)) {
         struct inode *original = inode_ref(inode);
         inode = inode_make_apart(&op->mount->inodes, original);
         inode_unref(&op->mount->inodes, original);
+    } else if (inode->type == 0 && repeat_is_due(op->mount, op->thread)) {
+        op_expect_retry(op, inode->turn); /* its GETATTR must pass, even if the file is closed */
     } else if (op_is_retry(op, 0)) {
         inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
     }

@@ -76,7 +76,7 @@ static uint64_t usable_pages(const struct open *self)
     bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
                                              clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
     return is_only_read && !is_resized && !inode->is_detached && data->buffer.content == NULL &&
-                   data_is_current(data)
+                   !inode_is_newly_linked(&data->mount->inodes, inode) && data_is_current(data)
                ? description_pages_version(data)
                : 0;
 }
