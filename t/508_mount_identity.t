@@ -131,6 +131,19 @@ for my $option ('ac', 'noac') {
             ok(scalar $calls{$call}->($directory), $call) or diag $!;
         }
     });
+    $case->('a descriptor follows a rename that came before that of its directory', sub {
+        my $rotate = 'mv $N/d/f $N/d/g; echo new >$N/d/f';
+        for my $way (['>', "$rotate; mv d e", "e/f:new\ne/g:W\n"],
+            ['>>', "$rotate; mv d e; mv e y", "y/f:new\ny/g:old\ny/g:W\n"],
+            ['>>', "$rotate; mv \$N/d \$N/e; ls e >/dev/null", "e/f:new\ne/g:old\ne/g:W\n"],
+            ['>>', 'mv $N/d/f $N/x/f; mv x y', "y/f:old\ny/f:W\n"]) {
+            my ($mode, $renames, $wanted) = @$way;
+            is(sh("mkdir d x; echo old >d/f; exec 3${mode}d/f; $renames; echo W >&3; exec 3>&-;"
+                    . 'cd $N; grep -H "" */*; rm -r *'), $wanted, $renames);
+        }
+        is(sh('mkdir -p d/s; cd d/s; mv $N/d/s $N/t; mv $M/d $M/e; echo x >f; cat $N/t/f'), "x\n",
+            'so does a working directory');
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

@@ -209,6 +209,7 @@ static void free_if_unused(struct inode_table *table, struct inode *inode)
         }
         list_remove(&inode->sibling);
         table->count--;
+        free(inode->former);
         free(inode->dentry_name);
         free(inode->path);
         free(inode);
@@ -234,6 +235,7 @@ void inode_table_fini(struct inode_table *table)
         for (struct inode *at = table->buckets[INODE_BY_NUMBER][i], *next; at != NULL; at = next) {
             next = at->next[INODE_BY_NUMBER];
             free(at->dir_time);
+            free(at->former);
             free(at->dentry_name);
             free(at->path);
             free(at);
@@ -283,6 +285,44 @@ void inode_detach(struct inode_table *table, struct inode *inode)
     inode->is_apart = false;
 }
 
+/* Closed files need no former place, because they are found by name. */
+static void keep_former_places(struct inode_table *table, const struct inode *directory,
+                               uint64_t ids[INODE_DEPTH_MAX])
+{
+    LIST_FOR(link, &directory->children)
+    {
+        struct inode *child = container_of(link, struct inode, sibling);
+        if (child->former == NULL && child->id != 0 &&
+            (child->is_directory || child->references > 0)) {
+            size_t count = inode_ancestors(table, child, ids);
+            struct former_place *former =
+                mem_alloc(sizeof *former + count * sizeof *ids + child->path_size + 1);
+            former->ancestor_count = count;
+            memcpy(former->ancestors, ids, count * sizeof *ids);
+            former->path = memcpy(former->ancestors + count, child->path, child->path_size + 1);
+            child->former = former;
+        }
+        keep_former_places(table, child, ids);
+    }
+}
+
+/* Before a directory gets another path. */
+static void depart(struct inode_table *table, const struct inode *directory)
+{
+    uint64_t ids[INODE_DEPTH_MAX];
+    size_t count = inode_ancestors(table, directory, ids);
+    if (count > 0 && directory->id != 0) {
+        table->departures[table->departure_count++ % INODE_DEPARTURES] = (struct departure){
+            .id = directory->id,
+            .us = clock_now_us(),
+            .path_hash = hash_bytes(directory->path, directory->path_size),
+            .path_size = directory->path_size,
+            .depth = count - 1,
+        };
+    }
+    keep_former_places(table, directory, ids);
+}
+
 void inode_move(struct inode_table *table, struct inode *inode, struct inode *directory,
                 const char *name)
 {
@@ -295,6 +335,9 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
     inode->is_displaced = inode->is_lost = inode->is_detached = inode->is_apart = false;
     inode->turn = ++table->turn;
     if (directory != former_parent || strcmp(name, inode->name) != 0) {
+        if (inode->is_directory) {
+            depart(table, inode);
+        }
         list_remove(&inode->sibling);
         list_append(&directory->children, &inode->sibling);
         inode->parent = directory;
@@ -345,6 +388,20 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
         ids[count - 1 - i] = id;
     }
     return inode == table->root ? count : 0;
+}
+
+void inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
+                              uint64_t since_us, uint64_t *ids, size_t count)
+{
+    for (size_t age = 1; age <= INODE_DEPARTURES && age <= table->departure_count; age++) {
+        const struct departure *at =
+            &table->departures[(table->departure_count - age) % INODE_DEPARTURES];
+        if (at->us >= since_us && at->depth < count && ids[at->depth] == 0 &&
+            at->path_size < path->size && path->text[at->path_size] == '/' &&
+            at->path_hash == hash_bytes(path->text, at->path_size)) {
+            ids[at->depth] = at->id;
+        }
+    }
 }
 
 int inode_path_error(const struct inode *inode)
@@ -487,6 +544,8 @@ void inode_note(struct inode *inode, const struct cairn_meta *meta)
     if (meta != NULL && inode->modified_us != 0 && meta_sets_time(&inode->meta, meta)) {
         inode->modified_us = 0;
     }
+    free(inode->former);
+    inode->former = NULL;
     inode->has_meta = meta != NULL;
     inode->meta = meta != NULL ? *meta : (struct cairn_meta){ 0 };
 }

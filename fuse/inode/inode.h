@@ -16,6 +16,22 @@ struct dir_time;
 enum {
     INODE_ROOT = 1,
     INODE_DEPTH_MAX = CAIRN_KEY_BYTES_MAX + 1, /* slashes in a key */
+    INODE_DEPARTURES = 64,
+};
+
+/* Where an inode was when a directory above it was renamed. Another host may have moved the file
+ * before that, and its forwarding note is then under this path. */
+struct former_place {
+    char *path; /* in the same allocation */
+    size_t ancestor_count;
+    uint64_t ancestors[];
+};
+
+/* A path that a directory has left. A forwarding note may still lead into it. */
+struct departure {
+    uint64_t id, us, path_hash;
+    size_t path_size;
+    size_t depth; /* its index in inode_ancestors */
 };
 
 enum inode_index { INODE_BY_NUMBER, INODE_BY_NAME, INODE_BY_ID, INODE_INDEXES };
@@ -41,6 +57,7 @@ struct inode {
     size_t path_size;
     const char *name; /* the end of `path` */
     uint64_t turn;    /* the table's turn when the inode got this name */
+    struct former_place *former; /* NULL once the record has been seen at the present path */
     /* The record seen last: a guess for conditions. Its version is 0 after a rename. */
     bool has_meta;
     struct cairn_meta meta;
@@ -84,6 +101,8 @@ struct inode_table {
     size_t bucket_count; /* a power of two */
     size_t count;
     uint64_t last_number;
+    struct departure departures[INODE_DEPARTURES]; /* a ring of the latest ones */
+    size_t departure_count;
 };
 
 static inline bool file_is_open(const struct inode *inode)
@@ -147,6 +166,10 @@ int inode_key(const struct inode_table *table, const struct inode *inode,
  * Returns their number. */
 size_t inode_ancestors(const struct inode_table *table, const struct inode *inode,
                        uint64_t ids[INODE_DEPTH_MAX]);
+/* Fills in those of a path's `count` ancestors that are 0, if a directory has left that place since
+ * the monotonic time `since_us`. */
+void inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
+                              uint64_t since_us, uint64_t *ids, size_t count);
 /* 0 if the inode's path is believed to lead to it. ENOENT if it or a directory above it is gone,
  * ESTALE if one of them has to be located first. */
 int inode_path_error(const struct inode *inode);

@@ -5,6 +5,9 @@
  *   walk     look up the directories above the new path, so that the inode gets its true parent.
  *            Then read the record once more: other directories may have taken those names.
  *
+ * A file may have left a directory before that was renamed. Its note is then under the directory's
+ * former path, so the search is repeated from there before the file counts as gone.
+ *
  * If this mount moves the inode in the meantime, locating starts again. */
 #include "locate.h"
 
@@ -67,6 +70,19 @@ static void start(struct locate *locate)
     locate->path.size = inode->path_size;
     memcpy(locate->path.text, inode->path, inode->path_size + 1);
     locate->turn = locate->mount->inodes.turn;
+    locate->has_tried_former = false;
+    check(locate);
+}
+
+static void start_at_former(struct locate *locate)
+{
+    const struct former_place *former = locate->inode->former;
+    locate->has_tried_former = true;
+    locate->misses = 0;
+    locate->path.size = strlen(former->path);
+    memcpy(locate->path.text, former->path, locate->path.size + 1);
+    locate->ancestor_count = former->ancestor_count;
+    memcpy(locate->ancestors, former->ancestors, former->ancestor_count * sizeof(uint64_t));
     check(locate);
 }
 
@@ -358,6 +374,8 @@ static void guess_ancestors(struct locate *locate)
     struct inode_table *table = &locate->mount->inodes;
     const struct inode *directory = NULL;
     uint64_t ids[INODE_DEPTH_MAX];
+    inode_departed_ancestors(table, &locate->path, locate->inode->noted_us, locate->ancestors,
+                             locate->ancestor_count);
     for (size_t size = locate->path.size; directory == NULL;) {
         size = mapping_parent_size(locate->path.text, size);
         directory = inode_find_path(table, locate->path.text, size, true);
@@ -402,6 +420,9 @@ static void followed(void *arg, struct cairn_result *note)
         check(locate);
     } else if (has_none && locate->misses++ < MISSES_MAX) {
         check(locate); /* a rename back to this path removes the note */
+    } else if (has_none && !locate->has_tried_former && locate->inode->former != NULL &&
+               strlen(locate->inode->former->path) < MAPPING_PATH_MAX) {
+        start_at_former(locate);
     } else if (has_none && locate->inode->is_directory && found->kind == RESOLVE_DIRECTORY &&
                !found->has_marker && append(&locate->path, "/%E")) {
         resolve_part(locate, locate->path.size, false, successor_checked);

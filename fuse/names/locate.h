@@ -34,7 +34,7 @@ struct locate {
     size_t ancestor_count;
     uint64_t turn, cache_turn, request_id;
     unsigned steps, misses;
-    bool is_cancelled;
+    bool is_cancelled, has_tried_former;
     void (*linked_read)(struct locate *locate, int error);
     void (*done)(void *arg, int error);
     void *arg;
