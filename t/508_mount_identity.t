@@ -144,6 +144,17 @@ for my $option ('ac', 'noac') {
         is(sh('mkdir -p d/s; cd d/s; mv $N/d/s $N/t; mv $M/d $M/e; echo x >f; cat $N/t/f'), "x\n",
             'so does a working directory');
     });
+    $case->('truncate by name is stored at once, although the caller has the file open', sub {
+        for my $mode ('>>', '+<', '+>>') {
+            write_bytes("$M/f", 'old');
+            open my $file, $mode, "$M/f" or die "open: $!";
+            truncate "$M/f", 0 or die "truncate: $!";
+            is(read_bytes("$N/f"), '', "another host sees it ($mode)");
+            write_bytes("$N/f", 'new');
+            close $file or die "close: $!";
+            is(read_bytes("$N/f"), 'new', 'and the close does not repeat it');
+        }
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

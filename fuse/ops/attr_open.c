@@ -184,22 +184,40 @@ static void resize(struct op *op, int error)
     }
 }
 
-static void set_size(struct attr *self)
+/* Waiting for /proc to show the call would slow down every `>`. So an open that can only overwrite,
+ * and has just returned, is assumed to have had O_TRUNC. */
+static bool is_surely_opening(const struct description *description)
 {
-    struct op *op = &self->op;
+    return !description->can_read && !description->is_append &&
+           clock_now_us() < description->opened_us + JUST_TRUNCATED_US;
+}
+
+static void set_size(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    if (op_failed(op, error)) {
+        return;
+    }
     struct description *description = self->description;
     bool is_opening = description == NULL && self->size == 0;
     if (is_opening) {
         /* truncate(2) looks the same, but has no close that would store it. */
         description = description_find_opened(self->inode, op->thread);
-        if (description != NULL && description->can_read &&
-            clock_now_us() > description->opened_us + JUST_OPENED_US) {
+    }
+    if (is_opening && description != NULL) {
+        enum caller_gave gave = caller_gave(op->thread);
+        if (gave == CALLER_IS_BUSY && !is_surely_opening(description)) {
+            op_sleep(op, CALLER_BUSY_US, set_size);
+            return;
+        }
+        if (gave == CALLER_TRUNCATES ||
+            (description->can_read && clock_now_us() > description->opened_us + JUST_OPENED_US)) {
             description = NULL;
         }
     }
-    int error = self->size > data_bytes_max(op->mount) ? EFBIG
-                : description != NULL && !is_opening   ? description_write_error(description)
-                                                       : 0;
+    error = self->size > data_bytes_max(op->mount) ? EFBIG
+            : description != NULL && !is_opening   ? description_write_error(description)
+                                                   : 0;
     if (op_failed(op, error)) {
         return;
     }
@@ -235,7 +253,7 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
         self->sets_size = true;
         inode->resizes++;
         self->size = (uint64_t)*size;
-        set_size(self);
+        set_size(&self->op, 0);
         return;
     }
     /* The creator of a file that O_EXCL has stored empty is about to write and close it. */

@@ -93,6 +93,8 @@ static enum caller_gave judge(long call, const unsigned long given[])
 #endif
     case SYS_renameat2:
         return CALLER_RENAMES;
+    case SYS_truncate:
+        return CALLER_TRUNCATES;
     case SYS_utimensat:
         return given[1] == 0 ? CALLER_GAVE_DESCRIPTOR : CALLER_DOES_OTHER;
     case SYS_fstat:

@@ -20,6 +20,7 @@ enum caller_gave {
     CALLER_GAVE_NAME, /* to read attributes */
     CALLER_OPENS_NAME,
     CALLER_RENAMES,
+    CALLER_TRUNCATES, /* by name, and not as part of an open */
     CALLER_DOES_OTHER,
     CALLER_IS_HIDDEN, /* /proc does not show the call */
     CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */

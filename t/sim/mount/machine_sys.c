@@ -104,6 +104,7 @@ enum caller_gave caller_gave(pid_t thread)
            : strcmp(process->call, "stat") == 0       ? CALLER_GAVE_NAME
            : strncmp(process->call, "rename", 6) == 0 ? CALLER_RENAMES
            : strcmp(process->call, "exchange") == 0   ? CALLER_RENAMES
+           : strcmp(process->call, "truncate") == 0   ? CALLER_TRUNCATES
                                                       : CALLER_DOES_OTHER;
 }
 
