@@ -155,6 +155,12 @@ for my $option ('ac', 'noac') {
             is(read_bytes("$N/f"), 'new', 'and the close does not repeat it');
         }
     });
+    $case->('a name does not lead to the caller\'s rewritten file after its rename', sub {
+        is(sh('echo old >f; exec 3>f; echo W >&3; mv $N/f $N/f.1; echo new >$N/f; ln f g; exec 3>&-;'
+                . 'cd $N; grep "" f f.1 g'), "f:new\nf.1:W\ng:new\n", 'ln takes the new file');
+        is(sh('echo old >d; exec 3>d; mv $N/d $N/e; mkdir $N/d; echo x >$N/d/x; cat d/x'), "x\n",
+            'a directory can take the name');
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

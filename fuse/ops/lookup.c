@@ -388,6 +388,20 @@ static void lookup_found(struct op *op, int error)
     }
 }
 
+static void lookup_begin(struct op *op, int error)
+{
+    struct lookup *self = OP_STATE(struct lookup, op);
+    if (error == EINTR) {
+        op_fail(op, error);
+    } else if (!lookup_local(self)) {
+        const struct inode *known =
+            inode_child(&op->mount->inodes, self->name.directory, self->name.text);
+        self->name.found.expects_directory = known != NULL && known->is_directory;
+        self->name.found.is_kind_enough = true;
+        op_find_name(op, &self->name, lookup_found);
+    }
+}
+
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
 {
     struct lookup *self = OP_START(struct lookup, request, lookup_finish);
@@ -405,11 +419,14 @@ void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text)
     if (op_last_lookup(&self->op)->refused_hash != hash_name(&self->name)) {
         lookup_notice_retry(&self->op);
     }
-    if (!lookup_local(self)) {
-        const struct inode *known = inode_child(&mount->inodes, self->name.directory, text);
-        self->name.found.expects_directory = known != NULL && known->is_directory;
-        self->name.found.is_kind_enough = true;
-        op_find_name(&self->op, &self->name, lookup_found);
+    /* A draft goes with its file, which another host may have renamed. If the file is not found,
+     * the draft will be stored under this name. */
+    struct inode *local = file_find_local(mount, self->name.directory, text, self->op.thread);
+    const struct data *draft = local != NULL ? drafts_find(local, self->op.thread) : NULL;
+    if (draft != NULL && !draft->is_created) {
+        op_locate(&self->op, &self->name.locate, local, lookup_begin);
+    } else {
+        lookup_begin(&self->op, 0);
     }
 }
 
