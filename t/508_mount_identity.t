@@ -5,6 +5,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Cwd qw(getcwd);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
 
@@ -13,6 +14,7 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $other = Cairn::Mount->new(source => $cluster->endpoints);
 my ($M, $N, $cases);
+my $start = getcwd;
 
 # Runs a shell command in $M. Returns its stdout and stderr.
 sub sh {
@@ -160,6 +162,15 @@ for my $option ('ac', 'noac') {
                 . 'cd $N; grep "" f f.1 g'), "f:new\nf.1:W\ng:new\n", 'ln takes the new file');
         is(sh('echo old >d; exec 3>d; mv $N/d $N/e; mkdir $N/d; echo x >$N/d/x; cat d/x'), "x\n",
             'a directory can take the name');
+    });
+    $case->('a working directory that another host has removed is empty', sub {
+        mkdir "$M/d" or die "mkdir: $!";
+        stat "$M/d" for 1 .. 3;
+        chdir "$M/d" or die "chdir: $!";
+        rmdir "$N/d" or die "rmdir: $!";
+        my @errors = map { my $mode = $_; error_of(sub { open my $file, $mode, 'f' }) } '<', '>', '<';
+        chdir $start or die "chdir: $!";
+        is("@errors", 'ENOENT ENOENT ENOENT');
     });
     is($mount->unmount, 0, 'umount');
 }

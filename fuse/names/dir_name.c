@@ -99,11 +99,15 @@ static void linked_read(struct op *op, int error)
     }
 }
 
-/* ESTALE makes the kernel walk the path again, in case it has come by a cached name. */
-static int directory_error(const struct name *name, int error)
+/* ESTALE makes the kernel walk the path again, in case it has come by a cached name. A caller that
+ * has started again since that name expired has come from its working directory. */
+static int directory_error(const struct op *op, const struct name *name, int error)
 {
-    bool is_gone = error == ESTALE && inode_path_error(name->directory) == ENOENT &&
-                   !cache_is_granted(name->directory);
+    const struct inode *directory = name->directory;
+    bool is_past =
+        directory->expired_us != 0 && op_refused_us(op, directory->turn) >= directory->expired_us;
+    bool is_gone = error == ESTALE && inode_path_error(directory) == ENOENT &&
+                   (!cache_is_granted(directory) || is_past);
     return is_gone ? ENOENT : error;
 }
 
@@ -113,7 +117,7 @@ static void directory_located(struct op *op, int error)
     const struct inode *directory = name->directory;
     const struct resolve *found = &name->found;
     if (error != 0) {
-        conclude(op, name, directory_error(name, error));
+        conclude(op, name, directory_error(op, name, error));
         return;
     }
     if (name_has_moved(name) ||
@@ -275,7 +279,7 @@ static void directory_followed(struct op *op, int error)
 {
     struct name *name = AWAITED(op, locate);
     name->refusals += !name_has_moved(name);
-    conclude(op, name, directory_error(name, error));
+    conclude(op, name, directory_error(op, name, error));
 }
 
 void op_follow_directory(struct op *op, struct name *name, op_step step)
