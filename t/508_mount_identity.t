@@ -172,6 +172,10 @@ for my $option ('ac', 'noac') {
         chdir $start or die "chdir: $!";
         is("@errors", 'ENOENT ENOENT ENOENT');
     });
+    $case->('chmod of a file with unstored appends does not wait for the close', sub {
+        is(sh('echo old >f; exec 3>>f; echo W >&3; chmod 666 f; stat -c %a $N/f; chmod 600 $N/f;'
+                . 'exec 3>&-; stat -c %a $N/f; cat $N/f'), "666\n600\nold\nW\n");
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

@@ -5,6 +5,7 @@
 #include <errno.h>
 
 #include "fuse/file/description.h"
+#include "fuse/inode/meta.h"
 #include "fuse/op/clock.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"
@@ -260,6 +261,10 @@ void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_at
     bool is_deferred =
         data_is_changed(data) || (data->is_new && data_size(data) == 0 &&
                                   description_find_opened(inode, self->op.thread) != NULL);
+    /* Appends may be stored at any time. Deferred rights would undo other hosts' later changes. */
+    if (data->changes.kind == DATA_APPENDED && !data->is_new && (set->mask & META_RIGHTS)) {
+        is_deferred = false;
+    }
     if (!data_is_dirty(data)) {
         data->writer = self->op.uid;
     }
