@@ -176,6 +176,12 @@ for my $option ('ac', 'noac') {
         is(sh('echo old >f; exec 3>>f; echo W >&3; chmod 666 f; stat -c %a $N/f; chmod 600 $N/f;'
                 . 'exec 3>&-; stat -c %a $N/f; cat $N/f'), "666\n600\nold\nW\n");
     });
+    $case->('fstat shows the truncation of an open', sub {
+        write_bytes("$M/f", 'old');
+        open my $file, '>', "$M/f" or die "open: $!";
+        is((stat $file)[7], 0);
+        close $file or die "close: $!";
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

@@ -99,7 +99,7 @@ static void getattr_reply(struct op *op, int error)
         op_expect_retry(op, inode->turn);
         op_fail(op, ESTALE);
     } else {
-        reply(self, self->description == NULL);
+        reply(self, self->description == NULL && inode->data != NULL && inode->data->readers > 0);
     }
 }
 
