@@ -182,6 +182,9 @@ for my $option ('ac', 'noac') {
         is((stat $file)[7], 0);
         close $file or die "close: $!";
     });
+    $case->('fstat counts a link that another host has made', sub {
+        is(sh('echo x >d; exec 3<d; ln d c; mv d a; exec 4<a 3<&-; ln $N/a $N/d; stat -c %h - <&4'), "3\n");
+    });
     is($mount->unmount, 0, 'umount');
 }
 is($other->unmount, 0, 'umount');

@@ -126,9 +126,13 @@ void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info
     bool is_known = data_is_changed(data)
                         ? data->is_local || data->is_created || !cache_is_granted(inode)
                         : data_is_current(data);
-    if (is_known) {
+    /* The link count is in another key, which only locating reads. */
+    bool needs_count = inode->parent == self->op.mount->inodes.linked && !data_is_changed(data) &&
+                       !inode_is_nameless(inode);
+    if (is_known && !needs_count) {
         getattr_reply(&self->op, 0);
-    } else if (data_is_held(data) || (inode->is_detached && !data_is_changed(data))) {
+    } else if (!needs_count &&
+               (data_is_held(data) || (inode->is_detached && !data_is_changed(data)))) {
         op_data(&self->op, data, DATA_REFRESH, getattr_reply);
     } else {
         op_locate(&self->op, &self->locate, inode, getattr_located);
