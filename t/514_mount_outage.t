@@ -56,6 +56,9 @@ is($mount->unmount, 0, 'unmounted');
 $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
 my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada");
 
+open my $log, '>>', $mount->path('etc/app/9') or die "open: $!";
+syswrite $log, ' and more' or die "write: $!";
+
 # One node dies and the other hangs.
 $cluster->kill9(1);
 $cluster->pause(2);
@@ -64,6 +67,7 @@ is(error_of(sub { stat $plain->path('etc') }), 'EIO', 'a mount without the optio
 my $failed_ms = 1000 * (Time::HiRes::time - $began);
 wait_until('the mount to notice', sub { -e $mount->path('etc/absent' . time); $mount->log_text =~ /no majority/ });
 is(read_bytes($mount->path('etc/app/7')), 'value 7', 'a file that was never read is readable');
+is(read_bytes($mount->path('etc/app/9')), 'value 9 and more', 'so is one with unstored appends');
 is(names($mount->path('etc/app')), join(' ', sort 1 .. 20), 'its directory is listed');
 ok(read_bytes($mount->path('etc/large')) eq $large, 'a large file is readable');
 is(error_of(sub { open my $file, '>', $mount->path('etc/app/7') }), 'EROFS', 'no file is changed');
@@ -81,6 +85,8 @@ for my $each ($mount, $late) {
 }
 wait_until('a write', sub { write_bytes($mount->path('etc/app/8'), 'new') eq '1' });
 is(read_bytes($late->path('app/8')), 'new', 'afterwards, reads are current again');
+ok(close $log, 'and the appends are stored');
+is(read_bytes($late->path('app/9')), 'value 9 and more', 'once');
 
 # That mount has been idle since its failure.
 wait_until('its log line', sub {

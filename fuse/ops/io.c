@@ -77,12 +77,14 @@ static bool meets_resize(const struct description *description, uint64_t end)
 }
 
 /* Appended bytes move if another host's are stored before them, and tail -f would then repeat some
- * and skip others. So a reader has them stored first. Further appends wait until it has read. */
+ * and skip others. So a reader has them stored first. Further appends wait until it has read.
+ * With `-o stale` and no majority nothing can be stored, so the reader gets them as they are. */
 static bool meets_appends(const struct description *description, uint64_t end)
 {
     const struct data *data = description->data;
     return !description->can_write && data_rests_on_base(data) &&
-           data->changes.kind == DATA_APPENDED && end > data->base.size;
+           data->changes.kind == DATA_APPENDED && end > data->base.size &&
+           data->mount->outage.began_us == 0;
 }
 
 static void read_loaded(struct op *op, int error)
