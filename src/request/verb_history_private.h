@@ -145,8 +145,9 @@ struct history_trimmer {
     bool has_read;         /* a round has looked into a store since the last tick */
     bool has_failed;       /* one of them has, so the next round waits for the tick */
     struct env_timer timer;
-    uint64_t date_us;  /* the earliest that the date could be at the last tick; 0: unknown */
-    int64_t offset_us; /* of that date from the monotonic clock; 0: not known yet */
+    uint64_t date_us;   /* the earliest that the date could be at the last tick; 0: unknown */
+    uint64_t latest_us; /* the latest that it could be */
+    int64_t offset_us;  /* of that date from the monotonic clock; 0: not known yet */
     uint64_t jump_us, jumped_us; /* the sum of its forward jumps, and when the last one was seen */
     uint64_t log_offset_us, log_jumped_us; /* likewise for the log's time */
     bool is_needed;                        /* a replica here has had a policy */

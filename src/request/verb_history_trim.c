@@ -136,6 +136,7 @@ static void watch_date(struct history_admin *admin, const struct history_view *v
     }
     trimmer->offset_us = view->earliest_us;
     trimmer->date_us = now_us + (uint64_t)view->earliest_us; /* T1 */
+    trimmer->latest_us = now_us + (uint64_t)view->latest_us;
 }
 
 /* Returns the commit time up to which a rule's changes are too old; 0 if none is. The oldest of
@@ -155,11 +156,12 @@ static uint64_t age_horizon(const struct history_admin *admin, uint64_t keep_us,
         return hlc_from_us(limit_us);
     }
     /* The log's time may have been ahead. Such changes go about a second at a time, when both their
-     * date and the log's time say that they are old. A date in the future is from a wrong clock.
-     * The log's time then decides alone, unless it has jumped within the retention time. */
+     * date and the log's time say that they are old. A date after the latest possible one is from a
+     * wrong clock. The log's time then decides alone, unless it has jumped within the retention
+     * time. */
     bool is_steady = trimmer->log_jumped_us == 0 ||
                      env_now_us(host->env) - trimmer->log_jumped_us >= keep_us + JUMP_US;
-    bool is_misdated = wall_us > trimmer->date_us + JUMP_US;
+    bool is_misdated = wall_us > trimmer->latest_us + JUMP_US;
     bool is_old = (wall_us + SECOND_US <= limit_us || (is_misdated && is_steady)) &&
                   hlc_to_us(oldest) + keep_us + SECOND_US <= hlc_to_us(request_time(host));
     return is_old ? oldest + hlc_from_us(SECOND_US / 2) : 0;
