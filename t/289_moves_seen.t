@@ -33,8 +33,9 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     sleep 2;
     $cluster->start(1);
     $cluster->wait_ready;
-    # A replica snapshot that was already in transfer may have arrived.
-    cmp_ok(moving($cluster), '>=', $last - 4, 'also while a node is down');
+    # A replica snapshot that was already in transfer may have arrived. Primaries report the moves, so
+    # the count is too low while they return to n1. A finished move would keep it low.
+    ok(eval { wait_until('all primaries to report', sub { moving($cluster) >= $last - 4 }, 20) }, 'also while a node is down');
     is(($cluster->cairn(qw(topology apply --wait)))[0], 0, 'until they are applied');
     is(moving($cluster), 0, 'then all have moved');
 }
