@@ -89,6 +89,20 @@ threads = [threading.Thread(target=put, args=a) for a in ((m, 'm'), (n, 'n'))]
 print(len(os.listxattr(m + '/both')))
 P
 
+# A file's first attribute is set while this host has unstored writes.
+for my $flag (qw(O_TRUNC O_APPEND O_WRONLY)) {
+    my $after = $flag eq 'O_APPEND' ? 'oldnew' : 'new';
+    write_bytes("$m/busy", 'old');
+    is(py(<<"P"), '', "$flag: two hosts set one each before the close");
+f = os.open(m + '/busy', os.O_WRONLY | os.$flag); os.write(f, b'new')
+os.setxattr(f, 'user.a', b'1'); os.setxattr(n + '/busy', 'user.b', b'2')
+assert '$flag' == 'O_APPEND' or open(n + '/busy').read() == 'old'
+os.close(f)
+P
+    is(all('busy') . ' ' . read_bytes("$n/busy"), "user.a=1 user.b=2 $after", 'both stay, and the data');
+    unlink "$m/busy" or die "unlink: $!";
+}
+
 is(names($m), 'both e g', 'nothing else is listed');
 is(sh('rm -r both e g'), '', 'all is removed');
 wait_until('the attributes to go', sub { ($cluster->cairn('ls', '-R'))[1] eq '' });

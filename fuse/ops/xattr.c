@@ -103,9 +103,11 @@ static struct cairn_attributes number_attribute(const struct xattr *self)
 static void attached(struct op *op, int error)
 {
     struct xattr *self = OP_STATE(struct xattr, op);
-    if (error != 0 && error != EIO) { /* after EIO the file may have the number */
-        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number_attribute(self) },
-                   op->uid);
+    struct cairn_attributes number = number_attribute(self);
+    if (error == 0) {
+        file_defer_attributes(self->file.inode, op->thread, &number); /* for the writer's view */
+    } else if (error != EIO) { /* after EIO the file may have the number */
+        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number }, op->uid);
     }
     if (error == EAGAIN) {
         again(self);
@@ -125,14 +127,17 @@ static void list_written(struct op *op, struct cairn_result *result)
 {
     struct xattr *self = OP_STATE(struct xattr, op);
     struct cairn_attributes number = number_attribute(self);
+    struct inode *inode = self->file.inode;
     int status = result->status;
+    /* A new number must not wait for the close: another host could give the file one meanwhile. */
+    bool may_defer = !self->is_new || file_is_unstored(inode) || inode_is_nameless(inode);
     if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
         again(self);
-    } else if (status != 0 || file_defer_attributes(self->file.inode, op->thread, &number)) {
+    } else if (status != 0 || (may_defer && file_defer_attributes(inode, op->thread, &number))) {
         op_fail(op, data_errno(status));
     } else if (!self->is_new) {
         op_change_inode(op, &self->file, &number, true, ctime_moved);
-    } else if (xattr_id(&self->file.inode->meta) != 0) {
+    } else if (xattr_id(&inode->meta) != 0) {
         attached(op, EAGAIN); /* another host has given the file a number meanwhile */
     } else {
         op_change_inode(op, &self->file, &number, true, attached);
