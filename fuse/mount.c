@@ -51,6 +51,7 @@ struct daemon {
     int signal_fd,
         parent_fd; /* parent_fd: tells the waiting parent the exit code; -1: nobody waits */
     bool starts_stale; /* there was no majority at the start */
+    char start_error[256]; /* with starts_stale: why the first read failed */
     bool is_ending;
     uint64_t end_us; /* when it stops waiting for commits */
     bool is_refusing; /* that time has passed, and it waits only for the notifier */
@@ -146,6 +147,7 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
     cairn_result_free(&result);
     if (daemon->options.reads_stale && cairn_error(status)->is_retryable) {
         daemon->starts_stale = true;
+        snprintf(daemon->start_error, sizeof daemon->start_error, "%s", cairn_last_error(*out));
         request.consistency = CAIRN_STALE;
         status = cairn_call(*out, &request, &result);
         cairn_result_free(&result);
@@ -548,7 +550,7 @@ static int serve(struct daemon *daemon)
         return code;
     }
     if (daemon->starts_stale) {
-        outage_begin(&daemon->mount);
+        outage_begin(&daemon->mount, daemon->start_error);
     }
     loop(daemon);
     notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */

@@ -78,6 +78,7 @@ cmp_ok(space()->{size}, '>', 0, 'df answers');
 my $late = Cairn::Mount->new(source => $cluster->address(3) . '/etc', options => $options);
 is(read_bytes($late->path('app/8')), 'value 8', 'a mount can start during the outage');
 like($late->log_text, qr/no majority/, 'and says so');
+unlike($late->log_text, qr/no such key/, 'with the error of the read that failed');
 
 $cluster->resume(2);
 for my $each ($mount, $late) {

@@ -10,7 +10,7 @@
 
 enum { PAUSE_PART = 20 }; /* of the mount's timeout, between probes */
 
-void outage_begin(struct mount *mount)
+void outage_begin(struct mount *mount, const char *last_error)
 {
     mount->outage.began_us = clock_now_us();
     client_read_stale(mount->cairn, true);
@@ -19,7 +19,7 @@ void outage_begin(struct mount *mount)
     host_log(LOG_WARNING,
              "no majority: the mount is read-only and may show stale data advice=\"run cairn "
              "status\" last_error=\"%s\"",
-             client_trouble(mount->cairn));
+             last_error);
 }
 
 static void outage_end(struct mount *mount)
@@ -52,7 +52,7 @@ static void probed(void *arg, int status)
     bool is_silent =
         status == CAIRN_UNAVAILABLE || status == CAIRN_TIMEOUT || status == CAIRN_CONNECT;
     if (is_silent && outage->began_us == 0) {
-        outage_begin(mount);
+        outage_begin(mount, client_trouble(mount->cairn));
     } else if (!is_silent && outage->began_us != 0) {
         outage_end(mount);
     }

@@ -16,8 +16,8 @@ struct outage {
     struct cairn_scan *probe; /* in flight */
 };
 
-/* Switches to stale reads. The mount switches back by itself. */
-void outage_begin(struct mount *mount);
+/* Switches to stale reads. The mount switches back by itself. `last_error` is for the log. */
+void outage_begin(struct mount *mount, const char *last_error);
 /* Probes the cluster if that is due. `is_waiting`: some operation is waiting. */
 void outage_tick(struct mount *mount, bool is_waiting);
 
