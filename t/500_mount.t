@@ -244,11 +244,16 @@ is(write_bytes("$root/f", "again\n"), 1, 'for writing too');
 {
     sysopen my $file, "$root/unclosed", O_WRONLY | O_CREAT or die "$!";
     syswrite $file, 'saved';
+    write_bytes("$root/rewritten", 'old');
+    sysopen my $rewritten, "$root/rewritten", O_WRONLY | O_TRUNC or die "$!";
+    syswrite $rewritten, 'so far';
     kill 'TERM', $mount->pid;
     is($mount->reap, 0, 'SIGTERM: exit 0');
     ok(!Cairn::Mount::is_mounted($root), 'unmounted');
     is(get('unclosed'), 'saved', 'what was written is committed before');
+    is(get('rewritten'), 'so far', 'also an unfinished replacement, such as the log of a service');
     no warnings 'io';
+    close $rewritten;
     close $file;
 }
 $mount->mount;
