@@ -390,9 +390,10 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
     return inode == table->root ? count : 0;
 }
 
-void inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
+bool inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
                               uint64_t since_us, uint64_t *ids, size_t count)
 {
+    bool has_any = false;
     for (size_t age = 1; age <= INODE_DEPARTURES && age <= table->departure_count; age++) {
         const struct departure *at =
             &table->departures[(table->departure_count - age) % INODE_DEPARTURES];
@@ -400,8 +401,10 @@ void inode_departed_ancestors(const struct inode_table *table, const struct mapp
             at->path_size < path->size && path->text[at->path_size] == '/' &&
             at->path_hash == hash_bytes(path->text, at->path_size)) {
             ids[at->depth] = at->id;
+            has_any = true;
         }
     }
+    return has_any;
 }
 
 int inode_path_error(const struct inode *inode)

@@ -167,8 +167,8 @@ int inode_key(const struct inode_table *table, const struct inode *inode,
 size_t inode_ancestors(const struct inode_table *table, const struct inode *inode,
                        uint64_t ids[INODE_DEPTH_MAX]);
 /* Fills in those of a path's `count` ancestors that are 0, if a directory has left that place since
- * the monotonic time `since_us`. */
-void inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
+ * the monotonic time `since_us`. Returns whether it filled in any. */
+bool inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
                               uint64_t since_us, uint64_t *ids, size_t count);
 /* 0 if the inode's path is believed to lead to it. ENOENT if it or a directory above it is gone,
  * ESTALE if one of them has to be located first. */

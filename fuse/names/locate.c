@@ -368,14 +368,19 @@ static void move_ancestors(struct locate *locate, const struct cairn_result *not
     locate->ancestor_count = count;
 }
 
-/* The others may have been renamed since, too. The inode table may know their ids. */
+/* The others may have been renamed since, too. The inode table may know their ids. The note can be
+ * older or newer than a directory's departure from that path, so a failed search is repeated with
+ * the directory that took its place. */
 static void guess_ancestors(struct locate *locate)
 {
     struct inode_table *table = &locate->mount->inodes;
     const struct inode *directory = NULL;
     uint64_t ids[INODE_DEPTH_MAX];
-    inode_departed_ancestors(table, &locate->path, locate->inode->noted_us, locate->ancestors,
-                             locate->ancestor_count);
+    if (!locate->skips_departed) {
+        locate->has_used_departed |=
+            inode_departed_ancestors(table, &locate->path, locate->inode->noted_us,
+                                     locate->ancestors, locate->ancestor_count);
+    }
     for (size_t size = locate->path.size; directory == NULL;) {
         size = mapping_parent_size(locate->path.text, size);
         directory = inode_find_path(table, locate->path.text, size, true);
@@ -423,6 +428,10 @@ static void followed(void *arg, struct cairn_result *note)
     } else if (has_none && !locate->has_tried_former && locate->inode->former != NULL &&
                strlen(locate->inode->former->path) < MAPPING_PATH_MAX) {
         start_at_former(locate);
+    } else if (has_none && locate->has_used_departed && !locate->skips_departed) {
+        locate->skips_departed = true;
+        locate->misses = 0;
+        start(locate);
     } else if (has_none && locate->inode->is_directory && found->kind == RESOLVE_DIRECTORY &&
                !found->has_marker && append(&locate->path, "/%E")) {
         resolve_part(locate, locate->path.size, false, successor_checked);
@@ -531,7 +540,7 @@ void locate_start(struct locate *locate, struct mount *mount, struct inode *inod
     locate->done = done;
     locate->arg = arg;
     locate->steps = locate->misses = 0;
-    locate->is_cancelled = false;
+    locate->is_cancelled = locate->has_used_departed = locate->skips_departed = false;
     start(locate);
 }
 

@@ -35,6 +35,7 @@ struct locate {
     uint64_t turn, cache_turn, request_id;
     unsigned steps, misses;
     bool is_cancelled, has_tried_former;
+    bool has_used_departed, skips_departed; /* see guess_ancestors */
     void (*linked_read)(struct locate *locate, int error);
     void (*done)(void *arg, int error);
     void *arg;
