@@ -34,7 +34,6 @@
 enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
     YIELDS_MAX = 300,
-    YIELD_US = 10 * 1000,
     GUESSES_MAX = 8,       /* of the version to replace; then the id is the condition */
     LATELY_US = 10 * 1000, /* so soon after an open or a write, a commit counts as simultaneous */
 };
@@ -514,6 +513,12 @@ static void file_located(struct data *data)
     }
 }
 
+static void resume(struct data *data)
+{
+    data->task->attempts = 0;
+    read_rival(data);
+}
+
 static void rival_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
@@ -528,9 +533,7 @@ static void rival_read(void *arg, struct cairn_result *result)
         meet_first_creator(data, result);
     } else if (data_is_found(data, result) && task->yields++ < YIELDS_MAX &&
                meta_asks_to_yield(&result->meta, clock_wall_us(data->mount))) {
-        task->yields_until_us = clock_now_us() + YIELD_US; /* another mount is renaming the file */
-        data->mount->pool.due_us = 0;
-        mount_tick_at(data->mount, 0);
+        task_yield(data, resume); /* another mount is renaming the file */
     } else if (data_is_found(data, result)) {
         meet_version(data, result);
     } else if (!task->is_gone) {
@@ -542,13 +545,6 @@ static void rival_read(void *arg, struct cairn_result *result)
         task->is_gone = false;
         meet_nothing(data);
     }
-}
-
-void commit_resume(struct data *data)
-{
-    data->task->yields_until_us = 0;
-    data->task->attempts = 0;
-    read_rival(data);
 }
 
 static void read_rival(struct data *data)

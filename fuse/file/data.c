@@ -34,6 +34,7 @@ enum {
     WHOLE_LOG_BYTES_MAX =
         1 << 20, /* a longer log becomes large, so that appends send only their bytes */
     FILE_BYTES_MAX_BITS = 40,
+    YIELD_US = 10 * 1000,
 };
 
 struct waiter {
@@ -452,6 +453,14 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
     if (status != 0) {
         done(data, &(struct cairn_result){ .status = status });
     }
+}
+
+void task_yield(struct data *data, task_step step)
+{
+    data->task->yields_until_us = clock_now_us() + YIELD_US;
+    data->task->after_yield = step;
+    data->mount->pool.due_us = 0;
+    mount_tick_at(data->mount, 0);
 }
 
 static void task_located(void *arg, int error)

@@ -8,6 +8,9 @@
  *                  file loses its name on this host.
  *   writers too    The newest version replaces the bytes, unless they have changes. Those are
  *                  committed, which merges them into it or finds their conflict.
+ *
+ * An open with O_TRUNC counts as a writer until its truncation arrives and gives it a draft. The
+ * load waits briefly for that, so that the readers keep their bytes.
  */
 #include "task.h"
 
@@ -15,11 +18,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "description.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 
-enum { ATTEMPTS_MAX = 16 /* to read a file that keeps moving */ };
+enum {
+    ATTEMPTS_MAX = 16, /* to read a file that keeps moving */
+    YIELDS_MAX = 10,   /* for truncations to arrive */
+};
 
 static void value_read(void *arg, struct cairn_result *result);
 
@@ -214,6 +221,10 @@ static void value_read(void *arg, struct cairn_result *result)
         task_end(data, 0);
     } else if (result->value == NULL) {
         load_start(data); /* the data was abandoned meanwhile */
+    } else if (data->is_loaded && data->readers > 0 && description_may_be_opening(data) &&
+               data->task->yields++ < YIELDS_MAX) {
+        data->task->attempts--;
+        task_yield(data, load_start);
     } else {
         inode_rebind(&data->mount->inodes, data->inode, &result->meta);
         take_value(data, result);

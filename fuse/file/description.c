@@ -23,6 +23,8 @@
 
 #define DESCRIPTION(link_) container_of(link_, struct description, link)
 
+enum { OPENING_US = 100 * 1000 }; /* from OPEN to its truncation, on a busy host */
+
 static void join_data(struct description *description, struct data *data)
 {
     bool is_writer = description->can_write || description->is_sharing;
@@ -105,6 +107,19 @@ struct description *description_find_opened(const struct inode *inode, pid_t ope
         }
     }
     return found;
+}
+
+bool description_may_be_opening(const struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (!at->can_read && !at->is_append && !at->is_used && !at->has_truncated &&
+            at->lock_generation == 0 && clock_now_us() < at->opened_us + OPENING_US) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- Changes */

@@ -45,6 +45,8 @@ void description_close(struct description *description);
 /* The description that this thread has just opened for writing, or NULL. The kernel asks for the
  * truncation of O_TRUNC without naming it. */
 struct description *description_find_opened(const struct inode *inode, pid_t opener);
+/* Whether a write-only description is so new that its truncation may still arrive. */
+bool description_may_be_opening(const struct data *data);
 /* Truncates to nothing. A write-only description gets a draft. */
 void description_truncate(struct description *description, bool is_opening);
 /* Call this before the first change of each write, allocation or resize. */

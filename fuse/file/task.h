@@ -15,7 +15,8 @@ struct task {
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
     uint64_t marker_version;  /* of the directory, before the file was read */
-    uint64_t yields_until_us; /* monotonic: commit_resume is due then; or 0 */
+    uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */
+    task_step after_yield;
     unsigned yields;
     /* A put in flight. */
     bool is_sending;
@@ -38,6 +39,8 @@ struct task {
 void task_end(struct data *data, int error);
 /* Sends a request for data->key. `done` gets the data as its argument, also if that fails. */
 void task_submit(struct data *data, struct cairn_request request, cairn_done done);
+/* Continues with `step` after 10 ms. */
+void task_yield(struct data *data, task_step step);
 /* Returns task->locate, which is made at its first use. */
 struct locate *task_locator(struct task *task);
 /* Follows forwarding notes, and sets has_moved or is_gone. Other errors end the task. */
@@ -62,7 +65,6 @@ void changes_clear(struct changes *changes);
 
 void load_start(struct data *data);
 void commit_start(struct data *data);
-void commit_resume(struct data *data);
 
 /* --- pause.c */
 

@@ -102,7 +102,8 @@ static void commit_if_due(struct data *data)
     if (resume_us > now_us) {
         pool->due_us = resume_us < pool->due_us ? resume_us : pool->due_us;
     } else if (resume_us != 0) {
-        commit_resume(data);
+        data->task->yields_until_us = 0;
+        data->task->after_yield(data);
     }
     if (data->due_us > now_us) {
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
