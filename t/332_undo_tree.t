@@ -161,9 +161,9 @@ $point = snapshot();
 shell('sed -i s/a/b/ p/e/saved; sed -i s/b/c/ p/e/saved');
 cairn(qw(undo w/p/e/saved --to), $point);
 is(shell('ls p/e; cat p/e/saved'), "other\nsaved\na\n", "the undo of one file leaves an editor's temporary files deleted");
-shell('mv p/e/other p/e/saved');
+shell('echo more >> p/e/other; mv p/e/other p/e/saved');
 cairn(qw(undo w/p/e/saved --to), $point);
-is(shell('cat p/e/saved p/e/other'), "a\nother\n", 'but restores a file that was renamed over it');
+is(shell('cat p/e/saved p/e/other'), "a\nother\nmore\n", 'but restores a file that was renamed over it');
 
 $point = snapshot();
 shell('mv p/e/other out/other; echo later >> out/other');

@@ -189,9 +189,13 @@ static void judge_other_key(struct past *past, const struct undo_call *undo,
 {
     const struct ledger_change *change = plan->written->previous;
     bool has_history = is_covered(past, undo, plan->written->key);
+    /* A file that replaced the undone key, and is newer than the undo's time, is temporary. */
+    bool is_temporary = undo->range.is_key && !undo->options.by && plan->written->version == 0 &&
+                        !ledger_record_at(plan->written->key, undo->options.to);
     bool overwrites = change && change->version != 0 && is_by_others(undo, change);
-    while (change && (change->is_single || !is_selected(undo, change) ||
-                      (has_history && !restores(plan->written, change->previous)))) {
+    while (change &&
+           (change->is_single || !is_selected(undo, change) ||
+            (has_history && !is_temporary && !restores(plan->written, change->previous)))) {
         change = change->previous;
     }
     if (!change || (overwrites && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE)) {

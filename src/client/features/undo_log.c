@@ -75,8 +75,7 @@ static struct span directory_of(struct span key)
     return key;
 }
 
-/* Editors save a file by renaming a temporary one over it. An undo of the file treats that key as an
- * undo of their directory would, so it does not return unless it existed at the old time. */
+/* Editors save a file by renaming a temporary one over it. That one must not return. */
 static bool is_saved_from(const struct cairn_log_entry *entry, struct span other_key)
 {
     return entry->kind == CAIRN_LOG_UPDATE &&
@@ -100,9 +99,12 @@ static int note_rename(struct undo *undo, struct undo_record *record,
     undo_join(record, other);
     if (!other->is_selected) {
         other->is_selected = other->is_outside = true;
-        bool is_inside = undo_is_in_scope(undo, key) || is_saved_from(entry, key);
-        other->time =
-            undo_is_selective(undo) || !is_inside ? entry->commit.time - 1 : undo->options.to;
+        bool is_inside = undo_is_in_scope(undo, key);
+        other->may_be_temporary =
+            !undo_is_selective(undo) && !is_inside && is_saved_from(entry, key);
+        other->time = other->may_be_temporary || (is_inside && !undo_is_selective(undo))
+                          ? undo->options.to
+                          : entry->commit.time - 1;
         other->moved_time = entry->commit.time;
         other->moved_to = has_arrived ? record : NULL;
     }

@@ -33,19 +33,20 @@ struct undo_record {
     enum undo_role role;
 
     /* What the log says. */
-    bool is_selected;     /* it has changes that are to be undone */
-    bool is_outside;      /* it is known only as the other key of a rename */
-    bool is_needed;       /* restore it if it is gone, because a restored record needs it */
-    bool is_deleted;      /* the last selected change has deleted it */
-    bool is_purged;       /* the value that the first selected change replaced has been purged */
-    bool is_created;      /* the first selected change has created it */
-    bool has_conflict;    /* another change follows the first selected one */
-    bool is_touched;      /* of a marker: others have changed only its attributes */
-    bool needs_log;       /* its own log must still be read */
-    uint64_t own_until;   /* for a transaction or an outside key: the last selected commit time */
-    uint64_t own_version; /* the version that the last selected change has left, or 0 */
-    uint64_t own_us;      /* for an outside key: the date of that change */
-    uint64_t moved_time;  /* for an outside key: the commit time of its first rename */
+    bool is_selected;      /* it has changes that are to be undone */
+    bool is_outside;       /* it is known only as the other key of a rename */
+    bool is_needed;        /* restore it if it is gone, because a restored record needs it */
+    bool is_deleted;       /* the last selected change has deleted it */
+    bool is_purged;        /* the value that the first selected change replaced has been purged */
+    bool is_created;       /* the first selected change has created it */
+    bool has_conflict;     /* another change follows the first selected one */
+    bool is_touched;       /* of a marker: others have changed only its attributes */
+    bool needs_log;        /* its own log must still be read */
+    uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
+    uint64_t own_version;  /* the version that the last selected change has left, or 0 */
+    uint64_t own_us;       /* for an outside key: the date of that change */
+    bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
+    uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
     struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
     struct undo_record *returns_to; /* where its file was before a rename across the boundary */
     struct undo_change other;       /* the latest change by others */

@@ -181,6 +181,11 @@ static int take_current(struct undo *undo, struct undo_record *record,
 static int take_old(struct undo *undo, struct undo_record *record,
                     const struct cairn_result *result)
 {
+    if (record->may_be_temporary && result->status != ERR_NOT_FOUND) {
+        record->may_be_temporary = record->is_read = false;
+        record->time = record->moved_time - 1;
+        return 0;
+    }
     bool is_optional =
         record->is_outside || !record->is_selected || record->is_as_needed || record->is_hidden;
     bool is_unknown = result->status == ERR_NO_HISTORY || result->status == ERR_DENIED;
