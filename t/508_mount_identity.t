@@ -139,6 +139,9 @@ for my $option ('ac', 'noac') {
             ['>>', "$rotate; mv d e; mv e y", "y/f:new\ny/g:old\ny/g:W\n"],
             ['>>', "$rotate; mv \$N/d \$N/e; ls e >/dev/null", "e/f:new\ne/g:old\ne/g:W\n"],
             ['>>', 'mv x w; mkdir x; mv $N/d/f $N/x/f; mv $N/x $N/y', "y/f:old\ny/f:W\n"],
+            ['>', 'mkdir $N/n; mv $N/d/f $N/n/f; mv $N/n $N/y; echo new >$N/d/f', "d/f:new\ny/f:W\n"],
+            ['>>', 'mkdir $N/n; mv $N/d $N/n/d; mv $N/n $N/y; mv $N/y/d $N/z', "z/f:old\nz/f:W\n"],
+            ['>>', 'mv $N/d/f $N/x/f; rmdir $N/d; mv $N/x $N/d; mv $N/d $N/y', "y/f:old\ny/f:W\n"],
             ['>>', 'mv $N/d/f $N/x/f; mv x y', "y/f:old\ny/f:W\n"]) {
             my ($mode, $renames, $wanted) = @$way;
             is(sh("mkdir d x; echo old >d/f; exec 3${mode}d/f; $renames; echo W >&3; exec 3>&-;"

@@ -306,23 +306,6 @@ static void keep_former_places(struct inode_table *table, const struct inode *di
     }
 }
 
-/* Before a directory gets another path. */
-static void depart(struct inode_table *table, const struct inode *directory)
-{
-    uint64_t ids[INODE_DEPTH_MAX];
-    size_t count = inode_ancestors(table, directory, ids);
-    if (count > 0 && directory->id != 0) {
-        table->departures[table->departure_count++ % INODE_DEPARTURES] = (struct departure){
-            .id = directory->id,
-            .us = clock_now_us(),
-            .path_hash = hash_bytes(directory->path, directory->path_size),
-            .path_size = directory->path_size,
-            .depth = count - 1,
-        };
-    }
-    keep_former_places(table, directory, ids);
-}
-
 void inode_move(struct inode_table *table, struct inode *inode, struct inode *directory,
                 const char *name)
 {
@@ -336,7 +319,8 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
     inode->turn = ++table->turn;
     if (directory != former_parent || strcmp(name, inode->name) != 0) {
         if (inode->is_directory) {
-            depart(table, inode);
+            uint64_t ids[INODE_DEPTH_MAX];
+            keep_former_places(table, inode, ids);
         }
         list_remove(&inode->sibling);
         list_append(&directory->children, &inode->sibling);
@@ -388,23 +372,6 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
         ids[count - 1 - i] = id;
     }
     return inode == table->root ? count : 0;
-}
-
-bool inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
-                              uint64_t since_us, uint64_t *ids, size_t count)
-{
-    bool has_any = false;
-    for (size_t age = 1; age <= INODE_DEPARTURES && age <= table->departure_count; age++) {
-        const struct departure *at =
-            &table->departures[(table->departure_count - age) % INODE_DEPARTURES];
-        if (at->us >= since_us && at->depth < count && ids[at->depth] == 0 &&
-            at->path_size < path->size && path->text[at->path_size] == '/' &&
-            at->path_hash == hash_bytes(path->text, at->path_size)) {
-            ids[at->depth] = at->id;
-            has_any = true;
-        }
-    }
-    return has_any;
 }
 
 int inode_path_error(const struct inode *inode)

@@ -16,7 +16,6 @@ struct dir_time;
 enum {
     INODE_ROOT = 1,
     INODE_DEPTH_MAX = CAIRN_KEY_BYTES_MAX + 1, /* slashes in a key */
-    INODE_DEPARTURES = 64,
 };
 
 /* Where an inode was when a directory above it was renamed. Another host may have moved the file
@@ -25,13 +24,6 @@ struct former_place {
     char *path; /* in the same allocation */
     size_t ancestor_count;
     uint64_t ancestors[];
-};
-
-/* A path that a directory has left. A forwarding note may still lead into it. */
-struct departure {
-    uint64_t id, us, path_hash;
-    size_t path_size;
-    size_t depth; /* its index in inode_ancestors */
 };
 
 enum inode_index { INODE_BY_NUMBER, INODE_BY_NAME, INODE_BY_ID, INODE_INDEXES };
@@ -101,8 +93,6 @@ struct inode_table {
     size_t bucket_count; /* a power of two */
     size_t count;
     uint64_t last_number;
-    struct departure departures[INODE_DEPARTURES]; /* a ring of the latest ones */
-    size_t departure_count;
 };
 
 static inline bool file_is_open(const struct inode *inode)
@@ -166,10 +156,6 @@ int inode_key(const struct inode_table *table, const struct inode *inode,
  * Returns their number. */
 size_t inode_ancestors(const struct inode_table *table, const struct inode *inode,
                        uint64_t ids[INODE_DEPTH_MAX]);
-/* Fills in those of a path's `count` ancestors that are 0, if a directory has left that place since
- * the monotonic time `since_us`. Returns whether it filled in any. */
-bool inode_departed_ancestors(const struct inode_table *table, const struct mapping_path *path,
-                              uint64_t since_us, uint64_t *ids, size_t count);
 /* 0 if the inode's path is believed to lead to it. ENOENT if it or a directory above it is gone,
  * ESTALE if one of them has to be located first. */
 int inode_path_error(const struct inode *inode);

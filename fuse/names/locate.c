@@ -17,6 +17,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/hash.h"
 #include "cache_private.h"
 #include "fuse/op/errors.h"
 
@@ -71,6 +72,7 @@ static void start(struct locate *locate)
     memcpy(locate->path.text, inode->path, inode->path_size + 1);
     locate->turn = locate->mount->inodes.turn;
     locate->has_tried_former = false;
+    locate->left_count = 0;
     check(locate);
 }
 
@@ -346,7 +348,8 @@ static size_t count_slashes(const uint8_t *key, size_t size)
     return count;
 }
 
-/* Of the ancestors of the old key, the new one has those that they share and those that moved. */
+/* Of the ancestors of the old key, the new one has those that they share and those that moved. The
+ * note may name the others. */
 static void move_ancestors(struct locate *locate, const struct cairn_result *note)
 {
     const uint8_t *old = locate->resolve.target.key, *new = note->value;
@@ -365,22 +368,19 @@ static void move_ancestors(struct locate *locate, const struct cairn_result *not
     for (size_t i = shared; i + moved < count; i++) {
         ids[i] = 0;
     }
+    for (size_t i = 0; i < note->meta.version && i + moved < count; i++) {
+        memcpy(&ids[i], new + note->value_size + i * sizeof *ids, sizeof *ids);
+    }
     locate->ancestor_count = count;
 }
 
-/* The others may have been renamed since, too. The inode table may know their ids. The note can be
- * older or newer than a directory's departure from that path, so a failed search is repeated with
- * the directory that took its place. */
+/* The others may have been renamed since, too. If the note lacks their ids, the inode table may know
+ * them. */
 static void guess_ancestors(struct locate *locate)
 {
     struct inode_table *table = &locate->mount->inodes;
     const struct inode *directory = NULL;
     uint64_t ids[INODE_DEPTH_MAX];
-    if (!locate->skips_departed) {
-        locate->has_used_departed |=
-            inode_departed_ancestors(table, &locate->path, locate->inode->noted_us,
-                                     locate->ancestors, locate->ancestor_count);
-    }
     for (size_t size = locate->path.size; directory == NULL;) {
         size = mapping_parent_size(locate->path.text, size);
         directory = inode_find_path(table, locate->path.text, size, true);
@@ -406,6 +406,24 @@ static bool take_key(struct locate *locate, const char *key, size_t size)
     return append(path, "");
 }
 
+static uint64_t hash_key_asked(const struct locate *locate)
+{
+    return hash_bytes(locate->resolve.target.key, locate->resolve.target.key_size);
+}
+
+/* A directory's rename can bring a file back to a key at which it once left a note. That note leads
+ * in a circle, so at a second visit the notes of the ancestors come first. */
+static bool has_left_before(const struct locate *locate)
+{
+    uint64_t hash = hash_key_asked(locate);
+    for (size_t i = 0; i < locate->left_count; i++) {
+        if (locate->left[i] == hash) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void followed(void *arg, struct cairn_result *note)
 {
     struct locate *locate = arg;
@@ -418,6 +436,9 @@ static void followed(void *arg, struct cairn_result *note)
     const struct resolve *found = &locate->resolve;
     if (!has_none && note->meta.size > 0 && note->value_size <= CAIRN_KEY_BYTES_MAX &&
         take_key(locate, note->value, note->value_size)) {
+        if (note->meta.id == locate->inode->id && locate->left_count < LOCATE_LEFT_MAX) {
+            locate->left[locate->left_count++] = hash_key_asked(locate);
+        }
         move_ancestors(locate, note);
         guess_ancestors(locate);
         locate->misses = 0;
@@ -428,10 +449,6 @@ static void followed(void *arg, struct cairn_result *note)
     } else if (has_none && !locate->has_tried_former && locate->inode->former != NULL &&
                strlen(locate->inode->former->path) < MAPPING_PATH_MAX) {
         start_at_former(locate);
-    } else if (has_none && locate->has_used_departed && !locate->skips_departed) {
-        locate->skips_departed = true;
-        locate->misses = 0;
-        start(locate);
     } else if (has_none && locate->inode->is_directory && found->kind == RESOLVE_DIRECTORY &&
                !found->has_marker && append(&locate->path, "/%E")) {
         resolve_part(locate, locate->path.size, false, successor_checked);
@@ -455,7 +472,7 @@ static void follow(struct locate *locate)
         .verb = CAIRN_FOLLOW,
         .key = target->key,
         .key_size = target->key_size,
-        .id = locate->inode->id,
+        .id = locate->misses == 0 && has_left_before(locate) ? 0 : locate->inode->id,
         .ancestors = locate->ancestors,
         .ancestor_count = locate->ancestor_count,
     };
@@ -540,7 +557,7 @@ void locate_start(struct locate *locate, struct mount *mount, struct inode *inod
     locate->done = done;
     locate->arg = arg;
     locate->steps = locate->misses = 0;
-    locate->is_cancelled = locate->has_used_departed = locate->skips_departed = false;
+    locate->is_cancelled = false;
     start(locate);
 }
 

@@ -20,6 +20,8 @@ struct linked {
     uint64_t count_time_us;
 };
 
+enum { LOCATE_LEFT_MAX = 8 };
+
 /* Zero it before its first use. It holds nothing between two uses. */
 struct locate {
     struct linked linked; /* the result of op_locate_linked */
@@ -35,7 +37,8 @@ struct locate {
     uint64_t turn, cache_turn, request_id;
     unsigned steps, misses;
     bool is_cancelled, has_tried_former;
-    bool has_used_departed, skips_departed; /* see guess_ancestors */
+    uint64_t left[LOCATE_LEFT_MAX]; /* hashes of the keys whose own notes it has followed */
+    size_t left_count;
     void (*linked_read)(struct locate *locate, int error);
     void (*done)(void *arg, int error);
     void *arg;

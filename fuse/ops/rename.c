@@ -48,7 +48,7 @@ struct rename {
     uint64_t same_version; /* of the source link when the target was last found to be its file */
     bool replaces_any;
     bool is_target_gone; /* the directory that the kernel has for the new name */
-    bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
+    bool had_unstored;   /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
 };
@@ -247,6 +247,23 @@ static bool is_outdated(const struct side *side)
            (side->tree.range != NULL && tree_directory_id(&side->tree) != id);
 }
 
+/* Adds to the notes that lead to this side the ids of the directories above it. Other hosts need
+ * them to follow further if those directories are renamed too. */
+static void note_ancestors(struct plan *plan, struct mount *mount, const struct side *side,
+                           uint64_t ids[INODE_DEPTH_MAX])
+{
+    size_t count = inode_ancestors(&mount->inodes, side->name.directory, ids);
+    struct span base = span_of(side->tree.base.key, side->tree.base.key_size);
+    for (size_t i = 0; i < plan->move_count; i++) {
+        struct cairn_move *move = &plan->moves[i];
+        struct span to = span_of(move->to, move->to_size);
+        if (span_has_prefix(to, base) && (to.size == base.size || to.data[base.size] == '/')) {
+            move->ancestors = ids;
+            move->ancestor_count = count;
+        }
+    }
+}
+
 static void send_plan(struct op *op, int error)
 {
     struct rename *self = OP_STATE(struct rename, op);
@@ -263,7 +280,7 @@ static void send_plan(struct op *op, int error)
     struct cairn_link_writes links;
     struct cairn_check check;
     struct mapping_target marker;
-    uint64_t ancestors[INODE_DEPTH_MAX];
+    uint64_t ancestors[INODE_DEPTH_MAX], above_to[INODE_DEPTH_MAX], above_from[INODE_DEPTH_MAX];
     const struct cairn_range *ranges[2];
     error = plan_init(&plan, op->mount, &from->tree, &to->tree, is_exchange(self));
     if (!op_failed(op, error)) {
@@ -276,6 +293,10 @@ static void send_plan(struct op *op, int error)
             transaction.check_count = name_check_directory(&to->name, op->mount, &check, &marker);
             plan.writes[0].ancestors = ancestors;
             plan.writes[0].ancestor_count = name_ancestors(&to->name, op->mount, ancestors);
+        }
+        if (from->name.directory != to->name.directory) {
+            note_ancestors(&plan, op->mount, to, above_to);
+            note_ancestors(&plan, op->mount, from, above_from);
         }
         for (const struct side *side = from; side != NULL; side = side == from ? to : NULL) {
             if (side->tree.range != NULL) {

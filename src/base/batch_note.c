@@ -6,9 +6,10 @@
 
 size_t batch_note_size(const struct batch_note *note)
 {
-    return key_is_directory(note->from) ? BATCH_DIRECTORY_NOTE_HEAD_BYTES + note->from.size +
-                                              note->to.size + note->arrivals.size
-                                        : BATCH_FILE_NOTE_HEAD_BYTES + note->to.size + note->source.size;
+    size_t size = note->ancestors.size + note->to.size;
+    return key_is_directory(note->from)
+               ? BATCH_DIRECTORY_NOTE_HEAD_BYTES + size + note->from.size + note->arrivals.size
+               : BATCH_FILE_NOTE_HEAD_BYTES + size + note->source.size;
 }
 
 static uint8_t *pack_bytes(uint8_t *at, struct span bytes)
@@ -22,18 +23,22 @@ static uint8_t *pack_bytes(uint8_t *at, struct span bytes)
 struct batch_item batch_note_pack(const struct batch_note *note, uint8_t *room)
 {
     CHECK(note->from.size <= LIMIT_KEY_BYTES && note->to.size <= LIMIT_KEY_BYTES);
+    CHECK(ancestors_are_sound(note->ancestors));
     struct span value = span_of(room, batch_note_size(note));
     put_u64(room, note->id);
     if (!key_is_directory(note->from)) {
         CHECK(note->to.size == 0 || note->source.size == 0);
         room[8] = note->to.size == 0;
-        pack_bytes(pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->to), note->source);
+        put_u16(room + 9, (uint16_t)note->ancestors.size);
+        uint8_t *at = pack_bytes(room + BATCH_FILE_NOTE_HEAD_BYTES, note->ancestors);
+        pack_bytes(pack_bytes(at, note->to), note->source);
         return (struct batch_item){ .kind = BATCH_FILE_NOTE, .key = note->from, .value = value };
     }
     put_u16(room + 8, (uint16_t)note->from.size);
     put_u16(room + 10, (uint16_t)note->to.size);
-    uint8_t *at = pack_bytes(room + BATCH_DIRECTORY_NOTE_HEAD_BYTES, note->from);
-    pack_bytes(pack_bytes(at, note->to), note->arrivals);
+    put_u16(room + 12, (uint16_t)note->ancestors.size);
+    uint8_t *at = pack_bytes(room + BATCH_DIRECTORY_NOTE_HEAD_BYTES, note->ancestors);
+    pack_bytes(pack_bytes(pack_bytes(at, note->from), note->to), note->arrivals);
     return (struct batch_item){ .kind = BATCH_DIRECTORY_NOTE, .value = value };
 }
 
@@ -45,11 +50,13 @@ bool batch_note_unpack(const struct batch_item *item, struct batch_note *out)
     if (is_directory) {
         size_t from_size = reader_u16(&reader);
         size_t to_size = reader_u16(&reader);
+        out->ancestors = reader_span(&reader, reader_u16(&reader));
         out->from = reader_span(&reader, from_size);
         out->to = reader_span(&reader, to_size);
         out->arrivals = reader_span(&reader, reader.left);
     } else {
         uint8_t is_arrival = reader_u8(&reader);
+        out->ancestors = reader_span(&reader, reader_u16(&reader));
         *(is_arrival ? &out->source : &out->to) = reader_span(&reader, reader.left);
         reader.bad = reader.bad || is_arrival != (out->to.size == 0);
     }
@@ -58,5 +65,5 @@ bool batch_note_unpack(const struct batch_item *item, struct batch_note *out)
            out->source.size <= LIMIT_KEY_BYTES && !key_is_directory(out->source) &&
            key_is_directory(out->from) == is_directory &&
            key_is_directory(out->to) == is_directory && !span_equal(out->from, out->to) &&
-           out->arrivals.size % BATCH_NOTE_TOKEN_BYTES == 0;
+           ancestors_are_sound(out->ancestors) && out->arrivals.size % BATCH_NOTE_TOKEN_BYTES == 0;
 }

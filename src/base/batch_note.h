@@ -5,7 +5,8 @@
  *   offset size field
  *        0    8 id
  *        8    1 0, or 1 for an arrival
- *        9    … new key
+ *        9    2 size of the ancestors
+ *       11    … the new key's ancestors (file_id.h), new key
  *
  * An *arrival* has the file's new key as its key, and the old key in its value. It removes the note
  * that the file once left there, and tells history where the file came from.
@@ -15,7 +16,8 @@
  *        0    8 id
  *        8    2 size of the old prefix
  *       10    2 size of the new prefix
- *       12    … old prefix, new prefix
+ *       12    2 size of the ancestors
+ *       14    … the new prefix's ancestors, old prefix, new prefix
  *        …    … tokens (file_id_token), 8 bytes each, of the directories that arrive at or below the
  *               new prefix; the notes that they once left there are removed
  *
@@ -28,8 +30,8 @@
 #include "base/limits.h"
 
 enum {
-    BATCH_FILE_NOTE_HEAD_BYTES = 9,
-    BATCH_DIRECTORY_NOTE_HEAD_BYTES = 12,
+    BATCH_FILE_NOTE_HEAD_BYTES = 11,
+    BATCH_DIRECTORY_NOTE_HEAD_BYTES = 14,
     BATCH_NOTE_TOKEN_BYTES = 8,
     BATCH_DIRECTORY_NOTES_MAX = 256, /* per transaction; bounds the range locks that it takes */
 };
@@ -37,8 +39,9 @@ enum {
 struct batch_note {
     uint64_t id;
     struct span from, to;
-    struct span source;   /* of an arrival, whose `from` is the new key and whose `to` is empty */
-    struct span arrivals; /* of a directory: packed tokens */
+    struct span source;    /* of an arrival, whose `from` is the new key and whose `to` is empty */
+    struct span arrivals;  /* of a directory: packed tokens */
+    struct span ancestors; /* of `to`, as far as the writer knew them */
 };
 
 /* Returns the size of the item's value. `from` says whether it is the note of a directory. */

@@ -55,7 +55,17 @@ static inline uint64_t ancestors_get(struct span ancestors, size_t index)
 }
 
 /* A get in the space NOTES returns this value: the id of what has moved (8 bytes), the size of its
- * old key (2 bytes), and then the new form of the key that was asked for. */
-enum { FOLLOWED_HEAD_BYTES = 10 };
+ * old key (2 bytes), the size of the note's ancestors (2 bytes), the new form of the key that was
+ * asked for, and those ancestors. */
+enum { FOLLOWED_HEAD_BYTES = 12 };
+
+/* Returns the key in such a value; empty if it is malformed. */
+static inline struct span followed_key(struct span value)
+{
+    size_t rest = FOLLOWED_HEAD_BYTES;
+    rest += value.size > rest ? get_u16(value.data + 10) : 0;
+    return value.size > rest ? span_of(value.data + FOLLOWED_HEAD_BYTES, value.size - rest)
+                             : span_of(NULL, 0);
+}
 
 #endif

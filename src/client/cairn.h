@@ -482,6 +482,8 @@ struct cairn_move {
     uint64_t id; /* of the file or directory; not 0 */
     const void *from, *to;
     size_t from_size, to_size;
+    const uint64_t *ancestors; /* optional: those of `to`, as in struct cairn_request */
+    size_t ancestor_count;
 };
 
 /* If all conditions hold, the writes are applied. Otherwise the reads are performed. */
@@ -786,10 +788,11 @@ void cairn_link_writes(const struct cairn_meta *name, uint64_t count, uint64_t c
  * (0 for a file that is yet to be created) and its `ancestors`. For a directory, give its prefix as
  * the key. The result's value is the key after one rename: that of the file itself, or else that of
  * the innermost ancestor that has moved. result.meta.id is the id of what was renamed, and
- * result.meta.size is the length of its old key or prefix. The file may have moved again or be
- * gone, so look it up and repeat, a limited number of times. The status is CAIRN_NOT_FOUND if there
- * is no note or the user may not read the new key, and CAIRN_KEY_TOO_LONG if the new key would be
- * too long. */
+ * result.meta.size is the length of its old key or prefix. If the move gave `ancestors`,
+ * result.meta.version is their number, and they follow the value_size bytes of the key, unaligned.
+ * The file may have moved again or be gone, so look it up and repeat, a limited number of times. The
+ * status is CAIRN_NOT_FOUND if there is no note or the user may not read the new key, and
+ * CAIRN_KEY_TOO_LONG if the new key would be too long. */
 
 /* Returns the id of the record that was read from this key; never 0. For the own record of a hard
  * link it returns meta->id, which may be 0. A derived id has bit 63 clear and bit 62 set. */

@@ -15,28 +15,28 @@ int kv_follow_read(struct operation *operation, struct store_replica *store, str
         return status;
     }
     size_t rest_size = key.size - note.from_size;
-    size_t size = FOLLOWED_HEAD_BYTES + note.to.size + rest_size;
+    size_t size = FOLLOWED_HEAD_BYTES + note.to.size + rest_size + note.ancestors.size;
     uint8_t *value = request_try_alloc(operation->request, size);
     if (!value) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a forwarding note");
     }
     put_u64(value, note.id);
     put_u16(value + 8, (uint16_t)note.from_size);
-    memcpy(value + FOLLOWED_HEAD_BYTES, note.to.data, note.to.size);
-    memcpy(value + FOLLOWED_HEAD_BYTES + note.to.size, key.data + note.from_size, rest_size);
+    put_u16(value + 10, (uint16_t)note.ancestors.size);
+    uint8_t *at = mempcpy(value + FOLLOWED_HEAD_BYTES, note.to.data, note.to.size);
+    at = mempcpy(at, key.data + note.from_size, rest_size);
+    memcpy(at, note.ancestors.data, note.ancestors.size);
     operation->record = (struct record){ .value = span_of(value, size) };
     return 0;
 }
 
 void kv_follow_hide(struct request *request, struct operation *operation)
 {
-    struct span value = operation->record.value;
+    struct span key = followed_key(operation->record.value);
     const char *text;
     /* The users may have changed since the request arrived, so identify the user again. */
-    if (request_is_judged(request) &&
-        (value.size <= FOLLOWED_HEAD_BYTES || request_judge_asker(request, &text) != 0 ||
-         !tickets_may_read(request, span_of(value.data + FOLLOWED_HEAD_BYTES,
-                                            value.size - FOLLOWED_HEAD_BYTES)))) {
+    if (request_is_judged(request) && (key.size == 0 || request_judge_asker(request, &text) != 0 ||
+                                       !tickets_may_read(request, key))) {
         operation->has_record = false;
         operation->status = ERR_NOT_FOUND;
     }

@@ -13,7 +13,8 @@
  *        8    8 timestamp of the log entry that wrote it
  *       16    2 size of the old key
  *       18    2 size of the new key
- *       20    … old key, new key
+ *       20    2 size of the ancestors
+ *       22    … old key, new key, the new key's ancestors (base/file_id.h)
  *
  * Invariants
  *   F1  A bucket has 1 to NOTES_PER_BUCKET notes, and no two for the same old key and token.
@@ -28,11 +29,11 @@
 #include "store/store_private.h"
 #include "store/store_range.h"
 
-enum { KIND_NOTES = 'N', BUCKET_KEY_BYTES = 3, NOTE_HEAD_BYTES = 20 };
+enum { KIND_NOTES = 'N', BUCKET_KEY_BYTES = 3, NOTE_HEAD_BYTES = 22 };
 
 struct note {
     uint64_t token, time;
-    struct span from, to;
+    struct span from, to, ancestors;
 };
 
 struct note_change {
@@ -72,8 +73,10 @@ static bool note_next(struct span *rest, struct note *out)
     out->time = reader_u64(&reader);
     size_t from_size = reader_u16(&reader);
     size_t to_size = reader_u16(&reader);
+    size_t ancestors_size = reader_u16(&reader);
     out->from = reader_span(&reader, from_size);
     out->to = reader_span(&reader, to_size);
+    out->ancestors = reader_span(&reader, ancestors_size);
     CHECK(!reader.bad); /* note_pack wrote it, and its checksum was verified */
     *rest = span_of(reader.at, reader.left);
     return true;
@@ -81,7 +84,7 @@ static bool note_next(struct span *rest, struct note *out)
 
 static size_t note_size(const struct note *note)
 {
-    return NOTE_HEAD_BYTES + note->from.size + note->to.size;
+    return NOTE_HEAD_BYTES + note->from.size + note->to.size + note->ancestors.size;
 }
 
 static uint8_t *note_pack(uint8_t *at, const struct note *note)
@@ -90,9 +93,10 @@ static uint8_t *note_pack(uint8_t *at, const struct note *note)
     put_u64(at + 8, note->time);
     put_u16(at + 16, (uint16_t)note->from.size);
     put_u16(at + 18, (uint16_t)note->to.size);
-    memcpy(at + NOTE_HEAD_BYTES, note->from.data, note->from.size);
-    memcpy(at + NOTE_HEAD_BYTES + note->from.size, note->to.data, note->to.size);
-    return at + note_size(note);
+    put_u16(at + 20, (uint16_t)note->ancestors.size);
+    at = mempcpy(at + NOTE_HEAD_BYTES, note->from.data, note->from.size);
+    at = mempcpy(at, note->to.data, note->to.size);
+    return mempcpy(at, note->ancestors.data, note->ancestors.size);
 }
 
 /* --- Reading */
@@ -109,7 +113,7 @@ static int find(struct store_replica *replica, struct span from, uint64_t id,
     int rc = bucket_read(replica, bucket_of(token, key_is_directory(from)), &notes, err);
     while (rc == 0 && note_next(&notes, &note)) {
         if (note.token == token && span_equal(note.from, from)) {
-            *out = (struct store_note){ id, from.size, note.to };
+            *out = (struct store_note){ id, from.size, note.to, note.ancestors };
             return 0;
         }
     }
@@ -267,7 +271,8 @@ static int plan_item(struct store_replica *replica, struct note_plan *plan,
     bool is_sound = batch_note_unpack(item, &given);
     CHECK(is_sound); /* batch_next has checked it */
     struct edit edit = {
-        .note = { file_id_token(given.from, given.id), time, given.from, given.to },
+        .note = { file_id_token(given.from, given.id), time, given.from, given.to,
+                  given.ancestors },
         .is_directory = item->kind == BATCH_DIRECTORY_NOTE,
     };
     int rc = plan_edit(replica, plan, &edit, err);

@@ -16,9 +16,10 @@ enum {
 #define NOTE_LIFETIME_US (10ull * 60 * 1000 * 1000)
 
 struct store_note {
-    uint64_t id;      /* of the file or directory that moved */
-    size_t from_size; /* its old key is this long a prefix of the key that was asked for */
-    struct span to;   /* its new key; borrowed like the value of store_state_get */
+    uint64_t id;           /* of the file or directory that moved */
+    size_t from_size;      /* its old key is this long a prefix of the key that was asked for */
+    struct span to;        /* its new key; borrowed like the value of store_state_get */
+    struct span ancestors; /* of `to` (base/file_id.h); borrowed too */
 };
 
 /* Finds the note that the file `id` (0: none) left at `key`, or else that of the innermost of the

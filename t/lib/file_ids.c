@@ -155,7 +155,7 @@ static int rename_file(const char *from, const char *to, uint64_t id)
 {
     struct cairn_request writes[] = { request_of(CAIRN_PUT, to, id),
                                       if_id(CAIRN_DELETE, from, id) };
-    struct cairn_move move = { id, from, to, strlen(from), strlen(to) };
+    struct cairn_move move = { id, from, to, strlen(from), strlen(to), NULL, 0 };
     return transact((struct cairn_transaction){
         .writes = writes, .write_count = 2, .moves = &move, .move_count = 1 });
 }
@@ -165,7 +165,7 @@ static int rename_directory(const char *from, const char *to, const char *intrud
 {
     static char keys[2 * FILES][NAME_BYTES];
     static struct cairn_request writes[2 * FILES];
-    struct cairn_move move = { id_of(from), from, to, strlen(from), strlen(to) };
+    struct cairn_move move = { id_of(from), from, to, strlen(from), strlen(to), NULL, 0 };
     struct cairn_scan_options options = {
         .prefix = from, .prefix_size = move.from_size, .meta_only = true, .references = true
     };
@@ -297,7 +297,7 @@ static void check_directory_notes(void)
     must(rename_directory("c/", "a/", NULL));
     is(create("a/b/h", others, 2), 0, "a directory that returns with its parent loses its note");
 
-    struct cairn_move move = { 21, "e/", "f/", 2, 2 };
+    struct cairn_move move = { 21, "e/", "f/", 2, 2, NULL, 0 };
     is(transact((struct cairn_transaction){
            .writes = writes, .write_count = 1, .moves = &move, .move_count = 1 }),
        CAIRN_USAGE, "the move of a directory needs a range");
@@ -419,12 +419,12 @@ static void check_users(struct cairn *weak, struct cairn *strong)
     is_text(follow("pub/d/", 42, NULL, 0), "ERR_NOT_FOUND", "nor the new name of a directory");
     is_text(follow("secret/f", 41, NULL, 0), "ERR_DENIED", "and may not ask about hidden keys");
     struct cairn_request write = request_of(CAIRN_PUT, "pub/g", 43);
-    struct cairn_move move = { 43, "pub/g", "secret/g", 5, 8 };
+    struct cairn_move move = { 43, "pub/g", "secret/g", 5, 8, NULL, 0 };
     struct cairn_transaction forging = {
         .writes = &write, .write_count = 1, .moves = &move, .move_count = 1
     };
     is(transact(forging), CAIRN_DENIED, "a note needs the right to write its new key");
-    move = (struct cairn_move){ 43, "secret/g", "pub/g", 8, 5 };
+    move = (struct cairn_move){ 43, "secret/g", "pub/g", 8, 5, NULL, 0 };
     is(transact(forging), CAIRN_DENIED, "and its old key");
     must(put("pub/g", 43));
     is(link_file("pub/g", "pub/h"), 0, "such a user may make a hard link");

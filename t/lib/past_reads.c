@@ -585,7 +585,7 @@ static void check_users(const char *endpoints, const char *root, const char *ann
     struct cairn_request writes[] = { request_of(CAIRN_PUT, "u/ann/moved", "s"),
                                       request_of(CAIRN_DELETE, "u/bob/secret", NULL) };
     struct cairn_move move = { 5, writes[1].key, writes[0].key, writes[1].key_size,
-                               writes[0].key_size };
+                               writes[0].key_size, NULL, 0 };
     struct cairn_outcome renamed;
     must(cairn_transact(cairn,
                         &(struct cairn_transaction){

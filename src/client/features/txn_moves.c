@@ -8,7 +8,7 @@
 /* Leaves a note at the old key, and removes the one that the file may have left at the new key. */
 static int pack_file(const struct batch_note *note, txn_moves_add *add, void *ctx)
 {
-    uint8_t room[BATCH_FILE_NOTE_HEAD_BYTES + LIMIT_KEY_BYTES];
+    uint8_t room[BATCH_FILE_NOTE_HEAD_BYTES + ANCESTORS_MAX * ANCESTOR_BYTES + LIMIT_KEY_BYTES];
     struct batch_item item = batch_note_pack(note, room);
     int status = add(ctx, &item);
     struct batch_note arrival = { .id = note->id, .from = note->to, .source = note->from };
@@ -81,6 +81,8 @@ static int pack_move(struct core *core, const struct cairn_transaction *transact
     struct batch_note note = { .id = move->id,
                                .from = span_of(move->from, move->from_size),
                                .to = span_of(move->to, move->to_size) };
+    size_t count = move->ancestor_count < ANCESTORS_MAX ? move->ancestor_count : ANCESTORS_MAX;
+    note.ancestors = span_of(move->ancestors, move->ancestors ? count * ANCESTOR_BYTES : 0);
     if (note.from.size > LIMIT_KEY_BYTES || note.to.size > LIMIT_KEY_BYTES) {
         return ERR_KEY_TOO_LONG;
     }

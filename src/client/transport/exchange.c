@@ -631,12 +631,15 @@ static int take_note(struct operation *operation)
     struct cairn_result *result =
         &operation->call->results[operation - operation->call->operations];
     uint8_t *value = (uint8_t *)(uintptr_t)result->value;
-    if (result->value_size <= FOLLOWED_HEAD_BYTES) {
+    struct span key = followed_key(span_of(value, result->value_size));
+    if (key.size == 0) {
         return ERR_PROTOCOL;
     }
-    result->meta = (struct cairn_meta){ .id = get_u64(value), .size = get_u16(value + 8) };
-    result->value_size -= FOLLOWED_HEAD_BYTES;
-    memmove(value, value + FOLLOWED_HEAD_BYTES, result->value_size);
+    result->meta = (struct cairn_meta){ .id = get_u64(value),
+                                        .size = get_u16(value + 8),
+                                        .version = get_u16(value + 10) / ANCESTOR_BYTES };
+    memmove(value, key.data, result->value_size - FOLLOWED_HEAD_BYTES);
+    result->value_size = key.size;
     return result->value_size > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG : 0;
 }
 

@@ -33,7 +33,7 @@ static void a_directory_leaves_its_note_in_every_partition(void **state)
         { .verb = CAIRN_PUT, .key = "b/file", .key_size = 6, .id = 9 },
         { .verb = CAIRN_PUT, .key = "elsewhere/", .key_size = 10, .id = 10 },
     };
-    struct cairn_move move = { 7, "a/", "b/", 2, 2 };
+    struct cairn_move move = { 7, "a/", "b/", 2, 2, NULL, 0 };
     struct cairn_transaction transaction = { .writes = writes,
                                              .write_count = 3,
                                              .ranges = ranges,
@@ -59,7 +59,7 @@ static void a_directory_leaves_its_note_in_every_partition(void **state)
 
     static struct cairn_move many[BATCH_DIRECTORY_NOTES_MAX + 1];
     for (size_t i = 0; i <= BATCH_DIRECTORY_NOTES_MAX; i++) {
-        many[i] = (struct cairn_move){ i + 1, "a/x/", "c/", 4, 2 };
+        many[i] = (struct cairn_move){ i + 1, "a/x/", "c/", 4, 2, NULL, 0 };
     }
     transaction.moves = many;
     transaction.move_count = BATCH_DIRECTORY_NOTES_MAX;

@@ -502,7 +502,7 @@ static void rename_theirs(struct world *world, const char *from, const char *to,
     int answer = UNANSWERED;
     assert_int_equal(cairn_call(world->other, &get, &read), 0);
     struct cairn_move move = { cairn_file_id(from, strlen(from), &read.meta), from, to,
-                               strlen(from), strlen(to) };
+                               strlen(from), strlen(to), NULL, 0 };
     struct cairn_request writes[] = {
         { .verb = CAIRN_PUT,
           .key = to,
