@@ -83,6 +83,7 @@ struct mount {
     /* The inodes that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
+        uint64_t retried_us; /* the last refusal whose retry has looked up a file */
         struct looked_up {
             uint64_t number, us, name_hash, parent;
             char name[MAPPING_NAME_MAX + 1];

@@ -55,6 +55,12 @@ static uint64_t walked_afresh_us(struct op *op, const struct inode *inode)
     return op_is_retry(op, 0) && us > op_refused_us(op, 0) ? us : op_refused_us(op, inode->turn);
 }
 
+bool op_has_used_retry(struct op *op, const struct inode *file)
+{
+    return !file->is_directory && op->started_us < file->uncached_until_us && op_is_retry(op, 0) &&
+           looked_up_us(op, file) > op_refused_us(op, 0);
+}
+
 /* Passes self->error on, or ESTALE if the kernel may have come by an outdated name. */
 static void check_name(struct op *op, int error)
 {
@@ -104,7 +110,9 @@ static void conclude(struct op *op, struct refresh *self, int error)
     uint64_t walked_us = is_missing && !inode->is_directory && !op_is_retry(op, 0)
                              ? op_refused_us(op, 0)
                              : op->started_us;
-    if (walked_us < inode->stale_until_us && (is_missing || (error == 0 && !file_is_open(inode)))) {
+    bool is_doubted =
+        is_missing ? !op_has_used_retry(op, inode) : error == 0 && !file_is_open(inode);
+    if (walked_us < inode->stale_until_us && is_doubted) {
         self->error = error;
         self->is_retry |= (inode->is_directory || !is_missing) && op_is_retry(op, inode->turn);
         check_name(op, 0);

@@ -291,6 +291,18 @@ static bool offer_stand_in(struct op *op, const struct inode *directory)
     return gave == CALLER_IS_BUSY || gave == CALLER_RENAMES;
 }
 
+/* The first file that a caller looks up after ESTALE is that of its retry. It gets no timeout, so
+ * that a request for it proves a lookup in the same call (op_has_used_retry). */
+static void note_retried_file(struct op *op, struct inode *file)
+{
+    struct last_lookup *own = own_lookups(op);
+    uint64_t refused_us = op_refused_us(op, 0);
+    if (own->retried_us != refused_us) {
+        own->retried_us = refused_us;
+        file->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    }
+}
+
 static void lookup_bind(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
@@ -325,6 +337,7 @@ static void lookup_bind(struct op *op, int error)
         op_expect_retry(op, inode->turn); /* its GETATTR must pass, even if the file is closed */
     } else if (op_is_retry(op, 0)) {
         inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
+        note_retried_file(op, inode);
     }
     lookup_reply(op, inode);
 }

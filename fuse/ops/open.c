@@ -11,6 +11,7 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
+#include "fuse/names/refresh.h"
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 #include "open_files.h"
@@ -150,13 +151,14 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     pid_t caller = fuse_req_ctx(request)->pid;
     struct repeat *repeat = find_repeat(mount, caller);
     struct open *self = OP_START(struct open, request, open_finish);
-    if (repeat == NULL && is_stale(&self->op, inode, inode->data)) {
+    self->is_repeated = repeat != NULL || ((file->flags & O_ACCMODE) == O_RDONLY &&
+                                           op_has_used_retry(&self->op, inode));
+    if (!self->is_repeated && is_stale(&self->op, inode, inode->data)) {
         repeat_open(request); /* an open through /proc has no name, and comes back the same */
         op_free(&self->op);
         return;
     }
     self->file = *file;
-    self->is_repeated = repeat != NULL;
     if (repeat != NULL) {
         repeat->refused_us = 0;
     }
