@@ -193,9 +193,9 @@ sub is_left_out {
 }
 
 # Returns true if a call may take effect in two steps: its open(2), and the rest. On one host, other
-# calls may come in between, as on a local disk, but no reader sees a half-replaced file. A file
-# created with O_EXCL exists, empty, for every host. An appender follows a file that any host
-# renames after the open.
+# calls may come in between, as on a local disk, but no reader sees a half-replaced file. A new file
+# exists, empty, on its own host, and with O_EXCL on every host. An appender follows a file that any
+# host renames after the open.
 sub may_rest {
     my ($act, @acts) = @_;
     my ($name, $path) = @{ $act->{call} };
@@ -209,7 +209,7 @@ sub orders {
     return [] unless @$left || @$begun;
     my @orders;
     for my $act (@$left) {
-        next if $act->{call}[0] eq 'read' && grep { $_->{call}[0] eq 'replace' && $_->{call}[1] eq $act->{call}[1] } @$begun;
+        next if $act->{call}[0] eq 'read' && grep { $_->{call}[0] eq 'replace' && !$_->{creates} && $_->{call}[1] eq $act->{call}[1] } @$begun;
         my @rest = grep { $_ != $act } @$left;
         push @orders, map { [$act, @$_] } orders(\@rest, $act->{may_rest} ? [@$begun, $act] : $begun);
     }
@@ -291,6 +291,7 @@ sub try_at_once {
         last if @{ $try->{acts} } == $size;
         my $act = { call => draw_call(\%at_once, 'a', 'b', 'd', 'd/a'), worker => $free[0][1], delay => rand 2 < 1 ? 0 : rand 0.001 };
         next if is_left_out($try->{start}, @{ $try->{acts} }, $act);
+        $act->{creates} = !grep { $_->[1] eq $act->{call}[1] } @{ $try->{start} };
         push @{ $try->{acts} }, $act;
         shift @free;
     }
