@@ -28,8 +28,8 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step);
 void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_attributes *set,
                      bool is_strict, op_step step);
 
-/* Whether the caller has reached the file by a lookup in its one retry after ESTALE. That lookup gave
- * the kernel no timeout, so the file had the name during this call, even if it is gone by now. */
+/* Whether the caller has reached the file by a lookup in its one retry after ESTALE. That lookup
+ * gave the kernel no timeout, so the file had the name during this call, even if it is gone now. */
 bool op_has_used_retry(struct op *op, const struct inode *file);
 
 #endif

@@ -1780,7 +1780,7 @@ void cairn_diff_close(struct cairn_diff *diff);
  * both keys, even if one lies outside the prefix. It never restores a lock.
  *
  * With `commit` or `by`, a key is a *conflict* if another change follows the first change that is
- * to be undone. */
+ * to be undone. A later change of a rename's key outside the prefix is always a conflict. */
 
 enum cairn_on_conflict {
     CAIRN_CONFLICT_FAIL,      /* change nothing */

@@ -16,8 +16,9 @@
  * none.
  *
  * I3  Going from SPENT to READY takes room for as much as was given back, beside a segment: so it
- * can't be spent again before much was freed, and writes don't flap. That room may lie inside the
- * store's file, which never shrinks. The new reserve then takes what the file system has left.
+ * normally can't be spent again before much was freed. That room may lie inside the store's file,
+ * which never shrinks. The new reserve then takes what the file system has left, and writes may
+ * pause again whenever the log has to wait for a freed segment.
  *
  * Room is what the file system says, and what the store's file holds beyond what is in use: deletes
  * make that, so they bring writes back on a disk where nothing else changes. The reserve's own
