@@ -72,6 +72,7 @@ struct mount {
         uint64_t refused_us;
     } repeats[REPEATS_MAX];
     unsigned repeat_next;
+    struct list spare_values; /* ops/spare_value.c */
     /* Threads that were told to look a name up again (op/op.c). */
     struct refusal {
         pid_t thread;

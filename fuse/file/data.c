@@ -262,6 +262,19 @@ void data_lose_name(struct data *data)
     inode_detach(&data->mount->inodes, data->inode);
 }
 
+int data_load_lost(struct data *data, struct cairn_result *result)
+{
+    CHECK(!data->is_loaded);
+    int error = buffer_take(&data->buffer, result);
+    if (error == 0) {
+        data->meta = result->meta;
+        data->base_version = result->meta.version;
+        data->base = (struct buffer_digest){ .size = data_size(data) };
+        data->is_loaded = true;
+    }
+    return error;
+}
+
 /* --- New files */
 
 void data_create(struct data *data, const struct creator *creator)

@@ -192,6 +192,8 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
 void data_note_version(struct data *data);
 /* The file is gone. The inode is detached, and readers keep what they have. */
 void data_lose_name(struct data *data);
+/* Loads a value that was read before the file was lost. Returns 0 or an errno. */
+int data_load_lost(struct data *data, struct cairn_result *result);
 /* A lock ends although its changes are not stored. They must not be merged into later versions. */
 void data_forbid_merge(struct data *data);
 /* Drops changes that cannot be stored. The descriptions that made them get ESTALE from now on. */

@@ -14,6 +14,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
+#include "spare_value.h"
 #include "stand_in.h"
 
 enum {
@@ -29,6 +30,7 @@ struct lookup {
     /* For the second of two hard links. */
     struct name *first; /* NULL unless it is read again; it holds its directory */
     bool is_renamed;
+    struct spare_fetch *spare; /* NULL unless the caller may be retrying an open */
 };
 
 static void lookup_finish(struct op *op)
@@ -37,6 +39,10 @@ static void lookup_finish(struct op *op)
     if (self->first != NULL) {
         inode_unref(&op->mount->inodes, self->first->directory);
         free(self->first);
+    }
+    if (self->spare != NULL) {
+        spare_fetch_clear(self->spare);
+        free(self->spare);
     }
 }
 
@@ -339,6 +345,9 @@ static void lookup_bind(struct op *op, int error)
         inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
         note_retried_file(op, inode);
     }
+    if (self->spare != NULL) {
+        spare_value_keep(op, self->spare, inode);
+    }
     lookup_reply(op, inode);
 }
 
@@ -383,10 +392,33 @@ static bool judge_second_link(struct lookup *self)
     return true;
 }
 
+/* Whether this may be the last lookup of an open that has used its one retry. */
+static bool may_retry_open(struct op *op)
+{
+    if (repeat_is_due(op->mount, op->thread)) {
+        return true;
+    }
+    if (!op_is_retry(op, 0) || own_lookups(op)->retried_us == op_refused_us(op, 0)) {
+        return false;
+    }
+    enum caller_gave gave = caller_gave(op->thread);
+    return gave == CALLER_OPENS_NAME || gave == CALLER_IS_HIDDEN || gave == CALLER_IS_BUSY;
+}
+
+/* Returns true if it waits. */
+static bool fetch_spare(struct lookup *self)
+{
+    if (self->spare == NULL && self->name.found.kind == RESOLVE_FILE && may_retry_open(&self->op)) {
+        self->spare = mem_zalloc(sizeof *self->spare);
+    }
+    return self->spare != NULL &&
+           spare_value_fetch(&self->op, self->spare, &self->name, lookup_again);
+}
+
 static void lookup_found(struct op *op, int error)
 {
     struct lookup *self = OP_STATE(struct lookup, op);
-    if (error == 0 && lookup_local(self)) {
+    if (error == 0 && (lookup_local(self) || fetch_spare(self))) {
         return;
     }
     struct inode *inode = error == 0 ? name_match(&self->name, op->mount) : NULL;

@@ -15,6 +15,7 @@
 #include "fuse/sys/notifier.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "spare_value.h"
 
 enum {
     REPEAT_WITHIN_US = 1000 * 1000,
@@ -57,7 +58,8 @@ struct open {
     struct fuse_file_info file;
     struct data *data;
     struct cairn_meta checked; /* the record by which the kernel has checked permissions */
-    bool is_repeated, has_abandoned;
+    bool is_repeated, has_abandoned, has_spare;
+    struct cairn_result spare;
     uint64_t pages_version; /* to be kept by the kernel; 0: none */
 };
 
@@ -65,6 +67,7 @@ static void open_finish(struct op *op)
 {
     op_end_retry(op);
     data_close(OP_STATE(struct open, op)->data);
+    cairn_result_free(&OP_STATE(struct open, op)->spare);
 }
 
 /* The version of the pages that this open can use, or 0. */
@@ -123,6 +126,9 @@ static void open_refreshed(struct op *op, int error)
         op_free(op);
         return;
     }
+    if (error == ESTALE && self->has_spare && !data->is_loaded && !has_other_rights) {
+        error = data_load_lost(data, &self->spare);
+    }
     if (error != 0 && !(error == ESTALE && data->is_loaded && !has_other_rights)) {
         op_fail(op, error == ESTALE ? ENOENT : error);
         return;
@@ -151,6 +157,7 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     pid_t caller = fuse_req_ctx(request)->pid;
     struct repeat *repeat = find_repeat(mount, caller);
     struct open *self = OP_START(struct open, request, open_finish);
+    self->has_spare = spare_value_take(&self->op, inode, &self->spare);
     self->is_repeated = repeat != NULL || ((file->flags & O_ACCMODE) == O_RDONLY &&
                                            op_has_used_retry(&self->op, inode));
     if (!self->is_repeated && is_stale(&self->op, inode, inode->data)) {

@@ -11,6 +11,7 @@
 #include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
 #include "file_lock.h"
+#include "spare_value.h"
 
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {
@@ -29,6 +30,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     file_access_separate_links(mount->cairn);
     mount->cache = cache_new(mount);
     list_init(&mount->revocations);
+    list_init(&mount->spare_values);
     data_pool_init(&mount->pool);
 }
 
@@ -48,6 +50,7 @@ void mount_tick(struct mount *mount)
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
     writeback_tick(mount, now_us);
+    spare_value_tick(mount, now_us);
 }
 
 void mount_keep_access(struct mount *mount)
