@@ -84,7 +84,8 @@ struct mount {
     /* The inodes that each thread has looked up last (lookup.c). */
     struct last_lookup {
         pid_t thread;
-        uint64_t retried_us; /* the last refusal whose retry has looked up a file */
+        /* The last refusal whose retry has looked up a file, and the name of that file. */
+        uint64_t retried_us, retried_file_hash;
         struct looked_up {
             uint64_t number, us, name_hash, parent;
             char name[MAPPING_NAME_MAX + 1];

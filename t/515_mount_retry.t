@@ -27,12 +27,13 @@ if ($remover == 0) {
 }
 
 my ($path, $found, @errors) = ($here->path('d/f'), 0);
-for my $round (1 .. 600) {
+for my $round (1 .. 1000) {
     Cairn::Mount::write_bytes("$path.new", 'x');
     stat "$path.new" or die "stat: $!";    # the kernel now caches the name
     rename "$path.new", $path or die "rename: $!";
-    my $is_there = $round % 2 ? open(my $file, '<', $path) : -e $path;
-    push @errors, "round $round: $!" if !$is_there && $! != ENOENT;
+    my $how      = ('<', 'stat', '+<', 'stat', '>>')[ $round % 5 ];
+    my $is_there = $how eq 'stat' ? -e $path : open(my $file, $how, $path);
+    push @errors, "round $round, $how: $!" if !$is_there && $! != ENOENT;
     $found++ if $is_there;
 }
 kill 'KILL', $remover;

@@ -297,15 +297,23 @@ static bool offer_stand_in(struct op *op, const struct inode *directory)
     return gave == CALLER_IS_BUSY || gave == CALLER_RENAMES;
 }
 
-/* The first file that a caller looks up after ESTALE is that of its retry. It gets no timeout, so
- * that a request for it proves a lookup in the same call (op_has_used_retry). */
-static void note_retried_file(struct op *op, struct inode *file)
+/* Whether the name may be the one at which the caller's retry after ESTALE ends. That is the name of
+ * the first file that it finds, apart from symbolic links. The kernel can look it up twice: to
+ * revalidate its dentry, and again if that led to another inode. */
+static bool is_retried_name(struct op *op, const struct name *name)
 {
-    struct last_lookup *own = own_lookups(op);
-    uint64_t refused_us = op_refused_us(op, 0);
-    if (own->retried_us != refused_us) {
-        own->retried_us = refused_us;
-        file->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    const struct last_lookup *own = own_lookups(op);
+    return op_is_retry(op, 0) &&
+           (own->retried_us != op_refused_us(op, 0) || own->retried_file_hash == hash_name(name));
+}
+
+/* The file gets no timeout, so a request for it proves a lookup in that call (op_has_used_retry). */
+static void note_retried_file(struct op *op, const struct name *name, struct inode *file)
+{
+    file->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    if (!S_ISLNK(file->type)) {
+        own_lookups(op)->retried_us = op_refused_us(op, 0);
+        own_lookups(op)->retried_file_hash = hash_name(name);
     }
 }
 
@@ -343,7 +351,9 @@ static void lookup_bind(struct op *op, int error)
         op_expect_retry(op, inode->turn); /* its GETATTR must pass, even if the file is closed */
     } else if (op_is_retry(op, 0)) {
         inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
-        note_retried_file(op, inode);
+    }
+    if (!inode->is_directory && is_retried_name(op, &self->name)) {
+        note_retried_file(op, &self->name, inode);
     }
     if (self->spare != NULL) {
         spare_value_keep(op, self->spare, inode);
@@ -393,12 +403,12 @@ static bool judge_second_link(struct lookup *self)
 }
 
 /* Whether this may be the last lookup of an open that has used its one retry. */
-static bool may_retry_open(struct op *op)
+static bool may_retry_open(struct op *op, const struct name *name)
 {
     if (repeat_is_due(op->mount, op->thread)) {
         return true;
     }
-    if (!op_is_retry(op, 0) || own_lookups(op)->retried_us == op_refused_us(op, 0)) {
+    if (!is_retried_name(op, name)) {
         return false;
     }
     enum caller_gave gave = caller_gave(op->thread);
@@ -408,11 +418,11 @@ static bool may_retry_open(struct op *op)
 /* Returns true if it waits. */
 static bool fetch_spare(struct lookup *self)
 {
-    if (self->spare == NULL && self->name.found.kind == RESOLVE_FILE && may_retry_open(&self->op)) {
+    const struct name *name = &self->name;
+    if (self->spare == NULL && name->found.kind == RESOLVE_FILE && may_retry_open(&self->op, name)) {
         self->spare = mem_zalloc(sizeof *self->spare);
     }
-    return self->spare != NULL &&
-           spare_value_fetch(&self->op, self->spare, &self->name, lookup_again);
+    return self->spare != NULL && spare_value_fetch(&self->op, self->spare, name, lookup_again);
 }
 
 static void lookup_found(struct op *op, int error)

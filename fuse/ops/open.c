@@ -158,8 +158,7 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
     struct repeat *repeat = find_repeat(mount, caller);
     struct open *self = OP_START(struct open, request, open_finish);
     self->has_spare = spare_value_take(&self->op, inode, &self->spare);
-    self->is_repeated = repeat != NULL || ((file->flags & O_ACCMODE) == O_RDONLY &&
-                                           op_has_used_retry(&self->op, inode));
+    self->is_repeated = repeat != NULL || op_has_used_retry(&self->op, inode);
     if (!self->is_repeated && is_stale(&self->op, inode, inode->data)) {
         repeat_open(request); /* an open through /proc has no name, and comes back the same */
         op_free(&self->op);
