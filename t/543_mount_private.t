@@ -1,11 +1,13 @@
 #!/usr/bin/perl
 # Two users create the same name at the same time, on one mount or on two. The later one gets the
 # file only if its owner and mode allow that, and private data never reaches another user's file.
+# The same check applies to descriptors that would continue in a file that has replaced theirs.
 # Also shows that another user's change clears a file's set-user-ID and set-group-ID bits.
 use strict;
 use warnings;
 use Test::More;
 use Fcntl;
+use IO::Handle;
 use POSIX ();
 use lib 't/lib';
 use Cairn::Cluster;
@@ -81,6 +83,38 @@ for my $options ('allow_other', 'allow_other,ac') {
             is(($cluster->cairn('get', "$top/$name"))[1], $expected, "the file holds $expected");
         }
     }
+
+    # Root opens the file as $root_way and the other user as $way. The other host then replaces it,
+    # and the last of them that can write does so.
+    my $follow = sub {
+        my ($name, $new_mode, $way, $root_way) = @_;
+        my ($here, $there) = map { $_->path($top, $name) } $m, $n;
+        write_bytes($there, 'old');
+        chmod 0666, $there or die $!;
+        my ($file, $root_file, $read);
+        as_other(sub { open $file, $way, $here }, $GROUP) or die $!;
+        open $root_file, $root_way, $here or die $! if $root_way;
+        write_bytes("$there.new", 'new');
+        chown 0, $GROUP, "$there.new" and chmod $new_mode, "$there.new" or die $!;
+        rename "$there.new", $there or die $!;
+        my $writer = $root_file // $file;
+        syswrite $writer, 'more';
+        my $error = error_of(sub { $writer->sync });
+        sysseek $file, 0, 0;
+        no warnings 'io';
+        sysread $file, $read, 100;
+        return ($error, read_bytes($there), $read // '');
+    };
+    my $count = 0;
+    for my $ways (['>'], ['>>'], ['+>'], ['+>>'], ['<', '>>']) {
+        my ($error, $stored, $read) = $follow->('replaced' . $count++, 0600, @$ways);
+        is("$error $stored", 'ESTALE new', "@$ways: a private successor is not written");
+        unlike($read, qr/new/, 'or read');
+        ($error, $stored) = $follow->('replaced' . $count++, 0666, @$ways);
+        is("$error $stored", $ways->[-1] =~ />>/ ? 'none newmore' : 'none more', 'an open one is');
+    }
+    is(($follow->('read-only', 0644, '>>'))[0], 'ESTALE', 'a writer needs write permission');
+    is(($follow->('readable3', 0644, '<', '>>'))[0], 'none', 'and a reader does not');
     $_->unmount for $m, $n;
 }
 

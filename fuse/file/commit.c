@@ -12,6 +12,8 @@
  *   edited       ESTALE if the bytes differ    ESTALE                       ESTALE
  *   replaced     replace it                    replace that file            create it, unless empty
  *
+ * Changes go to another file only if all who have theirs open may open that one too (opener.c).
+ *
  * A new file is put if absent, with the ids of its ancestors. If another client was first, a blank
  * file gives way, and otherwise the middle column applies. Both need permission to open the other
  * client's file (creator.c). rmdir leaves no note that would refuse the put, so the directory is
@@ -448,6 +450,8 @@ static void meet_successor(struct data *data, struct cairn_result *result)
     } else if ((data->is_created || data->is_late) && !data_may_join(data, &result->meta)) {
         data_refuse_creator(data, EACCES);
         task_end(data, EACCES);
+    } else if (!openers_may_follow(data, &result->meta)) {
+        refuse_bytes(data);
     } else {
         data->is_late |= data->is_created;
         data->is_new = false;

@@ -165,6 +165,7 @@ void data_close(struct data *data)
     leave_inode(data);
     buffer_clear(&data->buffer);
     changes_clear(&data->changes);
+    openers_clear_absent(data);
     inode_unref(&data->mount->inodes, data->inode);
     free(data);
 }
@@ -307,7 +308,8 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
 {
     struct stat file;
     mount_stat(data->mount, data->inode, theirs, &file);
-    return theirs->id == data->inode->id || creator_may_adopt(&data->creator, &file);
+    return theirs->id == data->inode->id ||
+           (creator_may_adopt(&data->creator, &file) && openers_may_follow(data, theirs));
 }
 
 void data_yield(struct data *data, const struct cairn_meta *theirs)
@@ -437,6 +439,9 @@ void task_end(struct data *data, int error)
     free(task->locate);
     free(task);
     data->task = NULL;
+    if (!data_is_dirty(data)) {
+        openers_clear_absent(data);
+    }
     if (data->inode->data == NULL && !data_is_changed(data)) {
         leave_inode(data); /* a stored draft is the file itself */
         data->inode->data = data;

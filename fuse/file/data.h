@@ -47,6 +47,10 @@ struct data {
     uint32_t page_readers;     /* readers that use the kernel's pages */
     pid_t author;              /* the thread that opened the draft */
 
+    /* opener.c */
+    struct opener *absent;
+    size_t absent_count;
+
     struct buffer_owner owner;
     struct buffer buffer;
     bool is_loaded;

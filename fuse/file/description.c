@@ -41,14 +41,17 @@ static void leave_data(struct description *description)
     bool is_writer = description->can_write || description->is_sharing;
     CHECK(is_writer ? data->writers > 0 : data->readers > 0);
     list_remove(&description->link);
+    if (description->is_used && data_is_dirty(data)) {
+        openers_note_absent(data, &description->opener);
+    }
     data->readers -= !is_writer;
     data->writers -= is_writer;
     data->page_readers -= description->has_pages;
     data_close(data);
 }
 
-struct description *description_open(struct data *data, struct fuse_file_info *file, pid_t opener,
-                                     bool has_pages)
+struct description *description_open(struct data *data, struct fuse_file_info *file,
+                                     const struct opener *opener, bool has_pages)
 {
     struct inode *inode = data->inode;
     struct description *description = mem_alloc(sizeof *description);
@@ -59,7 +62,8 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
         .has_pages = has_pages,
         .was_nameless = inode_is_nameless(inode),
         .opened_us = clock_now_us(),
-        .holders.opener = opener,
+        .opener = *opener,
+        .holders.opener = opener->process.thread,
     };
     /* The kernel has one size and one set of pages for all versions that are open. Kernels that
      * cannot map a file that bypasses them get pages wherever that is safe. */
@@ -73,7 +77,7 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
         description->is_direct = !DESCRIPTION(link)->can_read;
     }
     if (description->can_write) {
-        holders_note(&description->holders, opener);
+        holders_note(&description->holders, opener->process.thread);
     }
     if (description->can_read) {
         inode->pages_version = has_pages ? description_pages_version(data) : PAGES_MIXED;

@@ -4,6 +4,7 @@
 
 #include "data.h"
 #include "fuse/sys/holders.h"
+#include "opener.h"
 
 /* In inode->pages_version: the kernel may have pages of any version. 0 means that it has none. */
 enum { PAGES_MIXED = 1 };
@@ -22,7 +23,7 @@ struct description {
     bool is_closed;     /* no descriptor is left, but a mapping may be */
     bool has_seen_end;  /* its last read returned nothing */
     bool is_stale;      /* its changes were dropped, or its file has a successor */
-    uid_t opener_uid;
+    struct opener opener;
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
@@ -39,8 +40,8 @@ static inline struct description *description_of(const struct fuse_file_info *fi
 
 /* Fills in `file` for the reply to OPEN or CREATE. With `has_pages`, the kernel's pages must be of
  * description_pages_version. */
-struct description *description_open(struct data *data, struct fuse_file_info *file, pid_t opener,
-                                     bool has_pages);
+struct description *description_open(struct data *data, struct fuse_file_info *file,
+                                     const struct opener *opener, bool has_pages);
 void description_close(struct description *description);
 /* The description that this thread has just opened for writing, or NULL. The kernel asks for the
  * truncation of O_TRUNC without naming it. */

@@ -3,6 +3,7 @@
  * A file with unstored changes is described from memory, and attributes that are set go with its
  * commit. So tar's fchmod, fchown and futimens cost no request. */
 #include <errno.h>
+#include <fcntl.h>
 
 #include "fuse/file/description.h"
 #include "fuse/inode/meta.h"
@@ -243,6 +244,8 @@ static void set_size(struct op *op, int error)
         self->description = description;
         data_close(before);
     } else if (self->size == 0) {
+        struct opener caller = opener_of(op, O_WRONLY, self->inode, &self->inode->meta);
+        openers_note_absent(self->data, &caller);
         data_replace(self->data);
     }
     self->data->writer = op->uid;

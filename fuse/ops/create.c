@@ -42,9 +42,8 @@ static void create_reply(struct create *self, bool truncates)
     }
     struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
     mount_stat(op->mount, inode, &meta, &entry.attr);
-    struct description *description =
-        description_open(self->data, &self->file, self->creator.thread, false);
-    description->opener_uid = op->uid;
+    struct opener opener = opener_of(op, self->file.flags, inode, &meta);
+    struct description *description = description_open(self->data, &self->file, &opener, false);
     if (truncates) {
         self->data->writer = op->uid;
         description_truncate(description, true);

@@ -244,7 +244,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     description_begin_change(description);
     struct data *data = description->data;
     /* The kernel writes mapped pages in nobody's name. */
-    data->writer = file->writepage ? description->opener_uid : fuse_req_ctx(request)->uid;
+    data->writer = file->writepage ? description->opener.process.uid : fuse_req_ctx(request)->uid;
     /* A mapped page may hold bytes outside the locked range, so it is no patch. */
     struct data_write write = {
         .kind = file->writepage          ? DATA_EDITED

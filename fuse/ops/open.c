@@ -89,9 +89,8 @@ static void open_reply(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
     bool has_pages = self->pages_version != 0 && self->pages_version == usable_pages(self);
-    struct description *description =
-        description_open(self->data, &self->file, fuse_req_ctx(op->request)->pid, has_pages);
-    description->opener_uid = op->uid;
+    struct opener opener = opener_of(op, self->file.flags, self->data->inode, &self->checked);
+    struct description *description = description_open(self->data, &self->file, &opener, has_pages);
     if (fuse_reply_open(op->request, &self->file) != 0) {
         description_close(description);
     }

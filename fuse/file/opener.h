@@ -1,0 +1,31 @@
+/* Who has opened a file, for the permission check when it passes to a successor (opener.c). */
+#ifndef FUSE_OPENER_H
+#define FUSE_OPENER_H
+
+#include "creator.h"
+#include "fuse/op/op.h"
+
+struct data;
+
+struct opener {
+    struct creator process; /* `mode` is unused */
+    /* The rights by which the kernel has allowed the open. */
+    mode_t mode;
+    uid_t uid;
+    gid_t gid;
+};
+
+/* The caller of the operation, which has opened the file with this record. */
+struct opener opener_of(const struct op *op, int flags, const struct inode *inode,
+                        const struct cairn_meta *checked);
+
+/* The data has unstored changes by this opener, which has no description of it any more. */
+void openers_note_absent(struct data *data, const struct opener *opener);
+/* Those changes are stored or dropped. */
+void openers_clear_absent(struct data *data);
+
+/* Whether everybody who has the data's inode open, or has unstored changes in it, may pass to the
+ * file that has this record. */
+bool openers_may_follow(const struct data *data, const struct cairn_meta *successor);
+
+#endif
