@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that `open` finds a file that other hosts keep replacing, and reads a whole value. The
 # versions alternate between two modes, so the kernel's permission check does not carry over from one
-# to the next, and the kernel repeats a call only once.
+# to the next, and the kernel repeats a call only once. Some versions are symbolic links.
 #
 # ROUNDS=n sets the number of opens by each reader.
 use strict;
@@ -21,6 +21,11 @@ my %length_by_mode = (0600 => 10, 0644 => 20);
 
 sub replace {
     my ($path, $mode) = @_;
+    if (rand() < 0.25) {
+        symlink 'target', "$path.$$" or die "symlink: $!";
+        rename "$path.$$", $path or die "rename: $!";
+        return;
+    }
     sysopen(my $file, "$path.$$", O_WRONLY | O_CREAT, $mode) or die "create: $!";
     syswrite $file, 'x' x $length_by_mode{$mode};
     close $file             or die "close: $!";
@@ -39,6 +44,8 @@ sub start_replacing {
 
 umask 0;
 mkdir $here->path('d') or die "mkdir: $!";
+Cairn::Mount::write_bytes($here->path('d/target'), 'x' x $length_by_mode{0644});
+chmod 0644, $here->path('d/target') or die "chmod: $!";
 replace($here->path('d/f'), 0600);
 my @writers = map { start_replacing($_->path('d/f')) } @there, @there;
 

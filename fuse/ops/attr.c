@@ -11,6 +11,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
+#include "spare_value.h"
 #include "stand_in.h"
 
 enum { REFRESHES_MAX = 32 }; /* of a symbolic link that keeps being replaced */
@@ -146,6 +147,21 @@ static void readlink_reply(struct op *op, const void *value, size_t size)
     op_free(op);
 }
 
+/* The link is gone. The kernel walks the path again, unless the caller has used its retry. */
+static void readlink_lost(struct op *op)
+{
+    const struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
+    struct cairn_result spare;
+    bool is_last_try = repeat_is_due(op->mount, op->thread) || op_has_used_retry(op, inode);
+    if (is_last_try && spare_value_take(op, inode, &spare)) {
+        readlink_reply(op, spare.value != NULL ? spare.value : "", spare.value_size);
+        cairn_result_free(&spare);
+    } else {
+        op_expect_retry(op, inode->turn);
+        op_fail(op, ESTALE);
+    }
+}
+
 static void readlink_read(struct op *op, int error);
 
 static void readlink_answered(struct op *op, struct cairn_result *result)
@@ -157,7 +173,7 @@ static void readlink_answered(struct op *op, struct cairn_result *result)
                inode_is_file(&op->mount->inodes, self->refresh.inode, &result->meta)) {
         readlink_reply(op, result->value, result->value_size);
     } else if (self->refreshes++ == REFRESHES_MAX) {
-        op_fail(op, ESTALE);
+        readlink_lost(op);
     } else {
         op_refresh_inode(op, &self->refresh, readlink_read);
     }
@@ -169,8 +185,11 @@ static void readlink_read(struct op *op, int error)
     struct cache *cache = op->mount->cache;
     struct mapping_target target;
     error = error != 0 ? error : inode_key(&op->mount->inodes, inode, &target);
-    if (error != 0) {
-        op_fail(op, error == ENOENT ? ESTALE : error);
+    if (error == ENOENT || error == ESTALE) {
+        readlink_lost(op);
+        return;
+    }
+    if (op_failed(op, error)) {
         return;
     }
     const struct cairn_meta *cached = cache_record(cache, target.key, target.key_size);

@@ -125,7 +125,8 @@ static void open_refreshed(struct op *op, int error)
         op_free(op);
         return;
     }
-    if (error == ESTALE && self->has_spare && !data->is_loaded && !has_other_rights) {
+    if (error == ESTALE && self->has_spare && !data->is_loaded && !has_other_rights &&
+        meta_has_same_rights(&self->checked, &self->spare.meta)) {
         error = data_load_lost(data, &self->spare);
     }
     if (error != 0 && !(error == ESTALE && data->is_loaded && !has_other_rights)) {

@@ -6,11 +6,13 @@
  *
  * So the lookup of that retry also reads the value, and replies only when the name still leads to
  * the file that it has read. If this file is gone at OPEN too, the caller gets that value. The open
- * then counts as having happened just before the replacement, as it would on a disk. */
+ * then counts as having happened just before the replacement, as it would on a disk. A
+ * symbolic link on the way is read in the same manner. */
 #include "spare_value.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/mem.h"
 #include "fuse/inode/meta.h"
@@ -70,7 +72,8 @@ bool spare_value_fetch(struct op *op, struct spare_fetch *fetch, const struct na
                        op_step again)
 {
     const struct cairn_meta *record = name_record(name);
-    if (name->found.kind != RESOLVE_FILE || meta_type(record) != 0) {
+    if (name->found.kind != RESOLVE_FILE ||
+        (meta_type(record) != 0 && !S_ISLNK(meta_type(record)))) {
         return false;
     }
     if (name_is_link(name)) {
@@ -80,7 +83,8 @@ bool spare_value_fetch(struct op *op, struct spare_fetch *fetch, const struct na
         fetch->key_size = name->found.target.key_size;
         memcpy(fetch->key, name->found.target.key, fetch->key_size);
     }
-    if (fetch->id == cairn_file_id(fetch->key, fetch->key_size, record)) {
+    if (fetch->id == cairn_file_id(fetch->key, fetch->key_size, record) &&
+        meta_has_same_rights(&fetch->result.meta, record)) {
         return false;
     }
     spare_fetch_clear(fetch);
@@ -105,10 +109,10 @@ void spare_fetch_clear(struct spare_fetch *fetch)
 
 void spare_value_keep(struct op *op, struct spare_fetch *fetch, const struct inode *inode)
 {
+    release(find(op, inode));
     if (fetch->id == 0 || fetch->id != inode->id) {
         return;
     }
-    release(find(op, inode));
     struct spare_value *spare = mem_alloc(sizeof *spare);
     *spare = (struct spare_value){ .thread = op->thread,
                                    .number = inode->number,

@@ -19,7 +19,7 @@ struct spare_fetch {
 bool spare_value_fetch(struct op *op, struct spare_fetch *fetch, const struct name *name,
                        op_step again);
 void spare_fetch_clear(struct spare_fetch *fetch);
-/* Keeps what was read for the caller's OPEN of this inode. */
+/* Keeps what was read for the caller's OPEN or READLINK of this inode. */
 void spare_value_keep(struct op *op, struct spare_fetch *fetch, const struct inode *inode);
 
 /* Moves the caller's value for the inode to *out, or returns false. Free it with cairn_result_free. */
