@@ -6,8 +6,8 @@
  *
  * So the lookup of that retry also reads the value, and replies only when the name still leads to
  * the file that it has read. If this file is gone at OPEN too, the caller gets that value. The open
- * then counts as having happened just before the replacement, as it would on a disk. A
- * symbolic link on the way is read in the same manner. */
+ * then counts as having happened just before the replacement, as it would on a disk. A symbolic
+ * link on the way is read in the same manner. */
 #include "spare_value.h"
 
 #include <stdlib.h>
@@ -139,9 +139,9 @@ bool spare_value_take(struct op *op, const struct inode *inode, struct cairn_res
 
 void spare_value_tick(struct mount *mount, uint64_t now_us)
 {
-    while (!list_is_empty(&mount->spare_values)) {
-        struct spare_value *oldest =
-            container_of(mount->spare_values.next, struct spare_value, link);
+    LIST_FOR_SAFE(link, &mount->spare_values)
+    {
+        struct spare_value *oldest = container_of(link, struct spare_value, link);
         if (oldest->until_us > now_us) {
             mount_tick_at(mount, oldest->until_us);
             return;
