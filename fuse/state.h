@@ -69,7 +69,7 @@ struct mount {
     /* Threads whose open was refused, so that the kernel repeats it (open.c). */
     struct repeat {
         pid_t thread;
-        uint64_t refused_us;
+        uint64_t refused_us, until_us;
     } repeats[REPEATS_MAX];
     unsigned repeat_next;
     struct list spare_values; /* ops/spare_value.c */

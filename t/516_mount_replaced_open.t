@@ -3,12 +3,13 @@
 # versions alternate between two modes, so the kernel's permission check does not carry over from one
 # to the next, and the kernel repeats a call only once. Some versions are symbolic links.
 #
-# ROUNDS=n sets the number of opens by each reader.
+# ROUNDS=n sets the least number of opens in the first part.
 use strict;
 use warnings;
 use Test::More;
 use Fcntl;
 use POSIX ();
+use Time::HiRes qw(sleep);
 use Cairn::Cluster;
 use Cairn::Mount;
 
@@ -49,24 +50,57 @@ chmod 0644, $here->path('d/target') or die "chmod: $!";
 replace($here->path('d/f'), 0600);
 my @writers = map { start_replacing($_->path('d/f')) } @there, @there;
 
-my (%errors, %modes);
-my @flags = (O_RDONLY, O_RDONLY, O_RDWR);
-for my $round (1 .. $ENV{ROUNDS} // 2000) {
-    my $flags = $flags[ $round % @flags ];
-    my ($file, $bytes);
-    if (!sysopen($file, $here->path('d/f'), $flags) || !defined sysread $file, $bytes, 100) {
-        $errors{"flags $flags: $!"}++;
-        next;
+# Opens and reads the file until $is_done returns true. Returns the errors, and the modes seen.
+sub read_repeatedly {
+    my ($is_done) = @_;
+    my (%errors, %modes);
+    my @flags = (O_RDONLY, O_RDONLY, O_RDWR);
+    for (my $round = 0; !$is_done->($round, scalar keys %modes); $round++) {
+        my $flags = $flags[ $round % @flags ];
+        my ($file, $bytes);
+        if (!sysopen($file, $here->path('d/f'), $flags) || !defined sysread $file, $bytes, 100) {
+            $errors{"flags $flags: $!"}++;
+            next;
+        }
+        my $mode = (stat $file)[2] & 07777;
+        $modes{$mode}++;
+        $errors{ sprintf 'mode %o with %d bytes', $mode, length $bytes }++
+            if $bytes ne 'x' x $length_by_mode{$mode};
     }
-    my $mode = (stat $file)[2] & 07777;
-    $modes{$mode}++;
-    $errors{ sprintf 'mode %o with %d bytes', $mode, length $bytes }++
-        if $bytes ne 'x' x $length_by_mode{$mode};
+    return (join('; ', map { "$errors{$_} times: $_" } sort keys %errors), scalar keys %modes);
 }
+
+# Cached opens are fast, so all rounds can end before a writer on a busy machine has changed the mode.
+my $deadline = time + 60;
+my ($errors, $modes) =
+    read_repeatedly(sub { $_[0] >= ($ENV{ROUNDS} // 2000) && ($_[1] == 2 || time > $deadline) });
+is($errors, '', 'each open gets a whole version, with its own mode');
+is($modes,  2,  'and both modes were seen');
+
+# The mount expects a retry for one second, which must not include waits for the cluster.
+my ($parent, $is_stopping) = ($$, 0);
+local $SIG{USR1} = sub { $is_stopping = 1 };
+my @readers = map {
+    my $pid = fork // die "fork: $!";
+    if ($pid == 0) {
+        ($errors) = read_repeatedly(sub { $is_stopping || getppid != $parent });
+        print STDERR "# $errors\n" if $errors;
+        POSIX::_exit($errors ? 1 : 0);
+    }
+    $pid;
+} 1 .. 8;
+for (1 .. 3) {
+    sleep 0.3;
+    $cluster->pause(1);
+    sleep 1.2;
+    $cluster->resume(1);
+}
+sleep 0.3;
+kill 'USR1', @readers;
+is(scalar(grep { waitpid($_, 0) && $? == 0 } @readers), 8, 'also if the node pauses during opens');
+
 kill 'KILL', @writers;
 is(scalar(grep { waitpid($_, 0) && $? == POSIX::SIGKILL } @writers), 4, 'no writer has failed');
 
-is_deeply(\%errors, {}, 'each open gets a whole version, with its own mode') or diag explain \%errors;
-is(scalar keys %modes, 2, 'and both modes were seen');
 is($_->unmount, 0, 'a mount ends in order') for $here, @there;
 done_testing;

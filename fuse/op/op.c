@@ -29,7 +29,7 @@ enum {
     LOOK_AGAIN_US = 100 * 1000, /* whether an interrupted caller is being killed */
     ASKS_AGAIN_US = 200 * 1000, /* so soon after waiting in vain a caller is taken for impatient */
     IMPATIENT_PART = 5,
-    RETRY_US = 1000 * 1000,
+    SLOW_US = 100 * 1000, /* an operation that may have held up other callers noticeably */
     QUIET_US = 1000 * 1000, /* without a failure for so long, an answer ends an outage */
     /* A process that was killed may take so long to close a file: with a busy cluster, and with one that has
      * fallen silent. */
@@ -126,9 +126,33 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     return op;
 }
 
+static void prolong(const struct op *op, uint64_t refused_us, uint64_t *until_us)
+{
+    uint64_t now_us = clock_now_us();
+    if (op->started_us < *until_us && now_us < refused_us + op->mount->timeout_ms * 1000ull) {
+        *until_us = now_us + RETRY_US;
+    }
+}
+
+/* A retry may have waited for a slow operation: for its own, or for one that held a directory's lock.
+ * That time does not count, up to the mount's timeout. */
+static void prolong_retries(const struct op *op)
+{
+    struct mount *mount = op->mount;
+    for (size_t i = 0; i < REPEATS_MAX; i++) {
+        prolong(op, mount->repeats[i].refused_us, &mount->repeats[i].until_us);
+    }
+    for (size_t i = 0; i < REFUSALS_MAX; i++) {
+        prolong(op, mount->refusals[i].us, &mount->refusals[i].until_us);
+    }
+}
+
 void op_free(struct op *op)
 {
     CHECK(op->cancel == NULL && op->queue == NULL && op->wake_us == 0); /* I2 */
+    if (clock_now_us() > op->started_us + SLOW_US) {
+        prolong_retries(op);
+    }
     *op->link = op->next;
     if (op->next != NULL) {
         op->next->link = op->link;

@@ -93,6 +93,8 @@ void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, o
 /* Empties the queue. The steps run from the main loop, so the queue may be freed at once. */
 void op_queue_wake(struct op_queue *queue);
 
+enum { RETRY_US = 1000 * 1000 }; /* how long the mount expects a retry */
+
 /* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
  * the caller gets ESTALE for an inode under one name (inode->turn). op_is_retry tells whether it got
  * one within the last second, for that or, with `turn` 0, for anything. op_end_retry is for the

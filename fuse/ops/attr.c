@@ -152,8 +152,7 @@ static void readlink_lost(struct op *op)
 {
     const struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
     struct cairn_result spare;
-    bool is_last_try = repeat_is_due(op->mount, op->thread) || op_has_used_retry(op, inode);
-    if (is_last_try && spare_value_take(op, inode, &spare)) {
+    if (spare_value_take(op, inode, &spare)) {
         readlink_reply(op, spare.value != NULL ? spare.value : "", spare.value_size);
         cairn_result_free(&spare);
     } else {

@@ -89,7 +89,7 @@ static void getattr_reply(struct op *op, int error)
         return;
     }
     bool must_check = may_be_stale && self->description == NULL && !op_is_retry(op, inode->turn) &&
-                      !repeat_is_due(op->mount, op->thread) && !op_has_used_retry(op, inode);
+                      !repeat_is_due(op) && !op_has_used_retry(op, inode);
     enum caller_gave gave = must_check ? caller_gave(op->thread) : CALLER_GAVE_DESCRIPTOR;
     if (gave == CALLER_IS_BUSY) {
         op_sleep(op, CALLER_BUSY_US, getattr_reply);

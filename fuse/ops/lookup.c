@@ -18,7 +18,6 @@
 #include "stand_in.h"
 
 enum {
-    RETRY_WITHIN_US = 1000 * 1000,
     CALLER_BUSY_US = 300, /* until /proc is read again */
     DROP_WAIT_US = 100 * 1000,
 };
@@ -173,7 +172,7 @@ static bool needs_twin(const struct lookup *self, const struct inode *file)
  * unstored changes. So they keep the inode, and get no pages meanwhile (open.c). */
 static bool repeat_needs_twin(const struct op *op, const struct inode *file)
 {
-    return file->type == 0 && repeat_is_due(op->mount, op->thread) &&
+    return file->type == 0 && repeat_is_due(op) &&
            (!inode_is_newly_linked(&op->mount->inodes, file) || description_has_page_readers(file));
 }
 
@@ -197,7 +196,7 @@ static bool may_hold(struct lookup *self, const struct inode *directory)
     }
     /* A reply that was on its way may have renewed the expired name. */
     return op->started_us < directory->stale_until_us && !op_is_retry(op, 0) &&
-           !repeat_is_due(op->mount, op->thread);
+           !repeat_is_due(op);
 }
 
 /* If the kernel had a dentry for the name, the error only ends its revalidation, and the same LOOKUP
@@ -212,7 +211,7 @@ static void refuse(struct lookup *self, const struct inode *directory)
     if (op->thread == 0 && self->name.known == 0) {
         op_expect_retry(op, directory->turn); /* threads of another PID namespace share one slot */
     }
-    parent->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    parent->uncached_until_us = clock_now_us() + RETRY_US;
     revoke_attributes(op->mount, parent->number, parent->told_until_us);
     op_fail(op, ESTALE);
 }
@@ -310,7 +309,7 @@ static bool is_retried_name(struct op *op, const struct name *name)
 /* The file gets no timeout, so a request for it proves a lookup in that call (op_has_used_retry). */
 static void note_retried_file(struct op *op, const struct name *name, struct inode *file)
 {
-    file->uncached_until_us = clock_now_us() + RETRY_WITHIN_US;
+    file->uncached_until_us = clock_now_us() + RETRY_US;
     if (!S_ISLNK(file->type)) {
         own_lookups(op)->retried_us = op_refused_us(op, 0);
         own_lookups(op)->retried_file_hash = hash_name(name);
@@ -347,7 +346,7 @@ static void lookup_bind(struct op *op, int error)
         struct inode *original = inode_ref(inode);
         inode = inode_make_apart(&op->mount->inodes, original);
         inode_unref(&op->mount->inodes, original);
-    } else if (inode->type == 0 && repeat_is_due(op->mount, op->thread)) {
+    } else if (inode->type == 0 && repeat_is_due(op)) {
         op_expect_retry(op, inode->turn); /* its GETATTR must pass, even if the file is closed */
     } else if (op_is_retry(op, 0)) {
         inode->is_renamed = false; /* the kernel would not retry after a second ESTALE */
@@ -355,9 +354,7 @@ static void lookup_bind(struct op *op, int error)
     if (!inode->is_directory && is_retried_name(op, &self->name)) {
         note_retried_file(op, &self->name, inode);
     }
-    if (self->spare != NULL) {
-        spare_value_keep(op, self->spare, inode);
-    }
+    spare_value_keep(op, self->spare, inode);
     lookup_reply(op, inode);
 }
 
@@ -405,7 +402,7 @@ static bool judge_second_link(struct lookup *self)
 /* Whether this may be the last lookup of an open that has used its one retry. */
 static bool may_retry_open(struct op *op, const struct name *name)
 {
-    if (repeat_is_due(op->mount, op->thread)) {
+    if (repeat_is_due(op)) {
         return true;
     }
     if (!is_retried_name(op, name)) {

@@ -18,7 +18,6 @@
 #include "spare_value.h"
 
 enum {
-    REPEAT_WITHIN_US = 1000 * 1000,
     /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
      * pages with zeros up to the old one. */
     SIZE_UNSTABLE_US = 1000 * 1000,
@@ -26,13 +25,14 @@ enum {
 
 /* --- Opens that the kernel repeats */
 
-static struct repeat *find_repeat(const struct mount *mount, pid_t thread)
+static struct repeat *find_repeat(const struct op *op)
 {
+    struct mount *mount = op->mount;
     for (size_t i = 0; i < REPEATS_MAX && i < mount->repeat_next; i++) {
-        const struct repeat *repeat = &mount->repeats[i];
-        if (repeat->refused_us != 0 && repeat->thread == thread &&
-            clock_now_us() < repeat->refused_us + REPEAT_WITHIN_US) {
-            return (struct repeat *)repeat;
+        struct repeat *repeat = &mount->repeats[i];
+        if (repeat->refused_us != 0 && repeat->thread == op->thread &&
+            op->started_us < repeat->until_us) {
+            return repeat;
         }
     }
     return NULL;
@@ -41,14 +41,15 @@ static struct repeat *find_repeat(const struct mount *mount, pid_t thread)
 void repeat_open(fuse_req_t request)
 {
     struct mount *mount = mount_of(request);
+    uint64_t now_us = clock_now_us();
     mount->repeats[mount->repeat_next++ % REPEATS_MAX] =
-        (struct repeat){ fuse_req_ctx(request)->pid, clock_now_us() };
+        (struct repeat){ fuse_req_ctx(request)->pid, now_us, now_us + RETRY_US };
     fuse_reply_err(request, ESTALE);
 }
 
-bool repeat_is_due(const struct mount *mount, pid_t thread)
+bool repeat_is_due(const struct op *op)
 {
-    return find_repeat(mount, thread) != NULL;
+    return find_repeat(op) != NULL;
 }
 
 /* --- Open */
@@ -155,10 +156,10 @@ void ops_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file
         return;
     }
     pid_t caller = fuse_req_ctx(request)->pid;
-    struct repeat *repeat = find_repeat(mount, caller);
     struct open *self = OP_START(struct open, request, open_finish);
+    struct repeat *repeat = find_repeat(&self->op);
     self->has_spare = spare_value_take(&self->op, inode, &self->spare);
-    self->is_repeated = repeat != NULL || op_has_used_retry(&self->op, inode);
+    self->is_repeated = repeat != NULL || self->has_spare || op_has_used_retry(&self->op, inode);
     if (!self->is_repeated && is_stale(&self->op, inode, inode->data)) {
         repeat_open(request); /* an open through /proc has no name, and comes back the same */
         op_free(&self->op);

@@ -20,9 +20,9 @@ bool tmpfile_link(fuse_req_t request, struct inode *inode, fuse_ino_t parent, co
 
 /* Answers ESTALE, so that the kernel looks the name up again and repeats the open. */
 void repeat_open(fuse_req_t request);
-/* Whether the thread is repeating an open. Its lookup then gets an apart inode, which nobody else
+/* Whether the caller is repeating an open. Its lookup then gets an apart inode, which nobody else
  * has, so that the open cannot fail twice. */
-bool repeat_is_due(const struct mount *mount, pid_t thread);
+bool repeat_is_due(const struct op *op);
 
 /* --- open_files.c */
 

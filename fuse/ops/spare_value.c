@@ -19,16 +19,13 @@
 #include "fuse/names/op_request.h"
 #include "fuse/op/clock.h"
 
-enum {
-    KEPT_US = 1000 * 1000, /* as long as a refused open is remembered */
-    FETCHES_MAX = 64,      /* of a name that keeps being replaced */
-};
+enum { FETCHES_MAX = 64 }; /* of a name that keeps being replaced */
 
 struct spare_value {
     struct list link; /* in mount->spare_values, oldest first */
     pid_t thread;
-    uint64_t number; /* of the inode */
-    uint64_t until_us;
+    uint64_t number;   /* of the inode */
+    uint64_t until_us; /* a GETATTR that waits for the cluster may come before the OPEN */
     struct cairn_result result;
 };
 
@@ -107,20 +104,22 @@ void spare_fetch_clear(struct spare_fetch *fetch)
     fetch->id = 0;
 }
 
-void spare_value_keep(struct op *op, struct spare_fetch *fetch, const struct inode *inode)
+void spare_value_keep(struct op *op, struct spare_fetch *fetch, struct inode *inode)
 {
     release(find(op, inode));
-    if (fetch->id == 0 || fetch->id != inode->id) {
+    if (fetch == NULL || fetch->id == 0 || fetch->id != inode->id) {
         return;
     }
     struct spare_value *spare = mem_alloc(sizeof *spare);
     *spare = (struct spare_value){ .thread = op->thread,
                                    .number = inode->number,
-                                   .until_us = clock_now_us() + KEPT_US,
+                                   .until_us =
+                                       clock_now_us() + op->mount->timeout_ms * 1000ull + RETRY_US,
                                    .result = fetch->result };
     spare->result.value = cairn_result_take_value(&fetch->result);
     list_append(&op->mount->spare_values, &spare->link);
     mount_tick_at(op->mount, spare->until_us);
+    inode->uncached_until_us = spare->until_us;
 }
 
 /* --- The open */

@@ -19,8 +19,10 @@ struct spare_fetch {
 bool spare_value_fetch(struct op *op, struct spare_fetch *fetch, const struct name *name,
                        op_step again);
 void spare_fetch_clear(struct spare_fetch *fetch);
-/* Keeps what was read for the caller's OPEN or READLINK of this inode. */
-void spare_value_keep(struct op *op, struct spare_fetch *fetch, const struct inode *inode);
+/* For every lookup that finds an inode; `fetch` may be NULL. Replaces the caller's value for that
+ * inode by what was read. The kernel gets no timeout meanwhile, so a caller that has a value has
+ * found the inode in its present call. */
+void spare_value_keep(struct op *op, struct spare_fetch *fetch, struct inode *inode);
 
 /* Moves the caller's value for the inode to *out, or returns false. Free it with cairn_result_free. */
 bool spare_value_take(struct op *op, const struct inode *inode, struct cairn_result *out);
