@@ -117,8 +117,9 @@ static void open_refreshed(struct op *op, int error)
         return;
     }
     bool has_other_rights = data->is_late && !meta_has_same_rights(&self->checked, &data->meta);
+    bool is_lost = data->is_local && !data->is_loaded; /* removed on this host during the load */
     if (error == 0 &&
-        (has_other_rights || (!self->is_repeated && is_stale(op, data->inode, data)))) {
+        (has_other_rights || is_lost || (!self->is_repeated && is_stale(op, data->inode, data)))) {
         error = ESTALE;
     }
     if (error == ESTALE && !self->is_repeated) {
