@@ -23,6 +23,7 @@ while (<$seeds>) {
     passes("seed $1: $2", '--seed', $1) if /^(\d+) (.*)/;
 }
 
+passes('a repeated open meets a rename on its own host', '--seed', 1736, '--like', 63997);
 passes('the scripted races', '--seed', 99);
 
 my $out = passes('fixed seeds have no violation', '--first', 1000, '--seeds', $ENV{SIMFS_SEEDS} // 24);
