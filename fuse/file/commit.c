@@ -12,7 +12,7 @@
  *   edited       ESTALE if the bytes differ    ESTALE                       ESTALE
  *   replaced     replace it                    replace that file            create it, unless empty
  *
- * Changes go to another file only if all who have theirs open may open that one too (opener.c).
+ * Changes go to another file only if all processes that have this one open may open it (opener.c).
  *
  * A new file is put if absent, with the ids of its ancestors. If another client was first, a blank
  * file gives way, and otherwise the middle column applies. Both need permission to open the other

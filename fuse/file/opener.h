@@ -1,4 +1,4 @@
-/* Who has opened a file, for the permission check when it passes to a successor (opener.c). */
+/* The process that opened a file, for the permission check of that file's successor (opener.c). */
 #ifndef FUSE_OPENER_H
 #define FUSE_OPENER_H
 
@@ -24,8 +24,8 @@ void openers_note_absent(struct data *data, const struct opener *opener);
 /* Those changes are stored or dropped. */
 void openers_clear_absent(struct data *data);
 
-/* Whether everybody who has the data's inode open, or has unstored changes in it, may pass to the
- * file that has this record. */
+/* Whether all processes that have the data's inode open, or have unstored changes in it, may open
+ * the file that has this record. */
 bool openers_may_follow(const struct data *data, const struct cairn_meta *successor);
 
 #endif
