@@ -97,7 +97,7 @@ enum { RETRY_US = 1000 * 1000 }; /* how long the mount expects a retry */
 
 /* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
  * the caller gets ESTALE for an inode under one name (inode->turn). op_is_retry tells whether it got
- * one within the last second, for that or, with `turn` 0, for anything. op_end_retry is for the
+ * one within about RETRY_US, for that or, with `turn` 0, for anything. op_end_retry is for the
  * finish hook of a request that is the last one of its system call. */
 void op_expect_retry(struct op *op, uint64_t turn);
 bool op_is_retry(struct op *op, uint64_t turn);
