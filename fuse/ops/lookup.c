@@ -309,7 +309,10 @@ static bool is_retried_name(struct op *op, const struct name *name)
 /* The file gets no timeout, so a request for it proves a lookup in that call (op_has_used_retry). */
 static void note_retried_file(struct op *op, const struct name *name, struct inode *file)
 {
-    file->uncached_until_us = clock_now_us() + RETRY_US;
+    uint64_t until_us = clock_now_us() + RETRY_US;
+    if (file->uncached_until_us < until_us) { /* another caller's spare value may last longer */
+        file->uncached_until_us = until_us;
+    }
     if (!S_ISLNK(file->type)) {
         own_lookups(op)->retried_us = op_refused_us(op, 0);
         own_lookups(op)->retried_file_hash = hash_name(name);
