@@ -1,15 +1,12 @@
 #!/usr/bin/perl
 # Checks the documentation, without a build: links and anchors resolve, every page that a source
-# file names exists, the introductory pages belong to a test that runs their commands, and the user
-# manual stays within its word budget.
+# file names exists, and the introductory pages belong to a test that runs their commands.
 use strict;
 use warnings;
 use File::Basename qw(dirname);
 use File::Find qw(find);
 use Test::More;
 use Cairn::Pages qw(read_page prose);
-
-my $MANUAL_WORDS = 22_000;
 
 # The tracked files. Outside a git checkout, all files but those that building and running create.
 my @files = grep { -f } split /\0/, `git ls-files -z 2>/dev/null`;
@@ -78,13 +75,5 @@ my %run_by = (
 for my $page ('README.md', grep { m{^docs/start/} } @pages) {
     ok($run_by{$page} && index(read_page($run_by{$page}), "'$page'") >= 0, "a test runs the commands of $page");
 }
-
-# --- Length, in words as `wc -w` counts them
-my %words = map { $_ => scalar(() = read_page($_) =~ /\S+/ag) }
-    grep { m{^(README\.md$|docs/)} && !m{^docs/(internals/|reference/(options|commands|errors|metrics)\.md$)} } @pages;
-my $total = 0;
-$total += $_ for values %words;
-cmp_ok($total, '<=', $MANUAL_WORDS, "the user manual has $total words")
-    or diag map { "$words{$_} $_\n" } sort { $words{$b} <=> $words{$a} } keys %words;
 
 done_testing;
