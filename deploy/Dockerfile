@@ -1,6 +1,6 @@
 # An image with the node (cairnd) and the command line (cairn). Build it in the checkout's root:
 #
-#   docker build -t cairn:0.2.0 -f deploy/Dockerfile .
+#   docker build -t cairn:0.3.0 -f deploy/Dockerfile .
 #
 # t/lib/Cairn/Dockerfile.pm reads this file too, and refuses instructions that it does not know.
 

@@ -76,7 +76,7 @@ spec:
                   matchLabels: { app.kubernetes.io/name: cairn }
       containers:
         - name: cairn
-          image: cairn:0.2.0
+          image: cairn:0.3.0
           env:
             - name: CAIRN_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
