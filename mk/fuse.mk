@@ -18,3 +18,15 @@ $(BUILD)/t/file_ids_fake: t/lib/file_ids.c $(BUILD)/obj/t/lib/fake_cairn.o $(cal
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_CPPFLAGS) -DFAKE $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.c %.o %.a,$^) $(LIBS)
+
+# Preloaded into mounts by t/517_mount_kernel_pages.t.
+$(BUILD)/t/kernel_shim.so: $(BUILD)/obj/t/lib/kernel_shim.o
+	@mkdir -p $(@D)
+	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $<
+
+$(BUILD)/t/rename_by: $(BUILD)/obj/t/lib/rename_by.o
+	@mkdir -p $(@D)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $<
+
+MOUNT_TEST_PROGRAMS := $(BUILD)/t/kernel_shim.so $(BUILD)/t/rename_by
+TEST_PROGRAMS += $(MOUNT_TEST_PROGRAMS)

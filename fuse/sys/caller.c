@@ -57,37 +57,71 @@ bool caller_has_group(pid_t thread, gid_t group)
     }
 }
 
-/* --- The system call */
+/* --- The system call
+ *
+ * /proc shows the call's number in the caller's own ABI, and does not say which that is. A worker
+ * thread of io_uring shows the registers of the thread that started it. So a call is identified
+ * only if its number is listed here, and only for a 64-bit program. Every other caller counts as
+ * hidden, which makes the mount allow for any call. */
+
+struct call {
+    long number;
+    unsigned long given[4];
+};
+
+/* A 32-bit program's stack is below 4 GiB, and io_uring's workers show none. */
+static bool parse_call(const char *text, struct call *call)
+{
+    unsigned long long stack;
+    return sscanf(text, "%ld %lx %lx %lx %lx %*x %*x %llx", &call->number, &call->given[0],
+                  &call->given[1], &call->given[2], &call->given[3], &stack) == 6 &&
+           stack > UINT32_MAX;
+}
 
 /* Calls that accept a descriptor with an empty name have a flag for that. */
-static enum caller_gave judge(long call, const unsigned long given[])
+static enum caller_gave judge_flags(unsigned long flags)
 {
-    unsigned long flags = 0;
-    switch (call) {
-#ifdef SYS_open
+    return flags & AT_EMPTY_PATH ? CALLER_GAVE_DESCRIPTOR : CALLER_GAVE_NAME;
+}
+
+static enum caller_gave judge(const struct call *call)
+{
+    switch (call->number) {
+#ifdef SYS_open /* the calls that newer architectures have only in their *at form */
     case SYS_open:
+        return CALLER_OPENS_NAME;
+    case SYS_stat:
+    case SYS_lstat:
+    case SYS_access:
+        return CALLER_GAVE_NAME;
+    case SYS_rename:
+        return CALLER_RENAMES;
+    case SYS_creat:
+    case SYS_mkdir:
+    case SYS_mknod:
+    case SYS_link:
+    case SYS_symlink:
+    case SYS_readlink:
+    case SYS_unlink:
+    case SYS_rmdir:
+    case SYS_chmod:
+    case SYS_chown:
+    case SYS_lchown:
+    case SYS_utime:
+    case SYS_utimes:
+        return CALLER_DOES_OTHER;
 #endif
     case SYS_openat:
     case SYS_openat2:
     case SYS_execve:
         return CALLER_OPENS_NAME;
-#ifdef SYS_stat
-    case SYS_stat:
-    case SYS_lstat:
-    case SYS_access:
-#endif
     case SYS_faccessat:
-        break;
+        return CALLER_GAVE_NAME;
     case SYS_newfstatat:
     case SYS_faccessat2:
-        flags = given[3];
-        break;
+        return judge_flags(call->given[3]);
     case SYS_statx:
-        flags = given[2];
-        break;
-#ifdef SYS_rename
-    case SYS_rename:
-#endif
+        return judge_flags(call->given[2]);
 #ifdef SYS_renameat
     case SYS_renameat:
 #endif
@@ -96,7 +130,7 @@ static enum caller_gave judge(long call, const unsigned long given[])
     case SYS_truncate:
         return CALLER_TRUNCATES;
     case SYS_utimensat:
-        return given[1] == 0 ? CALLER_GAVE_DESCRIPTOR : CALLER_DOES_OTHER;
+        return call->given[1] == 0 ? CALLER_GAVE_DESCRIPTOR : CALLER_DOES_OTHER;
     case SYS_fstat:
     case SYS_fchdir:
     case SYS_fchmod:
@@ -106,22 +140,43 @@ static enum caller_gave judge(long call, const unsigned long given[])
     case SYS_fsetxattr:
     case SYS_fremovexattr:
         return CALLER_GAVE_DESCRIPTOR;
-    default:
+    case SYS_mkdirat:
+    case SYS_mknodat:
+    case SYS_linkat:
+    case SYS_symlinkat:
+    case SYS_readlinkat:
+    case SYS_unlinkat:
+    case SYS_fchmodat:
+    case SYS_fchownat:
+    case SYS_chdir:
+    case SYS_chroot:
+    case SYS_statfs:
+    case SYS_getxattr:
+    case SYS_lgetxattr:
+    case SYS_listxattr:
+    case SYS_llistxattr:
+    case SYS_setxattr:
+    case SYS_lsetxattr:
+    case SYS_removexattr:
+    case SYS_lremovexattr:
+    case SYS_inotify_add_watch:
+    case SYS_bind:
+    case SYS_connect:
+    case SYS_mount:
+    case SYS_umount2:
         return CALLER_DOES_OTHER;
+    default:
+        return CALLER_IS_HIDDEN;
     }
-    return flags & AT_EMPTY_PATH ? CALLER_GAVE_DESCRIPTOR : CALLER_GAVE_NAME;
 }
 
-enum caller_gave caller_call_gave(const char *call)
+enum caller_gave caller_call_gave(const char *text)
 {
-    unsigned long given[4] = { 0 };
-    long number;
-    if (strncmp(call, "running", 7) == 0) {
+    struct call call;
+    if (strncmp(text, "running", 7) == 0) {
         return CALLER_IS_BUSY;
     }
-    bool is_call = sscanf(call, "%ld %lx %lx %lx %lx", &number, &given[0], &given[1], &given[2],
-                          &given[3]) == 5;
-    return is_call ? judge(number, given) : CALLER_IS_HIDDEN;
+    return parse_call(text, &call) ? judge(&call) : CALLER_IS_HIDDEN;
 }
 
 enum caller_gave caller_gave(pid_t thread)
@@ -130,17 +185,16 @@ enum caller_gave caller_gave(pid_t thread)
     return caller_call_gave(proc_read(thread, "syscall", text, sizeof text));
 }
 
-bool caller_call_only_looks(const char *call)
+bool caller_call_only_looks(const char *text)
 {
-    unsigned long given[3];
-    long number;
-    if (sscanf(call, "%ld %lx %lx %lx", &number, &given[0], &given[1], &given[2]) != 4) {
+    struct call call;
+    if (!parse_call(text, &call)) {
         return false;
     }
-    switch (number) {
+    switch (call.number) {
 #ifdef SYS_open
     case SYS_open:
-        return !(given[1] & O_EXCL);
+        return !(call.given[1] & O_EXCL);
     case SYS_readlink:
 #endif
     case SYS_readlinkat:
@@ -148,9 +202,9 @@ bool caller_call_only_looks(const char *call)
     case SYS_chdir:
         return true;
     case SYS_openat:
-        return !(given[2] & O_EXCL); /* other new files are stored later */
+        return !(call.given[2] & O_EXCL); /* other new files are stored later */
     default:
-        return caller_call_gave(call) == CALLER_GAVE_NAME;
+        return judge(&call) == CALLER_GAVE_NAME;
     }
 }
 

@@ -21,18 +21,18 @@ enum caller_gave {
     CALLER_OPENS_NAME,
     CALLER_RENAMES,
     CALLER_TRUNCATES, /* by name, and not as part of an open */
-    CALLER_DOES_OTHER,
-    CALLER_IS_HIDDEN, /* /proc does not show the call */
+    CALLER_DOES_OTHER, /* by name, and certainly none of the above */
+    CALLER_IS_HIDDEN, /* /proc does not show the call, or it is not recognized: it may be any */
     CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */
 };
 enum caller_gave caller_gave(pid_t thread);
 /* The same from the text of /proc/TID/syscall. */
-enum caller_gave caller_call_gave(const char *call);
+enum caller_gave caller_call_gave(const char *text);
 
 /* Whether the system call certainly stores no new name before it returns. False if /proc does not
  * show the call, or not yet. */
 bool caller_only_looks(pid_t thread);
 /* The same from the text of /proc/TID/syscall. */
-bool caller_call_only_looks(const char *call);
+bool caller_call_only_looks(const char *text);
 
 #endif

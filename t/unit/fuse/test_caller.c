@@ -60,8 +60,8 @@ static void test_living_callers(void **state)
 static bool has_name(long number, unsigned long third, unsigned long fourth)
 {
     char text[256];
-    snprintf(text, sizeof text, "%ld 0x3 0x7ffd5b0 0x%lx 0x%lx 0x0 0x7f 0x7ffd5b0 0x7f90\n", number,
-             third, fourth);
+    snprintf(text, sizeof text, "%ld 0x3 0x7ffd5b0 0x%lx 0x%lx 0x0 0x7f 0x7ffd5b0c1000 0x7f90\n",
+             number, third, fourth);
     return caller_call_gave(text) == CALLER_GAVE_NAME;
 }
 
@@ -72,8 +72,6 @@ static void test_names_and_descriptors(void **state)
     assert_false(has_name(SYS_newfstatat, 0, AT_EMPTY_PATH));
     assert_true(has_name(SYS_statx, 0, AT_EMPTY_PATH));
     assert_false(has_name(SYS_statx, AT_EMPTY_PATH, 0));
-    assert_int_equal(caller_call_gave("257 0xffffff9c 0x7ffd5b0 0x0 0x0 0x0 0x7f 0x7f 0x7f\n"),
-                     SYS_openat == 257 ? CALLER_OPENS_NAME : CALLER_DOES_OTHER);
     assert_false(has_name(SYS_fstat, 0, 0));
     assert_false(has_name(SYS_read, 0, 0));
     assert_int_equal(caller_call_gave("running\n"), CALLER_IS_BUSY);
@@ -81,10 +79,31 @@ static void test_names_and_descriptors(void **state)
     assert_int_equal(caller_gave(0), CALLER_IS_HIDDEN);
 }
 
+static enum caller_gave gave_with_stack(long number, const char *stack)
+{
+    char text[256];
+    snprintf(text, sizeof text, "%ld 0x3 0x7f 0x0 0x0 0x0 0x0 %s 0x7f\n", number, stack);
+    return caller_call_gave(text);
+}
+
+static void test_only_known_calls_of_64_bit_programs_are_identified(void **state)
+{
+    const char *high = "0x7ffd5b0c1000";
+    assert_int_equal(gave_with_stack(SYS_openat, high), CALLER_OPENS_NAME);
+    assert_int_equal(gave_with_stack(SYS_renameat2, high), CALLER_RENAMES);
+    assert_int_equal(gave_with_stack(SYS_unlinkat, high), CALLER_DOES_OTHER);
+    assert_int_equal(gave_with_stack(SYS_io_uring_enter, high), CALLER_IS_HIDDEN);
+    assert_int_equal(gave_with_stack(9999, high), CALLER_IS_HIDDEN);
+    assert_int_equal(gave_with_stack(SYS_fstat, "0xffd5b0c0"), CALLER_IS_HIDDEN); /* 32 bits */
+    assert_int_equal(gave_with_stack(SYS_openat, "0x0"), CALLER_IS_HIDDEN);       /* io_uring */
+    assert_int_equal(caller_call_gave("-1 0x7ffd5b0c1000 0x7f\n"), CALLER_IS_HIDDEN);
+}
+
 static bool only_looks(long number, unsigned long third)
 {
     char text[256];
-    snprintf(text, sizeof text, "%ld 0x3 0x7ffd5b0 0x%lx 0x0 0x0 0x7f 0x7f 0x7f\n", number, third);
+    snprintf(text, sizeof text, "%ld 0x3 0x7ffd5b0 0x%lx 0x0 0x0 0x7f 0x7ffd5b0c1000 0x7f\n",
+             number, third);
     return caller_call_only_looks(text);
 }
 
@@ -104,6 +123,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names_and_descriptors),
+        cmocka_unit_test(test_only_known_calls_of_64_bit_programs_are_identified),
         cmocka_unit_test(test_calls_that_create),
         cmocka_unit_test(test_deadly_signals),
         cmocka_unit_test(test_others_end_nothing),

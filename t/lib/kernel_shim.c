@@ -1,0 +1,58 @@
+/* Preloaded into cairn-fuse (LD_PRELOAD), to force behaviour of the kernel that a test cannot
+ * otherwise choose. It sits between the mount and /dev/fuse, and reads these variables:
+ *
+ *   SHIM_NO_DIRECT_MMAP       if set, FUSE_INIT does not offer FUSE_DIRECT_IO_ALLOW_MMAP, as before
+ *                             Linux 6.6
+ *   SHIM_INVALIDATION_US      delays each invalidation of a file's pages
+ *   SHIM_GETATTR_US           delays each reply to GETATTR */
+#include <linux/fuse.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+/* FUSE_DIRECT_IO_ALLOW_MMAP, bit 36, in the second word of flags. */
+static const uint32_t allow_mmap = 1U << (36 - 32);
+
+static bool is_fuse_device(int fd)
+{
+    struct stat file;
+    return fstat(fd, &file) == 0 && S_ISCHR(file.st_mode) && file.st_rdev == makedev(10, 229);
+}
+
+static void delay_by(const char *variable)
+{
+    const char *text = getenv(variable);
+    if (text != NULL) {
+        usleep((useconds_t)strtoul(text, NULL, 10));
+    }
+}
+
+ssize_t read(int fd, void *buf, size_t nbytes)
+{
+    ssize_t size = syscall(SYS_read, fd, buf, nbytes);
+    struct fuse_in_header *header = buf;
+    if (size >= (ssize_t)(sizeof *header + sizeof(struct fuse_init_in)) && is_fuse_device(fd) &&
+        header->opcode == FUSE_INIT && getenv("SHIM_NO_DIRECT_MMAP") != NULL) {
+        ((struct fuse_init_in *)(header + 1))->flags2 &= ~allow_mmap;
+    }
+    return size;
+}
+
+ssize_t writev(int fd, const struct iovec *iovec, int count)
+{
+    if (count == 2 && is_fuse_device(fd)) {
+        const struct fuse_out_header *header = iovec[0].iov_base;
+        const struct fuse_notify_inval_inode_out *range = iovec[1].iov_base;
+        if (header->unique == 0 && header->error == FUSE_NOTIFY_INVAL_INODE && range->off >= 0) {
+            delay_by("SHIM_INVALIDATION_US");
+        } else if (header->unique != 0 && iovec[1].iov_len == sizeof(struct fuse_attr_out)) {
+            delay_by("SHIM_GETATTR_US");
+        }
+    }
+    return syscall(SYS_writev, fd, iovec, count);
+}
