@@ -206,16 +206,24 @@ static void write_reply(struct op *op, int error)
     op_free(op);
 }
 
+/* Whether the write has bypassed pages that readers use. A write that comes through the pages has
+ * updated them, and must never wait for their invalidation: the kernel can keep a page locked until
+ * the write has its reply, and the invalidation waits for that lock. */
+static bool outdates_pages(const struct description *description, bool is_page)
+{
+    return description->is_direct && !is_page &&
+           description_has_page_readers(description->data->inode);
+}
+
 static void write_stored(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
-    const struct inode *inode = self->data->inode;
     if (error != 0) {
         op_fail(op, error);
-    } else if (description_has_page_readers(inode) && !self->is_page) {
-        /* They may have read the old bytes again while the write was on its way. */
+    } else if (outdates_pages(self->description, self->is_page)) {
+        /* The readers may have read the old bytes again while the write was on its way. */
         op_wait(op, write_reply, OP_UNTIL_KILLED, NULL, NULL);
-        notifier_drop_pages(op->mount->notifier, inode->number, op_wake, op);
+        notifier_drop_pages(op->mount->notifier, self->data->inode->number, op_wake, op);
     } else {
         write_reply(op, 0);
     }
@@ -270,7 +278,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
         fuse_reply_err(request, error);
         return;
     }
-    if (error == 0 && !must_store && !description_has_page_readers(data->inode)) {
+    if (error == 0 && !must_store && !outdates_pages(description, file->writepage)) {
         fuse_reply_write(request, size);
         return;
     }

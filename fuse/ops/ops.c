@@ -18,8 +18,10 @@ static void ops_init(void *arg, struct fuse_conn_info *connection)
         ~(unsigned)(FUSE_CAP_WRITEBACK_CACHE | FUSE_CAP_AUTO_INVAL_DATA |
                     FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_SPLICE_READ |
                     FUSE_CAP_SPLICE_WRITE | FUSE_CAP_SPLICE_MOVE | FUSE_CAP_HANDLE_KILLPRIV);
-    /* Before 6.6, a direct write left other descriptors' pages as they were: `tail -f` got zeros. */
-    if (host_kernel_is_before(6, 6)) {
+    /* Before Linux 6.6, descriptors use the pages more often (file/description.c), and a direct write
+     * does not invalidate them. The kernel must then notice the new modification time. */
+    const struct mount *mount = arg;
+    if (!mount->maps_direct) {
         connection->want |= connection->capable & FUSE_CAP_AUTO_INVAL_DATA;
     }
     connection->want |= connection->capable &
