@@ -50,6 +50,27 @@ static void leave_data(struct description *description)
     data_close(data);
 }
 
+/* The kernel has one size and one set of pages for all versions that are open, so a description
+ * bypasses them unless it has a lease on them. Before Linux 6.6 that prevents shared mappings. There
+ * it bypasses them only if it cannot be mapped, if it appends, or if the file may get a draft. */
+static bool bypasses_pages(const struct description *description, const struct data *data)
+{
+    if (description->has_pages) {
+        return false;
+    }
+    if (data->mount->maps_direct || description->is_append || !description->can_read ||
+        data->inode->drafts != NULL) {
+        return true;
+    }
+    LIST_FOR(link, &data->descriptions)
+    {
+        if (!DESCRIPTION(link)->can_read && !DESCRIPTION(link)->is_append) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct description *description_open(struct data *data, struct fuse_file_info *file,
                                      const struct opener *opener, bool has_pages)
 {
@@ -65,17 +86,7 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
         .opener = *opener,
         .holders.opener = opener->process.thread,
     };
-    /* The kernel has one size and one set of pages for all versions that are open. Kernels that
-     * cannot map a file that bypasses them get pages wherever that is safe. */
-    description->is_direct = !has_pages && (data->mount->maps_direct || description->is_append ||
-                                            !description->can_read || inode->drafts != NULL);
-    LIST_FOR(link, &data->descriptions)
-    {
-        if (description->is_direct || has_pages) {
-            break;
-        }
-        description->is_direct = !DESCRIPTION(link)->can_read;
-    }
+    description->is_direct = bypasses_pages(description, data);
     if (description->can_write) {
         holders_note(&description->holders, opener->process.thread);
     }
