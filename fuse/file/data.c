@@ -223,10 +223,24 @@ struct cairn_meta data_show(struct data *data)
     return meta;
 }
 
+/* Whether task->other is longer than the data, and begins with all that readers can have seen of
+ * it. They never see unstored appends (ops/io.c). */
+static bool is_extension(const struct data *data)
+{
+    const struct buffer *old = &data->buffer, *next = &data->task->other;
+    return (data->changes.kind == DATA_CLEAN || data->changes.kind == DATA_APPENDED) &&
+           old->content == NULL && next->content == NULL && next->size > old->size &&
+           data->base.size <= old->size && data->mount->outage.began_us == 0 &&
+           (data->base.size == 0 || memcmp(old->bytes, next->bytes, data->base.size) == 0);
+}
+
 void data_adopt(struct data *data, uint64_t base_size)
 {
     struct task *task = data->task;
     bool had_bytes = data->is_loaded;
+    /* The kernel drops its pages when it learns of another size. An invalidation would make it
+     * ignore the reply that brings that size, and end a read at the old one. */
+    bool drops_pages = had_bytes && data->writers > 0 && !is_extension(data);
     buffer_clear(&data->buffer);
     data->buffer = task->other;
     task->other = (struct buffer){ .owner = &data->owner };
@@ -237,7 +251,7 @@ void data_adopt(struct data *data, uint64_t base_size)
     data->is_outdated = data->is_created = data->is_new = false;
     data->unknown_count = 0;
     if (had_bytes) {
-        description_note_changed(data->inode, data->writers > 0);
+        description_note_changed(data->inode, drops_pages);
     }
 }
 

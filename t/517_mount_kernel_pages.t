@@ -1,0 +1,106 @@
+#!/usr/bin/perl
+# Shows that the mount and the kernel's page cache work together on kernels before Linux 6.6, where
+# read-write descriptors use that cache, and when the kernel is slow to drop pages. The mounts run
+# under t/lib/kernel_shim.c, which forces both.
+use strict;
+use warnings;
+use Test::More;
+use Cwd qw(abs_path);
+use Fcntl;
+use IO::Handle;
+use POSIX qw(WNOHANG);
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Mount qw(read_bytes write_bytes);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my $other = Cairn::Mount->new(source => $cluster->endpoints);
+
+sub mount_with {
+    my $shim = abs_path($ENV{BUILD} // 'build') . '/t/kernel_shim.so';
+    return Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=100s',
+        launcher => [ 'env', "LD_PRELOAD=$shim", @_ ]);
+}
+
+sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
+
+# A reader uses the kernel's pages only under a cache lease, which a few reads acquire.
+sub cached_reader {
+    my ($path) = @_;
+    for (1 .. 5) {
+        read_bytes($path);
+        select undef, undef, undef, 0.05;
+    }
+    return opened($path, O_RDONLY);
+}
+
+# Runs the code in a child. A child that hangs in the kernel ignores SIGKILL until the connection is
+# aborted, which `umount -f` does.
+sub finishes {
+    my ($mount, $code) = @_;
+    my $pid = fork // die "fork: $!";
+    POSIX::_exit($code->() ? 0 : 1) if $pid == 0;
+    return $? == 0 if eval { wait_until('the child', sub { waitpid($pid, WNOHANG) == $pid }) };
+    system 'umount', '-f', $mount->root;
+    waitpid $pid, 0;
+    die 'a write hangs';
+}
+
+{
+    my $mount = mount_with('SHIM_NO_DIRECT_MMAP=1');
+
+    # The kernel locks a page that it has not read until the write has its reply.
+    for my $flags (O_RDWR, O_RDWR | O_SYNC, O_WRONLY) {
+        my $path = $mount->path("edited$flags");
+        write_bytes($other->path("edited$flags"), "hello\n");
+        my $reader = cached_reader($path);
+        ok(finishes($mount, sub { write_bytes($path, 'J', $flags) eq '1' }),
+            "a write in place beside a reader returns (flags $flags)");
+        sysread $reader, my $seen, 100;
+        is($seen, "Jello\n", 'and the reader sees it');
+        is(read_bytes($other->path("edited$flags")), "Jello\n", 'as does another host');
+    }
+
+    write_bytes($mount->path('log'), "one\n");
+    my $appender = opened($mount->path('log'), O_WRONLY | O_APPEND);
+    syswrite $appender, "two\n";
+    my $map = 'import mmap, sys; f = open(sys.argv[1]); '
+        . 'sys.stdout.buffer.write(mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ)[:])';
+    is(join('|', run_command([ 'python3', '-c', $map, $mount->path('log') ])), "0|one\ntwo\n|",
+        'a file can be mapped while another process appends to it');
+
+    my $reader = opened($mount->path('log'), O_RDONLY);
+    my $followed = '';
+    for my $round (1 .. 3) {
+        syswrite $appender, "here $round\n";
+        1 while sysread $reader, $followed, 4096, length $followed;
+        write_bytes($other->path('log'), "there $round\n", O_WRONLY | O_APPEND);
+    }
+    close $appender;
+    1 while sysread $reader, $followed, 4096, length $followed;
+    is($followed, read_bytes($other->path('log')), 'such a reader follows the appends of two hosts');
+    close $reader;
+    is($mount->unmount, 0, 'umount');
+}
+
+# An invalidation makes the kernel ignore the size in the reply to an earlier GETATTR. It would then
+# end the read at the old size, in the middle of a line.
+{
+    my $mount = mount_with('SHIM_INVALIDATION_US=15000', 'SHIM_GETATTR_US=30000');
+    write_bytes($other->path('merged'), "start\n");
+    my $reader = cached_reader($mount->path('merged'));
+    my $appender = opened($mount->path('merged'), O_WRONLY | O_APPEND);
+    my $followed = '';
+    for my $round (1 .. 5) {
+        syswrite $appender, "here $round\n";
+        1 while sysread $reader, $followed, 4096, length $followed;
+        is($followed, read_bytes($other->path('merged')), "a reader gets to the end in round $round");
+        write_bytes($other->path('merged'), "another host $round\n", O_WRONLY | O_APPEND);
+    }
+    close $_ for $reader, $appender;
+    is($mount->unmount, 0, 'umount');
+}
+
+is($other->unmount, 0, 'umount');
+done_testing;
