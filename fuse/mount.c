@@ -535,12 +535,32 @@ static void unmount(struct daemon *daemon)
     fuse_session_unmount(daemon->session);
 }
 
+/* Linux 5.14 added the inode to /proc/PID/fdinfo, by which sys/holders.c finds the last close.
+ * Debian's 6.1 is the oldest kernel that can expire a name without detaching it (sys/notifier.c). */
+static void warn_of_old_kernel(bool is_background)
+{
+    static const char names[] = "getcwd can fail, and file systems mounted inside it can be "
+                                "detached, when another host changes a directory";
+    static const char files[] = "; a file that several processes write can appear half written";
+    if (!host_kernel_is_before(6, 1)) {
+        return;
+    }
+    char text[320];
+    snprintf(text, sizeof text, "this mount needs Linux 6.1 or later. On this kernel, %s%s", names,
+             host_kernel_is_before(5, 14) ? files : "");
+    syslog(LOG_WARNING, "%s", text);
+    if (is_background) {
+        fprintf(stderr, "cairn-fuse: warning: %s\n", text);
+    }
+}
+
 static int serve(struct daemon *daemon)
 {
     int code = start(daemon);
     bool is_background = daemon->parent_fd >= 0;
     if (code == 0) {
         openlog("cairn-fuse", LOG_PID | (is_background ? 0 : LOG_PERROR), LOG_DAEMON);
+        warn_of_old_kernel(is_background);
         if (is_background) {
             detach();
         }

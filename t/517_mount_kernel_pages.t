@@ -102,5 +102,13 @@ sub finishes {
     is($mount->unmount, 0, 'umount');
 }
 
+# setarch makes uname report Linux 2.6.
+{
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints, launcher => [qw(setarch --uname-2.6)]);
+    is($mount->unmount, 0, 'a mount starts on an unsupported kernel');
+    like($mount->log_text, qr/needs Linux 6\.1 or later.*getcwd.*half written/, 'and names the missing guarantees');
+    unlike($other->log_text, qr/needs Linux/, 'which it does not on a supported one');
+}
+
 is($other->unmount, 0, 'umount');
 done_testing;

@@ -65,11 +65,6 @@ size_t host_describe(char *text, size_t capacity)
     return strlen(text);
 }
 
-bool host_kernel_is_before(unsigned major, unsigned minor)
-{
-    return major > 6 || (major == 6 && minor > 8);
-}
-
 /* --- spill.h. A simulated host has no disk. */
 
 void *spill_map(size_t size)
