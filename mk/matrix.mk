@@ -1,11 +1,12 @@
-# Builds and tests with other PostgreSQL versions, with clang, and for arm64. CI does not run this.
+# Builds and tests with other PostgreSQL versions, with clang, for arm64, and on Debian's kernels. CI
+# does not run this.
 # docs/internals/testing.md says what each part needs and shows.
 MATRIX_SEEDS ?= 12
 MATRIX_FIRST ?= 1000
 
 .PHONY: matrix
-matrix: ## run matrix-postgres, matrix-clang and matrix-arm64, and list those that failed
-	@failed=; for part in postgres clang arm64; do \
+matrix: ## run matrix-postgres, matrix-clang, matrix-arm64 and matrix-kernels, and list those that failed
+	@failed=; for part in postgres clang arm64 kernels; do \
 	  $(MAKE) --no-print-directory matrix-$$part || failed="$$failed matrix-$$part"; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
 
@@ -79,3 +80,21 @@ matrix-arm64-sim: matrix-arm64-build $(SIM_BINARY)
 
 matrix-arm64-data: matrix-arm64-build $(BUILD)/bin/cairnd $(BUILD)/bin/cairn
 	@BUILD=$(BUILD) OTHER_BUILD=$(ARM64_BUILD)/emulated prove -It/lib t/matrix/portable_data.t
+
+# --- The mount on Debian's kernels, in QEMU. On Debian 12, the default packages are its own Linux 6.1
+# and the 6.12 of Debian 13.
+KERNELS      ?= linux-image-amd64 linux-image-6.12-amd64
+KERNEL_TESTS ?= $(call numbered,500 505 506 507 509 517 518 541 544 545)
+
+$(BUILD)/kernels/%/vmlinuz:
+	@$(call matrix_require,busybox,busybox-static kmod xz-utils)
+	@echo "  UNPACK  $*"
+	@mk/kernel-vm.sh fetch $(@D) $*
+
+.PHONY: matrix-kernels
+matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## run the mount's main tests on Debian's kernels in QEMU (KERNELS, KERNEL_TESTS)
+	@$(call matrix_require,qemu-system-x86_64,qemu-system-x86)
+	@failed=; for kernel in $(KERNELS); do \
+	  mk/kernel-vm.sh run $(BUILD)/kernels/$$kernel \
+	    'BUILD=$(abspath $(BUILD)) prove -It/lib $(PROVE_FLAGS) $(KERNEL_TESTS)' || failed="$$failed $$kernel"; \
+	done; [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
