@@ -37,7 +37,7 @@ is(scalar affected_lines($_), 1, "finds $_") for 'n = flag ? p->n + 1 : 1;', 'f(
 is(scalar affected_lines($_), 0, "accepts $_") for 'n = count > 0 ? p->n + 1 : 1;', 'n = flag ? p->n : 0;';
 
 my @found;
-for my $file (glob '{src/*,fuse,pgext,bench}/*.[ch] src/*/*/*.[ch]') {
+for my $file (glob '{src/*,fuse,pgext,bench}/*.[ch] {src/*,fuse,pgext}/*/*.[ch]') {
     open my $in, '<', $file or die "$file: $!";
     push @found, map { "$file:$_" } affected_lines(do { local $/; <$in> });
 }

@@ -33,7 +33,10 @@ static bool trail_is_within(const struct trail *trail, struct span prefix)
 static void trail_extend(struct trail *trail, struct span key, bool is_series)
 {
     trail->at_us = clock_now_us();
-    trail->count = is_series ? trail->count + 1 : 1;
+    if (!is_series) {
+        trail->count = 0;
+    }
+    trail->count++;
     trail->size = key.size;
     memcpy(trail->key, key.data, key.size);
 }
