@@ -3,7 +3,6 @@
 # (tables) and proto/ (messages) contain only data.
 #
 # - fsformat/ has the formats that the mount shares with the command line.
-# - The HTTP gateway (door), fsformat/, fuse/ and pgext/ may include only cairn.h of the client library.
 # - The Raft core includes only base/, so that it stays a pure function.
 # - The log is above the Raft core because it uses the core's types (runs and starts).
 SEES_base    := tbl
@@ -28,6 +27,14 @@ SEES_fsformat := client base
 SEES_tools   := health fsformat client log cluster wire env base tbl proto
 SEES_fuse    := fsformat client base
 SEES_pgext   := client
+
+# The headers of the client library that the interfaces may include. The others are its
+# implementation. The mount's three extra headers have calls that only a file system needs. They are
+# kept out of cairn.h because that header can never change. These lists only shrink.
+CLIENT_HEADERS_door     := cairn.h
+CLIENT_HEADERS_fsformat := cairn.h
+CLIENT_HEADERS_pgext    := cairn.h
+CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h trouble.h
 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h

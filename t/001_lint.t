@@ -1,121 +1,95 @@
 #!/usr/bin/perl
-# Shows that the layers hold: a folder includes only itself and what stands to its right, each library has one owner, and no object
-# outside env/ (and the client's sockets, the programs) uses a clock, random numbers, threads, sockets or files. Reads the sources'
-# #include lines and the objects' undefined symbols (nm).
+# Checks the source tree against the rules of the architecture (t/lib/Cairn/Lint.pm). Each rule must
+# also reject a sample, so that a rule that can no longer fail is noticed.
 use strict;
 use warnings;
+use File::Basename qw(dirname);
+use File::Path qw(make_path);
+use File::Temp;
 use Test::More;
+use Cairn::Lint;
 
-my $build = $ENV{BUILD} // 'build';
+my $LAYERS = <<'END';
+SEES_base := tbl
+SEES_raft := base
+SEES_client := base
+SEES_node := base
+SEES_fuse := client base
+SEES_pgext := client
+CLIENT_HEADERS_fuse := cairn.h
+SIBLINGS_node/repair :=
+END
 
-# What each folder may include besides itself: the table that the build links by.
-my (%may, %siblings);
-open my $table, '<', 'mk/layers.mk' or die "mk/layers.mk: $!";
-while (<$table>) {
-    $may{ $1 eq 'fuse' || $1 eq 'pgext' ? $1 : "src/$1" } = [split ' ', $2] if /^SEES_(\w+)\s*:=(.*)/ && $1 ne 'proto';
-    $siblings{"src/$1"} = { map { $_ => 1 } split ' ', $2 } if m{^SIBLINGS_(\w+/\w+)\s*:=(.*)};
-}
-my @missing = grep { !$may{$_} } grep { !m{/tbl$} } glob 'src/*';
-is("@missing", '', 'mk/layers.mk names every folder');
-my %owner = (
-    'uv.h' => qr{^src/env/env_uv\w*\.[ch]$}, 'lmdb.h' => qr{^src/store/store\w*\.[ch]$}, 'nghttp2/nghttp2.h' => qr{^src/door/http2\w*\.c$},
-    'http_parser.h' => qr{^src/door/http1_head\.c$}, 'llhttp.h' => qr{^src/door/http1_head\.c$},
-    'openssl/ssl.h' => qr{^src/wire/tls\.c$},
+# A tree that keeps all rules.
+my %CLEAN = (
+    'mk/layers.mk'            => $LAYERS,
+    'src/node/repair/scrub.h' => qq{#include "base/err.h"\n#include "node/node.h"\n},
+    'fuse/state.h'            => qq{#include "client/cairn.h"\n},
 );
 
-my %ours = map { $_ => 1 } qw(tbl proto fuse pgext), map { m{^src/(.*)} ? $1 : () } keys %may;
+# For each rule: the files to add to that tree, and the messages that the rule must then give.
+my %SAMPLES = (
+    'mk/layers.mk names every layer' => [ { 'src/extra/a.h' => '' }, 'src/extra/a.h is in no layer' ],
+    'a layer includes only the layers that it may' => [
+        { 'src/raft/a.h' => qq{#include "base/err.h"\n#  include <node/node.h>\n},
+          'pgext/preload/b.h' => qq{#include "base/err.h"\n} },
+        'pgext/preload/b.h:1 includes base/err.h', 'src/raft/a.h:2 includes node/node.h' ],
+    'no include has a relative path' =>
+        [ { 'src/raft/a.h' => qq{#include "../node/node.h"\n} }, 'src/raft/a.h:1 includes ../node/node.h' ],
+    'an interface includes only its headers of the client library' =>
+        [ { 'fuse/ops/a.h' => qq{#include "client/core.h"\n} }, 'fuse/ops/a.h:1 includes client/core.h' ],
+    'each header that is allowed by name is still needed' =>
+        [ { 'fuse/state.h' => '' }, 'fuse does not include client/cairn.h' ],
+    'each library has one owner' =>
+        [ { 'src/raft/a.h' => "#include <lmdb.h>\n" }, 'src/raft/a.h:1 includes lmdb.h' ],
+    'mk/layers.mk names every subdirectory, and no other' => [
+        { 'src/node/extra/a.h' => '', 'mk/layers.mk' => "${LAYERS}SIBLINGS_node/gone :=\n" },
+        'src/node/extra is not named', 'src/node/gone does not exist' ],
+    'a subdirectory includes only the siblings that it may' => [
+        { 'src/node/repair/a.h' => qq{#include "node/monitor/reach.h"\n} },
+        'src/node/repair/a.h:1 includes node/monitor/reach.h' ],
+    'file names are unique' => [ { 'src/raft/state.h' => '' }, "src/raft/state.h has another file's name" ],
+    'no clock, random number, thread, socket or file outside env/' => [
+        { 'src/raft/a.c' => 'int __pread64_chk(void), rand(void); int f(void) { return __pread64_chk() + rand(); }' },
+        'src/raft/a.c uses pread', 'src/raft/a.c uses rand' ],
+    'the mount uses its host only through fuse/sys/' => [
+        { map { $_ => 'int getpid(void); int f(void) { return getpid(); }' } 'fuse/ops/a.c', 'fuse/sys/b.c' },
+        'fuse/ops/a.c uses getpid' ],
+    'no directory of the mount calls one above it' => [
+        { 'fuse/ops/a.c' => 'void low(void); void high(void) { low(); }',
+          'fuse/file/b.c' => 'void high(void); void low(void) { high(); }', 'fuse/extra/c.h' => '' },
+        'fuse/file/b.c uses high', 'fuse/extra/c.h is in a directory without a rank' ],
+    'no mutable globals' => [
+        { 'src/raft/a.c' => 'const int fixed = 1; int f(void) { static int count; return count++; }',
+          'fuse/ops/b.c' => 'int total = 1;' },
+        'fuse/ops/b.c has total', 'src/raft/a.c has count' ],
+);
 
-my @wrong;
-for my $folder (sort keys %may) {
-    my ($own) = $folder =~ m{([^/]+)$};
-    my %ok = map { $_ => 1 } $own, @{ $may{$folder} };
-    for my $file (glob "$folder/*.[ch] $folder/*/*.[ch]") {
-        open my $in, '<', $file or die "$file: $!";
-        while (<$in>) {
-            if (/^#include "([a-z]+)\/([^"]+)"/ && $ours{$1}) {
-                push @wrong, "$file:$. includes $1/$2" unless $ok{$1};
-                push @wrong, "$file:$. sees more than cairn.h" if $folder =~ m{^(fuse|pgext|src/door|src/fsformat)$} && $1 eq 'client' && $2 ne 'cairn.h';
-            } elsif (/^#include <([^>]+)>/ && $owner{$1} && $file !~ $owner{$1}) {
-                push @wrong, "$file:$. includes <$1>, which only files like $owner{$1} may";
-            }
-        }
+sub sample_tree {
+    my ($root, %files) = @_;
+    for my $file (keys %files) {
+        my $object = "$root/build/obj/" . $file =~ s/\.c$/.o/r;
+        make_path(dirname("$root/$file"), dirname($object));
+        open my $out, '>', "$root/$file" or die "$file: $!";
+        print $out $files{$file};
+        close $out or die "$file: $!";
+        system(qw(cc -w -c -o), $object, "$root/$file") == 0 or die "cannot compile $file" if $file =~ /\.c$/;
     }
+    return Cairn::Lint->new($root, "$root/build");
 }
-is("@wrong", '', 'every folder includes only what stands to its right') or diag join "\n", @wrong;
 
-my %subdirectories = map { m{(.*)/} ? ($1 => 1) : () } glob 'src/*/*/*.[ch]';
-is(join(' ', sort keys %subdirectories), join(' ', sort keys %siblings), 'mk/layers.mk names every subdirectory');
-my @across;
-for my $directory (sort keys %siblings) {
-    my (undef, $layer, $own) = split m{/}, $directory;
-    for my $file (glob "$directory/*.[ch]") {
-        open my $in, '<', $file or die "$file: $!";
-        while (<$in>) {
-            push @across, "$file:$. includes $1 by a relative path" if m{^#include "(\.\./[^"]+)"};
-            my ($header, $sibling) = m{^#include "$layer/((\w+)/[^"]+)"} or next;
-            next if $sibling eq $own || $siblings{$directory}{$sibling} || $siblings{$directory}{$header};
-            push @across, "$file:$. includes $layer/$header";
-        }
-    }
+my $project = Cairn::Lint->new('.', $ENV{BUILD} // 'build');
+cmp_ok(scalar $project->sources(qr/\.c$/), '>', 100, 'the sources are found');
+
+for my $name (sort keys %Cairn::Lint::RULES) {
+    my $rule = $Cairn::Lint::RULES{$name};
+    is(join("\n", $rule->($project)), '', $name);
+
+    my ($files, @expected) = @{ $SAMPLES{$name} // die "the rule \"$name\" has no sample" };
+    my $root = File::Temp->newdir;
+    # Compilers name a function's static variable count.0 or f.count.
+    my @found = map { s/ (?:f\.)?count(?:\.\d+)?$/ count/r } $rule->(sample_tree("$root", %CLEAN, %$files));
+    is_deeply(\@found, \@expected, '... and the rule rejects its sample');
 }
-is(scalar @across, 0, 'every subdirectory includes only the siblings that it may') or diag join "\n", @across;
-
-my %seen;
-my @twice = grep { m{([^/]+)$} && $seen{$1}++ } grep { !m{/(README\.md|Makefile)$} } split /\n/, `git ls-files 'src/*' 'fuse/*' 'pgext/*'`;
-is("@twice", '', 'file names are unique');
-
-# The outside world, by symbol. The store may know LMDB, which goes round env.
-my $outside = qr/^(?:clock_gettime|gettimeofday|time|rand|random|srand|getrandom|pthread_create|socket|connect|accept|bind|open|open64|openat|
-    fopen|fopen64|read|pread|pread64|write|pwrite|pwrite64|fsync|fdatasync|getenv|secure_getenv|usleep|sleep|nanosleep|epoll_wait|poll|select)$/x;
-my %allowed = ('src/client/transport/sockets.o' => 1, 'src/client/transport/credentials.o' => 1, 'src/client/transport/token_file.o' => 1, 'src/client/transport/resolver.o' => 1, 'src/base/check.o' => 1);
-my @reach;
-for my $folder (grep { !/^(env|daemon|tools)$/ } map { m{^src/(.*)} } keys %may) {
-    for my $object (glob "$build/obj/src/$folder/*.o $build/obj/src/$folder/*/*.o") {
-        (my $name = $object) =~ s{^\Q$build/obj/\E}{};
-        next if $allowed{$name};
-        for (split /\n/, `nm -u $object`) {
-            s/^\s*U\s+//;
-            s/\@.*//;
-            push @reach, "$name uses $_" if $_ =~ $outside;
-        }
-    }
-}
-is("@reach", '', 'no clock, random, thread, socket or file outside env/') or diag join "\n", @reach;
-
-# The mount reaches its host only through fuse/sys/, which the simulator replaces. The files directly in fuse/ are the process.
-my @mount_objects = grep { -e } map { s{(.*)\.c$}{$build/obj/$1.o}r } grep { !m{^fuse/sys/} } glob 'fuse/*/*.c';
-my $host = qr/^(?:pthread_\w+|arc4random\w*|v?syslog|v?f?printf|f?puts|perror|getpid|gete?[ug]id|gethostname|uname|sysconf|sysinfo|kill|eventfd|
-    close|opendir|readlink|[fl]?stat|statx|mkstemp|ftruncate|unlink|mmap|syscall|fuse_session_\w+|fuse_lowlevel_notify_\w+)$/x;
-my @bypass;
-for my $object (@mount_objects) {
-    my @symbols = map { s/^\s*U\s+(?:__)?(\w+?)(?:64)?(?:_chk)?(?:\@.*)?$/$1/r } split /\n/, `nm -u $object`;
-    push @bypass, map { "$object uses $_" } grep { $_ =~ $outside || $_ =~ $host } @symbols;
-}
-is("@bypass", '', 'the mount uses its host only through fuse/sys/') or diag join "\n", @bypass;
-
-# Each directory of the mount calls only those below it.
-my @mount_layers = qw(sys op inode names lock file ops past);
-my (%defined_in, @upwards);
-for my $level (reverse 0 .. $#mount_layers) {
-    for my $object (grep { -e } map { s{(.*)\.c$}{$build/obj/$1.o}r } glob "fuse/$mount_layers[$level]/*.c") {
-        for (`nm -g $object`) {
-            my ($kind, $symbol) = /(\w) (\w+)$/ or next;
-            $defined_in{$symbol} = $level if $kind ne 'U';
-            push @upwards, "$object uses $symbol" if $kind eq 'U' && ($defined_in{$symbol} // 0) > $level;
-        }
-    }
-}
-is("@upwards", '', 'no directory of the mount calls one above it') or diag join "\n", @upwards;
-
-# Mutable globals: symbols in writable sections. Constants that hold addresses lie in .data.rel.ro, which is not writable once loaded.
-my @globals;
-for my $object (@mount_objects, grep { !m{/src/(daemon|tools)/} } glob "$build/obj/src/*/*.o $build/obj/src/*/*/*.o") {
-    (my $name = $object) =~ s{^\Q$build/obj/\E}{};
-    for (split /\n/, `objdump -t $object`) {
-        my ($section, $symbol) = /^\S+ .{7} (\.data\S*|\.bss\S*|\*COM\*)\t\S+\s+(\S+)$/ or next;
-        push @globals, "$name: $symbol" unless $section =~ /^\.data\.rel\.ro/ || $symbol =~ /^\.(data|bss)|^__(asan|ubsan|odr)/;
-    }
-}
-is("@globals", '', 'no mutable globals') or diag join "\n", @globals;
 
 done_testing;
