@@ -33,6 +33,7 @@ case $("${PG_CONFIG:-pg_config}" --bindir 2>/dev/null || true) in
 /usr/lib/postgresql/*/bin)
     major=$("${PG_CONFIG:-pg_config}" --bindir | cut -d/ -f5)
     packages="$packages postgresql-$major postgresql-server-dev-$major"
+    [ "${1:-}" = monitoring ] && packages="$packages postgresql-$major-pgaudit"
     ;;
 '') packages="$packages postgresql postgresql-server-dev-all" ;;
 esac

@@ -244,6 +244,15 @@ static inline bool compat_returns_old(const Query *query)
 #define COMPAT_RUN_ARGUMENTS query, direction, count, is_once
 #endif
 
+/* The same for ExecutorCheckPerms_hook. */
+#if PG_VERSION_NUM >= 160000
+#define COMPAT_CHECK_PARAMETERS List *tables, List *permissions, bool raises_error
+#define COMPAT_CHECK_ARGUMENTS tables, permissions, raises_error
+#else
+#define COMPAT_CHECK_PARAMETERS List *tables, bool raises_error
+#define COMPAT_CHECK_ARGUMENTS tables, raises_error
+#endif
+
 static inline void compat_run_to_end(QueryDesc *query)
 {
 #if PG_VERSION_NUM >= 180000

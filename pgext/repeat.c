@@ -12,7 +12,8 @@
  * The rollback undoes what triggers and functions did to local tables and through postgres_fdw.
  * Each attempt has an executor of its own, because an executor cannot outlive its subtransaction.
  * Most statements change nothing except their rows. Their first attempt needs no subtransaction,
- * and uses the executor that PostgreSQL has started.
+ * and uses the executor that PostgreSQL has started. attempt_view.c describes what other extensions
+ * see of the attempts.
  *
  * A statement that writes many rows could meet a new conflict in every attempt. So recompute.c first
  * tries to replace only the writes of the rows that have changed.
@@ -22,6 +23,7 @@
  *     transactions already. */
 #include "cairn_fdw.h"
 #include "repeat.h"
+#include "attempt_view.h"
 #include "connection.h"
 #include "fdw_commit.h"
 #include "read_set.h"
@@ -217,17 +219,18 @@ static bool commit(struct repeat *repeat)
 
 static void execute(struct repeat *repeat, Snapshot snapshot)
 {
-    const QueryDesc *original = repeat->query;
+    QueryDesc *original = repeat->query;
     QueryDesc *query;
 
     PushActiveSnapshot(snapshot);
-    query =
-        CreateQueryDesc(original->plannedstmt, original->sourceText, GetActiveSnapshot(),
-                        InvalidSnapshot, repeat->receiver, original->params, original->queryEnv, 0);
-    ExecutorStart(query, 0);
+    query = CreateQueryDesc(original->plannedstmt, original->sourceText, GetActiveSnapshot(),
+                            InvalidSnapshot, repeat->receiver, original->params, original->queryEnv,
+                            original->instrument_options);
+    attempt_view_start(query);
     compat_run_to_end(query);
     note_run(repeat, query);
     ExecutorFinish(query);
+    attempt_view_copy_counts(query, original);
     ExecutorEnd(query);
     FreeQueryDesc(query);
     PopActiveSnapshot();
@@ -282,34 +285,43 @@ static void run_next(COMPAT_RUN_PARAMETERS)
     }
 }
 
+static void attempt_until_committed(struct repeat *repeat, bool is_committed)
+{
+    while (!is_committed) {
+        is_committed = attempt_in_subtransaction(repeat, GetTransactionSnapshot());
+    }
+    repeat->query->estate->es_processed = repeat->processed - repeat->commits.missed;
+}
+
+static void run_all_attempts(void *arg)
+{
+    struct repeat *repeat = arg;
+
+    attempt_until_committed(repeat, attempt_in_subtransaction(repeat, repeat->query->snapshot));
+}
+
 static void run_and_commit(COMPAT_RUN_PARAMETERS)
 {
     MemoryContext old = MemoryContextSwitchTo(query->estate->es_query_cxt);
     struct repeat repeat = { .query = query };
     DestReceiver *receiver = query->dest;
-    bool is_committed;
 
     hold_rows(&repeat);
     if (statement.has_effects) {
         query->estate->es_auxmodifytables = NIL; /* or ExecutorFinish would run the WITH queries */
         ExecutorFinish(query);
-        if (next_run != NULL) { /* pg_stat_statements and auto_explain see the attempt instead */
-            query->totaltime = NULL;
-        }
-        is_committed = attempt_in_subtransaction(&repeat, query->snapshot);
+        query->dest = None_Receiver;
+        attempt_view_substitute(query, run_all_attempts, &repeat);
+        run_next(COMPAT_RUN_ARGUMENTS);
     } else {
         query->dest = repeat.receiver;
         statement.commits_first = true;
         run_next(COMPAT_RUN_ARGUMENTS);
         ExecutorFinish(query);
-        query->dest = receiver;
         note_run(&repeat, query);
-        is_committed = commit(&repeat);
+        attempt_until_committed(&repeat, commit(&repeat));
     }
-    while (!is_committed) {
-        is_committed = attempt_in_subtransaction(&repeat, GetTransactionSnapshot());
-    }
-    query->estate->es_processed = repeat.processed - repeat.commits.missed;
+    query->dest = receiver;
     if (repeat.rows != NULL) {
         send_rows(&repeat, receiver);
         tuplestore_end(repeat.rows);

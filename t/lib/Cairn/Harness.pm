@@ -19,6 +19,7 @@ my @ALLOWED = (
     # Optional tools, which are too large for `make deps`.
     [qr/710_/,     qr/^promtool is not installed/,  sub { !succeeds('command -v promtool') }],
     [qr/922_/,     qr/^prometheus is not installed/, sub { !succeeds('command -v prometheus') }],
+    [qr/642_/,     qr/^pgaudit is not installed/,   sub { !succeeds('test -e "$(pg_config --pkglibdir)/pgaudit.so"') }],
     [qr/7[46]0_/,  qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
     [qr/90[56]_/, qr/^debhelper is not installed/, sub { !succeeds('command -v dh') }],
 
