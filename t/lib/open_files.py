@@ -8,6 +8,7 @@ import errno
 import fcntl
 import mmap
 import os
+import re
 import subprocess
 import sys
 import time
@@ -289,6 +290,9 @@ def mapped_at_exit(m, n):
         ctypes.memset(address, ord("A"), size)
         os._exit(0)
     os.waitpid(child, 0)
+    # Older kernels write a copy of each page, and do not wait for the reply.
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 16):
+        wait_for(n + "/f", b"A" * size)
     return get(n + "/f") == b"A" * size
 
 
