@@ -67,6 +67,11 @@ enum {
     ENV_FILE_BLOCK = 4096,         /* see env_file_block */
 };
 
+/* Tells files apart: no two files that exist or are open at the same time have the same id. */
+struct env_file_id {
+    uint64_t device, inode;
+};
+
 /* --- Network. What a connection tells its owner; on_close comes exactly once and is the last. */
 struct env_conn_events {
     /* An outgoing connection stands. */
@@ -104,6 +109,7 @@ struct env_ops {
     void (*timer_stop)(struct env *env, struct env_timer *timer);
     void (*job_start)(struct env *env, enum env_job_class class, struct env_job *job);
     void (*memory_trim)(struct env *env); /* NULL: there is nothing to give back */
+    bool (*can_map)(uint64_t bytes);      /* NULL: without limits */
 
     int (*file_open)(struct env *env, const char *path, int flags, struct env_file **out, struct err *err);
     int (*file_read)(struct env_file *file, uint64_t offset, void *out, size_t size, size_t *got, struct err *err);
@@ -114,6 +120,7 @@ struct env_ops {
     void (*file_close)(struct env_file *file);
     int (*file_rename)(struct env *env, const char *from, const char *to, struct err *err);
     int (*file_remove)(struct env *env, const char *path, struct err *err);
+    int (*file_identify)(struct env *env, const char *path, struct env_file_id *out, struct err *err);
     int (*dir_make)(struct env *env, const char *path, struct err *err);
     int (*dir_sync)(struct env *env, const char *path, struct err *err);
     int (*dir_list)(struct env *env, const char *path, void (*each)(void *ctx, const char *name), void *ctx,
@@ -190,6 +197,12 @@ static inline void env_memory_trim(struct env *env)
     }
 }
 
+/* Whether the process can reserve so much more address space. */
+static inline bool env_can_map(struct env *env, uint64_t bytes)
+{
+    return !env->ops->can_map || env->ops->can_map(bytes);
+}
+
 /* Files: block; 0 or ERR_IO, ERR_NOT_FOUND, ERR_EXISTS, ERR_DISK_FULL, with text. Paths as the operating system's. */
 static inline int env_file_open(struct env *env, const char *path, int flags, struct env_file **out, struct err *err)
 {
@@ -235,6 +248,12 @@ static inline int env_file_rename(struct env *env, const char *from, const char 
 static inline int env_file_remove(struct env *env, const char *path, struct err *err)
 {
     return env->ops->file_remove(env, path, err);
+}
+/* The id of the file that the path names now. ERR_NOT_FOUND: it names none. */
+static inline int env_file_identify(struct env *env, const char *path, struct env_file_id *out,
+                                    struct err *err)
+{
+    return env->ops->file_identify(env, path, out, err);
 }
 /* Makes a directory and its missing parents, 0700, and makes them durable in theirs; an existing one is fine. */
 static inline int env_dir_make(struct env *env, const char *path, struct err *err)

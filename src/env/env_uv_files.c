@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <sys/file.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -198,6 +199,25 @@ int env_uv_file_rename(struct env *env, const char *from, const char *to, struct
 int env_uv_file_remove(struct env *env, const char *path, struct err *err)
 {
     return unlink(path) < 0 ? file_failed(err, errno, "remove", path) : 0;
+}
+
+int env_uv_file_identify(struct env *env, const char *path, struct env_file_id *out,
+                         struct err *err)
+{
+    struct stat found;
+
+    if (stat(path, &found) < 0) {
+        return file_failed(err, errno == ENOTDIR ? ENOENT : errno, "stat", path);
+    }
+    *out = (struct env_file_id){ .device = found.st_dev, .inode = found.st_ino };
+    return 0;
+}
+
+bool env_uv_can_map(uint64_t bytes)
+{
+    void *map = mmap(NULL, bytes, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    return map != MAP_FAILED && munmap(map, bytes) == 0;
 }
 
 /* Makes one directory. A new one is durable only when the one that holds it is synced: fsync(2). */

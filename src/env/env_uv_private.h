@@ -167,6 +167,9 @@ int env_uv_file_resize(struct env_file *file, uint64_t size, struct err *err);
 void env_uv_file_close(struct env_file *file);
 int env_uv_file_rename(struct env *env, const char *from, const char *to, struct err *err);
 int env_uv_file_remove(struct env *env, const char *path, struct err *err);
+int env_uv_file_identify(struct env *env, const char *path, struct env_file_id *out,
+                         struct err *err);
+bool env_uv_can_map(uint64_t bytes);
 int env_uv_dir_make(struct env *env, const char *path, struct err *err);
 int env_uv_dir_sync(struct env *env, const char *path, struct err *err);
 int env_uv_dir_room(struct env *env, const char *path, uint64_t *out, struct err *err);

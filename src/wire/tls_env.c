@@ -625,6 +625,12 @@ static int file_remove_below(struct env *env, const char *path, struct err *err)
     return env_file_remove(env_of(env)->below, path, err);
 }
 
+static int file_identify_below(struct env *env, const char *path, struct env_file_id *out,
+                               struct err *err)
+{
+    return env_file_identify(env_of(env)->below, path, out, err);
+}
+
 static int dir_make_below(struct env *env, const char *path, struct err *err)
 {
     return env_dir_make(env_of(env)->below, path, err);
@@ -673,6 +679,7 @@ static const struct env_ops *make_ops(const struct env_ops *below)
     ops->file_open = file_open_below;
     ops->file_rename = file_rename_below;
     ops->file_remove = file_remove_below;
+    ops->file_identify = file_identify_below;
     ops->dir_make = dir_make_below;
     ops->dir_sync = dir_sync_below;
     ops->dir_list = dir_list_below;

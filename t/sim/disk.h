@@ -73,6 +73,7 @@ void disk_file_close(struct env_file *file);
 bool disk_file_is_durable(const struct env_file *file, uint64_t offset, uint64_t size);
 int disk_rename(struct disk *disk, const char *from, const char *to, struct err *err);
 int disk_remove(struct disk *disk, const char *path, struct err *err);
+int disk_identify(const struct disk *disk, const char *path, struct env_file_id *out, struct err *err);
 int disk_dir_make(struct disk *disk, const char *path, struct err *err);
 int disk_dir_sync(struct disk *disk, const char *path, struct err *err);
 int disk_dir_list(struct disk *disk, const char *path, void (*each)(void *ctx, const char *name), void *ctx, struct err *err);

@@ -141,6 +141,17 @@ int disk_remove(struct disk *disk, const char *path, struct err *err)
     return 0;
 }
 
+int disk_identify(const struct disk *disk, const char *path, struct env_file_id *out,
+                  struct err *err)
+{
+    const struct name *name = names_find(&disk->now, path);
+    if (!name) {
+        return err_set(err, ERR_NOT_FOUND, "%s: no such file or directory", path);
+    }
+    *out = (struct env_file_id){ .inode = (uintptr_t)name->inode };
+    return 0;
+}
+
 int disk_dir_make(struct disk *disk, const char *path, struct err *err)
 {
     char part[512];

@@ -394,6 +394,22 @@ static int sim_file_remove(struct env *base, const char *path, struct err *err)
     return env->is_dead ? fail_dead(err) : disk_remove(env->disk, path, err);
 }
 
+static int sim_file_identify(struct env *base, const char *path, struct env_file_id *out,
+                             struct err *err)
+{
+    struct env_sim *env = env_sim_of(base);
+    struct stat real;
+    if (env->is_dead) {
+        return fail_dead(err);
+    }
+    int status = disk_identify(env->disk, path, out, err);
+    if (status != 0 && stat(path, &real) == 0) { /* LMDB's file is on the real disk */
+        *out = (struct env_file_id){ .device = real.st_dev, .inode = real.st_ino };
+        return 0;
+    }
+    return status;
+}
+
 static int sim_dir_make(struct env *base, const char *path, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
@@ -469,6 +485,7 @@ static const struct env_ops sim_ops = {
     .file_close = disk_file_close,
     .file_rename = sim_file_rename,
     .file_remove = sim_file_remove,
+    .file_identify = sim_file_identify,
     .dir_make = sim_dir_make,
     .dir_sync = sim_dir_sync,
     .dir_list = sim_dir_list,
