@@ -242,6 +242,8 @@ const char *node_trouble(const struct door *door, bool wants_ready)
                                                         "for over 5 seconds"
                           : !wants_ready              ? NULL
                           : facts->is_ready           ? NULL
+                          : facts->counters.data_directory_lost
+                              ? "the node's data directory is lost; it stores no writes"
                           : facts->counters.groups_without_majority
                               ? "partitions on this node have no majority or no primary"
                               : "the node is waiting to join its cluster or for primaries to be "

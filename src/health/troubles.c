@@ -274,6 +274,9 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
     static const struct {
         const char *counter, *text, *advice;
     } flags[] = {
+        { "data_directory_lost", "data directory lost",
+          "if its files were moved, move them back; otherwise run `cairn backup` before you stop "
+          "it, and then replace it" },
         { "replicas_suspect", "suspect",
           "wait until the other nodes have repaired its replicas; stop none of them" },
         { "replicas_in_repair", "in repair",
@@ -380,7 +383,9 @@ static void add_node(json_t *troubles, const json_t *cluster, const char *name, 
     }
     add_majority(troubles, cluster, name);
     add_flags(troubles, name, counters);
-    add_behind(troubles, cluster, name);
+    if (!cluster_number(counters, "data_directory_lost")) { /* else it will not catch up */
+        add_behind(troubles, cluster, name);
+    }
     add_resources(troubles, name, counters);
     add_certificate(troubles, name, counters, now_s);
 }
@@ -415,9 +420,39 @@ static bool add_full_primaries(json_t *troubles, const json_t *cluster)
     return count > 0;
 }
 
+/* Whether too many of the partition's replicas have lost their data directories for it to commit.
+ * Absent replicas alone do not count; add_outages reports those. */
+static bool lacks_durable_majority(const json_t *cluster, const json_t *partition)
+{
+    const json_t *replicas = json_object_get(partition, "replicas");
+    size_t lost = 0, intact = 0;
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        const char *name = cluster_text(json_array_get(replicas, i), "node");
+        bool is_lost = cluster_number(counters_of(cluster, name), "data_directory_lost") > 0;
+        lost += is_lost;
+        intact += !is_lost && cluster_node(cluster, name);
+    }
+    return lost > 0 && intact <= json_array_size(replicas) / 2;
+}
+
+/* Returns whether any partition takes no writes because of lost data directories. */
+static bool add_lost_directories(json_t *troubles, const json_t *cluster)
+{
+    const json_t *partitions = json_object_get(cluster, "partitions");
+    size_t count = 0;
+    for (size_t i = 1; i < json_array_size(partitions); i++) {
+        count += lacks_durable_majority(cluster, json_array_get(partitions, i));
+    }
+    add_partitions(troubles, cluster, count, "have too few intact data directories: no writes",
+                   ", and stop no other node before `cairn backup` has finished",
+                   "run `cairn backup` now, and stop no node before it has finished");
+    return count > 0;
+}
+
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles)
 {
     bool is_down = add_outages(troubles, cluster);
+    is_down |= add_lost_directories(troubles, cluster);
     is_down |= add_full_primaries(troubles, cluster);
     json_t *copies = troubles_of_copies(cluster);
     if (copies) {

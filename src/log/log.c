@@ -42,6 +42,7 @@
 
 #include "base/check.h"
 #include "log/log_private.h"
+#include "log/log_segment.h"
 
 struct log_group *log_group_find(const struct log *log, uint32_t number)
 {
@@ -478,7 +479,7 @@ uint64_t log_live_bytes_least(const struct log *log)
 
 static int admit(const struct log *log, size_t bytes, size_t spares_needed)
 {
-    if (log->is_failed) {
+    if (log->is_failed || log->is_suspended) {
         return ERR_IO;
     }
     if (log->is_spare_refused && log->spare_count < spares_needed) {
@@ -492,6 +493,9 @@ static int admit(const struct log *log, size_t bytes, size_t spares_needed)
 
 uint64_t log_room(const struct log *log)
 {
+    if (log->is_suspended) {
+        return 0;
+    }
     if (!log->is_spare_refused) {
         return UINT64_MAX;
     }
@@ -509,6 +513,33 @@ int log_admit(const struct log *log, size_t bytes)
 int log_admit_vital(const struct log *log, size_t bytes)
 {
     return admit(log, bytes, 1);
+}
+
+void log_list_files(const struct log *log, void (*each)(void *ctx, const char *path), void *ctx)
+{
+    char path[512];
+    log_votes_path(path, log->directory, "");
+    each(ctx, path);
+    for (size_t i = 0; i < log->chain_count + log->spare_count; i++) {
+        const struct log_segment *segment =
+            i < log->chain_count ? log->chain[i] : log->spares[i - log->chain_count];
+        log_segment_path(path, log->directory, segment->number, "log");
+        each(ctx, path);
+    }
+}
+
+void log_suspend(struct log *log, bool is_suspended)
+{
+    bool resumes = log->is_suspended && !is_suspended;
+    log->is_suspended = is_suspended;
+    if (resumes) {
+        log_schedule(log);
+    }
+}
+
+bool log_is_suspended(const struct log *log)
+{
+    return log->is_suspended;
 }
 
 uint64_t log_latency_us(const struct log *log)

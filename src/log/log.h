@@ -180,6 +180,14 @@ uint64_t log_room(const struct log *log);
 /* The same as log_admit for what is to go on with a full disk (deletes): may use that segment, but not the rest of the present one. */
 int log_admit_vital(const struct log *log, size_t bytes);
 
+/* Calls `each` with the path of every file that the log needs or is about to write: the votes file,
+ * then the segments, oldest first. */
+void log_list_files(const struct log *log, void (*each)(void *ctx, const char *path), void *ctx);
+/* A suspended log starts no batch and changes no file, so nothing more becomes durable. Records
+ * wait in memory, log_admit returns ERR_IO and log_room 0. Reads continue. */
+void log_suspend(struct log *log, bool is_suspended);
+bool log_is_suspended(const struct log *log);
+
 /* How long a batch takes from here to the disk and back: the median of the last ones, or the age of the one in flight if that hangs; µs,
  * 0: there was none yet. */
 uint64_t log_latency_us(const struct log *log);

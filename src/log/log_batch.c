@@ -500,7 +500,7 @@ static void batch_job_work(struct env_job *job)
 
 static void batch_start(struct log *log)
 {
-    if (log->is_in_flight || log->is_failed || log->is_closing) {
+    if (log->is_in_flight || log->is_failed || log->is_closing || log->is_suspended) {
         return;
     }
     bool is_begun = log_batch_begin(log);

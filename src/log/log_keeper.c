@@ -88,6 +88,7 @@ static void retry_fire(struct env_timer *timer)
 {
     struct log *log = container_of(timer, struct log, retry);
     log->is_retry_due = true;
+    log->is_keeper_waiting = false;
     log_keeper_step(log);
 }
 
@@ -107,6 +108,14 @@ static void keeper_done(struct env_job *job)
             LOG_WARN(log->config.logger, "event=log_segment_refused text=\"%s\"", keeper->err.text);
         }
         log->is_spare_refused = true;
+        if (!log->is_closing) {
+            env_timer_start(log->config.env, &log->retry, LOG_SPARE_RETRY_US);
+        }
+    } else if (keeper->status == ERR_NOT_FOUND) {
+        /* A freed segment or the whole directory was removed from outside. The open files are
+         * intact, so the log stays readable; its owner checks them (log_list_files). */
+        LOG_WARN(log->config.logger, "event=log_file_missing text=\"%s\"", keeper->err.text);
+        log->is_keeper_waiting = true;
         if (!log->is_closing) {
             env_timer_start(log->config.env, &log->retry, LOG_SPARE_RETRY_US);
         }
@@ -170,7 +179,8 @@ static void keeper_start(struct log *log, uint64_t reuse, uint64_t remove)
 void log_keeper_step(struct log *log)
 {
     log->stats.segments = log->chain_count + log->spare_count + log->freed_count;
-    if (log->keeper.is_busy || log->is_failed || log->is_closing) {
+    if (log->keeper.is_busy || log->is_keeper_waiting || log->is_failed || log->is_closing ||
+        log->is_suspended) {
         return;
     }
     if (log->spare_count < LOG_SPARES) {

@@ -185,6 +185,7 @@ struct log {
     uint32_t spare_count;
     bool is_spare_refused; /* the last attempt to make one found no space */
     bool is_retry_due;
+    bool is_keeper_waiting; /* a file was missing; the keeper continues when `retry` fires */
     struct log_segment **freed;
     size_t freed_count, freed_capacity;
     uint64_t keep_bytes; /* log_keep_bytes */
@@ -223,7 +224,7 @@ struct log {
     struct list readings;
     struct log_reading *moving;
     size_t move_next; /* the group behind that one, by its place in `groups` */
-    bool is_failed, is_closing, is_telling;
+    bool is_failed, is_closing, is_telling, is_suspended;
     struct log_stats stats;
 };
 

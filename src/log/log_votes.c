@@ -11,7 +11,7 @@
 
 enum { PAIRS_AT_FIRST = 128, PAIRS_MAX = 1 << 16 };
 
-static void votes_path(char out[512], const char *directory, const char *suffix)
+void log_votes_path(char out[512], const char *directory, const char *suffix)
 {
     int size = snprintf(out, 512, "%s/votes%s", directory, suffix);
     CHECK(size > 0 && size < 512);
@@ -26,8 +26,8 @@ static int votes_make(struct env *env, const char *directory, const struct log_r
     size_t size = (1 + 2 * PAIRS_AT_FIRST) * LOG_RECORD_SECTOR;
     struct env_file *file = NULL;
 
-    votes_path(path, directory, "");
-    votes_path(temporary, directory, ".new");
+    log_votes_path(path, directory, "");
+    log_votes_path(temporary, directory, ".new");
     uint8_t *image = mem_zalloc(size);
     log_record_pack_segment(&header, image);
     memcpy(image, "CAIRNVOT", 8);
@@ -145,7 +145,7 @@ int log_votes_open(struct log_votes *votes, struct env *env, struct logger *logg
                    void (*each)(void *ctx, const struct log_vote *vote), void *ctx, struct err *err)
 {
     char path[512];
-    votes_path(path, directory, "");
+    log_votes_path(path, directory, "");
     *votes = (struct log_votes){ 0 };
     int rc = env_file_open(env, path, ENV_FILE_READ | ENV_FILE_WRITE, &votes->file, err);
     if (rc == 0) {

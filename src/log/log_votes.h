@@ -39,5 +39,7 @@ int log_votes_write(struct env *env, struct env_file *file, const struct log_vot
                     struct err *err);
 /* Forgets what a pair holds. */
 int log_votes_erase(struct env *env, struct env_file *file, uint32_t pair, struct err *err);
+/* The path of the votes file in the log's directory, followed by `suffix`. */
+void log_votes_path(char out[512], const char *directory, const char *suffix);
 
 #endif

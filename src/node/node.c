@@ -64,6 +64,7 @@ static bool leads_anything(const struct node *node)
 static void continue_stop(struct node *node)
 {
     bool is_late = env_now_us(node->env) > node->stop_deadline_us;
+    is_late = is_late || (node->log && log_is_suspended(node->log)); /* waiting would not help */
     if (node->log && !is_late && leads_anything(node)) {
         for (size_t i = 0; i < node->groups.count; i++) {
             if (node->groups.replicas[i] && replica_is_primary(node->groups.replicas[i])) {
@@ -466,7 +467,8 @@ static void look_at_disks(struct node *node)
             .log_us = u32_at_most(log_us),
             .flush_us = u32_at_most(flush_us),
             /* Who stops should lead as little: else the others hand back what it has handed over. */
-            .is_slow = slow_disk_is_unfit(&node->disks) || node->is_stopping,
+            .is_slow =
+                slow_disk_is_unfit(&node->disks) || node->is_stopping || node->host.is_data_lost,
         };
     }
 }
@@ -569,6 +571,7 @@ static void node_tick(struct env_timer *timer)
             node_check_users(node);
             requests_add_ticket_secret(&node->requests);
         }
+        data_watch_tick(node->data_watch);
         node_look_at_budget(node);
         look_at_disks(node);
         node_check_clocks(node);

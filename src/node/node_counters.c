@@ -112,6 +112,7 @@ void node_count(void *ctx, struct counters *out)
     out->log_bytes = log->bytes;
     out->log_sync_us = log->syncs_us_total;
     out->log_latency_us = log_latency_us(node->log);
+    out->data_directory_lost = node->host.is_data_lost;
     out->disk_slow = node->disks.log.is_slow;
     out->flush_slow = node->disks.flush.is_slow;
     out->clock_offset_ms = (uint64_t)llabs(node->clocks.off_us) / 1000;

@@ -108,6 +108,7 @@ static bool on_unfit_asked(void *ctx, uint64_t node_id)
     struct peer_link *link = node_id == node->id ? NULL : peer_links_find(&node->links, node_id);
     bool is_unfit = node_id == node->id ? slow_disk_is_unfit(&node->disks) || node->is_stopping
                                         : !link || !link->peer.conn || link->peer.disk.is_slow;
+    is_unfit = is_unfit || (node_id == node->id && log_is_suspended(node->log));
     return is_unfit || node_is_clock_wrong(node, node_id);
 }
 
@@ -196,7 +197,10 @@ static void on_image_wanted(void *ctx, struct replica *replica, const struct raf
 
 static void on_image_offered(void *ctx, struct replica *replica, const struct raft_image *image)
 {
-    images_offered(((struct node *)ctx)->images, replica, image);
+    struct node *node = ctx;
+    if (!node->host.is_data_lost) {
+        images_offered(node->images, replica, image);
+    }
 }
 
 static void on_undecided(void *ctx, struct replica *replica)

@@ -328,7 +328,9 @@ static void tick_reserve(struct node *node)
 
 void node_flush_tick(struct node *node)
 {
-    tick_reserve(node);
+    if (!node->host.is_data_lost) { /* else the path may lead to another disk */
+        tick_reserve(node);
+    }
     consider_flush(node);
     consider_cut(node);
     consider_trim(node);

@@ -170,6 +170,7 @@ int node_open_cluster(struct node *node, struct err *err)
     if (status == 0) {
         node_look_at_budget(node);
         make_host(node);
+        node->data_watch = data_watch_new(node);
         status = node_follow_topology(node, err);
     }
     rollback_sleep(node->recall);
@@ -340,6 +341,7 @@ void node_abandon(struct node *node)
     read_index_stop(&node->reads);
     peer_links_abandon(&node->links);
     requests_fini(&node->requests);
+    data_watch_free(node->data_watch);
     if (node->log) {
         log_close(node->log);
     }

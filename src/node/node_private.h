@@ -19,6 +19,7 @@
 #include "node/repair/rollback.h"
 #include "node/repair/scrub.h"
 #include "node/membership/trust.h"
+#include "node/data_watch.h"
 #include "node/lease_grace.h"
 #include "node/monitor/alarms.h"
 #include "replica/disk_reserve.h"
@@ -93,6 +94,7 @@ struct node {
     struct disk_reserve *reserve;
     struct log *log;
     struct store *store;
+    struct data_watch *data_watch;
     /* Dense arrays, by group number, of what is walked often: no tick before; is led here, as of the last turn. */
     uint64_t *quiet_until_ms;
     bool *leads;

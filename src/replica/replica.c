@@ -354,7 +354,12 @@ void replica_tick(struct replica *replica, uint64_t now_ms)
         replica_wake(replica);
     }
     replica->raft.is_unfit = gives_way(replica);
-    raft_tick(&replica->raft, now_ms);
+    /* Without a log a campaign cannot succeed. It would only depose a primary that serves reads. */
+    if (replica->raft.role != RAFT_LEADER && log_is_suspended(replica->host->log)) {
+        raft_clock(&replica->raft, now_ms);
+    } else {
+        raft_tick(&replica->raft, now_ms);
+    }
     send_beats(replica);
     replica_tick_follows(replica);
     if (raft_has_news(&replica->raft) || !list_is_empty(&replica->acking) || replica->is_held) {

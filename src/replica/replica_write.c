@@ -87,12 +87,17 @@ static int admit(struct replica *replica, const struct replica_write *write)
 {
     size_t bytes = write->payload->size;
     bool essential = is_essential(replica, write);
-    if (write->payload->data[0] == COMMAND_CHUNK && *replica->host->are_chunks_awaited) {
+    uint8_t type = write->payload->data[0];
+    /* Transactions in progress may still end, because their locks would block readers. */
+    if (replica->host->is_data_lost && type != COMMAND_SETTLE && type != COMMAND_ABORT) {
+        return ERR_IO;
+    }
+    if (type == COMMAND_CHUNK && *replica->host->are_chunks_awaited) {
         return ERR_BUSY;
     }
     int status = replica_cannot_serve(replica) ? ERR_CORRUPT
                                                : log_budget_admit(replica->host->budget, essential);
-    if (status == 0 && write->payload->data[0] == COMMAND_DELETE) {
+    if (status == 0 && type == COMMAND_DELETE) {
         status = store_history_admit_delete(replica->store, write->payload);
     }
     return status != 0 ? status
@@ -104,10 +109,12 @@ void replica_write(struct replica *replica, struct replica_write *write)
 {
     list_append(&replica->queued, &write->link);
     int status = admit(replica, write);
-    if (status == ERR_DISK_FULL || status == ERR_STORE_FULL) {
+    bool is_full = status == ERR_DISK_FULL || status == ERR_STORE_FULL;
+    if (is_full) {
         replica->host->no_room(replica->host->ctx, write->payload->size);
-        /* The next primary has room, so the caller waits for it. */
-        status = replica_will_hand_over(replica) ? ERR_NOT_PRIMARY : status;
+    }
+    if ((is_full || status == ERR_IO) && replica_will_hand_over(replica)) {
+        status = ERR_NOT_PRIMARY; /* the next primary can store it, so the caller waits */
     }
     if (status != 0) {
         replica_finish_write(replica, write, status);

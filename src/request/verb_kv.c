@@ -139,6 +139,10 @@ static void on_write_done(struct replica_write *write, int status,
         operation->result = *result;
         status = result->status;
     }
+    if (status == ERR_IO) { /* any other failure of the disk stops the node */
+        operation->text = "the primary has lost its data directory; nothing was applied, see "
+                          "`cairn health`";
+    }
     kv_finish(operation, status);
     kv_settle(operation->request);
 }

@@ -194,7 +194,8 @@ static void save_topology_done(struct env_job *job)
     struct node *node = save->node;
     if (node) {
         node->saving = NULL;
-        if (save->status == ERR_DISK_FULL) { /* the next start gets it from the control group */
+        /* The next start gets it from the control group. data_watch.c reports a lost directory. */
+        if (save->status == ERR_DISK_FULL || save->status == ERR_NOT_FOUND) {
             LOG_WARN(node->logger, "topology not saved: %s", save->err.text);
         } else if (save->status != 0) {
             node_fail(node, &save->err);
@@ -212,6 +213,9 @@ static void save_topology_done(struct env_job *job)
 
 void identity_save_topology(struct node *node)
 {
+    if (node->host.is_data_lost) {
+        return; /* the path may lead to another directory */
+    }
     if (node->saving) {
         node->save_again = true;
         return;

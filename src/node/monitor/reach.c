@@ -83,7 +83,7 @@ bool node_serves(const struct node *node)
             return false;
         }
     }
-    return node->log != NULL;
+    return node->log != NULL && !node->host.is_data_lost;
 }
 
 void node_list_unreachable(const struct node *node, char *out, size_t size)

@@ -444,8 +444,9 @@ static void learn_start(struct rollback *rollback, const struct peer_link *link,
         !boot_history_learn(&rollback->starts, link->node_id, own, count)) {
         return;
     }
-    int status = boot_history_save(&rollback->starts, &err);
-    if (status == ERR_DISK_FULL) { /* it stays known while this process runs */
+    /* If it cannot be saved, it stays known while this process runs. */
+    int status = rollback->node->host.is_data_lost ? 0 : boot_history_save(&rollback->starts, &err);
+    if (status == ERR_DISK_FULL || status == ERR_NOT_FOUND) {
         LOG_WARN(rollback->node->logger, "cannot save the boot history (file starts): %s",
                  err.text);
     } else if (status != 0) {

@@ -3,6 +3,8 @@
 #include "log_script.h"
 
 #include "base/hash.h"
+#include "log/log_private.h"
+#include "log/log_segment.h"
 
 /* Fails the n-th sync or write, for every n: on_failure once, and nothing is told afterwards. */
 static void test_failed_sync_stops(void **state)
@@ -178,6 +180,56 @@ static void test_crashes_on_a_full_disk(void **state)
     assert_true(waited > 1000 && freed > 100);
 }
 
+static void test_suspended_log_makes_nothing_durable(void **state)
+{
+    struct world *world = world_new(9);
+    world_start(world);
+    add_groups(world);
+    append(world, 1, 1, 10, 1);
+    fake_run(world->fake);
+    log_suspend(world->log, true);
+    append(world, 1, 11, 10, 1);
+    append_state(world, 2, 5, 20);
+    fake_run(world->fake);
+    assert_int_equal(world->groups[1].durable, 10);
+    assert_true(world->groups[2].term_durable < 5);
+    assert_int_equal(log_admit_vital(world->log, 1), ERR_IO);
+    assert_int_equal(log_room(world->log), 0);
+
+    log_suspend(world->log, false);
+    fake_run(world->fake);
+    assert_int_equal(world->groups[1].durable, 20);
+    assert_int_equal(world->groups[2].term_durable, 5);
+    reopen(world);
+    check_all_recovered(world);
+    world_free(world);
+}
+
+/* The log does not fail when a file that it wants to recycle has been removed from outside. */
+static void test_missing_freed_segments(void **state)
+{
+    struct world *world = world_new(9);
+    world_start(world);
+    add_groups(world);
+    int removed = 0;
+    for (uint64_t i = 1; i < 3000; i += 10) {
+        append(world, 1, i, 10, 1);
+        cut(world, 1, i);
+        fake_run(world->fake);
+        for (size_t k = 0; k < world->log->freed_count; k++) {
+            char path[512];
+            log_segment_path(path, world->log->directory, world->log->freed[k]->number, "log");
+            removed += env_file_remove(world->log->config.env, path, NULL) == 0;
+        }
+        fake_fire_timers(world->fake);
+        fake_run(world->fake);
+    }
+    assert_true(removed > 2);
+    assert_int_equal(world->failures, 0);
+    assert_int_equal(world->groups[1].durable, 3000);
+    world_free(world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -186,6 +238,8 @@ int main(void)
         cmocka_unit_test(test_cuts_pass_entries_without_room),
         cmocka_unit_test(test_what_is_replaced_stays_until_room_is_there),
         cmocka_unit_test(test_crashes_on_a_full_disk),
+        cmocka_unit_test(test_suspended_log_makes_nothing_durable),
+        cmocka_unit_test(test_missing_freed_segments),
     };
     return cmocka_run_group_tests_name("log_full", tests, NULL, NULL);
 }
