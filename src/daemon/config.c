@@ -113,7 +113,10 @@ int config_set(struct config *config, int index, const char *text, enum config_s
     case KIND_NUMBER:
     case KIND_BYTES:
     case KIND_MS:
-        if (!parse_quantity(text, row->kind, &number) || number < row->min || number > row->max) {
+        if (!*text && source == CONFIG_DEFAULT) {
+            number = 0; /* no fixed default: the node chooses */
+        } else if (!parse_quantity(text, row->kind, &number) || number < row->min ||
+                   number > row->max) {
             return quantity_refused(row, text, where, err);
         }
         *(uint64_t *)field = number;

@@ -34,6 +34,7 @@
 #include "daemon/door_thread.h"
 #include "daemon/existing.h"
 #include "daemon/local_token.h"
+#include "daemon/map_size.h"
 #include "daemon/recover.h"
 #include "door/node_report.h"
 #include "server/server.h"
@@ -301,6 +302,10 @@ static int host_start(struct host *host, struct err *err)
         return status;
     }
     config_to_node(&host->config, &config);
+    /* Nodes in one process share its address space, so they keep the store's own default. */
+    if (config.map_bytes == 0 && !host->daemon->config.in_process) {
+        config.map_bytes = map_size_default(host->env, config.data);
+    }
     config.on_stopped = host_stopped;
     config.on_trust = host_pass_trust;
     config.ctx = host;

@@ -378,7 +378,8 @@ const char *exchange_default_detail(int code)
         return "this request can store a value of at most 8388608 bytes; PUT /v1/kv/KEY with a "
                "Content-Length takes values up to --value-bytes";
     case ERR_STORE_FULL:
-        return "a node's store has reached the size set by its --map-bytes";
+        return "a node's store has reached the size set by its --map-bytes; `cairn health` says "
+               "whether keys, replaced values or fragmentation fill it";
     default:
         return NULL;
     }

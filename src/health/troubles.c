@@ -15,7 +15,8 @@
 
 enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
-    FULL_PERCENT = 90, /* warn when the store or the descriptors are this full */
+    FULL_PERCENT = 90,    /* warn when the store or the descriptors are this full */
+    REPLACED_PERCENT = 5, /* name replaced values from this share of the store on */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
 };
@@ -269,6 +270,9 @@ static void add_majority(json_t *troubles, const json_t *cluster, const char *na
     buf_fini(&text);
 }
 
+static const char store_advice[] =
+    "delete keys, snapshots or history, or restart it with a larger --map-bytes";
+
 static void add_flags(json_t *troubles, const char *name, const json_t *counters)
 {
     static const struct {
@@ -282,7 +286,7 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "replicas_in_repair", "in repair",
           "wait until the other nodes have replaced its damaged replicas; stop none of them" },
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
-        { "store_full", "store full", "delete keys, or restart it with a larger --map-bytes" },
+        { "store_full", "store full", store_advice },
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },
@@ -324,13 +328,40 @@ static void add_fill(json_t *troubles, const char *name, const char *what, long 
     }
 }
 
+/* Explains where the space of a node that is short of it has gone, if not to keys. */
+static void add_unused_space(json_t *troubles, const char *name, const json_t *counters,
+                             bool is_short)
+{
+    char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES], file_size[UNITS_TEXT_BYTES];
+    long long file = cluster_number(counters, "store_file_bytes");
+    long long unused = file - cluster_number(counters, "store_used_bytes");
+    long long replaced = cluster_number(counters, "store_replaced_bytes");
+    bool is_fragmented = cluster_number(counters, "store_fragmented") > 0;
+    if (is_fragmented) {
+        snprintf(text, sizeof text, "store fragmented: large values cannot use %s of its %s file",
+                 units_format_bytes(unused > 0 ? (uint64_t)unused : 0, size),
+                 units_format_bytes((uint64_t)file, file_size));
+        troubles_add(troubles, name, text,
+                     "let the file grow (a larger --map-bytes, free disk space), or replace the "
+                     "node to get a compact store; small writes still work");
+    }
+    if ((is_short || is_fragmented) && replaced > 0 &&
+        replaced >= cluster_store_used(counters) / 100 * REPLACED_PERCENT) {
+        snprintf(text, sizeof text, "replaced values hold up to %s",
+                 units_format_bytes((uint64_t)replaced, size));
+        troubles_add(troubles, name, text,
+                     "wait: replaced and deleted large values are freed after --keep-replaced (11m "
+                     "by default); deleting more of them frees nothing sooner");
+    }
+}
+
 static void add_resources(json_t *troubles, const char *name, const json_t *counters)
 {
     char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES];
+    size_t count = json_array_size(troubles);
     if (!cluster_number(counters, "store_full")) {
         add_fill(troubles, name, "store", cluster_store_used(counters),
-                 cluster_number(counters, "store_size_bytes"),
-                 "delete keys, or restart it with a larger --map-bytes");
+                 cluster_number(counters, "store_size_bytes"), store_advice);
     }
     long long free_bytes = cluster_number(counters, "disk_free_bytes"); /* 0: unknown */
     if (free_bytes > 0 && free_bytes < DISK_FREE_BYTES_MIN &&
@@ -339,6 +370,9 @@ static void add_resources(json_t *troubles, const char *name, const json_t *coun
                  units_format_bytes((uint64_t)free_bytes, size));
         troubles_add(troubles, name, text, "free space on its disk");
     }
+    add_unused_space(troubles, name, counters,
+                     json_array_size(troubles) > count || cluster_number(counters, "store_full") ||
+                         cluster_number(counters, "disk_full"));
     add_fill(troubles, name, "descriptors", cluster_number(counters, "descriptors_used"),
              cluster_number(counters, "descriptors_max"),
              "restart it with a larger limit (ulimit -n, LimitNOFILE=)");

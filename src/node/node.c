@@ -436,7 +436,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
     int store = store_admit(node->store, bytes);
     bool is_full = store == ERR_STORE_FULL || store == ERR_DISK_FULL ||
                    log_admit(node->log, bytes) == ERR_DISK_FULL ||
-                   disk_reserve_refuses(node->reserve, bytes);
+                   disk_reserve_refuses(node->reserve, bytes) ||
+                   replica_admit_adjacent(&node->host, bytes) != 0;
     if (slow_disk_look_room(&node->disks, now_us, !is_full)) {
         node_tell_room(node);
     }

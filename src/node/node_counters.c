@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "base/reference.h"
 #include "store/store_history.h"
 #include "wire/tls.h"
 #include "wire/tls_env.h"
@@ -25,6 +26,9 @@ void node_count_refusals(struct node *node, struct counters *out)
     out->store_full = store == ERR_STORE_FULL;
     out->disk_full = store == ERR_DISK_FULL || log == ERR_DISK_FULL ||
                      disk_reserve_refuses(node->reserve, REFUSED_BYTES);
+    out->store_fragmented = replica_admit_adjacent(&node->host, CHUNK_BYTES) != 0 &&
+                            store_admit(node->store, CHUNK_BYTES) != ERR_STORE_FULL &&
+                            !disk_reserve_refuses(node->reserve, CHUNK_BYTES);
 }
 
 static void count_history(const struct store_replica *store, struct counters *out)
@@ -128,6 +132,8 @@ void node_count(void *ctx, struct counters *out)
     out->flush_latency_us = node_flush_us(node);
     out->store_overlay_bytes = store->overlay_bytes;
     out->store_used_bytes = store->used_bytes;
+    out->store_file_bytes = store_file_bytes(node->store);
+    out->store_replaced_bytes = store_replaced_bytes(node->store);
     out->store_size_bytes = store->quota_bytes;
     out->store_pinned_bytes = store->pinned_bytes;
     out->store_keys = store->keys;

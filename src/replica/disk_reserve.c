@@ -227,10 +227,11 @@ void disk_reserve_close(struct disk_reserve *reserve)
 
 /* --- Asking */
 
-/* Room for ordinary writes; the segment that the log may need is not among it. */
-static uint64_t free_room(const struct disk_reserve *reserve)
+/* Room for ordinary writes; the segment that the log may need is not among it, nor are `stranded`
+ * bytes inside the store's file. */
+static uint64_t free_room(const struct disk_reserve *reserve, uint64_t stranded)
 {
-    uint64_t inside = reserve->store_file > reserve->used ? reserve->store_file - reserve->used : 0;
+    uint64_t inside = reserve->store_file - min_u64(reserve->store_file, reserve->used + stranded);
     uint64_t room = reserve->room;
     if (room > UINT64_MAX / 2) {
         return room;
@@ -241,9 +242,15 @@ static uint64_t free_room(const struct disk_reserve *reserve)
 
 bool disk_reserve_refuses(const struct disk_reserve *reserve, uint64_t bytes)
 {
+    return disk_reserve_refuses_stranded(reserve, bytes, 0);
+}
+
+bool disk_reserve_refuses_stranded(const struct disk_reserve *reserve, uint64_t bytes,
+                                   uint64_t stranded)
+{
     uint64_t in_memory = reserve->unflushed + reserve->admitted + bytes;
     return reserve->is_spent ||
-           free_room(reserve) < 2 * in_memory + reserve->admitted_looked + bytes; /* I2 */
+           free_room(reserve, stranded) < 2 * in_memory + reserve->admitted_looked + bytes; /* I2 */
 }
 
 int disk_reserve_admit(struct disk_reserve *reserve, uint64_t bytes)
@@ -262,7 +269,7 @@ int disk_reserve_admit(struct disk_reserve *reserve, uint64_t bytes)
 bool disk_reserve_wants_flush(const struct disk_reserve *reserve)
 {
     uint64_t in_memory = reserve->unflushed + reserve->admitted;
-    return in_memory > 0 && (reserve->is_spent || free_room(reserve) < 4 * in_memory);
+    return in_memory > 0 && (reserve->is_spent || free_room(reserve, 0) < 4 * in_memory);
 }
 
 uint64_t disk_reserve_room(const struct disk_reserve *reserve)
@@ -300,7 +307,7 @@ static bool is_room_for(const struct disk_reserve *reserve, uint64_t bytes)
     uint64_t more = bytes - min_u64(bytes, reserve->file);
     return reserve->room > UINT64_MAX / 2 ||
            reserve->room >= more + reserve->config.segment_bytes ||
-           (reserve->is_spent && free_room(reserve) >= more); /* I3 */
+           (reserve->is_spent && free_room(reserve, 0) >= more); /* I3 */
 }
 
 void disk_reserve_tick(struct disk_reserve *reserve, uint64_t unflushed, uint64_t store_used,

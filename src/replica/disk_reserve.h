@@ -37,6 +37,8 @@ void disk_reserve_flushed(struct disk_reserve *reserve);
 int disk_reserve_admit(struct disk_reserve *reserve, uint64_t bytes);
 /* Whether it would be refused; counts nothing. */
 bool disk_reserve_refuses(const struct disk_reserve *reserve, uint64_t bytes);
+/* The same for a write that cannot use `stranded` of the free bytes inside the store's file. */
+bool disk_reserve_refuses_stranded(const struct disk_reserve *reserve, uint64_t bytes, uint64_t stranded);
 /* A flush would help: room is short, and what is in memory is a good part of what the disk could still take. */
 bool disk_reserve_wants_flush(const struct disk_reserve *reserve);
 /* Free bytes on the disk, as last seen; UINT64_MAX where nobody knows a limit. */

@@ -161,6 +161,9 @@ void replica_level_raised(struct replica *replica);
 bool replica_has_durable_members(const struct replica *replica);
 
 void replica_write(struct replica *replica, struct replica_write *write);
+/* Whether the store and the disk have adjacent pages for a write of this size, if they have room
+ * for it at all. Returns 0, ERR_STORE_FULL or ERR_DISK_FULL. */
+int replica_admit_adjacent(const struct replica_host *host, size_t bytes);
 void replica_read(struct replica *replica, struct replica_read *read);
 /* Primary: proposes an entry that only advances the log's time, unless one is in flight. Applying
  * it raises store_settled. A failure is not reported. */

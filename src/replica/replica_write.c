@@ -76,9 +76,21 @@ static int admit_essential(struct replica *replica, size_t bytes)
     return status ? status : log_admit_vital(replica->host->log, bytes);
 }
 
+int replica_admit_adjacent(const struct replica_host *host, size_t bytes)
+{
+    uint64_t stranded = store_stranded_bytes(host->store, bytes);
+    if (stranded == 0) {
+        return 0;
+    }
+    return disk_reserve_refuses_stranded(host->reserve, bytes, stranded)
+               ? ERR_DISK_FULL
+               : store_admit_adjacent(host->store, bytes);
+}
+
 static int admit_ordinary(struct replica *replica, size_t bytes)
 {
     int status = store_admit(replica->host->store, bytes);
+    status = status ? status : replica_admit_adjacent(replica->host, bytes);
     status = status ? status : log_admit(replica->host->log, bytes);
     return status ? status : disk_reserve_admit(replica->host->reserve, bytes);
 }

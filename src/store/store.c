@@ -1045,6 +1045,7 @@ void store_turn_end(struct store *store)
     if (store->is_swapped) {
         store_install_end(store);
     }
+    store_grow_map_if_wanted(store);
     CHECK_TURN(store_check(store));
 }
 
@@ -1154,6 +1155,7 @@ void store_close(struct store *store)
         blob_unref(store->retired[i]);
     }
     mem_free(store->retired);
+    mem_free(store->gaps);
     while (!list_is_empty(&store->replicas)) {
         store_replica_free(container_of(store->replicas.next, struct store_replica, link));
     }

@@ -167,6 +167,12 @@ void store_ahead(struct store_ahead *items, size_t count);
 /* Would `bytes` more be admitted? 0, ERR_BUSY (overlay full, flush lags; or stages are being removed to make room), ERR_STORE_FULL,
  * ERR_DISK_FULL. For proposals; apply never refuses. Deletes pass with bytes 0 while reserved room is left. */
 int store_admit(const struct store *store, size_t bytes);
+/* The free bytes in the store's file that a value of this size cannot use, because it needs adjacent
+ * pages. As of the last flush; 0 while the file has ample room to grow. */
+uint64_t store_stranded_bytes(const struct store *store, size_t bytes);
+/* For a write that store_admit allows: ERR_STORE_FULL if the free space is too fragmented for it, and
+ * the file would have to grow beyond map_bytes. */
+int store_admit_adjacent(const struct store *store, size_t bytes);
 
 /* What changed last, in all replicas of its store but the control group's. */
 struct changes;
@@ -301,6 +307,10 @@ uint64_t store_active_marks(const struct store *store);
 /* Bytes of both generations, and bytes in use in LMDB's file as of the last flush. */
 uint64_t store_unflushed_bytes(const struct store *store);
 uint64_t store_used_bytes(const struct store *store);
+/* The size of LMDB's file, with the free pages in it. */
+uint64_t store_file_bytes(const struct store *store);
+/* An upper estimate of the chunks that wait to be freed (store_large.c). */
+uint64_t store_replaced_bytes(const struct store *store);
 /* How much of the map is kept by images and a scrub: pages that flushes replaced since they were opened. */
 enum store_pinned {
     STORE_PINNED_LITTLE,

@@ -54,7 +54,9 @@ struct flush {
     uint64_t dirtied;      /* by the transaction under way, about */
     uint64_t transaction_bytes, page_bytes;
     uint64_t pinned_from; /* see store_pinned_from */
+    struct store_limits limits;
     /* Results. */
+    struct store_gaps *gaps; /* owned until flush_done */
     int status;
     struct err err;
     uint64_t used_bytes, pinned_bytes, duration_us;
@@ -310,11 +312,15 @@ static void flush_work(struct store_job *job)
     if (rc != 0 && flush->status == 0) {
         flush->status = store_lmdb_error(&flush->err, rc, "measuring the store");
     }
+    if (is_end && rc == 0) {
+        flush->gaps = store_measure_gaps(flush->measurer, &flush->limits);
+    }
     flush->duration_us += env_now_us(job->env) - begin_us;
 }
 
 static void free_flush(struct flush *flush)
 {
+    mem_free(flush->gaps);
     mem_free(flush->items);
     mem_free(flush);
 }
@@ -441,9 +447,11 @@ static void flush_failed(struct store *store)
         store->config.on_failure(store->config.ctx, &flush->err);
         return;
     }
-    flush->is_piecewise = true;
-    flush->is_repeated = flush->status == ERR_STORE_FULL;
     bool is_pinned = flush->pinned_from != UINT64_MAX;
+    flush->is_repeated = flush->status == ERR_STORE_FULL;
+    /* I11. Smaller transactions and closing the images come first. */
+    store->wants_larger_map |= flush->is_repeated && flush->is_piecewise && !is_pinned;
+    flush->is_piecewise = true;
     store->is_pinned_full = flush->is_repeated && is_pinned;
     store->is_staged_full = flush->is_repeated && !is_pinned && store_has_stages(store);
     if (store->is_pinned_full || store->is_staged_full) { /* I9, I10: nobody is refused for it */
@@ -545,6 +553,9 @@ static void flush_done(struct store_job *job)
         return;
     }
     store->stats.used_bytes = flush->used_bytes ? flush->used_bytes : store->stats.used_bytes;
+    mem_free(store->gaps);
+    store->gaps = flush->gaps;
+    flush->gaps = NULL;
     /* Who was closed meanwhile pins nothing: what the others do, the next flush says. */
     bool is_known = flush->used_bytes && store_pinned_from(store) == flush->pinned_from;
     store->stats.pinned_bytes = is_known ? flush->pinned_bytes : 0;
@@ -558,7 +569,9 @@ static void flush_done(struct store_job *job)
 void store_flush_again(struct env_timer *timer)
 {
     struct store *store = container_of(timer, struct store, retry_timer);
-    flush_queue(store->flush);
+    if (store_grow_map_if_wanted(store)) {
+        flush_queue(store->flush);
+    }
 }
 
 /* Room for the sessions' changes of all replicas. Also writes their history tables. */
@@ -668,6 +681,7 @@ bool store_flush_start(struct store *store)
     flush->state = store->state;
     flush->bytes = store->frozen->bytes;
     flush->transaction_bytes = store->config.flush_transaction_bytes;
+    flush->limits = store_limits(store);
     flush->page_bytes = store->map.page_bytes;
     LIST_FOR(link, &store->replicas)
     {

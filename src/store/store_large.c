@@ -254,6 +254,32 @@ static struct chunk_ranges begin_ranges(const struct store_replica *replica)
     return (struct chunk_ranges){ .gate = env_gate(replica->store->config.env, MEM_STORE) };
 }
 
+/* Adds a note to the table, unless it is there. Returns false if out of memory. */
+static bool add_note(struct txn_table *table, struct span key, struct span ranges)
+{
+    struct large_item *note = txn_table_add_item(table, &table->notes, key);
+    if (!note) {
+        return false;
+    }
+    table->noted_chunks -= note->chunks;
+    note->chunks = 0;
+    for (size_t at = 0; at + RANGE_BYTES <= ranges.size; at += RANGE_BYTES) {
+        note->chunks += get_u32(ranges.data + at + REFERENCE_UPLOAD_BYTES + 4);
+    }
+    table->noted_chunks += note->chunks;
+    return true;
+}
+
+uint64_t store_replaced_bytes(const struct store *store)
+{
+    uint64_t bytes = 0, total = store_total_bytes(store);
+    LIST_FOR(link, &store->replicas)
+    {
+        bytes += container_of(link, struct store_replica, link)->txns->noted_chunks * CHUNK_BYTES;
+    }
+    return bytes < total ? bytes : total; /* an aborted upload lists chunks that it never wrote */
+}
+
 int store_large_plan_note(struct store_replica *replica, const struct note_name *name,
                           struct chunk_ranges *freed, struct blob **note, struct err *err)
 {
@@ -264,8 +290,7 @@ int store_large_plan_note(struct store_replica *replica, const struct note_name 
         if (*note) {
             memcpy((*note)->data, value.data, value.size);
         }
-        freed->is_starved = !*note || !txn_table_add_item(replica->txns, &replica->txns->notes,
-                                                          note_key(name, &room));
+        freed->is_starved = !*note || !add_note(replica->txns, note_key(name, &room), value);
     }
     buf_fini(&freed->packed);
     return freed->is_starved ? refuse_starved(err) : 0;
@@ -539,14 +564,19 @@ int store_large_apply(struct store_replica *replica, uint64_t index, const struc
 
 /* --- Loading, and queries for request/verb_large.c */
 
-bool store_large_load(struct txn_table *table, struct span key)
+bool store_large_load(struct txn_table *table, struct span key, struct span value)
 {
     uint8_t kind = key.data[0];
-    struct list *list = kind == KIND_UPLOAD                           ? &table->uploads
-                        : kind == KIND_NOTE || kind == KIND_WIDE_NOTE ? &table->notes
-                        : kind == KIND_ENDED                          ? &table->ended
-                                                                      : NULL;
-    return key.size != LARGE_ITEM_KEY_BYTES || !list || txn_table_add_item(table, list, key);
+    if (key.size != LARGE_ITEM_KEY_BYTES) {
+        return true;
+    }
+    if (kind == KIND_NOTE || kind == KIND_WIDE_NOTE) {
+        return add_note(table, key, value);
+    }
+    struct list *list = kind == KIND_UPLOAD  ? &table->uploads
+                        : kind == KIND_ENDED ? &table->ended
+                                             : NULL;
+    return !list || txn_table_add_item(table, list, key);
 }
 
 int store_upload_key(struct store_replica *replica, const struct large_item *upload,

@@ -79,7 +79,7 @@ static int open_databases(struct store *store, struct err *err)
 }
 
 /* The identity was found, so its page is what it should be. */
-static int find_map(struct store *store, struct err *err)
+int store_find_map(struct store *store, struct err *err)
 {
     MDB_txn *txn;
     int rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn);
@@ -100,45 +100,18 @@ static int open_environment(struct store *store, struct err *err)
     rc = rc == 0 ? mdb_env_set_maxdbs(store->env, config->databases_max) : rc;
     unsigned flags = MDB_NOTLS | MDB_NORDAHEAD | (config->no_sync ? MDB_NOSYNC : 0);
     rc = rc == 0 ? mdb_env_open(store->env, config->directory, flags, 0600) : rc;
+    if ((rc == ENOMEM || rc == EINVAL) &&
+        !env_can_map(config->env, config->map_bytes + config->spare_bytes)) {
+        return err_set(err, ERR_NO_MEMORY,
+                       "%s: cannot reserve %llu MiB of address space for the store; lower "
+                       "--map-bytes, or raise the limit (ulimit -v)",
+                       config->directory,
+                       (unsigned long long)(config->map_bytes + config->spare_bytes) >> 20);
+    }
     if (rc != 0) {
         return store_lmdb_error(err, rc, config->directory);
     }
     return env_dir_sync(config->env, config->directory, err);
-}
-
-/* Any thread. */
-int store_measure_used(MDB_txn *measurer, uint64_t pinned_from, uint64_t *used_bytes,
-                       uint64_t *pinned_bytes)
-{
-    int rc = mdb_txn_renew(measurer);
-    if (rc != 0) {
-        return rc;
-    }
-    MDB_envinfo info;
-    MDB_stat stat;
-    mdb_env_info(mdb_txn_env(measurer), &info);
-    mdb_env_stat(mdb_txn_env(measurer), &stat);
-    uint64_t pages = info.me_last_pgno + 1, free_pages = 0, pinned_pages = 0;
-    MDB_cursor *cursor;
-    /* Database 0 is the free list; a record bears the number of the transaction that freed its pages, and begins with their count.
-     * LMDB uses again what was freed before the oldest state that is still read. */
-    rc = mdb_cursor_open(measurer, 0, &cursor);
-    if (rc == 0) {
-        MDB_val key, value;
-        while ((rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT)) == 0) {
-            uint64_t count = get_u64(value.mv_data);
-            free_pages += count;
-            pinned_pages += get_u64(key.mv_data) >= pinned_from ? count : 0;
-        }
-        mdb_cursor_close(cursor);
-    }
-    mdb_txn_reset(measurer);
-    if (rc == MDB_NOTFOUND) {
-        *used_bytes = (pages - (free_pages < pages ? free_pages : pages)) * stat.ms_psize;
-        *pinned_bytes = pinned_pages * stat.ms_psize;
-        return 0;
-    }
-    return rc;
 }
 
 void store_pass_transaction(MDB_env *env, MDB_dbi meta)
@@ -173,8 +146,6 @@ uint64_t store_measure_database(MDB_txn *measurer, MDB_dbi dbi)
     mdb_txn_reset(measurer);
     return rc != 0 ? 0 : store_stat_bytes(&stat);
 }
-
-_Static_assert(sizeof(size_t) == 8, "a free-list record's count is a size_t");
 
 static void set_defaults(struct store_config *config)
 {
@@ -220,7 +191,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
     rc = rc == 0 ? store_check_condemned(config, err) : rc;
     rc = rc == 0 ? open_environment(store, err) : rc;
     rc = rc == 0 ? open_databases(store, err) : rc;
-    rc = rc == 0 ? find_map(store, err) : rc;
+    rc = rc == 0 ? store_find_map(store, err) : rc;
     if (rc == 0) {
         store->active->page_bytes = store->map.page_bytes;
         rc = mdb_txn_begin(store->env, NULL, MDB_RDONLY, &store->measurer);
@@ -230,6 +201,13 @@ int store_open(const struct store_config *config, struct store **out, struct err
                                     &store->stats.pinned_bytes);
         }
         rc = rc == 0 ? 0 : store_lmdb_error(err, rc, "measuring the store");
+    }
+    if (rc == 0) {
+        struct store_limits limits = store_limits(store);
+        store->gaps = store_measure_gaps(store->measurer, &limits);
+    }
+    if (rc == 0 && store_file_bytes(store) > store->config.map_bytes + store->config.spare_bytes) {
+        rc = store_grow_map(store, err); /* it had grown before (I11) */
     }
     if (rc != 0) {
         store_close(store);

@@ -3,6 +3,7 @@
  *   store.c           apply, get, admission, turns
  *   store_ahead.c     what applying will touch, fetched before
  *   store_open.c      LMDB's environment, opening replicas
+ *   store_space.c     used and free pages, fragmentation, growing the map
  *   store_identity.c  whose store it is, and of which format
  *   store_cursor.c    ordered walks over overlay and LMDB
  *   store_flush.c     freezing, and the job that writes what is frozen
@@ -67,6 +68,8 @@
  *       writes reach that line, stages are given up; at half of it writes wait for their removal
  *       (ERR_BUSY). The other half is the flush's, which copies pages before it frees them. So
  *       neither do stages make the store refuse writes, nor a flush fail.
+ *   I11 Fragmentation never stops a flush for good. The limits bound the pages in use. If free pages
+ *       are too scattered for a value, the map grows by their size (store_space.c).
  *
  * In LMDB (integers in keys big-endian, in values little-endian):
  *
@@ -268,6 +271,8 @@ struct store {
     int full;          /* 0, or why the flush waits for room: ERR_STORE_FULL, ERR_DISK_FULL */
     bool is_pinned_full; /* the flush waits for room that images or a scrub keep (I9) */
     bool is_staged_full; /* ... that stages keep, or what they left behind (I10) */
+    bool wants_larger_map; /* LMDB found the map full (I11) */
+    struct store_gaps *gaps; /* the runs of free pages, as of the last flush; NULL: not measured */
     uint64_t staged_bytes; /* of used_bytes: what stages hold, and generations that are to be removed */
     uint64_t due_bytes;    /* what pieces of images that are being written may take at most */
     /* Reset; renewed by each measurement: a read transaction made anew costs 50 bytes of zeroes for each
@@ -329,10 +334,8 @@ uint64_t store_scrub_pinned_from(const struct store *store);
 
 /* LMDB's code as one of ours, with its text behind `what`. */
 int store_lmdb_error(struct err *err, int rc, const char *what);
-/* Pages in use, in bytes: all that were ever used less those on the free list. And those of the free list that can't be used again
- * as long as a state from pinned_from on is read. LMDB's code. By store->measurer, on the flush thread. */
-int store_measure_used(MDB_txn *measurer, uint64_t pinned_from, uint64_t *used_bytes,
-                       uint64_t *pinned_bytes);
+/* Sets store->map, after LMDB has mapped its file. */
+int store_find_map(struct store *store, struct err *err);
 /* LMDB uses pages that transaction N freed from N + 2 on only (mdb_find_oldest), and one that fails takes no number. This makes a small
  * transaction that changes nothing, so that what was freed by the last one is free for the next. Does it fail, nothing is lost. On the
  * flush thread. */
@@ -347,6 +350,27 @@ static inline uint64_t store_stat_bytes(const MDB_stat *stat)
 int store_load_sessions(MDB_txn *txn, MDB_dbi sessions, const struct store_name *name,
                         struct session_table *table, struct err *err);
 void store_replica_free(struct store_replica *replica);
+
+/* --- store_space.c */
+
+/* Pages in use, in bytes: all that were ever used less those on the free list. And those of the free list that can't be used again
+ * as long as a state from pinned_from on is read. LMDB's code. By store->measurer, on the flush thread. */
+int store_measure_used(MDB_txn *measurer, uint64_t pinned_from, uint64_t *used_bytes,
+                       uint64_t *pinned_bytes);
+/* What store_measure_gaps needs of the configuration, copied for a job. */
+struct store_limits {
+    struct env *env;
+    uint64_t map_bytes, overlay_bytes;
+};
+struct store_limits store_limits(const struct store *store);
+/* Measures the runs of free pages, in time proportional to their total size. Returns NULL if the file
+ * has ample room to grow, or on failure. Free the result with mem_free. On the flush thread. */
+struct store_gaps *store_measure_gaps(MDB_txn *measurer, const struct store_limits *limits);
+/* Enlarges the map so that the file's free pages do not count against it. No transaction may be
+ * active. After an error the store cannot be read any more. */
+int store_grow_map(struct store *store, struct err *err);
+/* Does that if wants_larger_map is set and the map is idle. Returns false after on_failure. */
+bool store_grow_map_if_wanted(struct store *store);
 
 /* --- store_identity.c */
 
@@ -598,7 +622,7 @@ int store_large_plan_note(struct store_replica *replica, const struct note_name 
 void store_large_install_note(struct store_replica *replica, const struct note_name *name,
                               struct blob **note);
 /* An entry of the state, when a replica is opened. False: there is no memory. */
-bool store_large_load(struct txn_table *table, struct span key);
+bool store_large_load(struct txn_table *table, struct span key, struct span value);
 
 /* --- store_flush.c */
 

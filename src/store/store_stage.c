@@ -469,6 +469,7 @@ static void write_done(struct store_job *job)
     struct store *store = stage->store;
     store->stats.used_bytes = stage->used_bytes ? stage->used_bytes : store->stats.used_bytes;
     stage->due_bytes = 0;
+    store->wants_larger_map |= stage->status == ERR_STORE_FULL && !stage->has_no_room; /* I11 */
     if (stage->status == 0) {
         advance(stage);
     }

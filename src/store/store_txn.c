@@ -903,7 +903,7 @@ static int load_one(struct loading *loading, struct span key, struct span value,
                    ? 0
                    : err_set(err, status, "loading a key's expiry: %s", err_info(status)->text);
     }
-    if (!store_large_load(table, key)) {
+    if (!store_large_load(table, key, value)) {
         return refuse_starved(err);
     }
     if (key.size < STATE_KEY_BYTES) {

@@ -91,6 +91,7 @@ struct large_item {
     struct list link;
     uint8_t key[LARGE_ITEM_KEY_BYTES];
     uint64_t seen_ms; /* local; reset to 0 when an upload continues */
+    uint64_t chunks;  /* for a note: how many it lists */
     uint32_t done;    /* local, for a note: chunks freed so far */
     bool is_busy;     /* local: its chunks are being freed */
 };
@@ -106,6 +107,7 @@ struct txn_table {
     size_t *all; /* a count of entries shared by several tables, or NULL */
     struct list prepared, decisions, staged;
     struct list uploads, ended, notes; /* struct large_item */
+    uint64_t noted_chunks;             /* the sum of `chunks` over the notes */
     struct txn_node *first[TXN_BUCKETS_FIRST];
 };
 

@@ -136,9 +136,10 @@ static void check_space(struct node *node, uint64_t now_us)
         uint64_t used = stats->used_bytes + store_unflushed_bytes(node->store);
         if (alarms->store.is_on) {
             LOG_WARN(node->logger,
-                     "event=store_full used_bytes=%lu of %lu: this node stores no new data until "
-                     "keys are deleted or it is restarted with a larger --map-bytes",
-                     used, stats->quota_bytes);
+                     "event=store_full used_bytes=%lu of %lu replaced_bytes=%lu: this node stores "
+                     "no new data until keys are deleted, replaced values have expired "
+                     "(--keep-replaced), or it is restarted with a larger --map-bytes",
+                     used, stats->quota_bytes, store_replaced_bytes(node->store));
         } else {
             LOG_INFO(node->logger, "event=store_has_room used_bytes=%lu of %lu", used,
                      stats->quota_bytes);

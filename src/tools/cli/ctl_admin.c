@@ -50,6 +50,10 @@ static void print_room(const char *name, const json_t *counters)
     }
     units_format_bytes((uint64_t)cluster_store_used(counters), used);
     printf("  %s: store %s of %s", name, used, units_format_bytes(store, size));
+    uint64_t file = (uint64_t)cluster_number(counters, "store_file_bytes");
+    if (file) {
+        printf(" (file %s)", units_format_bytes(file, size));
+    }
     if (disk) {
         printf(", disk %s free", units_format_bytes(disk, size));
     }

@@ -119,7 +119,7 @@ static void a_standalone_node_needs_a_folder_only(void **state)
     assert_int_equal(node.flush_idle_ms, 2000);
     assert_int_equal(node.log_bytes, 512 << 20);
     assert_int_equal(node.overlay_bytes, 768 << 20);
-    assert_true(node.map_bytes == 64ull << 30);
+    assert_int_equal(node.map_bytes, 0); /* chosen at the start, by the size of the disk */
     assert_int_equal(config.log_level, LOGGER_INFO);
     config_fini(&config);
 }

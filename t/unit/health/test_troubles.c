@@ -82,6 +82,30 @@ static void a_full_node_is_an_outage_only_while_it_leads(void **state)
           "down|-: 1 of 1 partitions have a full primary: no new data|a: disk full");
 }
 
+#define LOST "\"counters\":{\"data_directory_lost\":1}"
+
+static void lost_data_directories_are_an_outage_without_an_intact_majority(void **state)
+{
+    check(LEADS, LOST, FOLLOWS, "degraded|b: data directory lost");
+    check(LEADS, LOST, ABSENT,
+          "down|-: 1 of 1 partitions have too few intact data directories: no writes"
+          "|b: data directory lost|c: unreachable");
+}
+
+static void replaced_values_are_named_only_where_space_is_short(void **state)
+{
+    const char *format = "\"counters\":{\"store_used_bytes\":%d,\"store_size_bytes\":104857600,"
+                         "\"store_replaced_bytes\":%d}";
+    char counters[160];
+    snprintf(counters, sizeof counters, format, 50 << 20, 40 << 20);
+    check(LEADS, counters, FOLLOWS, "ok");
+    snprintf(counters, sizeof counters, format, 95 << 20, 1 << 20);
+    check(LEADS, counters, FOLLOWS, "degraded|b: store 95% full");
+    snprintf(counters, sizeof counters, format, 95 << 20, 40 << 20);
+    check(LEADS, counters, FOLLOWS,
+          "degraded|b: store 95% full|b: replaced values hold up to 40 MiB");
+}
+
 static void check_expiry(int from_now_s, const char *expected)
 {
     char counters[80];
@@ -112,6 +136,8 @@ int main(void)
         cmocka_unit_test(an_old_node_behind_a_cut_link_does_not_make_the_cluster_down),
         cmocka_unit_test(a_lost_majority_is_down),
         cmocka_unit_test(a_full_node_is_an_outage_only_while_it_leads),
+        cmocka_unit_test(lost_data_directories_are_an_outage_without_an_intact_majority),
+        cmocka_unit_test(replaced_values_are_named_only_where_space_is_short),
         cmocka_unit_test(a_certificate_is_reported_in_its_last_14_days),
         cmocka_unit_test(grants_on_internal_keys_are_reported_once),
     };

@@ -239,6 +239,9 @@ static void what_deletes_free_in_the_store_is_room(void **state)
     assert_int_equal(disk_reserve_admit(reserve, 1000), ERR_DISK_FULL);
     tick(&disk, reserve, 0, 700 * MB, false);
     assert_int_equal(disk_reserve_admit(reserve, 1000), 0);
+    /* A large value cannot use the part of it that is fragmented. */
+    assert_false(disk_reserve_refuses_stranded(reserve, MB, 90 * MB));
+    assert_true(disk_reserve_refuses_stranded(reserve, MB, 99 * MB));
     disk_reserve_close(reserve);
 }
 
