@@ -187,6 +187,12 @@ int store_open(const struct store_config *config, struct store **out, struct err
     store->remove_timer.fire = store_remove_again;
     store->moment_timer.fire = store_snapshots_tidy;
     store->stats.quota_bytes = store->config.quota_bytes;
+    if (!store_knows_page_layout()) {
+        LOG_WARN(store->logger,
+                 "event=lmdb_unknown version=\"%s\" damaged pages in the store may be found later "
+                 "or not at all; use a 0.9 release of LMDB",
+                 mdb_version(NULL, NULL, NULL));
+    }
     int rc = env_dir_make(config->env, config->directory, err);
     rc = rc == 0 ? store_check_condemned(config, err) : rc;
     rc = rc == 0 ? open_environment(store, err) : rc;

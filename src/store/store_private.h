@@ -223,7 +223,7 @@ struct store_identity {
 /* LMDB's file in memory. */
 struct store_map {
     MDB_env *env;
-    uintptr_t begin;
+    uintptr_t begin; /* 0: the library's page layout is unknown, so pages are not inspected */
     size_t page_bytes;
 };
 
@@ -687,6 +687,8 @@ int store_snapshot(struct store_replica *replica, MDB_txn **out, struct store_me
 
 /* --- store_walk.c */
 
+/* Whether the linked LMDB is a version whose page layout store_walk.c knows. */
+bool store_knows_page_layout(void);
 /* Finds where LMDB's file is mapped, by a key that is there. LMDB's code. */
 int store_map_find(struct store_map *map, MDB_env *env, MDB_txn *txn, MDB_dbi dbi, MDB_val key);
 /* ERR_CORRUPT: what LMDB gave out, a key or a value, doesn't lie where LMDB keeps such things. Not for

@@ -11,7 +11,10 @@
  *
  * (The format is LMDB's, mdb.c, "Common header for all page types": number 8, pad 2, flags 2, then
  * lower 2, upper 2, or for values beyond a page the count of pages 4. LMDB itself trusts what is
- * inside a page, so a page of rubbish may bring it down: src/store/README.md.) */
+ * inside a page, so a page of rubbish may bring it down: src/store/README.md.)
+ *
+ * That format is private to LMDB, and the same in its 0.9 releases. With any other version sound
+ * pages could look damaged, so no page is inspected. Checksums, key order and counts still are. */
 #include "store/store_private.h"
 
 #include "base/check.h"
@@ -25,8 +28,16 @@ enum {
     PAGE_LEAF = 2,
     PAGE_OVERFLOW = 4,
     NODE_HEAD_BYTES = 8,
-    MAP_ALIGN = 4096, /* the smallest page size of any host */
+    MAP_ALIGN = 4096,            /* the smallest page size of any host */
+    LMDB_DEVELOPMENT_PATCH = 70, /* LMDB numbers its development branches from 0.9.70 on */
 };
+
+bool store_knows_page_layout(void)
+{
+    int major, minor, patch;
+    mdb_version(&major, &minor, &patch);
+    return major == 0 && minor == 9 && patch < LMDB_DEVELOPMENT_PATCH;
+}
 
 /* A store keeps the page size of the host that created it. On a host with smaller pages, the map
  * is not aligned to that size, so pages are counted from its beginning. */
@@ -66,6 +77,10 @@ int store_map_find(struct store_map *map, MDB_env *env, MDB_txn *txn, MDB_dbi db
     if (rc != 0) {
         return rc;
     }
+    if (!store_knows_page_layout()) {
+        *map = (struct store_map){ .env = env, .page_bytes = stat.ms_psize };
+        return 0;
+    }
     /* LMDB does not tell the address of its map. The search for the leaf's header goes backward
      * from the node, so it ends before it reaches another page, which could hold users' data. */
     const uint8_t *node = (const uint8_t *)value.mv_data - key.mv_size - NODE_HEAD_BYTES;
@@ -101,14 +116,16 @@ static bool map_is_sound(const struct store_map *map, MDB_val part)
 
 int store_map_check(const struct store_map *map, MDB_val part, struct err *err)
 {
-    return map_is_sound(map, part) ? 0 : err_set(err, ERR_CORRUPT, "an LMDB page is damaged");
+    return map->begin == 0 || map_is_sound(map, part)
+               ? 0
+               : err_set(err, ERR_CORRUPT, "an LMDB page is damaged");
 }
 
 void store_leaf_prefetch(struct store_leaf *leaf, const struct store_map *map, MDB_val key)
 {
     enum { LINE = 64, NODES_MAX = 128 };
     const uint8_t *page = page_of(map, key.mv_data);
-    if (page == leaf->fetched ||
+    if (map->begin == 0 || page == leaf->fetched ||
         page != page_of(map, (const uint8_t *)key.mv_data - NODE_HEAD_BYTES)) {
         return; /* of a page LMDB has read at least the head of the key's node */
     }
@@ -130,6 +147,9 @@ void store_leaf_prefetch(struct store_leaf *leaf, const struct store_map *map, M
 int store_leaf_check(struct store_leaf *leaf, const struct store_map *map, MDB_val key,
                      MDB_val value, struct err *err)
 {
+    if (map->begin == 0) {
+        return 0;
+    }
     const uint8_t *page = page_of(map, key.mv_data), *end = page + map->page_bytes;
     const uint8_t *behind = (const uint8_t *)key.mv_data + key.mv_size;
     if (page == leaf->sound && behind <= end && value.mv_data == behind &&
