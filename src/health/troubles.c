@@ -17,6 +17,7 @@ enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
     FULL_PERCENT = 90,    /* warn when the store or the descriptors are this full */
     REPLACED_PERCENT = 5, /* name replaced values from this share of the store on */
+    UNUSED_PERCENT = 25,  /* name free space in the store's file from this share on */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
 };
@@ -344,6 +345,13 @@ static void add_unused_space(json_t *troubles, const char *name, const json_t *c
         troubles_add(troubles, name, text,
                      "let the file grow (a larger --map-bytes, free disk space), or replace the "
                      "node to get a compact store; small writes still work");
+    } else if (is_short && unused > 0 && unused >= file / 100 * UNUSED_PERCENT) {
+        snprintf(text, sizeof text, "%s of the store's %s file is unused",
+                 units_format_bytes((uint64_t)unused, size),
+                 units_format_bytes((uint64_t)file, file_size));
+        troubles_add(troubles, name, text,
+                     "the file never shrinks; the node reuses this space, but it may be too "
+                     "fragmented for large values");
     }
     if ((is_short || is_fragmented) && replaced > 0 &&
         replaced >= cluster_store_used(counters) / 100 * REPLACED_PERCENT) {

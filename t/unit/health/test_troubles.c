@@ -106,6 +106,18 @@ static void replaced_values_are_named_only_where_space_is_short(void **state)
           "degraded|b: store 95% full|b: replaced values hold up to 40 MiB");
 }
 
+static void an_unused_store_file_explains_a_short_disk(void **state)
+{
+    const char *format = "\"counters\":{\"store_used_bytes\":10485760,\"disk_free_bytes\":%d,"
+                         "\"store_file_bytes\":104857600}";
+    char counters[160];
+    snprintf(counters, sizeof counters, format, 1 << 30);
+    check(LEADS, counters, FOLLOWS, "ok");
+    snprintf(counters, sizeof counters, format, 50 << 20);
+    check(LEADS, counters, FOLLOWS,
+          "degraded|b: disk: 50 MiB left|b: 90 MiB of the store's 100 MiB file is unused");
+}
+
 static void check_expiry(int from_now_s, const char *expected)
 {
     char counters[80];
@@ -138,6 +150,7 @@ int main(void)
         cmocka_unit_test(a_full_node_is_an_outage_only_while_it_leads),
         cmocka_unit_test(lost_data_directories_are_an_outage_without_an_intact_majority),
         cmocka_unit_test(replaced_values_are_named_only_where_space_is_short),
+        cmocka_unit_test(an_unused_store_file_explains_a_short_disk),
         cmocka_unit_test(a_certificate_is_reported_in_its_last_14_days),
         cmocka_unit_test(grants_on_internal_keys_are_reported_once),
     };
