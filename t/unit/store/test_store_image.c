@@ -480,6 +480,39 @@ static unsigned write_until_refused(struct fixture *to, unsigned from, int *refu
     return count;
 }
 
+/* The receiver has room for the image, but only in gaps of a few pages. */
+static void a_stage_in_a_fragmented_store_grows_the_map(void **state)
+{
+    struct pair *pair = *state;
+    static char page[3000];
+    char key[8];
+    memset(page, 'x', sizeof page - 1);
+    fill_sender(pair, 4 << 20, 0, 15);
+    for (unsigned i = 0; i < 800; i++) {
+        snprintf(key, sizeof key, "s%03u", i);
+        fixture_put(&pair->to, key, page);
+    }
+    fixture_flush(&pair->to);
+    for (unsigned i = 0; i < 800; i++) {
+        snprintf(key, sizeof key, "s%03u", i);
+        if (i % 4 != 0) {
+            fixture_delete(&pair->to, key);
+        }
+    }
+    fixture_flush(&pair->to);
+    begin(pair);
+    int status = ERR_STORE_FULL;
+    for (int tries = 0; tries < 2 && status == ERR_STORE_FULL; tries++) {
+        status = transfer_some(pair, 100);
+        store_turn_end(pair->to.store);
+    }
+    assert_int_equal(status, 0);
+    assert_true(store_stage_is_complete(pair->stage));
+    store_stage_abort(pair->stage);
+    fake_env_settle(&pair->to.env);
+    end(pair);
+}
+
 /* Pieces are refused before they take what flushes need; users' writes don't mind them. */
 static void a_stage_leaves_room_for_flushes(void **state)
 {
@@ -1048,6 +1081,7 @@ int main(void)
         STORY(flushes_and_swaps_take_turns),
         STORY(a_swap_goes_on_when_no_flush_is_due),
         STORY(a_stage_leaves_room_for_flushes),
+        STORY(a_stage_in_a_fragmented_store_grows_the_map),
         STORY(reads_keep_nothing_from_stages),
         STORY(users_writes_go_before_a_stage),
         STORY(a_full_store_takes_an_image),
