@@ -15,7 +15,9 @@
 
 enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
-    FULL_PERCENT = 90, /* warn when the store or the descriptors are this full */
+    FULL_PERCENT = 90,    /* warn when the store or the descriptors are this full */
+    REPLACED_PERCENT = 5, /* name replaced values from this share of the store on */
+    UNUSED_PERCENT = 25,  /* name free space in the store's file from this share on */
     DISK_FREE_BYTES_MIN = 256 << 20,
     CLOCK_OFF_MS_MAX = 2000,
 };
@@ -269,17 +271,23 @@ static void add_majority(json_t *troubles, const json_t *cluster, const char *na
     buf_fini(&text);
 }
 
+static const char store_advice[] =
+    "delete keys, snapshots or history, or restart it with a larger --map-bytes";
+
 static void add_flags(json_t *troubles, const char *name, const json_t *counters)
 {
     static const struct {
         const char *counter, *text, *advice;
     } flags[] = {
+        { "data_directory_lost", "data directory lost",
+          "if its files were moved, move them back; otherwise run `cairn backup` before you stop "
+          "it, and then replace it" },
         { "replicas_suspect", "suspect",
           "wait until the other nodes have repaired its replicas; stop none of them" },
         { "replicas_in_repair", "in repair",
           "wait until the other nodes have replaced its damaged replicas; stop none of them" },
         { "disk_full", "disk full", "free space on its disk, or delete keys" },
-        { "store_full", "store full", "delete keys, or restart it with a larger --map-bytes" },
+        { "store_full", "store full", store_advice },
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },
@@ -321,13 +329,47 @@ static void add_fill(json_t *troubles, const char *name, const char *what, long 
     }
 }
 
+/* Explains where the space of a node that is short of it has gone, if not to keys. */
+static void add_unused_space(json_t *troubles, const char *name, const json_t *counters,
+                             bool is_short)
+{
+    char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES], file_size[UNITS_TEXT_BYTES];
+    long long file = cluster_number(counters, "store_file_bytes");
+    long long unused = file - cluster_number(counters, "store_used_bytes");
+    long long replaced = cluster_number(counters, "store_replaced_bytes");
+    bool is_fragmented = cluster_number(counters, "store_fragmented") > 0;
+    if (is_fragmented) {
+        snprintf(text, sizeof text, "store fragmented: large values cannot use %s of its %s file",
+                 units_format_bytes(unused > 0 ? (uint64_t)unused : 0, size),
+                 units_format_bytes((uint64_t)file, file_size));
+        troubles_add(troubles, name, text,
+                     "let the file grow (a larger --map-bytes, free disk space), or replace the "
+                     "node to get a compact store; small writes still work");
+    } else if (is_short && unused > 0 && unused >= file / 100 * UNUSED_PERCENT) {
+        snprintf(text, sizeof text, "%s of the store's %s file is unused",
+                 units_format_bytes((uint64_t)unused, size),
+                 units_format_bytes((uint64_t)file, file_size));
+        troubles_add(troubles, name, text,
+                     "the file never shrinks; the node reuses this space, but it may be too "
+                     "fragmented for large values");
+    }
+    if ((is_short || is_fragmented) && replaced > 0 &&
+        replaced >= cluster_store_used(counters) / 100 * REPLACED_PERCENT) {
+        snprintf(text, sizeof text, "replaced values hold up to %s",
+                 units_format_bytes((uint64_t)replaced, size));
+        troubles_add(troubles, name, text,
+                     "wait: replaced and deleted large values are freed after --keep-replaced (11m "
+                     "by default); deleting more of them frees nothing sooner");
+    }
+}
+
 static void add_resources(json_t *troubles, const char *name, const json_t *counters)
 {
     char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES];
+    size_t count = json_array_size(troubles);
     if (!cluster_number(counters, "store_full")) {
         add_fill(troubles, name, "store", cluster_store_used(counters),
-                 cluster_number(counters, "store_size_bytes"),
-                 "delete keys, or restart it with a larger --map-bytes");
+                 cluster_number(counters, "store_size_bytes"), store_advice);
     }
     long long free_bytes = cluster_number(counters, "disk_free_bytes"); /* 0: unknown */
     if (free_bytes > 0 && free_bytes < DISK_FREE_BYTES_MIN &&
@@ -336,6 +378,9 @@ static void add_resources(json_t *troubles, const char *name, const json_t *coun
                  units_format_bytes((uint64_t)free_bytes, size));
         troubles_add(troubles, name, text, "free space on its disk");
     }
+    add_unused_space(troubles, name, counters,
+                     json_array_size(troubles) > count || cluster_number(counters, "store_full") ||
+                         cluster_number(counters, "disk_full"));
     add_fill(troubles, name, "descriptors", cluster_number(counters, "descriptors_used"),
              cluster_number(counters, "descriptors_max"),
              "restart it with a larger limit (ulimit -n, LimitNOFILE=)");
@@ -380,7 +425,9 @@ static void add_node(json_t *troubles, const json_t *cluster, const char *name, 
     }
     add_majority(troubles, cluster, name);
     add_flags(troubles, name, counters);
-    add_behind(troubles, cluster, name);
+    if (!cluster_number(counters, "data_directory_lost")) { /* else it will not catch up */
+        add_behind(troubles, cluster, name);
+    }
     add_resources(troubles, name, counters);
     add_certificate(troubles, name, counters, now_s);
 }
@@ -415,9 +462,39 @@ static bool add_full_primaries(json_t *troubles, const json_t *cluster)
     return count > 0;
 }
 
+/* Whether too many of the partition's replicas have lost their data directories for it to commit.
+ * Absent replicas alone do not count; add_outages reports those. */
+static bool lacks_durable_majority(const json_t *cluster, const json_t *partition)
+{
+    const json_t *replicas = json_object_get(partition, "replicas");
+    size_t lost = 0, intact = 0;
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        const char *name = cluster_text(json_array_get(replicas, i), "node");
+        bool is_lost = cluster_number(counters_of(cluster, name), "data_directory_lost") > 0;
+        lost += is_lost;
+        intact += !is_lost && cluster_node(cluster, name);
+    }
+    return lost > 0 && intact <= json_array_size(replicas) / 2;
+}
+
+/* Returns whether any partition takes no writes because of lost data directories. */
+static bool add_lost_directories(json_t *troubles, const json_t *cluster)
+{
+    const json_t *partitions = json_object_get(cluster, "partitions");
+    size_t count = 0;
+    for (size_t i = 1; i < json_array_size(partitions); i++) {
+        count += lacks_durable_majority(cluster, json_array_get(partitions, i));
+    }
+    add_partitions(troubles, cluster, count, "have too few intact data directories: no writes",
+                   ", and stop no other node before `cairn backup` has finished",
+                   "run `cairn backup` now, and stop no node before it has finished");
+    return count > 0;
+}
+
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles)
 {
     bool is_down = add_outages(troubles, cluster);
+    is_down |= add_lost_directories(troubles, cluster);
     is_down |= add_full_primaries(troubles, cluster);
     json_t *copies = troubles_of_copies(cluster);
     if (copies) {

@@ -64,6 +64,7 @@ static bool leads_anything(const struct node *node)
 static void continue_stop(struct node *node)
 {
     bool is_late = env_now_us(node->env) > node->stop_deadline_us;
+    is_late = is_late || (node->log && log_is_suspended(node->log)); /* waiting would not help */
     if (node->log && !is_late && leads_anything(node)) {
         for (size_t i = 0; i < node->groups.count; i++) {
             if (node->groups.replicas[i] && replica_is_primary(node->groups.replicas[i])) {
@@ -435,7 +436,8 @@ static void look_at_room(struct node *node, uint64_t now_us)
     int store = store_admit(node->store, bytes);
     bool is_full = store == ERR_STORE_FULL || store == ERR_DISK_FULL ||
                    log_admit(node->log, bytes) == ERR_DISK_FULL ||
-                   disk_reserve_refuses(node->reserve, bytes);
+                   disk_reserve_refuses(node->reserve, bytes) ||
+                   replica_admit_adjacent(&node->host, bytes) != 0;
     if (slow_disk_look_room(&node->disks, now_us, !is_full)) {
         node_tell_room(node);
     }
@@ -466,7 +468,8 @@ static void look_at_disks(struct node *node)
             .log_us = u32_at_most(log_us),
             .flush_us = u32_at_most(flush_us),
             /* Who stops should lead as little: else the others hand back what it has handed over. */
-            .is_slow = slow_disk_is_unfit(&node->disks) || node->is_stopping,
+            .is_slow =
+                slow_disk_is_unfit(&node->disks) || node->is_stopping || node->host.is_data_lost,
         };
     }
 }
@@ -569,6 +572,7 @@ static void node_tick(struct env_timer *timer)
             node_check_users(node);
             requests_add_ticket_secret(&node->requests);
         }
+        data_watch_tick(node->data_watch);
         node_look_at_budget(node);
         look_at_disks(node);
         node_check_clocks(node);

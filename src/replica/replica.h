@@ -79,6 +79,7 @@ struct replica_host {
     const enum raft_cut *cut_level; /* how far logs are to be cut */
     const bool *is_tight; /* the disk is nearly full: nothing is applied that the own log lacks */
     const bool *are_chunks_awaited; /* enough chunks of large values wait in memory for the next flush: no more are admitted */
+    bool is_data_lost; /* the data directory is gone: no new write is admitted (node/data_watch.h) */
     uint64_t *quiet_until_ms; /* by group number: replica_tick would do nothing before */
     /* The partition sent something outside of a turn: it is to leave at the end of this one. */
     void (*spoke)(void *ctx, struct replica *replica);
@@ -160,6 +161,9 @@ void replica_level_raised(struct replica *replica);
 bool replica_has_durable_members(const struct replica *replica);
 
 void replica_write(struct replica *replica, struct replica_write *write);
+/* Whether the store and the disk have adjacent pages for a write of this size, if they have room
+ * for it at all. Returns 0, ERR_STORE_FULL or ERR_DISK_FULL. */
+int replica_admit_adjacent(const struct replica_host *host, size_t bytes);
 void replica_read(struct replica *replica, struct replica_read *read);
 /* Primary: proposes an entry that only advances the log's time, unless one is in flight. Applying
  * it raises store_settled. A failure is not reported. */
