@@ -15,7 +15,6 @@ x-node: &node
 
 x-environment: &environment
   CAIRN_BOOTSTRAP: n1=n1:7400,n2=n2:7400,n3=n3:7400
-  CAIRN_HTTP_NAMES: n1,n2,n3
   CAIRN_INSECURE: "yes"
 
 services:

@@ -71,8 +71,15 @@ ok(shows($output, $blocks[1]{text}), 'the output is as shown') or diag $output;
 
 my ($n1, $n2, $n3) = @nodes{qw(n1 n2 n3)};
 like(($n1->run(qw(cat /proc/1/status)))[1], qr/^Name:\tcairnd\n.*^Uid:\t[1-9]/ms, 'cairnd is process 1, and not root');
-is((run_command([ qw(curl -sf --noproxy * --connect-to), 'n1:7480:' . $n1->address . ':7480', 'n1:7480/metrics' ]))[0],
-    0, 'another container can scrape a node by its name');
+
+sub scrape {
+    my ($name, @options) = @_;
+    my @curl = (qw(curl -s -o /dev/null -w %{http_code} --noproxy * --connect-to), "$name:7480:" . $n1->address . ':7480');
+    return (run_command([ @curl, @options, "$name:7480/metrics" ]))[1];
+}
+is(scrape('n1'), 200, 'another container can scrape a node by its advertised name');
+is(scrape('n2'), 403, 'but not by another name');
+is(scrape('n1', '-H', 'Origin: http://n1:3000'), 403, 'and a page on another port of that host is still foreign');
 
 # --- A lost volume
 

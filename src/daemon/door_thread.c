@@ -70,6 +70,7 @@ static int open_door(struct door_thread *thread, const struct config *config, st
         .loop = thread->env,
         .listen = config->http,
         .names = config->http_names,
+        .advertise = config->advertise,
         .endpoints = endpoint,
         .tls = tls.cert ? &tls : NULL,
         .requires_certificate = config->http_tls,

@@ -107,6 +107,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
     door->config.listen = copy(config->listen);
     door->config.value_bytes = config->value_bytes ? config->value_bytes : 1 << 30;
     door->config.names = copy(config->names);
+    door->config.advertise = copy(config->advertise);
     door->config.endpoints = copy(config->endpoints);
     door->step.run = step;
     door->tick.fire = tick;
@@ -184,6 +185,7 @@ void door_free(struct door *door)
     free(door->cluster.text);
     mem_free((char *)(uintptr_t)door->config.listen);
     mem_free((char *)(uintptr_t)door->config.names);
+    mem_free((char *)(uintptr_t)door->config.advertise);
     mem_free((char *)(uintptr_t)door->config.endpoints);
     mem_free(door);
 }

@@ -32,6 +32,7 @@ struct door_config {
     struct env *loop;
     const char *listen;    /* "HOST:PORT" */
     const char *names;     /* extra host names to accept, "NAME[,NAME…]"; may be NULL */
+    const char *advertise; /* the node's own "HOST:PORT", whose host is accepted; may be NULL */
     const char *endpoints; /* the cluster's nodes, the local one first */
     /* TLS settings for the endpoints (cairn.h), or NULL for plain text. Used only during
      * door_open. */

@@ -58,16 +58,22 @@ static bool is_listed(struct span host, const char *names)
     return false;
 }
 
+/* Returns true if "HOST[:PORT]" has the same host as `address`, which may be NULL. */
+static bool has_host_of(struct span authority, const char *address)
+{
+    struct span host = host_of(authority), own = host_of(span_of_string(address ? address : ""));
+
+    return own.size > 0 && host.size == own.size &&
+           strncasecmp((const char *)host.data, (const char *)own.data, own.size) == 0;
+}
+
 bool guard_knows_host(struct span authority, const char *listen, const char *names)
 {
     struct span host = host_of(authority), own = host_of(span_of_string(listen));
     bool is_everywhere = http_text_equal(own, "0.0.0.0") || http_text_equal(own, "[::]");
 
     return is_loopback(host) || is_listed(host, names) ||
-           (is_everywhere
-                ? is_number(host)
-                : host.size == own.size &&
-                      strncasecmp((const char *)host.data, (const char *)own.data, own.size) == 0);
+           (is_everywhere ? is_number(host) : has_host_of(authority, listen));
 }
 
 /* Strips the scheme from "http://HOST:PORT". The origin "null" is returned unchanged. */
@@ -103,7 +109,8 @@ bool guard_admit(struct exchange *exchange)
         return false;
     }
     /* Browsers always send Host, so a request without it needs no check. */
-    if (hosts && !guard_knows_host(host, config->listen, config->names)) {
+    if (hosts && !has_host_of(host, config->advertise) &&
+        !guard_knows_host(host, config->listen, config->names)) {
         exchange_refuse(exchange, 403,
                         "host name %.*s is not allowed on this node; to allow it, add it to "
                         "cairnd's --http-names",
