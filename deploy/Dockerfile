@@ -24,7 +24,8 @@ COPY --from=build /src/build/image/bin/cairnd /src/build/image/bin/cairn /usr/lo
 COPY deploy/image/cairn-entrypoint deploy/image/cairn-caught-up /usr/local/bin/
 
 # The data is in a subdirectory, because the root of a volume may belong to root and hold lost+found.
-# cairnd refuses to listen on these addresses without TLS or CAIRN_INSECURE=yes.
+# cairnd refuses to listen on these addresses without TLS or CAIRN_INSECURE=yes. With TLS,
+# cairn-entrypoint extends them to IPv6 if the container has it.
 ENV CAIRN_DATA=/var/lib/cairn/data CAIRN_LISTEN=0.0.0.0:7400 CAIRN_HTTP=0.0.0.0:7480
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 7400:7400

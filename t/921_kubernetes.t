@@ -1,26 +1,34 @@
 #!/usr/bin/perl
-# Follows the Kubernetes part of docs/start/containers.md, and then the life of the StatefulSet: a
-# rolling update, scaling up, a lost volume. The pods run from the image's entry point, with the
-# manifest's environment, volumes and probes, in namespaces (t/lib/Cairn/Containers.pm). This file
-# stands in for kubectl, the kubelet and DNS; no Kubernetes is involved.
+# Follows the Kubernetes part of docs/start/containers.md, and then the life of the StatefulSet:
+# updates by deploy/kubernetes/rollout, a lost volume, scaling, a move to IPv6. The pods run from the
+# image's entry point, with the manifest's environment, volumes and probes, in namespaces
+# (t/lib/Cairn/Containers.pm). This file stands in for kubectl, the StatefulSet controller, the
+# kubelet and DNS; no Kubernetes is involved.
 use strict;
 use warnings;
 use Test::More;
+use Cwd qw(abs_path);
 use File::Basename qw(basename);
 use File::Copy qw(copy);
+use IO::Select;
+use IO::Socket::UNIX;
+use POSIX qw(WNOHANG);
 use Text::ParseWords qw(shellwords);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Containers qw(new_directory);
 use Cairn::Network;
-use Cairn::Pages qw(code_blocks shows);
+use Cairn::Pages qw(read_page code_blocks shows);
 use Cairn::Yaml qw(read_yaml);
 
 my $PAGE      = 'docs/start/containers.md';
+my $ROLLOUT   = 'deploy/kubernetes/rollout';
 my $NAMESPACE = 'default';
 Cairn::Network->unshare_or_skip;
 
 my $home = new_directory(0, 0, 0700);    # where the reader's commands run
 my (%secrets, %objects, $set, $pod_spec, $container, @pods);
+my $generation = 0;    # counts the changes to the manifest, and is also its revision
+my @deleted;           # the pods that the last rollout deleted, in order
 
 # --- The kubelet
 
@@ -51,9 +59,13 @@ sub new_mounts {
 }
 
 sub new_pod {
-    my ($ordinal) = @_;
+    my ($ordinal, %options) = @_;
     my $name   = "$set->{metadata}{name}-$ordinal";
-    my %fields = ('metadata.name' => $name, 'metadata.namespace' => $NAMESPACE);
+    my %fields = (
+        'metadata.name'                                  => $name,
+        'metadata.namespace'                             => $NAMESPACE,
+        "metadata.labels['topology.kubernetes.io/zone']" => $generation > 1 ? 'zone-' . $ordinal % 3 : '',
+    );
     my %env;
     for my $variable (@{ $container->{env} }) {
         my $value = $variable->{value} // $fields{ $variable->{valueFrom}{fieldRef}{fieldPath} };
@@ -65,7 +77,11 @@ sub new_pod {
         env    => \%env,
         args   => $container->{args} // [],
         group  => $pod_spec->{securityContext}{fsGroup},
-        mounts => new_mounts(),
+        mounts => $options{mounts} // new_mounts(),
+        ipv6   => $options{ipv6},
+
+        pod_name => $name,
+        revision => $generation,
     );
 }
 
@@ -76,7 +92,7 @@ sub passes {
     return ($pod->run(@{ $probe->{exec}{command} }))[0] eq '0' if $probe->{exec};
     my $get = $probe->{httpGet};
     my ($port) = map { $_->{containerPort} } grep { $_->{name} eq $get->{port} } @{ $container->{ports} };
-    my $url = lc($get->{scheme} // 'HTTP') . '://' . $pod->address . ":$port$get->{path}";
+    my $url = lc($get->{scheme} // 'HTTP') . '://' . $pod->url_host . ":$port$get->{path}";
     return (run_command([ qw(curl -sf --insecure --noproxy * --max-time), $probe->{timeoutSeconds}, $url ]))[0] eq '0';
 }
 
@@ -89,7 +105,123 @@ sub wait_ready {
     for my $pod (@_) { wait_probe($pod, $_) for qw(startup readiness liveness) }
 }
 
+# --- The StatefulSet controller and the API
+
+sub change_manifest {
+    my (%env) = @_;
+    $container->{env} = [ (grep { !$env{ $_->{name} } } @{ $container->{env} }), map { { name => $_, value => $env{$_} } } keys %env ];
+    $generation++;
+}
+
+# Takes a deleted pod one step further. The new pod has a new address, and DNS has the old one for a
+# while.
+sub advance {
+    my ($ordinal) = @_;
+    my $pod = $pods[$ordinal];
+    if (!$pod->{deleted}) {
+        $pod->publish;
+    } elsif ($pod->{deleted}++ > 1) {
+        is($pod->stop, 0, "SIGTERM stops cairn-$ordinal cleanly") if $pod->is_running;
+        is(($pods[ $ordinal - 1 ]->run(qw(cairn --timeout 30s put), "while/$ordinal", 'away'))[0], 0, 'the others take a write');
+        $pods[$ordinal] = new_pod($ordinal, mounts => $pod->{mounts})->start;
+    }
+}
+
+# A pod as the API shows it. A terminating pod is still ready, and so is one whose kubelet has fallen
+# silent. One pod is missing from the list between its deletion and its creation.
+sub pod_object {
+    my ($pod) = @_;
+    return if $pod->{deleted} && $pod == $pods[2];
+    my $is_running = $pod->{is_silent} || $pod->is_running;
+    my $is_ready   = $pod->{is_silent} || $is_running && ($pod->{has_started} ||= passes($pod, 'startup')) && passes($pod, 'readiness');
+    return {
+        metadata => {
+            name              => $pod->{pod_name},
+            labels            => { 'controller-revision-hash' => "cairn-r$pod->{revision}" },
+            deletionTimestamp => $pod->{deleted} && '2026-01-01T00:00:45Z',
+        },
+        status => {
+            conditions        => [ { type => 'PodScheduled', status => 'True' }, { type => 'Ready', status => $is_ready ? 'True' : 'False' } ],
+            containerStatuses => [ { name => $container->{name}, state => $is_running ? { running => { startedAt => '2026-01-01T00:00:00Z' } } : { waiting => {} } } ],
+        },
+    };
+}
+
+# The controller notices a change only after the StatefulSet has been read once.
+sub set_object {
+    my $observed = $set->{observed} // $generation;
+    $set->{observed} = $generation;
+    return {
+        metadata => { generation => $generation },
+        spec     => $set->{spec},
+        status   => { observedGeneration => $observed, updateRevision => "cairn-r$observed" },
+    };
+}
+
+# The value of a JSONPath such as .status.conditions[?(@.type=="Ready")].status.
+sub field {
+    my ($value, $path) = @_;
+    while (length $path) {
+        $path =~ s/^\.([\w-]+)(?:\[\?\(@\.(\w+)=="(\w+)"\)\])?// or die "this test cannot follow the path $path";
+        my ($member, $key, $wanted) = ($1, $2, $3);
+        $value = $value->{$member};
+        ($value) = grep { $_->{$key} eq $wanted } @$value if $key;
+    }
+    return $value // '<none>';
+}
+
+sub columns {
+    my ($columns, @objects) = @_;
+    my @paths = map { s/^\w+://r } split /,/, $columns;
+    return join '', map { my $object = $_; join('   ', map { field($object, $_) } @paths) . "\n" } @objects;
+}
+
 # --- kubectl
+
+# Answers one call of the stand-in t/lib/kubernetes/kubectl with (exit code, stdout, stderr).
+sub kubectl {
+    my $line     = "@_" =~ s/^--namespace $NAMESPACE //r;
+    my $selector = join ',', map { "$_=$set->{spec}{selector}{matchLabels}{$_}" } keys %{ $set->{spec}{selector}{matchLabels} };
+    if (my ($columns) = $line =~ /^get statefulset cairn --no-headers -o custom-columns=(\S+)$/) {
+        return (0, columns($columns, set_object()), '');
+    }
+    if (my ($columns) = $line =~ /^get pods --selector \Q$selector\E --no-headers -o custom-columns=(\S+)$/) {
+        advance($_) for 0 .. $#pods;
+        return (0, columns($columns, map { pod_object($_) } @pods), '');
+    }
+    if (my ($ordinal, $command) = $line =~ /^exec cairn-(\d) --container $container->{name} -- (.*)/) {
+        return $pods[$ordinal]->is_running ? $pods[$ordinal]->run(split ' ', $command) : (1, '', "error dialing backend\n");
+    }
+    my ($ordinal) = $line =~ /^delete pod cairn-(\d) --wait=false$/ or die "this test cannot run: kubectl $line";
+    my $pod       = $pods[$ordinal];
+    my @unfit     = grep { $_ != $pod && ($_->{deleted} || !$_->{has_started} || !$_->is_running) } @pods;
+    is(scalar @unfit, 0, "cairn-$ordinal is deleted while all other pods run and have caught up");
+    push @deleted, $pod->{pod_name};
+    $pod->{deleted} = 1;
+    return (0, qq(pod "cairn-$ordinal" deleted\n), '');
+}
+
+# Runs the script, and answers its calls of kubectl. Returns (exit code, output, '').
+sub rollout {
+    my ($patience_s, @options) = @_;
+    unlink "$home/api";
+    my $api = IO::Socket::UNIX->new(Local => "$home/api", Listen => 1) or die "$home/api: $!";
+    my $pid = fork // die "fork: $!";
+    if ($pid == 0) {
+        open STDOUT, '>',  "$home/rollout" or POSIX::_exit(126);
+        open STDERR, '>&', \*STDOUT        or POSIX::_exit(126);
+        @ENV{qw(PATH KUBECTL_SOCKET ROLLOUT_PATIENCE)} = (abs_path('t/lib/kubernetes') . ":$ENV{PATH}", "$home/api", $patience_s);
+        exec qw(setpriv --pdeathsig=KILL), $ROLLOUT, @options or POSIX::_exit(127);
+    }
+    @deleted = ();
+    until (waitpid $pid, WNOHANG) {
+        next unless IO::Select->new($api)->can_read(0.05);
+        my $call = $api->accept;
+        chomp(my $arguments = <$call>);
+        print $call join "\0", kubectl(split /\0/, $arguments);
+    }
+    return ($? >> 8, read_page("$home/rollout"), '');
+}
 
 # The pods start before any of their names resolves.
 sub apply {
@@ -98,7 +230,8 @@ sub apply {
     $set       = $objects{'StatefulSet/cairn'};
     $pod_spec  = $set->{spec}{template}{spec};
     $container = $pod_spec->{containers}[0];
-    @pods      = map { new_pod($_)->start } 0 .. $set->{spec}{replicas} - 1;
+    $generation++;
+    @pods = map { new_pod($_)->start } 0 .. $set->{spec}{replicas} - 1;
 
     wait_probe($_, 'liveness') for @pods;
     ok(!passes($pods[0], $_), "while no name resolves, the $_ probe fails") for qw(startup readiness);
@@ -113,13 +246,12 @@ sub follow {
     my (undef, @words) = shellwords($line);
     return run_command([ 'env', "--chdir=$home", bin('cairn'), @words ]) if $line =~ /^cairn cert /;
     return $pods[$1]->run(@words[ 3 .. $#words ]) if $line =~ /^kubectl exec cairn-(\d) -- /;
+    return rollout(120) if $line eq $ROLLOUT;
     if ($line =~ /^kubectl create secret generic (\S+)( --from-file=\S+)+$/) {
         my $name = $1;
         $secrets{$name} = [ map { "$home/$_" } $line =~ /--from-file=(\S+)/g ];
     } elsif ($line =~ /^kubectl apply -f (\S+)$/) {
         apply($1);
-    } elsif ($line eq 'kubectl rollout status statefulset/cairn') {
-        wait_ready(@pods);
     } else {
         die "$PAGE: this test cannot run: $line";
     }
@@ -152,17 +284,42 @@ for my $name ('cairn-http', map {"cairn-http.$NAMESPACE$_"} '', '.svc', '.svc.cl
 # From here on the probes and the entry point need credentials.
 is(($pods[0]->run(qw(cairn user), @$_))[0], 0, "cairn user @$_") for [qw(add root --admin)], [qw(remove anonymous)];
 
-# --- A rolling update. Each pod returns with a new address, and DNS has the old one for a while.
+# --- Updates
 
 is(($pods[-1]->run(@{ $container->{lifecycle}{preStop}{exec}{command} }))[0], 0, 'the preStop hook runs');
-for my $ordinal (reverse 0 .. $#pods) {
-    my ($pod, $other) = @pods[ $ordinal, $ordinal - 1 ];
-    is($pod->stop, 0, "SIGTERM stops cairn-$ordinal cleanly");
-    is(($other->run(qw(cairn --timeout 30s put), "while/$ordinal", 'away'))[0], 0, 'the others take a write');
-    wait_probe($pod->start, 'liveness');
-    wait_ready($pod->publish);
-    is(($pod->run(qw(cairn --timeout 30s get), "while/$ordinal"))[1], 'away', 'it is ready at its new address');
+{
+    local $set->{spec}{updateStrategy}{type} = 'RollingUpdate';
+    like(join(' ', rollout(0)), qr/^1 .*updateStrategy is RollingUpdate/, 'rollout does not compete with Kubernetes');
 }
+
+# Kubernetes itself would begin with cairn-2, and so stop the majority.
+$pods[0]->signal('KILL')->wait_exit;
+change_manifest(CAIRN_LOG_LEVEL => 'misspelt');
+(my $exit, $output) = rollout(5, '--namespace', $NAMESPACE);
+is("@deleted", 'cairn-0', 'the pod that is down is replaced first, and a wrong manifest reaches no other');
+like("$exit $output", qr/^1 .*^waiting: not ready: cairn-0.*still outdated: cairn-2 cairn-1\./ms, 'rollout gives up and says why');
+
+advance(0) while $pods[0]{deleted};
+$pods[0]->wait_exit;
+change_manifest(CAIRN_LOG_LEVEL => 'info');
+($exit, $output) = rollout(120);
+is($exit, 0, 'a corrected manifest is rolled out') or diag $output;
+like("@deleted", qr/^cairn-0 (cairn-2 cairn-1|cairn-1 cairn-2)$/, 'each pod is replaced once, the one that is down first');
+is(($pods[$_]->run(qw(cairn --timeout 30s get), "while/$_"))[1], 'away', "cairn-$_ serves at its new address") for 0 .. 2;
+like(($pods[0]->run(qw(cairn topology show)))[1], qr/^node cairn-1 .* zone=zone-1 /m, "a node takes its zone from the pod's label");
+
+# A worker node fails, and Kubernetes has not noticed yet. Only `cairn health` knows.
+$pods[1]->signal('KILL')->wait_exit;
+$pods[1]{is_silent} = 1;
+change_manifest();
+$pods[1]{revision} = $set->{observed} = $generation;
+wait_until('rollout to name the node', sub { (rollout(0))[1] =~ /^waiting: cairn-1: unreachable/m || @deleted }, 60);
+is("@deleted", '', 'no pod is deleted while another node is unreachable');
+$pods[1]{revision}--;
+wait_until('rollout to delete a pod', sub { rollout(0); @deleted }, 60);
+is("@deleted", 'cairn-1', 'except the pod of that node');
+advance(1) while $pods[1]{deleted};
+wait_ready($pods[1]->publish);
 
 # --- A lost volume
 
@@ -192,5 +349,13 @@ like(($pods[3]->run(qw(cairn node list)))[1], qr/^cairn-3 /m, 'a fourth pod join
 is(($pods[0]->run(qw(cairn node remove cairn-3)))[0], 0, 'it is removed');
 is($pods[3]->wait_exit, 1, 'and exits');
 is($pods[3]->start->publish->wait_exit, 1, 'also when the kubelet restarts it before the scale-down');
+
+# --- Pods that have only an IPv6 address
+
+pop @pods;
+$_->stop for @pods;
+@pods = map { new_pod($_, mounts => $pods[$_]{mounts}, ipv6 => 1)->start->publish } 0 .. 2;
+wait_ready(@pods);
+is(($pods[1]->run(qw(cairn --timeout 30s get greeting)))[1], 'hello', 'the probes pass and the cluster serves over IPv6');
 
 done_testing;

@@ -43,9 +43,11 @@ metadata:
 spec:
   serviceName: cairn
   replicas: 3
-  # No pod is ready until all three have started. Updates still replace one pod at a time.
+  # No pod is ready until all three have started.
   podManagementPolicy: Parallel
-  updateStrategy: { type: RollingUpdate }
+  # With Parallel, a RollingUpdate stops a healthy pod even while another is down, and it ignores the
+  # disruption budget. After changing this file, run the script `rollout` beside it.
+  updateStrategy: { type: OnDelete }
   selector:
     matchLabels: { app.kubernetes.io/name: cairn }
   template:
@@ -68,12 +70,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: { app.kubernetes.io/name: cairn }
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: topology.kubernetes.io/zone
-                labelSelector:
-                  matchLabels: { app.kubernetes.io/name: cairn }
+      # If your cluster has three or more zones, change this to DoNotSchedule.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app.kubernetes.io/name: cairn }
       containers:
         - name: cairn
           image: cairn:0.3.0
@@ -82,6 +85,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            # Kubernetes 1.35 and later copy this label from the worker node. Without the label the
+            # variable is empty, and the node has no zone.
+            - name: CAIRN_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - name: DOMAIN
               value: cairn.$(NAMESPACE).svc
             # A name, because a pod returns with another IP address.
@@ -105,7 +112,7 @@ spec:
           ports:
             - { name: cairn, containerPort: 7400 }
             - { name: https, containerPort: 7480 }
-          # Holds back a rolling update or the next eviction until this node has caught up. The
+          # Holds back `rollout` and the next eviction until this node has caught up. The
           # container is restarted if that takes more than six hours.
           startupProbe:
             exec: { command: [cairn-caught-up] }

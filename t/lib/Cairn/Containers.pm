@@ -11,7 +11,7 @@ package Cairn::Containers;
 #
 # A container has its own network, mount and process namespaces, and a read-only root. The entry
 # point is process 1, and runs as the image's user without capabilities. Names resolve through one
-# shared hosts file. The containers and the test, which is 10.78.0.1, are on one bridge.
+# shared hosts file. The containers and the test, which is 10.78.0.1 and fd78::1, are on one bridge.
 #
 # CAIRN_IMAGE names a tree that t/lib/build-image has built. Without it, the image consists of the
 # host's /usr, the programs in BUILD, and the scripts that the Dockerfile copies.
@@ -64,13 +64,15 @@ sub copy_programs {
     return $directory;
 }
 
-# Options: name (its host name), env (added to the image's), mounts, args, group (a further group).
+# Options: name (its host name), env (added to the image's), mounts, args, group (a further group),
+# ipv6 (an IPv6 address instead of an IPv4 one).
 sub new {
     my ($class, %options) = @_;
     if (!@containers) {
         $programs = $ENV{CAIRN_IMAGE} ? "$ENV{CAIRN_IMAGE}/usr/local/bin" : copy_programs();
         Cairn::Network::ip(qw(link add switch up address 02:00:00:00:00:01 type bridge));
         Cairn::Network::ip(qw(address add 10.78.0.1/24 dev switch));
+        Cairn::Network::ip(qw(address add fd78::1/64 dev switch nodad)) if -e '/proc/net/if_inet6';
     }
     push @containers, bless { args => [], mounts => [], %options, home => new_directory(0, 0, 0755) }, $class;
     mkdir "$containers[-1]{home}/root" or die "mkdir: $!";
@@ -105,10 +107,11 @@ sub start {
     }
     $self->{pid}     = $pid;
     $self->{init}    = wait_until("process 1 of $self->{name}", sub { `pgrep -P $pid` =~ /(\d+)/ && $1 });
-    $self->{address} = '10.78.0.' . ++$last_address;
+    $self->{address} = ($self->{ipv6} ? 'fd78::' : '10.78.0.') . ++$last_address;
+    my $network = $self->{ipv6} ? '64 nodad' : 24;
     Cairn::Network::ip(qw(link add), "veth$last_address", qw(up master switch type veth peer name eth0 netns), $self->{init});
     my ($exit, undef, $err) = run_command([ qw(nsenter --net --target), $self->{init}, qw(ip -batch -) ],
-        input => "link set lo up\naddress add $self->{address}/24 dev eth0\nlink set eth0 up\n");
+        input => "link set lo up\naddress add $self->{address}/$network dev eth0\nlink set eth0 up\n");
     die "no network for $self->{name}: $err" if $exit ne '0';
     close $input;
     wait_until("the entry point of $self->{name}", sub {
@@ -122,6 +125,7 @@ sub publish   { my ($self) = @_; $hosts{ $self->{name} } = $self->{address}; wri
 sub unpublish { my ($self) = @_; delete $hosts{ $self->{name} };             write_hosts(); return $self }
 
 sub address  { return $_[0]{address} }
+sub url_host { return $_[0]{ipv6} ? "[$_[0]{address}]" : $_[0]{address} }
 sub log_text { return read_page("$_[0]{home}/log") }
 
 # Runs a command in the container, as `docker exec` does. Returns (exit code, stdout, stderr).
