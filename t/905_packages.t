@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Checks the Debian packages of the build under test: their contents, that their programs run, and
 # that C programs build against their library. Also runs `make install` into a scratch directory.
+# If systemd is installed, it loads the units, without running them.
 # t/906_three_machines.t and `make deb-check` install the packages.
 use strict;
 use warnings;
@@ -73,11 +74,68 @@ is(scalar(() = glob "$packages/postgresql-*.deb"), 1, 'there is no package for a
 for my $unit (qw(cairnd cairnd@)) {
     like(text("debian/cairn-server.$unit.service"), qr/^DefaultDependencies=no$/m, "booting does not wait for $unit");
 }
+like((run_command(['dpkg-deb', '-f', glob("$packages/cairn-server_*.deb"), 'Depends']))[1], qr/\bprocps\b/, 'the units have their /bin/kill');
 my $depends = (run_command(['dpkg-deb', '-f', glob("$packages/cairn-client_*.deb"), 'Depends']))[1];
 unlike($depends, qr/libpq/, 'the command line does without libpq');
 my @pages = (qw(README.md docs/images/architecture.svg), glob 'docs/*.md docs/*/*.md docs/*/*/*.md');
 for my $package (qw(cairn-server cairn-client cairn-fuse), "postgresql-$major-cairn") {
     is(join(' ', grep { !-f "$root/usr/share/doc/$package/$_" } @pages), '', "$package has the manual, uncompressed and as a tree");
+}
+
+# --- needrestart evaluates its configuration as Perl, and matches each service against the patterns.
+{
+    our %nrconf;
+    do "$root/etc/needrestart/conf.d/cairn-server.conf";
+    my @spared = grep { my $unit = $_; grep { $unit =~ $_ && !$nrconf{override_rc}{$_} } keys %{ $nrconf{override_rc} } }
+        qw(cairnd.service cairnd@n1.service cairnd-exporter.service cron.service);
+    is("@spared", 'cairnd.service cairnd@n1.service', 'needrestart leaves the nodes alone');
+}
+
+# --- What systemd makes of the units and of fstab
+
+# Returns systemd's description of each unit that a boot loads, by name, and its complaints.
+sub load_units {
+    my ($fstab) = @_;
+    my $units = "$dir/units";
+    mkdir $_ for $units, "$units/multi-user.target.wants";
+    open my $file, '>', "$dir/fstab" or die;
+    print $file $fstab;
+    close $file;
+    my ($generator) = glob "$root/usr/lib/systemd/system-generators/*";
+    my ($exit, $out, $err) = run_command([qw(sh -ec), <<'SH', 'sh', $root, $units, $generator, "$dir/fstab"]);
+find "$1" -name 'cairnd*.service' -exec cp {} "$2" ';'
+ln -s ../cairnd.service "$2/multi-user.target.wants/cairnd.service"
+ln -s ../cairnd@.service "$2/multi-user.target.wants/cairnd@n1.service"
+export SYSTEMD_FSTAB=$4
+/lib/systemd/system-generators/systemd-fstab-generator "$2" "$2" "$2"
+touch "$1/etc/cairn/n1.conf"
+sed "s|/etc/cairn|$1&|" "$3" | sh -s "$2"
+chmod -R a+rX "$2" && chmod a+x "$2/.."
+[ "$(id -u)" = 0 ] && as_user='setpriv --reuid 65534 --regid 65534 --clear-groups'
+SYSTEMD_UNIT_PATH=$2: ${as_user:-} /lib/systemd/systemd --test --system --no-pager --unit=multi-user.target
+SH
+    die "cannot load the units ($exit): $err" if $exit ne '0';
+    ok(-x $generator, 'the generator is executable');
+    my (undef, %units) = split /^\s*(?:->|→) Unit (\S+):\n/m, $out;
+    return (\%units, $err);
+}
+
+SKIP: {
+    skip 'systemd is not installed (mk/deps.sh lint)', 1 if system('command -v systemd-analyze >/dev/null') != 0;
+    my ($documented) = text('docs/interfaces/mount.md') =~ /^(\S+ \/mnt\/users cairn .*\n)/m;
+    my ($units, $complaints) = load_units($documented . <<'FSTAB');
+n1:7400/a /mnt/with\040space cairn _netdev,nofail 0 0
+/opt/cairn-fuse#n1:7400/a /mnt/uninstalled fuse nofail 0 0
+n1:7400/a /mnt/required cairn _netdev 0 0
+n1:/a /mnt/nfs nfs nofail 0 0
+FSTAB
+    my $nodes_before = sub { join ' ', sort +($units->{ $_[0] } // die "no unit $_[0]") =~ /^\s*After: (cairnd\S*)/mg };
+    is($nodes_before->($_), 'cairnd.service cairnd@n1.service', "$_ is unmounted before the nodes stop")
+        for 'mnt-users.mount', 'mnt-with\x20space.mount', 'mnt-uninstalled.mount';
+    is($nodes_before->($_), '', "$_ does not wait for a node") for qw(mnt-required.mount mnt-nfs.mount multi-user.target);
+    like(text("$dir/units/mnt-users.mount"), qr/^After=.*\bcairnd\.service/m, "the manual's line needs no generator");
+    unlike($complaints, qr/cairn|cycle/, 'systemd has no complaint');
+    like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@);
 }
 
 # --- What is in them runs

@@ -18,9 +18,10 @@ my @ALLOWED = (
 
     # Optional tools, which are too large for `make deps`.
     [qr/710_/,     qr/^promtool is not installed/,  sub { !succeeds('command -v promtool') }],
-    [qr/922_/,     qr/^prometheus is not installed/, sub { !succeeds('command -v prometheus') }],
+    [qr/906_|922_/, qr/^prometheus is not installed/, sub { !succeeds('command -v prometheus') }],
     [qr/7[46]0_/,  qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
     [qr/90[56]_/, qr/^debhelper is not installed/, sub { !succeeds('command -v dh') }],
+    [qr/905_/,     qr/^systemd is not installed/,   sub { !succeeds('command -v systemd-analyze') }],
 
     # These interrupt a command midway. On a busy machine it can finish before the signal is sent.
     [qr/29[23]_/, qr/^it was too fast$/, sub { 1 }],
