@@ -1,158 +1,119 @@
 #!/usr/bin/perl
-# Follows docs/start/three-machines.md: runs every command block of that page, as an ordinary user,
-# on the machines that the page names, and compares the output with what the page shows.
+# Follows docs/start/three-machines.md, and then the operations pages on the cluster that it has built.
+# Runs every command block as an ordinary user, on the machines that the page names
+# (t/lib/Cairn/Machines.pm), and compares the output with what the page shows.
 #
-# A machine is a set of namespaces (network, mount, process, host name) on a bridge. Its /etc, /usr
-# and /var are overlays in memory, so the real apt, dpkg and maintainer scripts run and the host does
-# not change. A machine ends when this test does, however the test ends (t/lib/machine/init).
+# The pages' conventions, for the text before an `sh` block:
 #
-# What is not real: there is no systemd and no sshd, so t/lib/machine has stand-ins for systemctl,
-# sudo and scp. A fourth, for make, delivers packages of the development build. The packages'
-# dependencies are the host's, and PostgreSQL runs on db2 from the start.
+# - It names the machines in bold: "on db1", "on all three machines" or "on each machine in turn".
+#   With the last, the next block is run after each machine.
+# - It says "exits with status N" if the block fails.
+# - It says "repeat this … until" if the block may need several attempts. So may `cairn health`.
 #
-# The page's conventions: the text before an `sh` block names its machines in bold, and says "exits
-# with status N" if the block fails. A `text` block shows the output of the `sh` block before it.
+# A `text` block shows lines of the output of the `sh` block before it. A command in running text
+# must also be in a block of one of these pages.
 use strict;
 use warnings;
 use Test::More;
-use File::Temp qw(tempdir);
-use POSIX ();
-use Cairn::Cluster qw(run_command wait_until);
+use Time::HiRes qw(sleep);
+use Cairn::Cluster qw(wait_until);
+use Cairn::Machines qw(start_machines as_root as_reader shut_down);
 use Cairn::Network;
 use Cairn::Packages;
-use Cairn::Pages qw(read_page code_blocks inline_commands shows);
+use Cairn::Pages qw(code_blocks inline_commands shows);
 
-my $PAGE  = 'docs/start/three-machines.md';
+my $GUIDE = 'docs/start/three-machines.md';
+my ($MONITORING, $USERS, $BACKUP, $UPGRADE, $RECOVERY, $MEMBERSHIP) =
+    map { "docs/operations/$_.md" } qw(monitoring users backup upgrade recovery membership);
+my @PAGES = ($GUIDE, $MONITORING, $USERS, $BACKUP, $UPGRADE, $RECOVERY, $MEMBERSHIP);
 my @NAMES = qw(db1 db2 db3);
-my @CLEAN = qw(env -i PATH=/usr/sbin:/usr/bin LC_ALL=C.UTF-8);
 
 if (my $why = Cairn::Packages::unavailable()) { plan skip_all => $why }
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 Cairn::Network->unshare_or_skip;
 
-# --- The page, as steps
+# --- The pages, as steps
 
-my @steps;
-for my $block (code_blocks($PAGE)) {
-    if ($block->{language} eq 'text' && @steps && !defined $steps[-1]{output}) {
-        $steps[-1]{output} = $block->{text};
-        next;
+sub read_steps {
+    my ($page) = @_;
+    my (@steps, $section);
+    for my $block (code_blocks($page)) {
+        $section = ($block->{before} =~ /^#+ (.*)/mg)[-1] // $section;
+        next if $page eq $MONITORING && $block->{language} eq 'yaml';    # t/922_monitoring.t runs it
+        if ($block->{language} eq 'text' && @steps && !defined $steps[-1]{output}) {
+            $steps[-1]{output} = $block->{text};
+            next;
+        }
+        my $text  = join ' ', split ' ', $block->{before};
+        my $where = ($text =~ /\*\*(?:\d\. )?on (db\d|all three machines|each machine in turn)\b/gi)[-1];
+        die "$page: no machine would run this block:\n$block->{text}" if $block->{language} ne 'sh' || !$where;
+        push @steps, {
+            page       => $page,
+            section    => $section,
+            commands   => $block->{text},
+            machines   => [$where =~ /^db/ ? $where : @NAMES],
+            is_in_turn => $where eq 'each machine in turn',
+            may_repeat => $block->{text} eq "cairn health\n" || scalar($text =~ /repeat this [^.]*until/),
+            status     => $text =~ /exits with status (\d)/ ? $1 : 0,
+            boot       => $text =~ /Switch (db\d) on\b/     ? $1 : undef,
+        };
     }
-    my $where = ($block->{before} =~ /\*\*on\s+(db\d|all\s+three\s+machines)\b/gi)[-1];
-    die "$PAGE: no machine would run this block:\n$block->{text}" if $block->{language} ne 'sh' || !$where;
-    push @steps, {
-        commands => $block->{text},
-        machines => [$where =~ /^db/ ? $where : @NAMES],
-        status   => $block->{before} =~ /exits\s+with\s+status\s+(\d)/ ? $1 : 0,
-        boot     => $block->{before} =~ /Switch\s+(db\d)\s+on\b/       ? $1 : undef,
-    };
+    return @steps;
 }
+
+my @steps        = map { read_steps($_) } @PAGES;
 my $all_commands = join '', map { $_->{commands} } @steps;
-like($all_commands, qr/^\Q$_\E$/m, "`$_`, named in the text, is also in a block") for inline_commands($PAGE);
-
-# --- The machines
-
-my $packages = Cairn::Packages::directory();
-my $work     = tempdir('/tmp/cairn-three-XXXXXX', CLEANUP => 1);
-my %machines;    # name => { pid of its `unshare`, init: pid of its process 1, the pipes to that }
-my $owner = $$;
-
-sub shut_down {
-    close $_->{input} for values %machines;
-    waitpid $_->{pid}, 0 for values %machines;
-    %machines = ();
+for my $page (@PAGES) {
+    my @others = grep { $all_commands !~ /(?<!\S)\Q$_\E(?!\S)/ } inline_commands($page);
+    is(join(', ', @others), '', "every command in the text of $page is also in a block");
 }
 
-END {
-    local $?;
-    shut_down() if $owner && $$ == $owner;
-}
-$SIG{$_} = sub { die "ended by SIG$_[0]\n" } for qw(INT TERM HUP);
-
-sub create {
-    my ($name) = @_;
-    pipe my $their_input, my $input        or die "pipe: $!";
-    pipe my $output,      my $their_output or die "pipe: $!";
-    my $pid = fork // die "fork: $!";
-    if ($pid == 0) {
-        open STDIN,  '<&', $their_input      or POSIX::_exit(126);
-        open STDOUT, '>&', $their_output     or POSIX::_exit(126);
-        open STDERR, '>',  "$work/$name.log" or POSIX::_exit(126);
-        exec @CLEAN, qw(unshare --net --mount --uts --ipc --pid --fork --kill-child t/lib/machine/init),
-            $name, $work, $packages or POSIX::_exit(127);
-    }
-    $machines{$name} = { pid => $pid, input => $input, output => $output };
-}
-
-sub enter { return ('nsenter', '--all', '--target', $machines{ $_[0] }{init}, @CLEAN) }
-
-sub as_root {
-    my ($name, $script) = @_;
-    my ($exit, $out, $err) = run_command([enter($name), 'sh', '-ec', $script]);
-    die "$name: $script: $exit\n$out$err" if $exit ne '0';
-    return $out;
-}
-
-# Runs a block in a login shell on all its machines at once. Returns { name => [status, output] }.
-sub as_reader {
-    my ($commands, @names) = @_;
-    my %pids;
-    for my $name (@names) {
-        next if $pids{$name} = fork // die "fork: $!";
-        open STDIN,  '<',  '/dev/null'       or POSIX::_exit(126);
-        open STDOUT, '>',  "$work/$name.out" or POSIX::_exit(126);
-        open STDERR, '>&', \*STDOUT          or POSIX::_exit(126);
-        exec qw(timeout --signal KILL 120), enter($name),
-            qw(setpriv --reuid reader --regid reader --init-groups env --chdir /home/reader),
-            qw(HOME=/home/reader bash --login -e -o pipefail -c), $commands or POSIX::_exit(127);
-    }
-    return { map { waitpid $pids{$_}, 0; $_ => [$? & 127 ? 'killed' : $? >> 8, read_page("$work/$_.out")] } @names };
-}
-
-my %address = map { $_ => '10.77.0.' . substr $_, -1 } @NAMES;
-mkdir "$work/$_" or die "$work/$_: $!" for 'root', 'homes', map { "homes/$_" } @NAMES;
-open my $hosts, '>', "$work/homes/hosts" or die;
-print $hosts "$address{$_} $_\n" for @NAMES;
-close $hosts;
-
-create($_) for @NAMES;
-Cairn::Network::ip(qw(link add switch up type bridge));
-for my $name (@NAMES) {
-    my $machine = $machines{$name};
-    (readline $machine->{output} // '') eq "ready\n" or die "$name does not start:\n", read_page("$work/$name.log");
-    ($machine->{init}) = `pgrep -P $machine->{pid}` =~ /(\d+)/ or die "$name has no process 1";
-    Cairn::Network::ip(qw(link add), $name, qw(up master switch type veth peer name eth0 netns), $machine->{init});
-    as_root($name, "ip link set lo up; ip address add $address{$name}/24 dev eth0; ip link set eth0 up");
-}
-
-# --- The steps
-
-sub is_as_shown {
-    my ($step, $result) = @_;
-    return $result->[0] eq $step->{status} && shows($result->[1], $step->{output} // '');
-}
-
-for my $step (@steps) {
-    my @names = @{ $step->{machines} };
+sub run_step {
+    my ($step, @names) = @_;
     as_root($step->{boot}, 'systemctl default') if $step->{boot};
 
-    # The page tells the reader to repeat `cairn health`. Everything else must work the first time.
     my $results;
     my $attempt = sub {
         $results = as_reader($step->{commands}, @names);
-        return !grep { !is_as_shown($step, $_) } values %$results;
+        return !grep { $_->[0] ne $step->{status} || !shows($_->[1], $step->{output} // '') } values %$results;
     };
-    my $passed = $step->{commands} eq "cairn health\n" ? eval { wait_until('health', $attempt, 60) } : $attempt->();
+    my $passed = $step->{may_repeat} ? eval { wait_until('the step', sub { $attempt->() or !sleep 0.3 }, 90) } : $attempt->();
+    $step->{has_run} = 1;
     note $results->{ $names[0] }[1] if $step->{output};
-    next if ok($passed, "on @names: " . ($step->{commands} =~ s/\n.*//sr));
+    return if ok($passed, "$step->{section}, on @names: " . ($step->{commands} =~ s/\n.*//sr));
 
-    diag "$step->{commands}expected status $step->{status} and:\n", $step->{output} // '';
+    diag "$step->{page}:\n$step->{commands}expected status $step->{status} and:\n", $step->{output} // '';
     diag "$_ has status $results->{$_}[0] and:\n$results->{$_}[1]" for @names;
-    diag "log of $_:\n", as_root($_, 'tail -n 10 /run/*.service.log || true') for @NAMES;
+    diag "log of $_:\n", as_root($_, 'tail -n 10 /run/*.service.log || true') for @NAMES, 'db4';
     die "the later steps depend on this one\n";
 }
 
-# --- What the page claims but does not show
+# Runs these sections of a page, in the order given. Without any, runs those that have not run yet.
+sub follow {
+    my ($page, @sections) = @_;
+    my @of_page = grep { $_->{page} eq $page } @steps;
+    my @queue   = @sections ? () : grep { !$_->{has_run} } @of_page;
+    for my $section (@sections) {
+        my @found = grep { $_->{section} eq $section } @of_page or die "$page has no commands under '$section'";
+        push @queue, @found;
+    }
+    while (my $step = shift @queue) {
+        if ($step->{is_in_turn}) {
+            my $check = shift @queue;
+            run_step($step, $_), run_step($check, @{ $check->{machines} }) for @{ $step->{machines} };
+        } else {
+            run_step($step, @{ $step->{machines} });
+        }
+    }
+}
+
+sub on_db1    { return as_reader($_[0], 'db1')->{db1}[1] }
+sub node_pids { return join ' ', map { as_root($_, 'pgrep -x cairnd || true') } @_ }
+
+# --- The guide, and what it claims but does not show
+
+start_machines(@NAMES, 'db4');
+follow($GUIDE);
 
 for my $name (@NAMES) {
     is(as_root($name, 'ps -o user= -C cairnd'), "cairn\n", "$name runs one node, as the user cairn");
@@ -167,8 +128,70 @@ cairn --tls-cert pki/stranger.crt --tls-key pki/stranger.key get app/motd
 SH
 like($output, qr/ERR_UNAUTHENTICATED/, 'nor can one whose certificate names no user');
 
-my @inits = map { $_->{init} } values %machines;
-shut_down();
-is(scalar(grep { kill 0, $_ } @inits), 0, 'the machines are gone');
+# --- Routine work
+
+follow($MONITORING, 'Check the cluster', 'Probes and metrics', 'Open the status page');
+SKIP: {
+    if (system('command -v prometheus >/dev/null') != 0) {
+        @steps = grep { $_->{page} ne $MONITORING } @steps;
+        skip 'prometheus is not installed (mk/deps.sh monitoring)', 1;
+    }
+    follow($MONITORING);
+    as_root('db1', 'systemctl stop prometheus');
+}
+follow($USERS);
+
+follow($BACKUP, 'Take a backup', 'Back up every night');
+my ($user, $job) = as_root('db1', 'cat /etc/cron.d/cairn-backup') =~ /^(?:\S+ ){5}(\S+) ([^%]*)\n\z/;
+as_root('db1', "setpriv --reuid $user --regid $user --init-groups --reset-env sh -c '$job'");
+like(on_db1('cairn restore --list /backup/cairn'), qr/^\s*2\s/m, "the job works in cron's environment");
+on_db1('cairn del app/mode');
+follow($BACKUP, 'Verify backups', 'Restore');
+is(on_db1('cairn get app/mode'), 'live', 'a deleted key is restored');
+follow($BACKUP);
+
+follow($UPGRADE);
+
+# --- The packages' promises about upgrades
+
+my $reinstall = 'sudo apt install -y --reinstall ./cairn-server_*.deb';
+my $before    = node_pids('db2');
+as_root('db3', 'systemctl stop cairnd');
+is($_->[0], 0, 'the server is upgraded') or diag $_->[1] for values %{ as_reader($reinstall, 'db2', 'db3') };
+is(node_pids('db2'), $before, 'a running node is not restarted');
+is(node_pids('db3'), '',      'a stopped node is not started');
+as_reader('sudo dpkg --remove cairn-server', 'db3');
+as_reader($reinstall, 'db3');
+isnt(node_pids('db3'), '', 'an installation after a removal starts the node');
+
+# --- Changes and accidents
+
+follow($MEMBERSHIP, 'Restart a node', 'Stop a node for long maintenance');
+follow($RECOVERY, 'The node crashes repeatedly', 'The node exits with `ERR_CORRUPT` and a log segment');
+as_root('db3', 'rm -r /var/lib/cairn/db3');
+follow($RECOVERY, 'A data directory is lost');
+follow($MEMBERSHIP, 'Add a node', 'Zones, weights and rebalancing', 'Drain a node', 'Remove a node');
+
+# Adds db4 again, with its log and data gone, to a cluster that the page says stays degraded.
+sub add_to_degraded {
+    my ($output) = @_;
+    my ($health) = grep { $_->{section} eq 'Add a node' && $_->{commands} eq "cairn health\n" } @steps;
+    local @$health{qw(status output)} = (1, $output);
+    as_root('db4', 'ip link set eth0 up; rm -rf /var/lib/cairn/db4 /run/cairnd.service.log');
+    follow($MEMBERSHIP, 'Add a node');
+}
+
+as_root('db3', 'systemctl poweroff');
+add_to_degraded("degraded: 4 nodes, 128 partitions\ndb3: unreachable…");
+follow($MEMBERSHIP, 'Replace a lost machine');
+
+as_root($_, 'systemctl poweroff') for qw(db2 db4);
+follow($RECOVERY, 'A majority is lost');
+like(on_db1('cat rescued.jsonl'), qr{"app/mode"}, 'the stale read has rescued the keys');
+is(on_db1('echo again >/mnt/app/motd; cairn get app/motd'), "again\n", 'the recovered cluster takes writes');
+add_to_degraded("degraded: 2 nodes, 128 partitions\n…fewer than 3 replicas, some only 2…");
+
+is(join('', map { "$_->{page}: $_->{commands}" } grep { !$_->{has_run} } @steps), '', 'every block has run');
+is(shut_down(), 0, 'the machines are gone');
 
 done_testing;
