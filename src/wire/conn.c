@@ -7,7 +7,7 @@
  *
  * In: frames are parsed where the env read them. Only an incomplete rest is copied, into a buffer
  * that is made as large as the frame will be, so a large frame is copied once and a small one not
- * at all.
+ * at all. On a connection that has sent little so far, the buffer grows in steps instead.
  *
  *   I1  At most one write is in flight (is_writing); its bytes and blobs stay in `flying` until
  *       on_written or on_close.
@@ -30,6 +30,7 @@ enum {
     CONN_REFERENCE_BYTES =
         4 << 10, /* smaller pieces are cheaper to copy than to carry as a part of their own */
     CONN_KEEP_BYTES = 256 << 10, /* a larger buffer is given back when it has become empty */
+    CONN_TRUST_FACTOR = 16,      /* room for a frame's missing bytes, per byte received so far */
 };
 
 /* In a batch: a blob's bytes that go out when the buffer was sent up to bytes_end. */
@@ -60,6 +61,7 @@ struct conn {
     size_t out_bytes;
     struct env_task flush;
     struct buf in;
+    uint64_t received_bytes;
     struct env_task resume; /* works off the backlog */
     bool is_open, is_writing, is_paused, has_backlog, is_closing;
     int status; /* why we closed; 0 */
@@ -318,6 +320,16 @@ static bool in_reserve(struct conn *conn, size_t more)
     return false;
 }
 
+/* Reserves room for the `missing` bytes of a frame, of which `arrived` are at hand. A header may
+ * declare 9 MiB, so the room is limited by what the peer has really sent. */
+static bool in_reserve_frame(struct conn *conn, size_t arrived, size_t missing)
+{
+    uint64_t trusted = CONN_TRUST_FACTOR * conn->received_bytes;
+    size_t more = missing < trusted ? missing : (size_t)trusted;
+
+    return in_reserve(conn, more > arrived ? more : arrived);
+}
+
 /* Tells the frames at the beginning of data, until the data ends in the middle of one, or reading
  * is paused, or the connection closes. Returns how many bytes are done with; *need as frame_parse
  * says. */
@@ -365,7 +377,7 @@ static size_t in_complete(struct conn *conn, struct span data)
     while (taken < data.size && conn->in.size && !conn->is_closing) {
         size_t more =
             need - conn->in.size < data.size - taken ? need - conn->in.size : data.size - taken;
-        if (!in_reserve(conn, need - conn->in.size)) {
+        if (!in_reserve_frame(conn, more, need - conn->in.size)) {
             break;
         }
         buf_append(&conn->in, data.data + taken, more);
@@ -381,7 +393,7 @@ static size_t in_complete(struct conn *conn, struct span data)
  * task. */
 static void in_keep(struct conn *conn, struct span rest, size_t need)
 {
-    if (rest.size && !conn->is_closing && in_reserve(conn, need > rest.size ? need : rest.size)) {
+    if (rest.size && !conn->is_closing && in_reserve_frame(conn, rest.size, need)) {
         buf_append_span(&conn->in, rest);
         conn->has_backlog = conn->is_paused;
     }
@@ -395,6 +407,7 @@ static void raw_data(void *ctx, struct env_conn *raw, struct span data)
     if (conn->is_closing) {
         return;
     }
+    conn->received_bytes += data.size;
     if (conn->has_backlog || conn->is_paused) { /* resumed, but the task has not run yet */
         if (in_reserve(conn, data.size)) {
             buf_append_span(&conn->in, data);

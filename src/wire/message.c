@@ -434,22 +434,75 @@ static void *unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAlloc
     return message;
 }
 
-void *message_unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAllocator *arena,
-                     struct span bytes)
+/* --- The memory of a request. An empty item of two bytes unpacks to a struct of over a hundred, so
+ * the size of a frame does not bound that memory well. */
+
+enum {
+    /* What a request may take beyond twice its size. A full batch and a watch of the most partitions
+     * fit, even with a field that makes both passes run. */
+    REQUEST_EXTRA_BYTES = 2 << 20,
+    UNMETERED_BYTES = 4 << 10, /* a message of this size cannot reach the limit */
+    ALLOCATION_BYTES = 16,     /* what an arena may add to an allocation */
+};
+
+struct meter {
+    ProtobufCAllocator *arena;
+    size_t left; /* 0: the limit was reached */
+};
+
+static void allocator_free(void *data, void *memory)
 {
-    CHECK(arena);
+}
+
+static void *meter_alloc(void *data, size_t size)
+{
+    struct meter *meter = data;
+    size_t cost = size + ALLOCATION_BYTES;
+    meter->left = cost < meter->left ? meter->left - cost : 0;
+    return meter->left ? meter->arena->alloc(meter->arena->allocator_data, size) : NULL;
+}
+
+/* Returns whether anyone who connects to a node can make it unpack this type of message. */
+static bool is_request(const ProtobufCMessageDescriptor *descriptor)
+{
+    static const char *const names[] = {
+        "Hello",
+#define VERB(name, number, handler, request, response, text) #request,
+#include "tbl/verbs.def"
+#undef VERB
+    };
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(descriptor->short_name, names[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void *unpack_any(const ProtobufCMessageDescriptor *descriptor, ProtobufCAllocator *arena,
+                        struct span bytes)
+{
     void *message =
         unpack(descriptor, arena, (struct input){ bytes.data, bytes.data + bytes.size });
     return message ? message : protobuf_c_message_unpack(descriptor, arena, bytes.size, bytes.data);
 }
 
+void *message_unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAllocator *arena,
+                     struct span bytes)
+{
+    CHECK(arena);
+    if (bytes.size <= UNMETERED_BYTES || !is_request(descriptor)) {
+        return unpack_any(descriptor, arena, bytes);
+    }
+    /* Twice the size, because protobuf-c may start again after our own pass. */
+    struct meter meter = { arena, 2 * bytes.size + REQUEST_EXTRA_BYTES };
+    ProtobufCAllocator metered = { meter_alloc, allocator_free, &meter };
+    return unpack_any(descriptor, &metered, bytes);
+}
+
 static void *allocator_alloc(void *data, size_t size)
 {
     return arena_try_alloc(data, size);
-}
-
-static void allocator_free(void *data, void *memory)
-{
 }
 
 ProtobufCAllocator message_allocator(struct arena *arena)

@@ -16,7 +16,8 @@ size_t message_pack(const ProtobufCMessage *message, uint8_t *out);
 /* For message_unpack: memory of the arena, which may refuse (arena->has_refused tells). */
 ProtobufCAllocator message_allocator(struct arena *arena);
 /* NULL: malformed, or the allocator refused. Nothing is freed when it fails, so the allocator must belong to an arena; the message
- * lives as long as that, and borrows nothing from bytes. */
+ * lives as long as that, and borrows nothing from bytes.
+ * A Hello or a request of tbl/verbs.def counts as malformed if it needs more than 2 MiB beyond twice its packed size. */
 void *message_unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAllocator *arena, struct span bytes);
 
 #endif

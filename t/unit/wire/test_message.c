@@ -9,10 +9,12 @@
 
 #include <cmocka.h>
 
+#include "base/limits.h"
 #include "base/mem.h"
 #include "proto/client.pb-c.h"
 #include "proto/control.pb-c.h"
 #include "proto/peer.pb-c.h"
+#include "wire/varint.h"
 
 static const ProtobufCMessageDescriptor *const descriptors[] = {
     &cairn__v1__hello__descriptor,
@@ -261,6 +263,54 @@ static void no_memory_is_no_message(void **state)
     }
 }
 
+/* Packs a message whose first field has `count` items, filled at random or empty. */
+static struct buf pack_items(struct world *world, const ProtobufCMessageDescriptor *descriptor,
+                             size_t count, bool is_filled)
+{
+    const ProtobufCFieldDescriptor *field = &descriptor->fields[0];
+    struct buf packed = { 0 };
+    for (size_t i = 0; i < count; i++) {
+        const ProtobufCMessage *item = is_filled ? fill(world, field->descriptor) : NULL;
+        size_t size = item ? message_size(item) : 0;
+        uint8_t head[12] = { 1 << 3 | 2 };
+        buf_append(&packed, head, (size_t)(put_varint(head + 1, size) - head));
+        if (item) {
+            message_pack(item, buf_extend(&packed, size));
+        }
+    }
+    arena_reset(&world->arena);
+    return packed;
+}
+
+static void the_largest_requests_fit_their_memory(void **state)
+{
+    struct world *world = *state;
+    const ProtobufCMessageDescriptor *largest[] = { &cairn__v1__multi_request__descriptor,
+                                                    &cairn__v1__watch_request__descriptor };
+    const size_t counts[] = { LIMIT_MULTI_OPERATIONS, LIMIT_PARTITIONS_MAX };
+    for (size_t i = 0; i < 2; i++) {
+        struct buf packed = pack_items(world, largest[i], counts[i], true);
+        assert_non_null(message_unpack(largest[i], &world->allocator, buf_span(&packed)));
+        buf_append(&packed, "\xa0\x06\x01", 3); /* a field of a later release: both passes run */
+        assert_non_null(message_unpack(largest[i], &world->allocator, buf_span(&packed)));
+        buf_fini(&packed);
+    }
+}
+
+static void only_requests_have_a_memory_limit(void **state)
+{
+    struct world *world = *state;
+    const ProtobufCMessageDescriptor *request = &cairn__v1__multi_request__descriptor;
+    struct buf packed = pack_items(world, request, 100000, false);
+    assert_null(message_unpack(request, &world->allocator, buf_span(&packed)));
+    assert_in_range(world->arena.used_bytes, 1, 2 * packed.size + (2 << 20));
+    Cairn__V1__MultiResponse *response = message_unpack(&cairn__v1__multi_response__descriptor,
+                                                        &world->allocator, buf_span(&packed));
+    assert_non_null(response);
+    assert_int_equal(response->n_results, 100000);
+    buf_fini(&packed);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -268,6 +318,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_is_spoiled_is_judged_alike, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unusual_forms_are_protobufs, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_memory_is_no_message, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(the_largest_requests_fit_their_memory, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(only_requests_have_a_memory_limit, set_up, tear_down),
     };
     return cmocka_run_group_tests_name("message", tests, NULL, NULL);
 }
