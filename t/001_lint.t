@@ -43,6 +43,14 @@ for my $folder (sort keys %may) {
 }
 is("@wrong", '', 'every folder includes only what stands to its right') or diag join "\n", @wrong;
 
+my @parsers;
+for my $file (glob 'src/door/*.c') {
+    open my $in, '<', $file or die "$file: $!";
+    push @parsers, $file if grep { /\bjson_load/ } <$in>;
+}
+# grpc_node.c and page.c parse only the status that the client library returns.
+is("@parsers", 'src/door/grpc_node.c src/door/page.c src/door/rest_json.c', 'JSON from HTTP clients goes through rest_json_parse');
+
 my %subdirectories = map { m{(.*)/} ? ($1 => 1) : () } glob 'src/*/*/*.[ch]';
 is(join(' ', sort keys %subdirectories), join(' ', sort keys %siblings), 'mk/layers.mk names every subdirectory');
 my @across;

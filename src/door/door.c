@@ -181,6 +181,7 @@ void door_close(struct door *door)
 void door_free(struct door *door)
 {
     CHECK(list_is_empty(&door->conns));
+    grpc_reflection_fini(door);
     free(door->cluster.text);
     mem_free((char *)(uintptr_t)door->config.listen);
     mem_free((char *)(uintptr_t)door->config.names);

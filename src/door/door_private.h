@@ -71,9 +71,10 @@ struct door {
         size_t size;
         uint64_t made_us; /* when `text` was built */
     } cluster;
+    struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
-    size_t held_bytes; /* buffered request bodies and unsent response content */
+    size_t held_bytes; /* headers, buffered request bodies and unsent response content */
     uint64_t now_us;   /* as of the last tick */
     char date[32];     /* see door_date */
     uint64_t date_s;   /* the time that `date` shows */

@@ -331,18 +331,14 @@ static void unpack_free(void *ctx, void *memory)
     free(memory);
 }
 
-/* Unpacks one request message. Returns false if it ended the call with an error. */
-static bool take_message(struct grpc_call *call, struct span message)
+/* Unpacks one message into call->request, and sets *used to the memory that this took. Returns false
+ * if it ended the call with an error. */
+static bool unpack_request(struct grpc_call *call, struct span message, size_t *used)
 {
-    if (call->request) {
-        if (!call->method->takes_many) {
-            grpc_end(call, GRPC_INVALID_ARGUMENT, "this method takes only one request message");
-            return false;
-        }
-        protobuf_c_message_free_unpacked(call->request, NULL);
-    }
     size_t left = UNPACKED_BYTES_MAX;
     ProtobufCAllocator allocator = { unpack_alloc, unpack_free, &left };
+
+    CHECK(!call->request);
     call->request =
         protobuf_c_message_unpack(call->method->request, &allocator, message.size, message.data);
     if (!call->request && left == 0) {
@@ -353,10 +349,41 @@ static bool take_message(struct grpc_call *call, struct span message)
         grpc_end(call, GRPC_INVALID_ARGUMENT, "malformed request");
         return false;
     }
-    if (call->method->takes_many) {
-        call->method->run(call);
-    }
+    *used = UNPACKED_BYTES_MAX - left;
     return true;
+}
+
+/* Runs the method for one message of a request stream. Returns false if the call has ended. */
+static bool run_streamed(struct grpc_call *call, struct span message)
+{
+    size_t used;
+
+    if (!unpack_request(call, message, &used)) {
+        return false;
+    }
+    call->method->run(call);
+    protobuf_c_message_free_unpacked(call->request, NULL);
+    call->request = NULL;
+    return true;
+}
+
+/* Runs a method that takes one message. The message stays packed until the request has ended, so a
+ * client that never ends it holds only as much memory as it has sent. */
+static void run_single(struct grpc_call *call, struct span message)
+{
+    struct exchange *exchange = call->exchange;
+    size_t used;
+
+    if (!unpack_request(call, message, &used)) {
+        return;
+    }
+    exchange_take_body(exchange, exchange->body.size);
+    if (!exchange_hold(exchange, used)) {
+        grpc_end(call, GRPC_UNAVAILABLE, exchange_no_room_text);
+        return;
+    }
+    call->is_begun = true;
+    call->method->run(call);
 }
 
 static void grpc_describe_limit(const struct exchange *exchange, struct buf *out)
@@ -394,7 +421,16 @@ static void grpc_take(struct exchange *exchange)
         if (rest.size - PREFIX_BYTES < size) {
             break;
         }
-        if (!take_message(call, span_of(rest.data + PREFIX_BYTES, size)) || !exchange->state) {
+        struct span message = span_of(rest.data + PREFIX_BYTES, size);
+        if (!call->method->takes_many) {
+            if (rest.size > PREFIX_BYTES + size) {
+                grpc_end(call, GRPC_INVALID_ARGUMENT, "this method takes only one request message");
+            } else if (exchange->is_whole) {
+                run_single(call, message);
+            }
+            return;
+        }
+        if (!run_streamed(call, message)) {
             return;
         }
         rest = span_of(rest.data + PREFIX_BYTES + size, rest.size - PREFIX_BYTES - size);
@@ -404,13 +440,10 @@ static void grpc_take(struct exchange *exchange)
     if (!exchange->is_whole || exchange->is_body_paused) {
         return;
     }
-    if (rest.size || (!call->request && !call->method->takes_many)) {
+    if (rest.size || !call->method->takes_many) {
         grpc_end(call, GRPC_INVALID_ARGUMENT, "the request ended without a complete message");
-    } else if (call->method->takes_many) {
-        grpc_end(call, GRPC_OK, NULL);
     } else {
-        call->is_begun = true;
-        call->method->run(call);
+        grpc_end(call, GRPC_OK, NULL);
     }
 }
 

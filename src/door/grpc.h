@@ -4,7 +4,7 @@
  *
  * method->run is called when the request has arrived. The method responds with grpc_answer, with
  * grpc_fail, or with any number of grpc_send followed by grpc_end. Ending a call frees it. If the
- * method takes a stream of requests, run is called once for each message.
+ * method takes a stream of requests, run is called once for each message and must not end the call.
  *
  * serve.c gets the handler from grpc_handler_of, and the grpc_*.c files supply the methods. Every
  * call must be ended exactly once, even after its client has disconnected. An unknown method or a
@@ -56,7 +56,7 @@ struct grpc_method {
 struct grpc_call {
     struct exchange *exchange;
     const struct grpc_method *method;
-    ProtobufCMessage *request; /* freed with the call, or when the next request arrives */
+    ProtobufCMessage *request; /* freed with the call or, in a stream, after `run` */
     bool is_begun;             /* method->run has been called */
     uint32_t timeout_ms;       /* the client's timeout; 0 if it gave none */
     void *state;               /* for the method's use */
@@ -66,6 +66,8 @@ struct grpc_call {
 bool grpc_has_service(struct span name);
 /* Sends changes of the node's health to Health/Watch calls. Call it once a second. */
 void grpc_node_tick(struct door *door);
+/* Frees the descriptors that reflection has unpacked for this gateway. */
+void grpc_reflection_fini(struct door *door);
 /* The handler for grpc.health.v1.Health, which needs no credentials. */
 extern const struct exchange_handler grpc_probe_handler;
 /* Returns the handler for a gRPC call, or NULL if the request is not gRPC. */

@@ -4,12 +4,14 @@
  * v1 and v1alpha have identical messages, so the same code serves both.
  *
  * grpc.c finds the method in grpc_reflection_methods and runs it once for each request message.
- * Each run unpacks the descriptors and frees them again, so there is no shared state. An unknown
- * file or symbol gets an error message in the stream, and the call stays open. */
+ * The first run unpacks the descriptors, and the gateway keeps them: unpacking costs far more than
+ * a request of five bytes should. An unknown file or symbol gets an error message in the stream,
+ * and the call stays open. */
 #include <stdio.h>
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "door/door_private.h"
 #include "door/grpc.h"
 #include "proto/grpc.pb-c.h"
 #include "proto/reflection.pb-c.h"
@@ -157,22 +159,51 @@ static void answer_request(struct grpc_call *call, const Cairn__Grpc__Files *pac
 
 /* --- Unpacking the descriptors (only the fields in proto/grpc.proto) */
 
-static void with_files(struct grpc_call *call)
+struct grpc_reflection {
+    Cairn__Grpc__Files *packed;
+    Cairn__Grpc__File *files[];
+};
+
+static struct grpc_reflection *reflection_new(void)
 {
     Cairn__Grpc__Files *packed =
         cairn__grpc__files__unpack(NULL, sizeof packed_files, packed_files);
-    Cairn__Grpc__File **files = mem_zalloc((packed->n_file + 1) * sizeof *files);
+    CHECK(packed); /* protoc's output is well-formed */
+    struct grpc_reflection *reflection =
+        mem_alloc(sizeof *reflection + packed->n_file * sizeof(Cairn__Grpc__File *));
 
+    reflection->packed = packed;
     for (size_t i = 0; i < packed->n_file; i++) {
-        files[i] = cairn__grpc__file__unpack(NULL, packed->file[i].len, packed->file[i].data);
-        CHECK(files[i]); /* protoc's output is well-formed */
+        reflection->files[i] =
+            cairn__grpc__file__unpack(NULL, packed->file[i].len, packed->file[i].data);
+        CHECK(reflection->files[i]);
     }
-    answer_request(call, packed, files);
-    for (size_t i = 0; i < packed->n_file; i++) {
-        cairn__grpc__file__free_unpacked(files[i], NULL);
+    return reflection;
+}
+
+void grpc_reflection_fini(struct door *door)
+{
+    struct grpc_reflection *reflection = door->reflection;
+
+    if (!reflection) {
+        return;
     }
-    mem_free(files);
-    cairn__grpc__files__free_unpacked(packed, NULL);
+    for (size_t i = 0; i < reflection->packed->n_file; i++) {
+        cairn__grpc__file__free_unpacked(reflection->files[i], NULL);
+    }
+    cairn__grpc__files__free_unpacked(reflection->packed, NULL);
+    mem_free(reflection);
+    door->reflection = NULL;
+}
+
+static void with_files(struct grpc_call *call)
+{
+    struct door *door = call->exchange->door;
+
+    if (!door->reflection) {
+        door->reflection = reflection_new();
+    }
+    answer_request(call, door->reflection->packed, door->reflection->files);
 }
 
 const struct grpc_method grpc_reflection_methods[] = {

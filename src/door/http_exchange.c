@@ -11,7 +11,11 @@
 #include "door/guard.h"
 #include "door/http_text.h"
 
-enum { REUSED_BYTES = 16 << 10 }; /* larger buffers are freed between requests */
+enum {
+    REUSED_BYTES = 16 << 10, /* larger buffers are freed between requests */
+    /* This much of a header is not counted as held, so that a full gateway still answers probes. */
+    FREE_HEADER_BYTES = 1 << 10,
+};
 
 /* --- Memory */
 
@@ -145,10 +149,26 @@ int exchange_check_room(const struct exchange *exchange, size_t size, const char
     return exchange_has_room(exchange, size) ? 0 : ERR_BUSY;
 }
 
+bool exchange_hold(struct exchange *exchange, size_t size)
+{
+    bool has_room = exchange_has_room(exchange, size);
+
+    hold(exchange, has_room ? size : 0);
+    return has_room;
+}
+
+/* Headers count as held, because HTTP/2 can repeat a field of several KiB by sending one byte. */
 static bool text_add(struct exchange *exchange, struct span part)
 {
-    if (exchange->text.size + part.size > LIMIT_HTTP_HEADER_BYTES ||
+    size_t size = exchange->text.size + part.size;
+    size_t counted = size > FREE_HEADER_BYTES ? size - FREE_HEADER_BYTES : 0;
+
+    if (size > LIMIT_HTTP_HEADER_BYTES) {
+        return false;
+    }
+    if ((counted && !exchange_hold(exchange, counted < part.size ? counted : part.size)) ||
         !buf_try_reserve(&exchange->text, NULL, part.size)) {
+        exchange->lacks_header_room = true;
         return false;
     }
     buf_append_span(&exchange->text, part);
@@ -212,8 +232,11 @@ bool exchange_add_value(struct exchange *exchange, struct span part)
     }
     struct exchange_field *last = &exchange->fields[exchange->field_count - 1];
     last->value = last->value ? last->value : (uint32_t)exchange->text.size;
+    if (!text_add(exchange, part)) {
+        return false;
+    }
     last->value_size += (uint32_t)part.size;
-    return text_add(exchange, part);
+    return true;
 }
 
 bool exchange_add_body(struct exchange *exchange, struct span part)

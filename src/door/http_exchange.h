@@ -12,8 +12,8 @@
  *
  * A handler reports a failure with exchange_fail or exchange_refuse, and either counts as its
  * answer. The exchange owns its buffers, so spans into the request are invalid after the answer.
- * Buffered bodies and responses count against one limit for the whole gateway, and a request that
- * would exceed it gets status 503.
+ * Headers, buffered bodies and responses count against one limit for the whole gateway, and a
+ * request that would exceed it gets status 503.
  *
  * I1  A handler answers each exchange exactly once and does not touch it afterwards.
  * I2  An exchange lives as long as a handler works on it, even if the connection closes. In that
@@ -108,6 +108,7 @@ struct exchange {
     struct span path, query; /* parts of the target, still encoded; set by serve_head */
     struct exchange_field *fields;
     size_t field_count, field_capacity;
+    bool lacks_header_room; /* the header was cut short by the gateway's buffer limit */
     struct buf body;
     bool is_whole;       /* the whole body has arrived */
     bool is_duplex;      /* the body is a stream of messages; pauses between them never time out */
@@ -182,6 +183,9 @@ void exchange_count_built(struct exchange *exchange);
 /* Returns true if the gateway may buffer `size` more bytes. If not, refuse the request with 503.
  * Call it before building a large response, once the cluster's reply has revealed the size. */
 bool exchange_has_room(const struct exchange *exchange, size_t size);
+/* Counts `size` bytes against that limit until the exchange ends. Returns false if they do not fit.
+ * Call it for memory that a handler keeps and whose size the client controls. */
+bool exchange_hold(struct exchange *exchange, size_t size);
 /* Like exchange_has_room, for a response that holds a whole value. Returns 0, ERR_BUSY, or
  * ERR_VALUE_TOO_LARGE if the value can never fit. *detail names the limit. */
 int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail);

@@ -198,6 +198,16 @@ struct span http_text_parameter(struct span query, const char *name)
     return (struct span){ 0 };
 }
 
+void http_text_copy_ascii(char *to, size_t room, const char *text)
+{
+    size_t size = strnlen(text, room - 1);
+
+    for (size_t i = 0; i < size; i++) {
+        to[i] = (char)(text[i] >= ' ' && text[i] <= '~' ? text[i] : '?');
+    }
+    to[size] = '\0';
+}
+
 bool http_text_number(struct span text, uint64_t *out)
 {
     uint64_t number = 0;

@@ -10,12 +10,7 @@
 #include "door/http_text.h"
 #include "door/rest.h"
 
-enum {
-    /* jansson needs up to 300 bytes for a value of three bytes. The largest valid transaction has
-     * fewer values than this. */
-    VALUES_MAX = 100 * 1000,
-    PATH_BYTES = 96,
-};
+enum { PATH_BYTES = 96 };
 
 #define EXACT_NUMBER_MAX ((1ll << 53) - 1)
 
@@ -183,23 +178,12 @@ static bool refuse_unknown(struct parser *parser, const ProtobufCMessageDescript
     return false;
 }
 
-/* Copies as much of the text as fits. It keeps only ASCII, so that the copy is valid UTF-8. */
-static void copy_ascii(char *to, size_t room, const char *text)
-{
-    size_t size = strnlen(text, room - 1);
-
-    for (size_t i = 0; i < size; i++) {
-        to[i] = (char)(text[i] >= ' ' && text[i] <= '~' ? text[i] : '?');
-    }
-    to[size] = '\0';
-}
-
 /* Cuts the path to path_size bytes and appends a member's name. */
 static void path_extend(struct parser *parser, size_t path_size, const char *name)
 {
-    copy_ascii(parser->path + path_size, PATH_BYTES - path_size, path_size ? "." : "");
+    http_text_copy_ascii(parser->path + path_size, PATH_BYTES - path_size, path_size ? "." : "");
     path_size = strlen(parser->path);
-    copy_ascii(parser->path + path_size, PATH_BYTES - path_size, name);
+    http_text_copy_ascii(parser->path + path_size, PATH_BYTES - path_size, name);
 }
 
 static bool parse_member(struct parser *parser, json_t *object, const char *name,
@@ -250,47 +234,16 @@ static ProtobufCMessage *parse_message(struct parser *parser,
     return message;
 }
 
-/* Returns an upper bound on the number of values in JSON text, without allocating memory. */
-static size_t count_values(struct span text)
-{
-    size_t count = 1;
-    bool is_in_string = false;
-
-    for (size_t i = 0; i < text.size; i++) {
-        uint8_t byte = text.data[i];
-        if (byte == '"') {
-            is_in_string = !is_in_string;
-        } else if (is_in_string) {
-            i += byte == '\\';
-        } else {
-            count += byte == ',' || byte == '[' || byte == '{';
-        }
-    }
-    return count;
-}
-
 ProtobufCMessage *json_message_parse(const ProtobufCMessageDescriptor *descriptor, struct span text,
                                      struct arena *arena, struct err *err)
 {
     struct parser parser = { .arena = arena, .err = err };
-    json_error_t error;
 
     if (span_has_prefix(text, span_of_string(utf8_bom))) {
         text = span_of(text.data + strlen(utf8_bom), text.size - strlen(utf8_bom));
     }
-    if (count_values(text) > VALUES_MAX) {
-        err_set(err, ERR_LIMIT, "the body exceeds the limit of %d JSON values", VALUES_MAX);
-        return NULL;
-    }
-    json_t *object = text.size == 0 ? json_object()
-                                    : json_loadb((const char *)text.data, text.size,
-                                                 JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &error);
+    json_t *object = text.size == 0 ? json_object() : rest_json_parse(text, err);
     if (!object) {
-        char reason[sizeof error.text]; /* it quotes the input, which may not be UTF-8 */
-        CHECK(text.size > 0);
-        copy_ascii(reason, sizeof reason, error.text);
-        err_set(err, ERR_USAGE, "the body is not valid JSON at byte %d: %s", error.position,
-                reason);
         return NULL;
     }
     ProtobufCMessage *message = parse_message(&parser, descriptor, object);

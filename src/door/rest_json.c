@@ -1,4 +1,5 @@
-/* Builds JSON responses (see rest.h). Member names are the same as on the command line.
+/* Parses JSON bodies and builds JSON responses (see rest.h).
+ * Member names are the same as on the command line.
  *
  * The listing, watch and /v0 handlers call these functions. JSON strings must be UTF-8, so other
  * bytes are written in base64, under a name that ends in _b64. The caller owns the object until it
@@ -10,6 +11,48 @@
 
 #include "door/http_text.h"
 #include "door/rest.h"
+
+/* jansson needs up to 300 bytes for a value of three bytes. The largest valid transaction has fewer
+ * values than this. */
+enum { VALUES_MAX = 100 * 1000 };
+
+/* Returns an upper bound on the number of values in JSON text, without allocating memory. */
+static size_t count_values(struct span text)
+{
+    size_t count = 1;
+    bool is_in_string = false;
+
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t byte = text.data[i];
+        if (byte == '"') {
+            is_in_string = !is_in_string;
+        } else if (is_in_string) {
+            i += byte == '\\';
+        } else {
+            count += byte == ',' || byte == '[' || byte == '{';
+        }
+    }
+    return count;
+}
+
+json_t *rest_json_parse(struct span text, struct err *err)
+{
+    json_error_t error;
+
+    if (count_values(text) > VALUES_MAX) {
+        err_set(err, ERR_LIMIT, "the body exceeds the limit of %d JSON values", VALUES_MAX);
+        return NULL;
+    }
+    json_t *tree = json_loadb(text.size ? (const char *)text.data : "", text.size,
+                              JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &error);
+    if (!tree) {
+        char reason[sizeof error.text]; /* it quotes the input, which may not be UTF-8 */
+        http_text_copy_ascii(reason, sizeof reason, error.text);
+        err_set(err, ERR_USAGE, "the body is not valid JSON at byte %d: %s", error.position,
+                reason);
+    }
+    return tree;
+}
 
 void rest_json_bytes(json_t *object, const char *name, struct span bytes)
 {

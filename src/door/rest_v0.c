@@ -45,13 +45,12 @@ static bool take_bytes(struct exchange *exchange, const json_t *object, const ch
 static void put_run(struct exchange *exchange)
 {
     struct buf key = { 0 }, value = { 0 };
-    json_error_t error;
-    json_t *object = json_loadb((const char *)exchange->body.data, exchange->body.size,
-                                JSON_REJECT_DUPLICATES, &error);
+    struct err err;
+    json_t *object = rest_json_parse(buf_span(&exchange->body), &err);
 
     if (!json_is_object(object)) {
         exchange_refuse(exchange, 400, "the body must be {\"key\": base64, \"value\": base64}: %s",
-                        object ? "it is not a JSON object" : error.text);
+                        object ? "it is not a JSON object" : err.text);
     } else if (take_bytes(exchange, object, "key", &key) &&
                take_bytes(exchange, object, "value", &value)) {
         struct cairn_request request = { .verb = CAIRN_PUT,

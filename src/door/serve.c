@@ -196,7 +196,11 @@ void serve_reject_large_header(struct exchange *exchange)
     if (!exchange->handler) {
         exchange->handler = grpc_handler_of(exchange);
     }
-    serve_reject(exchange, 431, detail);
+    if (exchange->lacks_header_room) {
+        serve_reject(exchange, 503, exchange_no_room_text);
+    } else {
+        serve_reject(exchange, 431, detail);
+    }
 }
 
 static void reject_large_body(struct exchange *exchange)
@@ -260,7 +264,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
     } else if (door->in_flight >= LIMIT_HTTP_REQUESTS) {
         exchange_refuse(exchange, 503, "this node is at its limit of %d requests in progress",
                         LIMIT_HTTP_REQUESTS);
-    } else if (!exchange_has_room(exchange, length)) {
+    } else if (!is_public && !exchange_has_room(exchange, length)) {
         exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
     } else if ((is_public || principal_enter(exchange)) && handler->take) {
         run(exchange);
