@@ -124,6 +124,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
         door_free(door);
         return status;
     }
+    env_uv_listener_allow_stall(door->listener, DOOR_READER_MS);
     door->now_us = env_now_us(env);
     env_timer_start(env, &door->tick, TICK_US);
     LOG_INFO(logger, "http listen=%s", env_uv_listener_address(door->listener));

@@ -15,8 +15,8 @@ enum {
     S = 1000 * 1000,
     IDLE_US = 300 * S,   /* between requests */
     REQUEST_US = 30 * S, /* for a whole header, or for the next bytes of a body */
-    READER_US = 300 * S, /* for the client to read a response; the kernel detects dead hosts */
-    LINGER_US = 2 * S,   /* for the client to close after the last response */
+    READER_US = DOOR_READER_MS * 1000,
+    LINGER_US = 2 * S, /* for the client to close after the last response */
 };
 
 static const char http2_first[] = "PRI";

@@ -26,6 +26,7 @@
 
 enum {
     DOOR_REQUEST_MS = 5000, /* timeout of a request to the cluster that makes no progress */
+    DOOR_READER_MS = 300 * 1000, /* how long a client may leave a response unread */
     DOOR_WRITERS = 64,
 };
 

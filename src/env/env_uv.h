@@ -31,5 +31,9 @@ void env_uv_unwatch(struct env *env);
 uint64_t env_uv_refused(struct env *env);
 /* The port that a listener got ("127.0.0.1:41234"), valid while it is open. */
 const char *env_uv_listener_address(struct env_listener *listener);
+/* Sets how long output may stall on the connections that the listener accepts from now on. After that the kernel closes the
+ * connection, whether the peer is dead or only does not read (TCP_USER_TIMEOUT). The default of 20 seconds suits peers that
+ * reconnect and repeat their requests, as nodes and the client library do. */
+void env_uv_listener_allow_stall(struct env_listener *listener, uint32_t stall_ms);
 
 #endif

@@ -56,7 +56,7 @@ static void listener_ready(uv_stream_t *stream, int status)
         return;
     }
     conn->state = CONN_OPEN;
-    env_uv_conn_tune(conn);
+    env_uv_conn_tune(conn, listener->stall_ms);
     listener->on_accept(listener->ctx, conn);
     if (!conn->events) {
         env_uv_conn_begin_close(conn, 0);
@@ -178,6 +178,7 @@ int env_uv_listen(struct env *base, const char *address,
     listener->env = env;
     listener->on_accept = on_accept;
     listener->ctx = ctx;
+    listener->stall_ms = ENV_STALL_MS;
     list_append(&env->listeners, &listener->link);
     for (size_t i = 0; i < count; i++) {
         if (first) { /* if port 0 was requested, reuse the port that the first socket got */
@@ -197,6 +198,11 @@ int env_uv_listen(struct env *base, const char *address,
     env_uv_address_format(first, listener->address);
     *out = listener;
     return 0;
+}
+
+void env_uv_listener_allow_stall(struct env_listener *listener, uint32_t stall_ms)
+{
+    listener->stall_ms = stall_ms;
 }
 
 const char *env_uv_listener_address(struct env_listener *listener)

@@ -17,11 +17,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 
-enum {
-    ENV_KEEPALIVE_S = 60,
-    ENV_USER_TIMEOUT_MS =
-        20 * 1000, /* sent and not acknowledged by the other kernel for so long: it is gone */
-};
+enum { ENV_KEEPALIVE_S = 60 };
 
 /* A DNS lookup. If its connection closes first, the next connection to the same address takes it
  * over. A node gives up on a connection after two seconds at most, so otherwise it would never reach
@@ -189,7 +185,7 @@ static void conn_read_update(struct env_conn *conn)
     }
 }
 
-void env_uv_conn_tune(struct env_conn *conn)
+void env_uv_conn_tune(struct env_conn *conn, uint32_t stall_ms)
 {
     struct sockaddr_storage address;
     int size = sizeof address;
@@ -197,9 +193,9 @@ void env_uv_conn_tune(struct env_conn *conn)
     /* Both can fail only when the peer is gone already, which the first read or write will tell. */
     uv_tcp_nodelay(&conn->tcp, 1);
     uv_tcp_keepalive(&conn->tcp, 1, ENV_KEEPALIVE_S);
-    int descriptor, timeout_ms = ENV_USER_TIMEOUT_MS;
+    int descriptor;
     if (uv_fileno((uv_handle_t *)&conn->tcp, &descriptor) == 0) {
-        setsockopt(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
+        setsockopt(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, &stall_ms, sizeof stall_ms);
     }
     if (uv_tcp_getpeername(&conn->tcp, (struct sockaddr *)&address, &size) == 0) {
         env_uv_address_format(&address, conn->peer);
@@ -231,7 +227,7 @@ static void connect_done(uv_connect_t *request, int status)
         return;
     }
     conn->state = CONN_OPEN;
-    env_uv_conn_tune(conn);
+    env_uv_conn_tune(conn, ENV_STALL_MS);
     conn->events->on_open(conn->ctx, conn);
     conn_read_update(conn); /* does nothing when on_open closed it */
 }

@@ -16,6 +16,7 @@ enum {
     ENV_PEER_BYTES = 64,
     ENV_HOST_BYTES = 256,
     ENV_LISTEN_ADDRESSES = 8,
+    ENV_STALL_MS = 20 * 1000, /* the default of env_uv_listener_allow_stall */
 };
 
 struct env_uv;
@@ -107,6 +108,7 @@ struct env_listener {
     size_t count; /* sockets that are open or being closed */
     void (*on_accept)(void *ctx, struct env_conn *conn);
     void *ctx;
+    uint32_t stall_ms;
     char address[ENV_PEER_BYTES]; /* the first one's */
 };
 
@@ -193,7 +195,7 @@ void env_uv_address_format(const struct sockaddr_storage *address, char out[ENV_
 /* A connection without a socket yet. */
 struct env_conn *env_uv_conn_new(struct env_uv *env);
 /* Sets what all connections have, and notes the peer's address. */
-void env_uv_conn_tune(struct env_conn *conn);
+void env_uv_conn_tune(struct env_conn *conn, uint32_t stall_ms);
 /* Closes it; on_close comes with the status. */
 void env_uv_conn_begin_close(struct env_conn *conn, int status);
 /* Cancels the lookups that have not started. The loop must still run until all have ended. */

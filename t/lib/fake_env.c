@@ -276,6 +276,11 @@ void env_uv_unwatch(struct env *env)
 {
 }
 
+void env_uv_listener_allow_stall(struct env_listener *listener, uint32_t stall_ms)
+{
+    fake_of((struct env *)listener)->stall_ms = stall_ms;
+}
+
 const char *env_uv_listener_address(struct env_listener *listener)
 {
     return "fake:0";

@@ -10,6 +10,7 @@ struct fake_env {
     struct env env; /* pass this to the code under test */
     struct list tasks, conns, timers;
     uint64_t now_us;
+    uint32_t stall_ms; /* as given to env_uv_listener_allow_stall; it has no effect */
     void (*on_accept)(void *ctx, struct env_conn *conn);
     void *ctx;
 };

@@ -485,6 +485,19 @@ static void test_deaf_clients(void **state)
     assert_int_equal(fixture->door->held_bytes, 0);
 }
 
+/* The kernel's timeout also covers a closed window, so it must not be shorter than the gateway's. */
+static void test_paused_reader(void **state)
+{
+    struct fixture *fixture = *state;
+    struct env_conn *conn = fake_conn_open(&fixture->fake);
+
+    fake_conn_stop_reading(conn);
+    fake_conn_send(conn, span_of_string("GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"));
+    fake_env_run(&fixture->fake);
+    assert_in_range(seconds_open(fixture, conn), 300, 302);
+    assert_int_equal(fixture->fake.stall_ms, 300 * 1000);
+}
+
 static void test_many_connections(void **state)
 {
     struct fixture *fixture = *state;
@@ -514,6 +527,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(test_stop, setup, teardown),
         cmocka_unit_test_setup_teardown(test_deaf_clients, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_paused_reader, setup, teardown),
         cmocka_unit_test_setup_teardown(test_many_connections, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1048,6 +1048,49 @@ static void paused_connections_keep_their_bytes(void **state)
     buf_fini(&pausing.net.client.out);
 }
 
+static void flood_accept(void *ctx, struct env_conn *conn)
+{
+    struct net *net = ctx;
+
+    server_accept(net, conn);
+    end_write(&net->server);
+}
+
+static void deaf_open(void *ctx, struct env_conn *conn)
+{
+    struct net *net = ((struct end *)ctx)->net;
+
+    env_conn_pause(net->fixture->env, conn, true);
+}
+
+static void deaf_close(void *ctx, struct env_conn *conn, int status)
+{
+}
+
+static void output_may_stall_as_long_as_the_listener_allows(void **state)
+{
+    enum { STALL_MS = 300, FLOOD_BYTES = 64 << 20 };
+    static const struct env_conn_events deaf_events = { deaf_open, NULL, NULL, deaf_close };
+    struct fixture *fixture = *state;
+    struct net net = { .fixture = fixture, .closed = 1 }; /* the server's end stops the loop */
+    struct err err;
+
+    net.server.net = net.client.net = &net;
+    memset(buf_extend(&net.server.out, FLOOD_BYTES), 0, FLOOD_BYTES);
+    assert_int_equal(
+        env_listen(fixture->env, "127.0.0.1:0", flood_accept, &net, &net.listener, &err), 0);
+    env_uv_listener_allow_stall(net.listener, STALL_MS);
+    assert_int_equal(env_connect(fixture->env, env_uv_listener_address(net.listener), &deaf_events,
+                                 &net.client, &net.client.conn, &err),
+                     0);
+    uint64_t begin_us = env_now_us(fixture->env);
+    env_uv_run(fixture->env);
+    assert_int_equal(net.server.status, ERR_CLOSED);
+    /* The kernel's timer, which load does not delay; the default would be 20 seconds. */
+    assert_in_range((env_now_us(fixture->env) - begin_us) / 1000, STALL_MS, 19000);
+    net_fini(&net);
+}
+
 /* Accepted and not attached: closed, and nobody is told. */
 static void ignore_accept(void *ctx, struct env_conn *conn)
 {
@@ -1178,6 +1221,7 @@ int main(void)
         TEST(bad_addresses_are_refused),
         TEST(a_taken_address_is_refused),
         TEST(paused_connections_keep_their_bytes),
+        TEST(output_may_stall_as_long_as_the_listener_allows),
         TEST(nobody_owns_an_unattached_connection),
     };
     return cmocka_run_group_tests_name("env_uv", tests, NULL, NULL);
