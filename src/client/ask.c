@@ -18,7 +18,7 @@ struct ask {
     struct buf message; /* packed */
     core_asked done;
     void *arg;
-    uint64_t deadline_us;
+    uint64_t timeout_us, deadline_us;
     struct timer timer;
     struct question question;
     bool is_asked;
@@ -80,6 +80,19 @@ static void ask_timer_fired(struct core *core, struct timer *timer)
         ask_finish(core, ask, ERR_UNKNOWN_OUTCOME);
     } else {
         ask_finish(core, ask, core->was_reached ? ERR_TIMEOUT : ERR_CONNECT);
+    }
+}
+
+void ask_excuse_all(struct core *core, uint64_t away_us)
+{
+    LIST_FOR(at, &core->asks)
+    {
+        struct ask *ask = container_of(at, struct ask, node);
+        uint64_t since_us = ask->deadline_us - ask->timeout_us;
+        ask->deadline_us = core_excuse(core, since_us, away_us) + ask->timeout_us;
+        if (!ask->is_repeated) { /* its timer is the deadline */
+            timer_set(core, &ask->timer, ask->deadline_us);
+        }
     }
 }
 
@@ -235,7 +248,8 @@ static struct ask *ask_new(struct core *core, const char *node, uint16_t verb, s
     ask->question.send = ask_send;
     ask->question.answered = ask_answered;
     ask->timer.fire = ask_timer_fired;
-    ask->deadline_us = core->now_us + (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
+    ask->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
+    ask->deadline_us = core->now_us + ask->timeout_us;
     list_append(&core->asks, &ask->node);
     timer_set(core, &ask->timer, ask->deadline_us);
     if (id) {

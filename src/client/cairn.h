@@ -23,6 +23,9 @@
  * their callback runs in a later cairn_step. The program waits until cairn_fd is readable or
  * cairn_timeout_ms has passed, and then calls cairn_step.
  *
+ * A request's timeout does not run while the program leaves the handle alone, for example between
+ * two reads of a large value or while the process is stopped. Locks and leases still expire.
+ *
  * ERRORS AND RETRIES
  *
  * Unless stated otherwise, a function that returns int returns 0 (or a count) on success and a

@@ -479,6 +479,30 @@ uint64_t operation_answer_due_us(const struct operation *operation)
            (fifth < CORE_WORD_US ? fifth : CORE_WORD_US);
 }
 
+void call_excuse_all(struct core *core, uint64_t away_us)
+{
+    size_t at = 0;
+    struct call *call;
+    while ((call = slots_next(&core->calls, &at))) {
+        call->progress_us = core_excuse(core, call->progress_us, away_us);
+        for (size_t i = 0; i < call->count; i++) {
+            struct operation *operation = &call->operations[i];
+            operation->routed_us = core_excuse(core, operation->routed_us, away_us);
+        }
+    }
+}
+
+void call_excuse_new(struct core *core)
+{
+    LIST_FOR(at, &core->ready)
+    {
+        struct operation *operation = container_of(at, struct operation, node);
+        if (!operation->timer.slot) { /* I2 of core.c */
+            operation->call->progress_us = core->now_us;
+        }
+    }
+}
+
 /* Writes that nobody works on end when it is too late to send them. */
 static uint64_t operation_deadline(const struct operation *operation)
 {

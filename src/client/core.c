@@ -172,7 +172,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     core->gate = core->arena.gate = options->gate;
     core->transport = transport;
     core->transport_ctx = ctx;
-    core->now_us = now_us;
+    core->now_us = core->driven_us = now_us;
     core->random = options->seed[2] ^ options->seed[3];
     core->replica_bias = core_random(core);
     core->upload_seed[0] = hash_u64(options->seed[2]) ^ options->seed[1];
@@ -260,10 +260,29 @@ void core_close(struct core *core)
 
 /* --- The step */
 
+/* A timeout measures how long the cluster takes, so it must not run while the program is away: while
+ * it is blocked on a pipe, idle between two rows, or stopped. Nothing is sent then, and the answers
+ * wait unread in the sockets. An overdue timer shows such an absence. Its first CORE_AWAY_US still
+ * count, so that requests also end for a program that is always late.
+ *
+ * Locks and leases are not excused, because they expire in real time on the nodes. */
 void core_set_now(struct core *core, uint64_t now_us)
 {
     if (now_us > core->now_us) {
         core->now_us = now_us;
+    }
+    uint64_t gap_us = core->now_us - core->driven_us;
+    core->driven_us = core->now_us;
+    if (gap_us < CORE_AWAY_US) {
+        return;
+    }
+    call_excuse_new(core);
+    if (core->timer_count && core->timers[0]->due_us <= core->now_us - CORE_AWAY_US) {
+        uint64_t away_us = gap_us - CORE_AWAY_US;
+        link_excuse_all(core, away_us);
+        call_excuse_all(core, away_us);
+        ask_excuse_all(core, away_us);
+        stream_excuse_all(core, away_us);
     }
 }
 
@@ -271,7 +290,6 @@ static void timers_fire(struct core *core)
 {
     while (core->timer_count && core->timers[0]->due_us <= core->now_us) {
         struct timer *timer = core->timers[0];
-        core->late_us = core->now_us - timer->due_us;
         timer_clear(core, timer);
         timer->fire(core, timer);
     }

@@ -51,6 +51,8 @@ enum {
     /* So long before a request's own deadline, at most, the nodes are to answer with what they know. Longer than
      * a node's look at its deadlines and the way back take. */
     CORE_WORD_US = 200 * 1000,
+    /* A timer that is overdue by this much shows that the program was away: see core_set_now. */
+    CORE_AWAY_US = 200 * 1000,
     CORE_RETRY_MIN_US = 5 * 1000,
     CORE_RETRY_MAX_US = 200 * 1000,
     /* A link that doesn't come up, or says nothing, so long: another node is asked too. Longer than what
@@ -273,6 +275,8 @@ void link_send_packed(struct core *core, struct link *link, const struct frame *
 /* NULL: there is no memory, and the link is starved. */
 struct flight *link_add_flight(struct core *core, struct link *link, uint16_t verb, uint32_t count);
 void link_fini(struct core *core);
+/* The program was away for so long, which does not count as silence of the nodes. */
+void link_excuse_all(struct core *core, uint64_t away_us);
 void link_flush_all(struct core *core);
 void question_ask(struct core *core, struct question *question, struct link *link);
 void question_withdraw(struct question *question);
@@ -430,6 +434,10 @@ bool operation_may_fly(const struct core *core, const struct operation *operatio
 void call_cancel_all(struct core *core);
 /* Ends all operations with this status. No link may be READY. */
 void call_fail_all(struct core *core, int status);
+/* Postpones the deadlines and retries of all calls by the time that the program was away. */
+void call_excuse_all(struct core *core, uint64_t away_us);
+/* Restarts the timeouts of the calls that no step has seen yet. */
+void call_excuse_new(struct core *core);
 void call_fini(struct core *core);
 int call_callbacks(struct core *core);
 /* Sends every READY operation on its way: onto a link's queue, or to wait for what is missing. */
@@ -509,6 +517,7 @@ struct ask_control {
 };
 int ask_control(struct core *core, const struct ask_control *asked, uint64_t now_us, uint64_t *id);
 void ask_fini(struct core *core);
+void ask_excuse_all(struct core *core, uint64_t away_us); /* like call_excuse_all */
 void ask_cancel(struct core *core, uint64_t id, bool with_callback);
 void ask_topology_came(struct core *core);
 /* None will come: those that wait for one end. */
@@ -529,6 +538,7 @@ int stream_callbacks(struct core *core);
 void stream_topology_came(struct core *core);
 void stream_refused(struct core *core, int status);
 void stream_fail_all(struct core *core, int status);
+void stream_excuse_all(struct core *core, uint64_t away_us); /* like call_excuse_all */
 void watches_refused(struct core *core, int status);
 void watches_fail_all(struct core *core, int status);
 void stream_drive(struct core *core);
@@ -579,7 +589,7 @@ struct session {
 struct core {
     const struct core_transport *transport;
     void *transport_ctx;
-    uint64_t late_us; /* how long the timer that fires was due before core_step was called */
+    uint64_t driven_us; /* when the driver last stepped the core or reported an event */
     uint64_t now_us;
     uint64_t random;
     uint64_t replica_bias; /* see route_choose_replica */
@@ -654,6 +664,12 @@ struct core {
     char last_error[256];
     struct cairn_stats stats;
 };
+
+/* Returns the start of a wait, moved forward by the time that the program was away. */
+static inline uint64_t core_excuse(const struct core *core, uint64_t since_us, uint64_t away_us)
+{
+    return since_us + away_us < core->now_us ? since_us + away_us : core->now_us;
+}
 
 /* Copies the claim that applies to a write: `given`, which was checked, or else the handle's. */
 void core_copy_claim(const struct core *core, const char *given,

@@ -38,7 +38,6 @@ enum {
     STREAM_BYTES = 16 << 20, /* of pages held by one scan, about */
     STREAM_PAGE_BYTES_MIN = 64 << 10,
     STREAM_PAGE_ENTRIES_FIRST = 256,
-    AWAY_US = 200 * 1000,
     SILENCES_MAX = 10,
     PARTIALS_BYTES = 1 << 20, /* with more that are not merged yet, no page is requested */
 };
@@ -775,12 +774,6 @@ static void source_timer_fired(struct core *core, struct timer *timer)
 {
     struct source *source = container_of(timer, struct source, timer);
     core->streams_dirty = true;
-    if (core->late_us >=
-        AWAY_US) { /* the caller was busy, with a slow pipe perhaps: what came meanwhile was not read yet */
-        source->deadline_us += core->late_us;
-        timer_set(core, timer, core->now_us + AWAY_US);
-        return;
-    }
     if (core->now_us >= source->deadline_us) {
         bool was_asked = source->question.link;
         question_withdraw(&source->question);
@@ -833,6 +826,34 @@ void stream_fail_all(struct core *core, int status)
         struct core_scan *scan = container_of(at, struct core_scan, node);
         timer_clear(core, &scan->timer);
         scan_fail(scan, status);
+    }
+}
+
+static void source_excuse(struct core *core, struct source *source, uint64_t away_us)
+{
+    uint64_t timeout_us = source->scan->timeout_us;
+    if (source->deadline_us == 0) {
+        return;
+    }
+    uint64_t since_us = source->deadline_us - timeout_us;
+    uint64_t later_us = core_excuse(core, since_us, away_us) - since_us;
+    source->deadline_us += later_us;
+    source->retry_us += later_us;
+}
+
+void stream_excuse_all(struct core *core, uint64_t away_us)
+{
+    LIST_FOR(at, &core->streams)
+    {
+        struct core_scan *scan = container_of(at, struct core_scan, node);
+        if (scan->timer.slot) { /* it waits for the topology */
+            uint64_t since_us = scan->timer.due_us - scan->timeout_us;
+            timer_set(core, &scan->timer, core_excuse(core, since_us, away_us) + scan->timeout_us);
+        }
+        LIST_FOR(each, &scan->sources)
+        {
+            source_excuse(core, container_of(each, struct source, node), away_us);
+        }
     }
 }
 

@@ -204,6 +204,24 @@ uint64_t link_silence_us(const struct core *core, const struct link *link)
     return is_owing ? core->now_us - (link->is_cut_off ? link->heard_us : link->alive_us) : 0;
 }
 
+void link_excuse_all(struct core *core, uint64_t away_us)
+{
+    LIST_FOR(at, &core->links)
+    {
+        struct link *link = container_of(at, struct link, node);
+        if (!list_is_empty(&link->sent)) {
+            link->heard_us = core_excuse(core, link->heard_us, away_us);
+            link->alive_us = core_excuse(core, link->alive_us, away_us);
+            link->pulse_us = core_excuse(core, link->pulse_us, away_us);
+        }
+        if (link->state == LINK_CONNECTING || link->state == LINK_HELLO) {
+            uint64_t since_us = link->timer.due_us - CORE_HELLO_TIMEOUT_US;
+            timer_set(core, &link->timer,
+                      core_excuse(core, since_us, away_us) + CORE_HELLO_TIMEOUT_US);
+        }
+    }
+}
+
 void link_probe(struct core *core, struct link *link)
 {
     if (link->failures > 0) {

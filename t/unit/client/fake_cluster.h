@@ -923,6 +923,18 @@ static uint64_t fake_run(struct fake *fake, const bool *flag, uint64_t most_ms)
     return (fake->now_us - begin) / 1000;
 }
 
+/* The program does not step the core for an hour. The nodes' answers wait unread or, if `is_reset`,
+ * are lost because the nodes close the connections. */
+static void fake_stay_away(struct fake *fake, bool is_reset)
+{
+    for (uint64_t i = 0; is_reset && i < FAKE_LINKS; i++) {
+        if (fake->links[i].is_open) {
+            fake_hang_up(fake, i);
+        }
+    }
+    fake->now_us += 3600ull * 1000 * 1000;
+}
+
 /* --- Calls, as blocking ones */
 
 struct fake_call {

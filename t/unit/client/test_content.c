@@ -215,6 +215,43 @@ static void chunks_that_were_read_are_no_open_gets(void **state)
     fake_free(fake);
 }
 
+/* The caller leaves in every cell: before its requests are sent, and while they are in flight. */
+static void transfer_with_pauses(bool is_stepped, bool is_reset)
+{
+    enum { CELLS = 20 };
+    struct fake *fake = begin();
+    struct core_content *content = open_new(fake);
+    size_t at = 0;
+    for (size_t cell = 1; cell <= CELLS; cell++) {
+        assert_int_equal(write_up_to(fake, content, &at, cell * CELL), 0);
+        if (is_stepped) {
+            core_step(fake->core, fake->now_us);
+        }
+        fake_stay_away(fake, is_reset);
+    }
+    store(fake, content);
+    core_content_close(content);
+    content = open_stored(fake);
+    for (size_t i = 0; i < at; i++) {
+        assert_int_equal(read_byte(fake, content, i), byte_at(i));
+        if (i % CELL == 0 && is_stepped) {
+            core_step(fake->core, fake->now_us);
+        }
+        if (i % CELL == 0) {
+            fake_stay_away(fake, is_reset);
+        }
+    }
+    core_content_close(content);
+    fake_free(fake);
+}
+
+static void transfers_survive_pauses_of_the_caller(void **state)
+{
+    transfer_with_pauses(false, false);
+    transfer_with_pauses(true, false);
+    transfer_with_pauses(true, true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -223,6 +260,7 @@ int main(void)
         cmocka_unit_test(the_tail_is_read_while_its_chunk_is_on_its_way),
         cmocka_unit_test(an_overloaded_cluster_is_not_waited_for_without_end),
         cmocka_unit_test(a_slow_reader_fetches_each_chunk_once),
+        cmocka_unit_test(transfers_survive_pauses_of_the_caller),
         cmocka_unit_test(chunks_that_were_read_are_no_open_gets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

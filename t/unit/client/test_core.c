@@ -1483,6 +1483,54 @@ static void one_node_is_asked_for_its_status(void **state)
     fake_free(fake);
 }
 
+static void timeouts_do_not_run_while_the_program_is_away(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_request put = fake_request(CAIRN_PUT, "a", "2");
+    struct fake_call call;
+    struct answer answer = { 0 };
+    struct cairn_stats before, after;
+    assert_int_equal(fake_put(fake, "a", "1"), 0);
+    core_stats(fake->core, &before);
+    fake_submit(fake, &put, &call);
+    assert_int_equal(
+        core_ask(fake->core, "n2", VERB_STATUS, answer_came, &answer, 0, fake->now_us, NULL), 0);
+    core_step(fake->core, fake->now_us);
+    fake_stay_away(fake, false);
+    fake_run(fake, &call.is_done, 100);
+    fake_run(fake, &answer.is_done, 100);
+    assert_true(call.is_done && answer.is_done);
+    assert_int_equal(call.result.status, 0);
+    assert_int_equal(answer.status, 0);
+    core_stats(fake->core, &after);
+    assert_int_equal(after.retries, before.retries);
+    assert_int_equal(fake->applied, 2);
+    fake_free(fake);
+}
+
+static int drop_gets(struct fake *fake, int node, const struct frame *frame)
+{
+    return frame->verb == VERB_GET || frame->verb == VERB_GETS ? FAKE_DROP : FAKE_SERVE;
+}
+
+static void requests_end_for_a_program_that_is_always_late(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_request get = fake_request(CAIRN_GET, "a", NULL);
+    struct fake_call call;
+    int steps = 0;
+    assert_int_equal(fake_put(fake, "a", "1"), 0);
+    fake->rule = drop_gets;
+    fake_submit(fake, &get, &call);
+    for (; !call.is_done && steps < 100; steps++) {
+        core_step(fake->core, fake->now_us);
+        fake->now_us += 1000000;
+    }
+    assert_true(call.result.status == ERR_TIMEOUT || call.result.status == ERR_UNAVAILABLE);
+    assert_in_range(steps, 6, 27); /* each absence costs at least 200 ms of the five seconds */
+    fake_free(fake);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1541,6 +1589,8 @@ int main(void)
         cmocka_unit_test(pages_that_do_not_fit_the_question_are_refused),
         cmocka_unit_test(unasked_answers_close_the_link),
         cmocka_unit_test(one_node_is_asked_for_its_status),
+        cmocka_unit_test(timeouts_do_not_run_while_the_program_is_away),
+        cmocka_unit_test(requests_end_for_a_program_that_is_always_late),
     };
     return cmocka_run_group_tests_name("client core", tests, NULL, NULL);
 }

@@ -717,6 +717,30 @@ static void keys_are_counted_by_their_shape(void **state)
     }
 }
 
+static void pause_at_times(struct fake *fake, uint64_t number)
+{
+    size_t event;
+    if (number % 20 != 0) {
+        return;
+    }
+    core_step(fake->core, fake->now_us); /* sends the requests for the next pages */
+    fake_stay_away(fake, number % 100 == 0);
+    /* The driver reads its sockets before the next step, or after it. */
+    while (number % 40 == 0 && (event = fake_next_event(fake)) != SIZE_MAX &&
+           fake->events[event].at_us <= fake->now_us) {
+        fake_deliver(fake, event);
+    }
+}
+
+static void a_scan_survives_pauses_of_the_caller(void **state)
+{
+    struct fake *fake = fake_new();
+    struct cairn_scan_options options = { .page_entries = 5 };
+    fill(fake);
+    assert_int_equal(check_scan(fake, &options, pause_at_times), COUNT);
+    fake_free(fake);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -728,6 +752,7 @@ int main(void)
         cmocka_unit_test(a_node_that_is_cut_off_from_the_others_is_passed_by),
         cmocka_unit_test(pages_that_take_long_are_asked_for_once),
         cmocka_unit_test(pages_fail_at_random),
+        cmocka_unit_test(a_scan_survives_pauses_of_the_caller),
         cmocka_unit_test(a_scan_ends_when_nodes_stay_busy),
         cmocka_unit_test(partitions_change_in_the_middle),
         cmocka_unit_test(what_can_not_be_had_ends_the_scan),
