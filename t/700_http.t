@@ -213,6 +213,18 @@ subtest 'pages of other sites' => sub {
     is((request('OPTIONS', '/v1/kv/r', { Origin => 'http://evil.example', 'Access-Control-Request-Method' => 'PUT' }))[0], 403, 'nobody is invited');
 };
 
+subtest 'the start of a watch' => sub {
+    request('PUT', '/v1/kv/watched', {}, 'x');
+    my %lists = ((map { ("&initial$_" => 1) } '', qw(= =1 =true =yes)), (map { ("&initial=$_" => 0) } qw(0 false False no off)), '' => 0);
+    for my $query (sort keys %lists) {
+        my $socket = IO::Socket::INET->new(PeerAddr => $at) or die "connect: $!";
+        print $socket "GET /v1/watch?key=watched$query HTTP/1.1\r\nHost: $at\r\n\r\n";
+        my $start = do { local $/ = '"kind":"ready"'; readline $socket };
+        is($start =~ /"kind":"present"/ ? 1 : 0, $lists{$query}, "existing keys with '$query'");
+        like($start, qr/^x-accel-buffering: no\r$/m, 'a proxy is told not to buffer') if $query eq '';
+    }
+};
+
 subtest 'limits' => sub {
     is((request('PUT', '/v1/kv/x', {}, 'x' x ((8 << 20) + 1)))[0], 204, 'a value of 8 MiB and a byte is none');
     is((ask("PUT /v1/kv/x HTTP/1.1\r\nHost: $at\r\nContent-Length: 99999999999\r\n\r\n"))[0], 413, 'one that is only announced');

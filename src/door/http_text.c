@@ -198,6 +198,19 @@ struct span http_text_parameter(struct span query, const char *name)
     return (struct span){ 0 };
 }
 
+bool http_text_flag(struct span query, const char *name)
+{
+    static const char *const negatives[] = { "0", "false", "no", "off" };
+    struct span value = http_text_parameter(query, name);
+
+    for (size_t i = 0; value.data && i < sizeof negatives / sizeof negatives[0]; i++) {
+        if (http_text_equal(value, negatives[i])) {
+            return false;
+        }
+    }
+    return value.data != NULL;
+}
+
 void http_text_copy_ascii(char *to, size_t room, const char *text)
 {
     size_t size = strnlen(text, room - 1);

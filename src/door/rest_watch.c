@@ -52,6 +52,7 @@ static void add_headers(struct exchange *exchange)
 {
     exchange_head(exchange, "content-type", "text/event-stream");
     exchange_head(exchange, "cache-control", "no-store");
+    exchange_head(exchange, "x-accel-buffering", "no"); /* or nginx holds the events back */
 }
 
 static void add_error(struct exchange *exchange, const struct exchange_refusal *refusal)
@@ -269,7 +270,7 @@ static void watch_run(struct exchange *exchange)
             .key_size = key.size,
             .since = has_since ? (const char *)since.data : NULL,
             /* A reconnecting browser repeats the original URL, so ignore `initial` then. */
-            .initial = !has_since && http_text_parameter(exchange->query, "initial").data,
+            .initial = !has_since && http_text_flag(exchange->query, "initial"),
         };
         int status = cairn_watch_open(exchange->principal->cairn, &options, &stream->watch);
         if (status) {
