@@ -223,6 +223,15 @@ subtest 'the start of a watch' => sub {
         is($start =~ /"kind":"present"/ ? 1 : 0, $lists{$query}, "existing keys with '$query'");
         like($start, qr/^x-accel-buffering: no\r$/m, 'a proxy is told not to buffer') if $query eq '';
     }
+subtest 'a record that is too deep for a filter' => sub {
+    my %named = ("deep/1/\xc3\xa4" => "deep/1/\x{e4}", "deep/2/\xff" => 'deep/2/?');
+    for my $key (sort keys %named) {
+        request('PUT', '/v1/kv/' . escaped($key), {}, '{"a":' x 1000 . 1 . '}' x 1000);
+        my ($status, undef, $body) = request('GET', '/v1/kv?where=b%3D1&prefix=' . substr $key, 0, 7);
+        like("$status " . decode_json($body)->{detail}, qr/^400 .*key \Q$named{$key}\E is nested more than 256 deep/, 'is named');
+    }
+};
+
 };
 
 subtest 'limits' => sub {

@@ -17,6 +17,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "door/api.h"
 #include "door/door_private.h"
 #include "door/http_text.h"
 #include "door/rest.h"
@@ -162,11 +163,24 @@ static json_t *next_of(const struct listing *listing)
     return next;
 }
 
+/* Returns the message that names the key of a record which is too deep for the filter. */
+static const char *limit_detail(const struct cairn *cairn, char out[API_DETAIL_BYTES])
+{
+    json_t *text = json_string(cairn_last_error(cairn)); /* NULL unless the key is UTF-8 */
+    const char *detail = text ? cairn_last_error(cairn) : api_history_detail(cairn, ERR_LIMIT, out);
+
+    json_decref(text);
+    return detail;
+}
+
 static void finish(struct listing *listing, int status)
 {
     struct exchange *exchange = listing->exchange;
 
-    if (status < 0) {
+    if (status == ERR_LIMIT && listing->scan) {
+        char detail[API_DETAIL_BYTES];
+        exchange_fail(exchange, status, limit_detail(exchange->principal->cairn, detail));
+    } else if (status < 0) {
         exchange_fail(exchange, status, NULL);
     } else {
         json_t *page = json_object();
