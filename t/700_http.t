@@ -232,6 +232,13 @@ subtest 'a record that is too deep for a filter' => sub {
     }
 };
 
+subtest 'differences between a snapshot and now, without a history rule' => sub {
+    request('PUT', "/v1/kv/diff/$_", {}, 'old') for qw(a b c);
+    is(($cluster->cairn('snapshot', 'create', 'before', 'diff/'))[0], 0, 'a snapshot');
+    request('PUT', "/v1/kv/diff/$_", {}, 'new') for qw(a c);
+    my $first = decode_json((request('GET', '/v1/diff?prefix=diff/&from=before&limit=1'))[2]);
+    my $rest = decode_json((request('GET', "/v1/diff?prefix=diff/&from=$first->{from}&to=$first->{to}&start_after=diff/a"))[2]);
+    is_deeply([ map {"$_->{kind} $_->{key}"} map { @{ $_->{differences} } } $first, $rest ], [ 'update diff/a', 'update diff/c' ], 'come in pages');
 };
 
 subtest 'limits' => sub {

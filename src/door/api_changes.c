@@ -204,7 +204,10 @@ struct comparing {
     struct cairn_diff_options options;
     Cairn__V1__CompareResponse page;
     size_t limit;
+    bool is_to_now;
 };
+
+static void comparing_begin(struct api_call *call);
 
 static void comparing_fini(struct api_call *call)
 {
@@ -257,7 +260,14 @@ static void comparing_on(void *arg, int status)
             break;
         }
     }
-    if (status < 0) {
+    if (status == ERR_NO_HISTORY && comparing->is_to_now && comparing->options.to != 0) {
+        /* Without a rule, no history reaches the time that "now" resolved to. The present can still
+         * be compared with a named snapshot, but each page then has its own present. */
+        comparing_fini(call);
+        comparing->diff = NULL;
+        comparing->options.to = 0;
+        comparing_begin(call);
+    } else if (status < 0) {
         api_fail_history(call, status);
     } else {
         api_answer(call, &comparing->page.base);
@@ -272,7 +282,9 @@ static void comparing_begin(struct api_call *call)
     cairn__v1__compare_response__init(page);
     page->differences = api_alloc(call, comparing->limit, sizeof(Cairn__V1__Difference *));
     page->from = api_commit_text(call, (struct cairn_commit){ .time = comparing->options.from });
-    page->to = api_commit_text(call, (struct cairn_commit){ .time = comparing->options.to });
+    page->to = comparing->options.to == 0
+                   ? "now"
+                   : api_commit_text(call, (struct cairn_commit){ .time = comparing->options.to });
     call->on_gone = end_now;
     comparing_on(call, cairn_diff_open(call->cairn, &comparing->options, &comparing->diff));
 }
@@ -282,7 +294,8 @@ static void comparing_resolve_to(struct api_call *call)
     const Cairn__V1__CompareRequest *request = call->request;
     struct comparing *comparing = call->state;
 
-    api_resolve(call, request->to[0] ? request->to : "now", &comparing->options.to,
+    comparing->is_to_now = !request->to[0] || strcmp(request->to, "now") == 0;
+    api_resolve(call, comparing->is_to_now ? "now" : request->to, &comparing->options.to,
                 comparing_begin);
 }
 
