@@ -23,7 +23,7 @@ chmod 0755, "$pki/cairnd";
 my ($port) = free_ports(1);
 my $cluster = Cairn::Cluster->new(standalone => 1, start => 0, args => [ files('n1') ]);
 $cluster->program(1, "$pki/cairnd");
-$cluster->start(1, '--http', "127.0.0.1:$port", '--http-tls');
+$cluster->start(1, '--http', "127.0.0.1:$port", '--http-tls', '--http-names', 'app.example');
 
 sub curl {
     my ($path, @options) = @_;
@@ -60,6 +60,10 @@ wait_until('the node to be ready', sub { status('/readyz') eq '200' && $cluster-
 subtest 'without users' => sub { only_probes_are_served() };
 like(curl('/metrics'), qr/requires a client certificate/, 'the refusal names its cause');
 unlike(curl('/metrics'), qr/www-authenticate: Basic/, 'and makes no browser ask for a password');
+my @page = ('-H', 'Origin: https://app.example');
+is(status('/v1/kv/a', $_, @page, '-X', 'OPTIONS', '-H', 'Access-Control-Request-Method: PUT'), 204, "$_: a preflight needs no certificate")
+  for '--http1.1', '--http2';
+like(curl('/v1/kv/a', @page), qr{^HTTP/\S+ 401.*access-control-allow-origin}s, 'the call itself does, and the page can read why');
 is(status('/metrics', certificate('root')), 200, 'a certificate opens the other paths');
 is(grpc('/cairn.v1.Node/Info', certificate('root')), 0, 'and gRPC');
 is(status('/healthz', certificate('other/root')), 'none', 'one from another CA fails the handshake');

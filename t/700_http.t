@@ -213,6 +213,27 @@ subtest 'pages of other sites' => sub {
     is((request('OPTIONS', '/v1/kv/r', { Origin => 'http://evil.example', 'Access-Control-Request-Method' => 'PUT' }))[0], 403, 'nobody is invited');
 };
 
+subtest 'CORS' => sub {
+    my $site = 'https://kv.example:8443';
+    my %preflight = ('Access-Control-Request-Method' => 'PUT', 'Access-Control-Request-Headers' => 'authorization,if-match');
+    my ($status, $headers) = request('OPTIONS', '/v1/kv/r', { Origin => $site, %preflight });
+    is_deeply([ $status, @$headers{ map {"access-control-allow-$_"} qw(origin methods headers credentials) } ],
+        [ 204, $site, 'GET, HEAD, PUT, POST, DELETE', 'authorization,if-match', 'true' ], 'a listed site passes the preflight');
+    for my $path ('/v1/kv/r', '/v1/kv/absent', '/nothing', '/v1/kv?limit=x') {
+        ($status, $headers) = request('GET', $path, { Origin => $site });
+        is($headers->{'access-control-allow-origin'}, $site, "it may read the $status of $path");
+    }
+    like($headers->{'access-control-expose-headers'}, qr/\b$_\b/, "and the header $_") for qw(etag content-range cairn-outcome retry-after);
+    for my $origin ('https://evil.example', 'https://kv.example.evil.example', 'https://a.kv.example', 'null', "http://$at", undef) {
+        my %from = $origin ? (Origin => $origin) : ();
+        my @heads = map { (request($_, '/v1/kv/r', { %from, %preflight }))[1] } 'OPTIONS', 'GET';
+        is_deeply([ grep {/^access-control/} map { keys %$_ } @heads ], [], 'no CORS headers for ' . ($origin // 'no origin'));
+        is($heads[1]{vary}, 'origin', 'but caches keep the responses apart');
+    }
+    is((request('OPTIONS', '/v1/kv/r', { Origin => $site, Host => 'evil.example', %preflight }))[0], 403, 'a preflight needs a known Host');
+    is((request('OPTIONS', '/v1/kv/r', { Origin => $site }))[0], 405, 'OPTIONS is for preflights only');
+};
+
 subtest 'the start of a watch' => sub {
     request('PUT', '/v1/kv/watched', {}, 'x');
     my %lists = ((map { ("&initial$_" => 1) } '', qw(= =1 =true =yes)), (map { ("&initial=$_" => 0) } qw(0 false False no off)), '' => 0);
@@ -223,6 +244,8 @@ subtest 'the start of a watch' => sub {
         is($start =~ /"kind":"present"/ ? 1 : 0, $lists{$query}, "existing keys with '$query'");
         like($start, qr/^x-accel-buffering: no\r$/m, 'a proxy is told not to buffer') if $query eq '';
     }
+};
+
 subtest 'a record that is too deep for a filter' => sub {
     my %named = ("deep/1/\xc3\xa4" => "deep/1/\x{e4}", "deep/2/\xff" => 'deep/2/?');
     for my $key (sort keys %named) {

@@ -1,4 +1,4 @@
-/* Checks the Host and Origin headers and the client certificate. See guard.h. */
+/* Checks the Host and Origin headers and the client certificate, and speaks CORS. See guard.h. */
 #include "door/guard.h"
 
 #include "door/door_private.h"
@@ -79,6 +79,67 @@ static struct span authority_of(struct span origin)
     return span_of(origin.data + before, origin.size - before);
 }
 
+/* Returns true if the text can be repeated in a response header. */
+static bool is_printable(struct span text)
+{
+    for (size_t i = 0; i < text.size; i++) {
+        if (text.data[i] < ' ' || text.data[i] > '~') {
+            return false;
+        }
+    }
+    return true;
+}
+
+void guard_note_origin(struct exchange *exchange)
+{
+    const char *names = exchange->door->config.names;
+    struct span origin = names && *names ? exchange_field(exchange, "origin") : (struct span){ 0 };
+
+    if (origin.data && is_printable(origin) && is_listed(host_of(authority_of(origin)), names)) {
+        exchange->listed_origin = origin;
+    }
+}
+
+bool guard_is_preflight(const struct exchange *exchange)
+{
+    return exchange->method == EXCHANGE_OPTIONS && exchange->listed_origin.data &&
+           exchange_field(exchange, "access-control-request-method").data;
+}
+
+/* Everything is allowed, so that the page sees the real request's own 404 or 405. */
+void guard_answer_preflight(struct exchange *exchange)
+{
+    struct span headers = exchange_field(exchange, "access-control-request-headers");
+
+    exchange_head(exchange, "access-control-allow-methods", "GET, HEAD, PUT, POST, DELETE");
+    if (headers.size && is_printable(headers)) {
+        exchange_head(exchange, "access-control-allow-headers", "%.*s", (int)headers.size,
+                      (const char *)headers.data);
+    }
+    exchange_head(exchange, "access-control-max-age", "600");
+    exchange_answer(exchange, 204);
+}
+
+void guard_add_cors(struct exchange *exchange)
+{
+    const char *names = exchange->door->config.names;
+    struct span origin = exchange->listed_origin;
+
+    if (names && *names) { /* also without Origin, or a cache may give that response to a page */
+        exchange_head(exchange, "vary", "origin");
+    }
+    if (!origin.data) {
+        return;
+    }
+    exchange_head(exchange, "access-control-allow-origin", "%.*s", (int)origin.size,
+                  (const char *)origin.data);
+    /* Without this, a page could not use the client certificate that --http-tls requires. */
+    exchange_head(exchange, "access-control-allow-credentials", "true");
+    exchange_head(exchange, "access-control-expose-headers",
+                  "accept-ranges, allow, cairn-at, cairn-outcome, cairn-staleness-ms, "
+                  "content-range, date, etag, retry-after, www-authenticate");
+}
+
 bool guard_lacks_certificate(const struct exchange *exchange)
 {
     struct door *door = exchange->door;
@@ -116,7 +177,7 @@ bool guard_admit(struct exchange *exchange)
     struct span from = authority_of(origin);
     bool is_own = hosts && from.size == host.size &&
                   strncasecmp((const char *)from.data, (const char *)host.data, host.size) == 0;
-    if (!is_own && !is_listed(host_of(from), config->names)) {
+    if (!is_own && !exchange->listed_origin.data) {
         exchange_refuse(exchange, 403,
                         "cross-site request from %.*s is not allowed; to allow it, "
                         "add its host name to cairnd's --http-names",

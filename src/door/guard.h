@@ -4,6 +4,9 @@
  * names the page's site in the Origin header, and the name that it used for this node in the Host
  * header. Both are checked, because a site can point its own DNS name at this node.
  *
+ * Pages of the sites that --http-names lists may call the node. Their browsers need CORS headers
+ * for that (https://fetch.spec.whatwg.org/#http-cors-protocol), which no other site gets.
+ *
  * serve_head calls guard_lacks_certificate and guard_admit before it routes a request, so no
  * handler runs for a refused one. A request without these headers does not come from a web page and
  * is admitted. The module keeps no state, and does not authenticate users (principal.c does). */
@@ -17,6 +20,14 @@
 #define GUARD_HEADERS                                                                              \
     "x-content-type-options: nosniff\r\ncross-origin-resource-policy: same-origin\r\n"
 
+/* Sets exchange->listed_origin. Call it before any response, so that a page can also read errors. */
+void guard_note_origin(struct exchange *exchange);
+/* Returns true if the request is a listed site's CORS preflight. Browsers send it without any
+ * credentials, also without a client certificate. */
+bool guard_is_preflight(const struct exchange *exchange);
+void guard_answer_preflight(struct exchange *exchange);
+/* Adds the CORS headers, if any, to a response. */
+void guard_add_cors(struct exchange *exchange);
 /* Checks the Host and Origin headers. Returns false after responding with 403 or 400. */
 bool guard_admit(struct exchange *exchange);
 /* Returns true if the port requires a client certificate and the connection has none. */

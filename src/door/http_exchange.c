@@ -114,11 +114,9 @@ void exchange_set_method(struct exchange *exchange, struct span name)
     static const struct {
         const char *name;
         enum exchange_method method;
-    } methods[] = { { "GET", EXCHANGE_GET },
-                    { "HEAD", EXCHANGE_HEAD },
-                    { "PUT", EXCHANGE_PUT },
-                    { "POST", EXCHANGE_POST },
-                    { "DELETE", EXCHANGE_DELETE } };
+    } methods[] = { { "GET", EXCHANGE_GET },       { "HEAD", EXCHANGE_HEAD },
+                    { "PUT", EXCHANGE_PUT },       { "POST", EXCHANGE_POST },
+                    { "DELETE", EXCHANGE_DELETE }, { "OPTIONS", EXCHANGE_OPTIONS } };
 
     for (size_t i = 0; i < sizeof methods / sizeof methods[0]; i++) {
         if (span_equal(name, span_of_string(methods[i].name))) {
@@ -328,6 +326,7 @@ static void answer(struct exchange *exchange, int status)
     exchange->is_answered = true;
     exchange->status = status;
     require_revalidation(exchange);
+    guard_add_cors(exchange);
     door->counters.answers[status / 100 % 6]++;
     if (!exchange->goes_on) {
         handler_done(exchange);

@@ -40,6 +40,7 @@ enum exchange_method {
     EXCHANGE_PUT = 4,
     EXCHANGE_POST = 8,
     EXCHANGE_DELETE = 16,
+    EXCHANGE_OPTIONS = 32,
 };
 
 /* A request header field, as offsets into exchange.text. Names are lowercase. */
@@ -109,6 +110,7 @@ struct exchange {
     struct exchange_field *fields;
     size_t field_count, field_capacity;
     bool lacks_header_room; /* the header was cut short by the gateway's buffer limit */
+    struct span listed_origin; /* the Origin header if it names a site of --http-names */
     struct buf body;
     bool is_whole;       /* the whole body has arrived */
     bool is_duplex;      /* the body is a stream of messages; pauses between them never time out */

@@ -235,7 +235,9 @@ void serve_head(struct exchange *exchange, uint64_t length)
     cut_target(exchange);
     /* first, because gRPC has its own error format */
     exchange->handler = grpc_handler_of(exchange);
-    bool is_public = is_probe(exchange);
+    guard_note_origin(exchange);
+    bool is_preflight = guard_is_preflight(exchange);
+    bool is_public = is_preflight || is_probe(exchange);
     if (!is_public && guard_lacks_certificate(exchange)) {
         exchange_fail(
             exchange, ERR_UNAUTHENTICATED,
@@ -244,6 +246,10 @@ void serve_head(struct exchange *exchange, uint64_t length)
         return;
     }
     if (!guard_admit(exchange)) {
+        return;
+    }
+    if (is_preflight) {
+        guard_answer_preflight(exchange);
         return;
     }
     const struct exchange_handler *handler =
