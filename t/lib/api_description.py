@@ -7,6 +7,10 @@ import jsonschema
 from api_fronts import DESCRIPTION, method_of
 
 PATHS = DESCRIPTION["paths"]
+# Headers that are meant for HTTP software, and not for the callers of the API.
+GENERAL_HEADERS = {"cache-control", "connection", "content-length", "content-security-policy", "content-type",
+                   "cross-origin-resource-policy", "date", "referrer-policy", "www-authenticate",
+                   "x-accel-buffering", "x-content-type-options"}
 seen = set()  # the operations that have succeeded
 mismatches = []
 
@@ -28,6 +32,9 @@ def inspect(method, target, body, response, content):
     path = re.sub(r"^(/v1/kv/|/v0/kv/key/).*", r"\1{key}", target.partition("?")[0])
     operation, where = PATHS[path][method.lower()], f"{method} {path} {response.status}"
     described = resolve(operation["responses"].get(str(response.status), operation["responses"]["default"]))
+    undeclared = {name.lower() for name, _ in response.getheaders()} - GENERAL_HEADERS - {name.lower() for name in described.get("headers", {})}
+    if undeclared:
+        mismatches.append(f"{where}: undeclared headers {sorted(undeclared)}")
     is_small = len(content) + len(body or "") < 20000  # validation is slow
     if response.status < 400:
         seen.add((method, path))
