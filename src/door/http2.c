@@ -34,7 +34,19 @@ enum {
     CONN_WINDOW = 8 << 20,
     HEADERS_MAX = 24,       /* header fields in a response */
     DROPPED_MAX = 16 << 20, /* bytes of a refused body to discard before resetting its stream */
+    /* A cancelled stream frees its place at once, although its request may still run. With this
+     * many such requests, the connection's new ones get 503. */
+    CANCELLED_MAX = 4 * LIMIT_HTTP_STREAMS,
+    /* Beyond this burst and rate of cancels, nghttp2 ends the connection with all its streams. Its
+     * defaults, 1,000 and 33 a second, are reached by ordinary clients with short deadlines. */
+    CANCEL_BURST = 100 * 1000,
+    CANCELS_PER_S = 10 * 1000,
 };
+
+/* Weak, because only nghttp2 1.57 and some backports have it. The others have no such limit. */
+/* NOLINTNEXTLINE(readability-redundant-declaration) */
+void nghttp2_option_set_stream_reset_rate_limit(nghttp2_option *option, uint64_t burst,
+                                                uint64_t rate) __attribute__((weak));
 
 struct http2 {
     struct door_conn *conn;
@@ -42,6 +54,7 @@ struct http2 {
     struct buf out;
     struct env_task flush;
     struct list streams;
+    struct list cancelled; /* exchanges whose stream has closed while their handler runs */
     uint64_t idle_us; /* when the last stream closed */
     uint64_t body_us; /* when body data last arrived, for any stream */
     bool is_writing;
@@ -270,6 +283,7 @@ static void stream_free(struct stream *stream)
     stream->http->idle_us = stream->http->conn->door->now_us;
     list_remove(&stream->link);
     list_remove(&stream->drained.link);
+    list_append(&stream->http->cancelled, &stream->exchange->cancelled); /* until it is freed */
     exchange_abandon(stream->exchange);
     mem_free(stream);
 }
@@ -336,6 +350,17 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     return 0;
 }
 
+static bool has_too_many_cancelled(const struct http2 *http)
+{
+    size_t count = 0;
+
+    LIST_FOR(link, &http->cancelled)
+    {
+        count++;
+    }
+    return count >= CANCELLED_MAX;
+}
+
 static void take_head(struct stream *stream)
 {
     uint64_t length = 0;
@@ -343,6 +368,12 @@ static void take_head(struct stream *stream)
     stream->has_head = true;
     if (stream->is_header_too_large) {
         serve_reject_large_header(stream->exchange);
+        return;
+    }
+    if (has_too_many_cancelled(stream->http)) {
+        serve_reject_head(stream->exchange, 503,
+                          "too many cancelled requests of this connection are still in progress; "
+                          "retry later");
         return;
     }
     http_text_number(exchange_field(stream->exchange, "content-length"), &length);
@@ -509,6 +540,8 @@ static void http2_on_close(struct door_conn *conn)
     while ((link = list_take_first(&http->streams))) { /* nghttp2 does not report these */
         stream_free(container_of(link, struct stream, link));
     }
+    while (list_take_first(&http->cancelled)) { /* they outlive the list */
+    }
     nghttp2_session_del(http->session);
     buf_fini(&http->out);
     mem_free(http);
@@ -535,6 +568,9 @@ static int session_open(struct http2 *http)
         return ERR_NO_MEMORY;
     }
     nghttp2_option_set_no_auto_window_update(option, 1);
+    if (nghttp2_option_set_stream_reset_rate_limit) {
+        nghttp2_option_set_stream_reset_rate_limit(option, CANCEL_BURST, CANCELS_PER_S);
+    }
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
@@ -565,6 +601,7 @@ bool http2_begin(struct door_conn *conn)
     http->flush.run = flush;
     http->idle_us = conn->door->now_us;
     list_init(&http->streams);
+    list_init(&http->cancelled);
     if (session_open(http)) {
         nghttp2_session_del(http->session);
         mem_free(http);

@@ -87,6 +87,7 @@ void exchange_reset(struct exchange *exchange)
 
 void exchange_free(struct exchange *exchange)
 {
+    list_remove(&exchange->cancelled);
     exchange_reset(exchange);
     buf_fini(&exchange->text);
     buf_fini(&exchange->body);

@@ -101,6 +101,7 @@ struct exchange {
     struct env_conn *raw;             /* the connection; valid while `carrier` is set */
     struct door_principal *principal; /* the sender; NULL until serve_head sets it */
     struct list waiting;              /* link in principal->waiting or door->cluster.waiting */
+    struct list cancelled;            /* link for http2.c; freeing the exchange unlinks it */
     bool is_http2;
 
     enum exchange_method method;

@@ -187,19 +187,25 @@ void serve_reject(struct exchange *exchange, int status, const char *detail)
     }
 }
 
+void serve_reject_head(struct exchange *exchange, int status, const char *detail)
+{
+    if (!exchange->handler) {
+        exchange->handler = grpc_handler_of(exchange);
+        guard_note_origin(exchange);
+    }
+    serve_reject(exchange, status, detail);
+}
+
 void serve_reject_large_header(struct exchange *exchange)
 {
     char detail[96];
 
     snprintf(detail, sizeof detail, "the header is limited to %d KiB and %d fields",
              LIMIT_HTTP_HEADER_BYTES >> 10, LIMIT_HTTP_FIELDS);
-    if (!exchange->handler) {
-        exchange->handler = grpc_handler_of(exchange);
-    }
     if (exchange->lacks_header_room) {
-        serve_reject(exchange, 503, exchange_no_room_text);
+        serve_reject_head(exchange, 503, exchange_no_room_text);
     } else {
-        serve_reject(exchange, 431, detail);
+        serve_reject_head(exchange, 431, detail);
     }
 }
 

@@ -22,5 +22,7 @@ void serve_reject(struct exchange *exchange, int status, const char *detail);
 void serve_reject_large_header(struct exchange *exchange);
 /* Call when the body is complete. Runs the handler, or notifies it if it is already running. */
 void serve_whole(struct exchange *exchange);
+/* Like serve_reject, but may take the place of serve_head: gRPC clients get a gRPC status. */
+void serve_reject_head(struct exchange *exchange, int status, const char *detail);
 
 #endif

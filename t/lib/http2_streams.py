@@ -129,6 +129,32 @@ def abandoned_requests(link):
     check("cancelled streams and closed connections leave nothing behind", requests_in_progress(link), 0)
 
 
+def many_cancels():
+    link = Connection(port)
+    events = link.request("GET", "/v1/watch?key=survivor")
+    link.wait(lambda: events.content)
+    for _ in range(30):
+        for _ in range(100):
+            link.cancel(link.request("GET", "/v1/kv/small/0"))
+        link.finish(get(link, "small/0"))
+    link.finish(put(link, "survivor", b"alive"))
+    link.wait(lambda: b"alive" in events.content or events.is_done)
+    check("a watch survives 3,000 cancels on its connection", events.is_done, False)
+
+
+def flood_of_cancels(link):
+    """Without a majority, the cancelled requests stay in progress for five seconds."""
+    flood, status, deadline = Connection(port), 200, time.monotonic() + TIMEOUT_S
+    while status == 200 and time.monotonic() < deadline:
+        for _ in range(200):
+            flood.cancel(flood.request("DELETE", "/v1/kv/flood"))
+        last = flood.finish(flood.request("GET", "/healthz"))
+        status = last.status
+    check("a flood of cancels is refused", (status, b"too many cancelled" in last.content), (503, True))
+    check("only on its own connection", link.finish(link.request("GET", "/healthz")).status, 200)
+    flood.socket.close()
+
+
 def lost_majority(link):
     events, changes = watch(link)
     link.wait(lambda: events.content and changes.content)
@@ -152,4 +178,6 @@ concurrent_streams(shared)
 grpc_refusals(shared)
 unread_responses()
 abandoned_requests(shared)
+many_cancels()
 lost_majority(shared)
+flood_of_cancels(shared)
