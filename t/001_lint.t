@@ -48,6 +48,8 @@ my %SAMPLES = (
     'a subdirectory includes only the siblings that it may' => [
         { 'src/node/repair/a.h' => qq{#include "node/monitor/reach.h"\n} },
         'src/node/repair/a.h:1 includes node/monitor/reach.h' ],
+    'JSON from HTTP clients goes through rest_json_parse' =>
+        [ { 'src/door/a.h' => "json_loadb(body, size, 0, NULL);\n" }, 'src/door/a.h calls json_load' ],
     'file names are unique' => [ { 'src/raft/state.h' => '' }, "src/raft/state.h has another file's name" ],
     'no clock, random number, thread, socket or file outside env/' => [
         { 'src/raft/a.c' => 'int __pread64_chk(void), rand(void); int f(void) { return __pread64_chk() + rand(); }' },

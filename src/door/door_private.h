@@ -26,6 +26,7 @@
 
 enum {
     DOOR_REQUEST_MS = 5000, /* timeout of a request to the cluster that makes no progress */
+    DOOR_READER_MS = 300 * 1000, /* how long a client may leave a response unread */
     DOOR_WRITERS = 64,
 };
 
@@ -71,9 +72,10 @@ struct door {
         size_t size;
         uint64_t made_us; /* when `text` was built */
     } cluster;
+    struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
-    size_t held_bytes; /* buffered request bodies and unsent response content */
+    size_t held_bytes; /* headers, buffered request bodies and unsent response content */
     uint64_t now_us;   /* as of the last tick */
     char date[32];     /* see door_date */
     uint64_t date_s;   /* the time that `date` shows */

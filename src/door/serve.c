@@ -187,16 +187,26 @@ void serve_reject(struct exchange *exchange, int status, const char *detail)
     }
 }
 
+void serve_reject_head(struct exchange *exchange, int status, const char *detail)
+{
+    if (!exchange->handler) {
+        exchange->handler = grpc_handler_of(exchange);
+        guard_note_origin(exchange);
+    }
+    serve_reject(exchange, status, detail);
+}
+
 void serve_reject_large_header(struct exchange *exchange)
 {
     char detail[96];
 
     snprintf(detail, sizeof detail, "the header is limited to %d KiB and %d fields",
              LIMIT_HTTP_HEADER_BYTES >> 10, LIMIT_HTTP_FIELDS);
-    if (!exchange->handler) {
-        exchange->handler = grpc_handler_of(exchange);
+    if (exchange->lacks_header_room) {
+        serve_reject_head(exchange, 503, exchange_no_room_text);
+    } else {
+        serve_reject_head(exchange, 431, detail);
     }
-    serve_reject(exchange, 431, detail);
 }
 
 static void reject_large_body(struct exchange *exchange)
@@ -231,7 +241,9 @@ void serve_head(struct exchange *exchange, uint64_t length)
     cut_target(exchange);
     /* first, because gRPC has its own error format */
     exchange->handler = grpc_handler_of(exchange);
-    bool is_public = is_probe(exchange);
+    guard_note_origin(exchange);
+    bool is_preflight = guard_is_preflight(exchange);
+    bool is_public = is_preflight || is_probe(exchange);
     if (!is_public && guard_lacks_certificate(exchange)) {
         exchange_fail(
             exchange, ERR_UNAUTHENTICATED,
@@ -240,6 +252,10 @@ void serve_head(struct exchange *exchange, uint64_t length)
         return;
     }
     if (!guard_admit(exchange)) {
+        return;
+    }
+    if (is_preflight) {
+        guard_answer_preflight(exchange);
         return;
     }
     const struct exchange_handler *handler =
@@ -260,7 +276,7 @@ void serve_head(struct exchange *exchange, uint64_t length)
     } else if (door->in_flight >= LIMIT_HTTP_REQUESTS) {
         exchange_refuse(exchange, 503, "this node is at its limit of %d requests in progress",
                         LIMIT_HTTP_REQUESTS);
-    } else if (!exchange_has_room(exchange, length)) {
+    } else if (!is_public && !exchange_has_room(exchange, length)) {
         exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
     } else if ((is_public || principal_enter(exchange)) && handler->take) {
         run(exchange);

@@ -162,6 +162,13 @@ our %RULES = (
         } $tree->includes;
     },
 
+    # That function limits a body's memory. grpc_node.c and page.c parse only the cluster's status.
+    'JSON from HTTP clients goes through rest_json_parse' => sub {
+        my ($tree) = @_;
+        return map {"$_ calls json_load"} grep { grep {/\bjson_load/} $tree->lines($_) }
+            $tree->sources(qr{^src/door/(?!(?:rest_json|grpc_node|page)\.c$)});
+    },
+
     'file names are unique' => sub {
         my ($tree) = @_;
         my %seen;
