@@ -64,6 +64,7 @@ enum {
     HANDED_MAX_US = 5 * SECOND_US,  /* from when a disk gets slow until its node leads nothing */
     RETURN_MAX_US = 16 * SECOND_US, /* from when it is well; ten of them are hysteresis */
     CLOCKS_MAX_US = 14 * SECOND_US, /* the same of a clock: what was on its way arrives for up to three, counts for four, and five are hysteresis */
+    FAR_FLUSH_US = 2 * SECOND_US,   /* a shorter flush never looks slow */
     HANG_PERCENT = 30,              /* of the runs with the shortest logs, which are full soon */
     HANG_US = 120 * SECOND_US,      /* longer than any look at it */
     FELT_MAX_US = 30 * SECOND_US,   /* until the log is full for that: else nothing is asked */
@@ -503,6 +504,29 @@ static bool has_measured(struct world *world)
     return log_stats(node->log)->batches >= world->slow_batches;
 }
 
+/* A flush of all replicas, each in a transaction of its own, at most about. */
+static uint64_t flush_us_max(const struct world *world)
+{
+    uint64_t longest_us = 0;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        uint64_t delay_us = world->nodes[i].env->flush_delay_us;
+        longest_us = delay_us > longest_us ? delay_us : longest_us;
+    }
+    return 2 * longest_us * (world->partitions + 1);
+}
+
+/* Some disks are drawn so slow that their flushes look slow without any fault. Such a node rightly
+ * leads nothing while its flush is long, and for ten seconds after one has held up writes. */
+static bool is_back_or_flushes_slowly(struct world *world)
+{
+    const struct node *node = server_node(world->slow->server);
+    const struct slow_disk_verdict *flush = &node->disks.flush;
+    bool has_looked_slow =
+        flush->since_us == 0 || env_now_us(node->env) - flush->since_us < 10 * (uint64_t)SECOND_US;
+    return has_got_back_what_it_holds(world) ||
+           (flush->is_slow && (has_looked_slow || node_flush_us(node) > FAR_FLUSH_US));
+}
+
 /* One disk takes fifty times as long as the others: soon its node leads nothing, and that stays so, while it goes on to follow
  * (src/node/README.md). When the disk is well, primaries return. */
 static void live_on_a_slow_disk(struct world *world)
@@ -531,9 +555,12 @@ static void live_on_a_slow_disk(struct world *world)
     }
     world->workload.is_troubled = false;
     env_sim_heal_disk(env);
-    expect(world,
-           world_run_until(world, schedule->now_us + RETURN_MAX_US, has_got_back_what_it_holds),
-           "primaries do not return to a node whose disk is well again");
+    bool is_done =
+        world_run_until(world, schedule->now_us + RETURN_MAX_US, has_got_back_what_it_holds);
+    if (!is_done && flush_us_max(world) > FAR_FLUSH_US) {
+        is_done = world_run_until(world, schedule->now_us + LOOKED_US, is_back_or_flushes_slowly);
+    }
+    expect(world, is_done, "primaries do not return to a node whose disk is well again");
 }
 
 /* Writes wait for the flush that hangs, and the others are free to take them. */
@@ -553,17 +580,6 @@ static bool is_hang_felt(struct world *world)
 static bool has_caught_up(struct world *world)
 {
     return !node_log_is_full(server_node(world->slow->server)) && world_are_replicas_whole(world);
-}
-
-/* A flush of all replicas, each in a transaction of its own, at most about. */
-static uint64_t flush_us_max(const struct world *world)
-{
-    uint64_t longest_us = 0;
-    for (uint32_t i = 0; i < world->node_count; i++) {
-        uint64_t delay_us = world->nodes[i].env->flush_delay_us;
-        longest_us = delay_us > longest_us ? delay_us : longest_us;
-    }
-    return 2 * longest_us * (world->partitions + 1);
 }
 
 /* Whether the log is full soon when flushes hang, and only then, and who falls behind it is sure to catch up: in a small map images

@@ -1,11 +1,15 @@
-/* The nodes' disks compared: see disks.h.
+/* Compares this node's disk with those of the others; see slow_disk.h.
  *
- * The measure is the median over all nodes, the own one included: where most disks are slow, handing over would not help. Two
- * thresholds and two times keep leadership from going to and fro: a disk is slow when it was far behind for SLOW_US, and well when it was
- * not for WELL_US and is near by then. A single stall lasts less, or is not single; it makes nobody slow, nor does it keep anybody from
- * being well: where one comes every few seconds, a node that was slow once would never lead again.
+ * The reference is the median of all nodes, this one included: where most disks are slow, a
+ * handover would not help. A disk becomes slow when it has looked slow for SLOW_US. It is well
+ * again when it has not looked slow for WELL_US and is clearly well by then, or else after
+ * DOUBTFUL_US. The longer time keeps primaries from moving back and forth. It must be finite: a
+ * disk may be slower than the others by nature, and one incident must not exclude it for ever.
+ * A single stall neither makes a disk slow nor keeps it from becoming well.
  *
- * Flushes are large and few, so what is far is nearer by factor, and much farther by time. A flush that hangs gets farther by itself. */
+ * The log looks slow if it is *far* from the median, and is clearly well if it is *near*. Flushes
+ * look slow if they are far and hold up writes, and are clearly well if they are not far. They
+ * have no second limit, because their duration varies too much with the amount of data. */
 #include "node/monitor/slow_disk.h"
 
 #include "base/check.h"
@@ -14,19 +18,21 @@
 enum {
     SLOW_US = 1500 * 1000,
     WELL_US = 10 * 1000 * 1000,
+    DOUBTFUL_US = 300 * 1000 * 1000,
     STALL_US = 500 * 1000,     /* what is shorter is one, where it is to be well */
     ROOM_US = 5 * 1000 * 1000, /* a full node must have room this long before primaries return */
     ROOM_BYTES = 64 << 10,     /* a full store may still take a few bytes */
     REFUSAL_US = 60 * 1000 * 1000, /* a larger write that was refused must fit, for this long */
 };
 
-/* Far: by the factor, and by so much more at least, because what is less nobody feels. Near: by either. */
-struct lines {
-    uint64_t far_factor, far_us, near_factor, near_us;
+/* A limit relative to the median. A measure must exceed both parts, because a large factor does not
+ * matter if the difference is small. */
+struct line {
+    uint64_t factor, margin_us;
 };
 
-static const struct lines log_lines = { 10, 6 * 1000, 4, 4 * 1000 };
-static const struct lines flush_lines = { 4, 2000 * 1000, 2, 1000 * 1000 };
+static const struct line log_far = { 10, 6 * 1000 }, log_near = { 4, 4 * 1000 };
+static const struct line flush_far = { 4, 2000 * 1000 };
 
 /* Of those that are known; with an even number the lesser of the two in the middle: a node of two may be the slow one, too. */
 static uint64_t median(uint64_t own_us, const uint64_t *others_us, size_t count)
@@ -49,14 +55,9 @@ static uint64_t median(uint64_t own_us, const uint64_t *others_us, size_t count)
     return known ? sorted[(known - 1) / 2] : 0;
 }
 
-static bool is_far(const struct lines *lines, uint64_t own_us, uint64_t middle_us)
+static bool exceeds(const struct line *line, uint64_t own_us, uint64_t middle_us)
 {
-    return own_us > middle_us * lines->far_factor && own_us > middle_us + lines->far_us;
-}
-
-static bool is_near(const struct lines *lines, uint64_t own_us, uint64_t middle_us)
-{
-    return own_us < middle_us * lines->near_factor || own_us < middle_us + lines->near_us;
+    return own_us > middle_us * line->factor && own_us > middle_us + line->margin_us;
 }
 
 /* Whether it looks slow for a moment only, so that it may go on to be well. */
@@ -68,7 +69,7 @@ static bool is_stall(struct slow_disk_verdict *verdict, uint64_t now_us, bool lo
 }
 
 static bool judge(struct slow_disk_verdict *verdict, uint64_t now_us, bool looks_slow,
-                  bool may_be_well)
+                  bool is_clearly_well)
 {
     if (is_stall(verdict, now_us, looks_slow)) {
         return false;
@@ -80,8 +81,8 @@ static bool judge(struct slow_disk_verdict *verdict, uint64_t now_us, bool looks
     if (verdict->since_us == 0) {
         verdict->since_us = now_us;
     }
-    if (now_us - verdict->since_us < (verdict->is_slow ? WELL_US : SLOW_US) ||
-        (verdict->is_slow && !may_be_well)) {
+    uint64_t wait_us = !verdict->is_slow ? SLOW_US : is_clearly_well ? WELL_US : DOUBTFUL_US;
+    if (now_us - verdict->since_us < wait_us) {
         return false;
     }
     verdict->is_slow = !verdict->is_slow;
@@ -94,8 +95,8 @@ bool slow_disk_look_log(struct slow_disk *disks, uint64_t now_us, uint64_t own_u
 {
     struct slow_disk_verdict *log = &disks->log;
     log->middle_us = median(own_us, others_us, count);
-    return judge(log, now_us, is_far(&log_lines, own_us, log->middle_us),
-                 is_near(&log_lines, own_us, log->middle_us));
+    return judge(log, now_us, exceeds(&log_far, own_us, log->middle_us),
+                 !exceeds(&log_near, own_us, log->middle_us));
 }
 
 bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, bool is_felt,
@@ -103,8 +104,8 @@ bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own
 {
     struct slow_disk_verdict *flush = &disks->flush;
     flush->middle_us = median(own_us, others_us, count);
-    return judge(flush, now_us, is_felt && is_far(&flush_lines, own_us, flush->middle_us),
-                 is_near(&flush_lines, own_us, flush->middle_us));
+    bool is_far = exceeds(&flush_far, own_us, flush->middle_us);
+    return judge(flush, now_us, is_felt && is_far, !is_far);
 }
 
 uint64_t slow_disk_room_wanted(const struct slow_disk *disks, uint64_t now_us)

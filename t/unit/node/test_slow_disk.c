@@ -240,6 +240,39 @@ static void a_stall_does_not_keep_flushes_from_being_well(void **state)
     assert_false(story.disks.flush.is_slow);
 }
 
+/* The disk always flushes ten times slower than the others, which is not slow yet. */
+static void flushes_that_are_as_before_a_hang_are_well(void **state)
+{
+    struct story story = { 0 };
+    flush(&story, 60 * SECOND_MS, 1400000, true, 130000, 50000);
+    assert_int_equal(story.changes, 0);
+    hang(&story, 7 * SECOND_MS, true, 130000, 50000);
+    assert_true(story.disks.flush.is_slow);
+    flush(&story, 10100, 1400000, true, 130000, 50000);
+    assert_false(story.disks.flush.is_slow);
+    assert_int_equal(story.changes, 2);
+}
+
+/* Whatever does not make a disk slow does not keep it slow for more than five minutes. */
+static void one_incident_does_not_exclude_a_disk_for_ever(void **state)
+{
+    static const uint64_t logs_us[] = { 500, 4500, 5500, 6500 };
+    static const uint64_t flushes_us[] = { 200000, 1900000, 8000000, 60000000 };
+    for (size_t i = 0; i < sizeof logs_us / sizeof *logs_us; i++) {
+        struct story story = { 0 };
+        pass(&story, 10 * SECOND_MS, logs_us[i], 500, 600);
+        flush(&story, 10 * SECOND_MS, flushes_us[i], false, 200000, 100000);
+        assert_int_equal(story.changes, 0);
+        pass(&story, 2 * SECOND_MS, 50000, 500, 600);
+        flush(&story, 2 * SECOND_MS, 8 * SECOND_US, true, 200000, 100000);
+        assert_int_equal(story.changes, 2);
+        pass(&story, 301 * SECOND_MS, logs_us[i], 500, 600);
+        flush(&story, 301 * SECOND_MS, flushes_us[i], false, 200000, 100000);
+        assert_false(slow_disk_is_slow(&story.disks));
+        assert_int_equal(story.changes, 4);
+    }
+}
+
 static void either_measure_is_enough(void **state)
 {
     struct story story = { 0 };
@@ -306,6 +339,8 @@ int main(void)
         cmocka_unit_test(slow_flushes_that_are_not_felt_are_not_well),
         cmocka_unit_test(flushes_are_well_after_ten_seconds),
         cmocka_unit_test(a_stall_does_not_keep_flushes_from_being_well),
+        cmocka_unit_test(flushes_that_are_as_before_a_hang_are_well),
+        cmocka_unit_test(one_incident_does_not_exclude_a_disk_for_ever),
         cmocka_unit_test(either_measure_is_enough),
         cmocka_unit_test(a_full_node_is_unfit_until_it_has_had_room_for_five_seconds),
         cmocka_unit_test(a_large_write_that_was_refused_must_fit_for_a_minute),
