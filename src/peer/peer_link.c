@@ -159,8 +159,20 @@ size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LI
     return size;
 }
 
+uint64_t peer_links_patience_us(const struct peer_links *links)
+{
+    uint64_t now_us = env_now_us(links->env), longest_us = 0;
+    for (size_t i = 0; i < links->count; i++) {
+        const struct peer_link *link = links->items[i];
+        uint64_t us = link->peer.conn ? round_trip_patience_us(&link->round_trip, now_us) : 0;
+        longest_us = us > longest_us ? us : longest_us;
+    }
+    return longest_us;
+}
+
 void peer_link_open(struct peer_link *link)
 {
+    round_trip_cancel(&link->round_trip);
     peer_up(&link->peer, link->conn);
     link->peer.owes_clock = true;
     link->notice.hash = 0;

@@ -25,6 +25,7 @@
 
 #include "base/hlc.h"
 #include "peer/peer_frame.h"
+#include "peer/round_trip.h"
 #include "proto/client.pb-c.h"
 
 struct peer_links;
@@ -43,6 +44,7 @@ struct peer_link {
      * the newest epoch sent to it. */
     uint64_t heard_us, epoch, sent_epoch;
     uint64_t asked_us; /* when the first request since heard_us was forwarded to it */
+    struct round_trip round_trip;       /* of requests that are forwarded to it */
     uint64_t users_version, sent_users; /* version of the user list: reported by it, sent to it */
     struct buf needs; /* nodes that its groups have as members, as of needs_epoch */
     uint64_t needs_epoch;
@@ -162,6 +164,8 @@ bool peer_link_works(const struct peer_link *link);
 bool peer_link_reaches(const struct peer_link *link, uint64_t node_id);
 /* Writes the ids of the nodes whose links do not work, u64 each. Returns the number of bytes. */
 size_t peer_links_list_broken(const struct peer_links *links, uint8_t out[8 * LIMIT_NODES]);
+/* Returns how long to wait for answers from all connected nodes; see round_trip_patience_us. */
+uint64_t peer_links_patience_us(const struct peer_links *links);
 /* Opens the link for Raft messages and requests. */
 void peer_link_open(struct peer_link *link);
 

@@ -288,6 +288,11 @@ void request_leave_silent(struct requests *requests, uint64_t now_us);
 /* group: one of those that it is about. NULL: there is no memory, nothing was sent. */
 struct forward *request_forward(struct request *request, struct peer_link *link, uint32_t group, uint16_t verb, const ProtobufCMessage *message,
                                 const struct conn_piece *pieces, size_t count);
+/* No node pauses its writes for longer, for a read snapshot or a named one. */
+enum { REQUEST_PAUSE_US_MAX = 1000 * 1000 };
+/* Returns how long nodes may pause their writes for a step that all of them must answer: the time
+ * for the slowest link, plus `slack_us` for the work. Time that step with round_trip_begin. */
+uint32_t request_pause_us(const struct request_host *host, uint32_t slack_us);
 
 /* --- request.c: memory */
 

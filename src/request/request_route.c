@@ -240,6 +240,12 @@ struct forward *request_forward(struct request *request, struct peer_link *link,
     return forward;
 }
 
+uint32_t request_pause_us(const struct request_host *host, uint32_t slack_us)
+{
+    uint64_t us = peer_links_patience_us(host->links) + slack_us;
+    return us < REQUEST_PAUSE_US_MAX ? (uint32_t)us : REQUEST_PAUSE_US_MAX;
+}
+
 /* Notes the primary that an error answer names. A node without a replica of the group has no other
  * way to learn it. It would keep asking the wrong nodes until the deadline, and they may not be
  * allowed to forward the request again (LIMIT_HOPS). */
@@ -284,6 +290,7 @@ void request_forward_answered(struct requests *requests, struct peer_link *link,
     struct forward *forward =
         hashtab_take(&requests->peers[link->slot]->forwards, frame->request_id);
     link->heard_us = env_now_us(requests->host.env);
+    round_trip_end(&link->round_trip, frame->request_id, frame->status == 0, link->heard_us);
     if (!forward) {
         return;
     }

@@ -17,9 +17,10 @@
  * A transaction belongs to the snapshot if it is prepared in one pin and decided in the pin of its
  * home partition (store/command_txn.h). A read of its keys waits until they are written.
  *
- * The coordinator may die or stall, so a hold times out. The snapshot is then void, which KEEP
- * detects, and the next attempt may hold for twice as long. The protocol never compares the clocks
- * of different nodes.
+ * A node may die or stall, so a hold times out. The snapshot is then void, which KEEP detects. The
+ * timeout follows the measured round trip to the most distant node (peer/round_trip.h), plus some
+ * slack that doubles with each void attempt. The protocol never compares the clocks of different
+ * nodes.
  *
  * request.c creates one struct snapshots for each node, which owns all its snapshots. Gets and
  * scans find the node to ask with snapshot_holder, and borrow the local data with snapshot_local. A

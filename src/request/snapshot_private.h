@@ -39,7 +39,7 @@ struct snapshots {
     struct request *round;      /* the round that is taking a snapshot, or NULL */
     struct env_timer timer;     /* ends a round that takes too long, or the pause after one */
     bool is_pausing;
-    uint32_t hold_us;
+    uint32_t slack_us; /* by how much the next hold may exceed the time for the slowest link */
 };
 
 static inline struct snapshots *snapshots_of(const struct request *request)

@@ -27,11 +27,7 @@
 #include "request/verb_history_private.h"
 
 enum {
-    PAUSE_US = 15 * 1000, /* leaves room for a late timer within the documented 20 ms */
-    /* A pause must last one round trip. After this many void attempts, it may last as long as two
-     * of the fastest confirmations between them, so that distant nodes can take snapshots too. */
-    SHORT_PAUSES = 8,
-    PAUSE_MOST_US = 500 * 1000,
+    PAUSE_SLACK_US = 15 * 1000, /* of a pause, beyond the time for the slowest link */
     SURVEY_US = 2 * 1000 * 1000,
     REST_US = 50 * 1000,
     IDLE_REST_US = 500 * 1000, /* while no request waits */
@@ -97,10 +93,10 @@ static void void_cut(struct history_admin *admin)
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(CANCEL);
     message.id = admin->cut.id;
-    admin->cut.failures++;
     admin->requests->host.counters->named_snapshots_void++;
     note_missing(admin);
-    run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = PAUSE_US }, ignore);
+    run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = PAUSE_SLACK_US },
+               ignore);
 }
 
 static void resumed(struct survey *survey)
@@ -136,14 +132,6 @@ static void paused(struct survey *survey)
     run_survey(admin, &plan, resumed);
 }
 
-static uint32_t pause_us(const struct history_admin *admin)
-{
-    uint64_t needed_us = admin->cut.failures < SHORT_PAUSES ? 0 : 2 * admin->cut.round_trip_us;
-    return needed_us < PAUSE_US        ? PAUSE_US
-           : needed_us < PAUSE_MOST_US ? (uint32_t)needed_us
-                                       : PAUSE_MOST_US;
-}
-
 static void begin_cut(struct history_admin *admin)
 {
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
@@ -152,7 +140,7 @@ static void begin_cut(struct history_admin *admin)
     admin->cut.is_valid = false;
     message.step = HISTORY_STEP(PAUSE);
     message.id = admin->cut.id;
-    message.pause_us = pause_us(admin);
+    message.pause_us = request_pause_us(&admin->requests->host, PAUSE_SLACK_US);
     run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = message.pause_us },
                paused);
 }
@@ -164,9 +152,6 @@ static void confirmed(struct survey *survey)
         note_missing(admin);
         rest(admin);
         return;
-    }
-    if (admin->cut.round_trip_us == 0 || survey->took_us < admin->cut.round_trip_us) {
-        admin->cut.round_trip_us = survey->took_us + 1;
     }
     begin_cut(admin);
 }
@@ -292,10 +277,6 @@ static bool edit_pending(struct history_admin *admin)
                    !catalog_finish_snapshot(catalog, snapshot, admin->cut.time, date_us)) {
             return false;
         }
-    }
-    if (admin->cut.is_valid) {
-        admin->cut.failures = 0;
-        admin->cut.round_trip_us = 0;
     }
     admin->cut.is_valid = false;
     return true;

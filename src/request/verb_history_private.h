@@ -48,7 +48,6 @@ struct survey {
     bool is_complete; /* the step has succeeded in every partition that was wanted */
     uint32_t missing; /* otherwise a group in which it has not; 0 if that is not known */
     uint64_t time;    /* the latest time in the answers */
-    uint64_t took_us;
     const StepResponse *answers[LIMIT_NODES]; /* those that cover a partition */
     size_t answer_count;
     /* Private. */
@@ -57,7 +56,6 @@ struct survey {
     struct request *request; /* holds the forwards and the answers' memory */
     struct request_origin self;
     bool is_open;
-    uint64_t began_us;
     bool *is_wanted; /* by group; cleared when it is covered */
     size_t group_count, wanted_count, awaited_count;
 };
@@ -198,8 +196,6 @@ struct history_admin {
         uint64_t generation; /* the snapshots that are pending in it may get `time` */
         uint64_t time;
         bool is_valid;
-        uint32_t failures;      /* void attempts in a row */
-        uint64_t round_trip_us; /* of the fastest confirmation between them; 0: none */
     } cut;
 };
 

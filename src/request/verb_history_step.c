@@ -12,7 +12,6 @@
 #include "request/verb_history_private.h"
 
 enum {
-    PAUSE_US_MAX = 500 * 1000,
     PURGE_WALK_ENTRIES = 1024,
 };
 
@@ -535,7 +534,8 @@ static void begin_pause(struct step_work *work)
     pause->id = work->asked->id;
     pause->began_us = env_now_us(host->env);
     env_timer_start(host->env, &pause->timer,
-                    work->asked->pause_us < PAUSE_US_MAX ? work->asked->pause_us : PAUSE_US_MAX);
+                    work->asked->pause_us < REQUEST_PAUSE_US_MAX ? work->asked->pause_us
+                                                                 : REQUEST_PAUSE_US_MAX);
 }
 
 /* The entry makes every later primary's times greater than the cut's. */

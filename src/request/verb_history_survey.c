@@ -15,7 +15,6 @@ static void survey_end(struct survey *survey)
 {
     survey->is_open = false;
     survey->is_complete = survey->is_wanted && survey->wanted_count == 0;
-    survey->took_us = env_now_us(survey->env) - survey->began_us;
     for (uint32_t i = 0; survey->is_wanted && i < survey->group_count; i++) {
         survey->missing = survey->is_wanted[i] ? i : survey->missing;
     }
@@ -181,7 +180,6 @@ void survey_begin(struct survey *survey, struct requests *requests, const struct
     survey_stop(survey);
     survey->env = host->env;
     survey->is_open = true;
-    survey->began_us = env_now_us(host->env);
     survey->timer.fire = timer_fired;
     request_origin_init(&survey->self, self_respond, self_room, self_abandon);
     survey->self.is_node = true;
@@ -203,9 +201,15 @@ void survey_begin(struct survey *survey, struct requests *requests, const struct
     struct conn_piece piece = { span_of(packed, size), NULL };
     for (size_t i = 0; i < host->links->count; i++) {
         struct peer_link *link = host->links->items[i];
-        survey->awaited_count += link->peer.conn && is_asked(plan, link->node_id) &&
-                                 request_forward(survey->request, link, 0, VERB_HISTORY_STEP,
-                                                 &plan->message->base, &piece, size > 0);
+        const struct forward *forward =
+            link->peer.conn && is_asked(plan, link->node_id)
+                ? request_forward(survey->request, link, 0, VERB_HISTORY_STEP, &plan->message->base,
+                                  &piece, size > 0)
+                : NULL;
+        survey->awaited_count += forward != NULL;
+        if (forward && plan->message->step == HISTORY_STEP(PAUSE)) {
+            round_trip_begin(&link->round_trip, forward->id, env_now_us(host->env));
+        }
     }
     if (is_asked(plan, host->node_id)) {
         ask_self(survey, plan, span_of(packed, size), deadline_ms);

@@ -18,10 +18,9 @@ enum {
     /* A snapshot that has not been read for this long is idle. It may be dropped when there are too
      * many, and does not delay the removal of a replica or a node. */
     IDLE_US = 10 * 1000 * 1000,
-    HOLD_US_MAX = 200 * 1000,
     PREPARED_MAX =
         /* limit on pending transactions in the held groups, so that their ids fit in a message */
-        16 * 1024,
+    16 * 1024,
 };
 
 struct snapshot {
@@ -253,7 +252,7 @@ static void hold(struct request *request, const Cairn__V1__PinRequest *asked)
         return;
     }
     env_timer_start(request->host->env, &hold->timer,
-                    asked->hold_us < HOLD_US_MAX ? asked->hold_us : HOLD_US_MAX);
+                    asked->hold_us < REQUEST_PAUSE_US_MAX ? asked->hold_us : REQUEST_PAUSE_US_MAX);
 }
 
 /* Adds the ids of the held groups' prepared and decided transactions to the response. Returns false

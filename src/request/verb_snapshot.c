@@ -22,12 +22,17 @@
 #include "store/txn_cost.h"
 
 enum {
-    HOLD_FIRST_US = 5 * 1000,
-    HOLD_MOST_US = 100 * 1000,
-    KEEP_US = 500 * 1000, /* a group that takes longer to confirm has lost its primary */
-    PAUSE_TIMES = 4,      /* the pause, as a multiple of the hold's duration */
+    SLACK_LEAST_US = 5 * 1000, /* of a hold, beyond the time for the slowest link */
+    SLACK_MOST_US = 100 * 1000,
+    /* A group that takes longer to confirm has lost its primary. Distant nodes get more time: one
+     * round trip to the primary, and two to its followers if a read round is in flight. */
+    KEEP_US = 500 * 1000,
+    KEEP_ROUND_TRIPS = 3,
+    PAUSE_TIMES = 4, /* the pause, as a multiple of the hold's duration */
     PAUSE_LEAST_US = 2 * 1000,
-    ROUND_MS = 2 * 1000,
+    PAUSE_MOST_US = 1000 * 1000, /* well below a client's timeout */
+    /* The deadline of a round's requests. The timers of the two phases expire before it. */
+    ROUND_MS = (KEEP_US + (1 + KEEP_ROUND_TRIPS) * REQUEST_PAUSE_US_MAX) / 1000 + 500,
 };
 
 static const char none_text[] =
@@ -41,6 +46,7 @@ struct snapshot_opening {
 
 struct snapshot_round {
     uint64_t id, began_us;
+    uint32_t hold_us; /* the hold's timeout */
     uint64_t held_us; /* time from HOLD to KEEP; 0 before KEEP */
     bool is_keeping;
     bool has_delayed;  /* the round delayed a write or failed, so a pause follows */
@@ -106,6 +112,9 @@ static bool ask_peer(struct request *request, struct peer_link *link,
     if (forward) {
         forward->pin = message->step;
     }
+    if (forward && message->step == CAIRN__V1__PIN_REQUEST__STEP__HOLD) {
+        round_trip_begin(&link->round_trip, forward->id, env_now_us(request->host->env));
+    }
     return forward != NULL;
 }
 
@@ -143,11 +152,13 @@ static void begin_round(struct snapshots *snapshots);
 static void end_round(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
-    /* Each node ends its hold after HOLD_MOST_US at the latest. Any time beyond that is a stall of
-     * this node, and must not lengthen the pause, during which no client gets a snapshot. */
-    uint64_t held_us = request->round->held_us;
-    uint64_t pause_us = (held_us < HOLD_MOST_US ? held_us : HOLD_MOST_US) * PAUSE_TIMES;
-    bool has_delayed = request->round->has_delayed;
+    const struct snapshot_round *round = request->round;
+    /* Each node ends its hold after hold_us at the latest. Any time beyond that is a stall of this
+     * node, and must not lengthen the pause, during which no client gets a snapshot. */
+    uint64_t held_us = round->held_us < round->hold_us ? round->held_us : round->hold_us;
+    uint64_t pause_us =
+        held_us * PAUSE_TIMES < PAUSE_MOST_US ? held_us * PAUSE_TIMES : PAUSE_MOST_US;
+    bool has_delayed = round->has_delayed;
     snapshots->round = NULL;
     if (has_delayed) {
         begin_later(snapshots, pause_us > PAUSE_LEAST_US ? pause_us : PAUSE_LEAST_US);
@@ -164,7 +175,7 @@ static void fail_round(struct request *request)
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_round *round = request->round;
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
-    round->held_us = round->held_us ? round->held_us : snapshots->hold_us;
+    round->held_us = round->held_us ? round->held_us : round->hold_us;
     round->has_delayed = true;
     snapshots->round = NULL; /* ignore the answers to VOID */
     message.step = CAIRN__V1__PIN_REQUEST__STEP__VOID;
@@ -175,8 +186,8 @@ static void fail_round(struct request *request)
         list_remove(last);
         list_prepend(&snapshots->openings, last);
     }
-    snapshots->hold_us =
-        snapshots->hold_us * 2 < HOLD_MOST_US ? snapshots->hold_us * 2 : HOLD_MOST_US;
+    snapshots->slack_us =
+        snapshots->slack_us * 2 < SLACK_MOST_US ? snapshots->slack_us * 2 : SLACK_MOST_US;
     request->host->counters->snapshots_void++;
     end_round(request);
 }
@@ -192,8 +203,8 @@ static void succeed(struct request *request)
         request_answer(container_of(link, struct snapshot_opening, link)->request, 0, 0,
                        &response.base, NULL, 0);
     }
-    snapshots->hold_us =
-        snapshots->hold_us / 2 > HOLD_FIRST_US ? snapshots->hold_us / 2 : HOLD_FIRST_US;
+    snapshots->slack_us =
+        snapshots->slack_us / 2 > SLACK_LEAST_US ? snapshots->slack_us / 2 : SLACK_LEAST_US;
     request->host->counters->snapshots++;
     end_round(request);
 }
@@ -266,7 +277,8 @@ static void keep(struct request *request)
     message.decided = (ProtobufCBinaryData){ find_decided(round), round->prepared.data };
     round->is_keeping = true;
     round->held_us = env_now_us(request->host->env) - round->began_us + 1;
-    env_timer_start(request->host->env, &snapshots->timer, KEEP_US);
+    env_timer_start(request->host->env, &snapshots->timer,
+                    KEEP_US + (uint64_t)KEEP_ROUND_TRIPS * request_pause_us(request->host, 0));
     round->asked = 1; /* the coordinator always records the snapshot */
     for (size_t i = 0; i < links->count; i++) {
         struct peer_link *link = links->items[i];
@@ -429,7 +441,7 @@ static void begin_round(struct snapshots *snapshots)
     uint64_t *holders =
         round ? request_try_alloc(request, host->groups->count * sizeof *holders) : NULL;
     if (!holders) {
-        begin_later(snapshots, HOLD_MOST_US);
+        begin_later(snapshots, SLACK_MOST_US);
         if (request) {
             request_answer(request, 0, 0, NULL, NULL, 0);
         }
@@ -442,14 +454,15 @@ static void begin_round(struct snapshots *snapshots)
     list_init(&round->readers);
     request->round = round;
     snapshots->round = request;
-    /* During a load, healthy nodes take longer than HOLD_FIRST_US to answer. Shorter holds would
+    /* During a load, healthy nodes take longer than SLACK_LEAST_US to answer. Shorter holds would
      * only fail, each with its pause. A hold still ends as soon as all nodes have answered. */
-    snapshots->hold_us = is_loading(host) ? HOLD_MOST_US : snapshots->hold_us;
+    snapshots->slack_us = is_loading(host) ? SLACK_MOST_US : snapshots->slack_us;
+    round->hold_us = request_pause_us(host, snapshots->slack_us);
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     message.step = CAIRN__V1__PIN_REQUEST__STEP__HOLD;
     message.id = round->id;
-    message.hold_us = snapshots->hold_us;
-    env_timer_start(host->env, &snapshots->timer, snapshots->hold_us);
+    message.hold_us = round->hold_us;
+    env_timer_start(host->env, &snapshots->timer, round->hold_us);
     ask_all(request, &message);
 }
 
@@ -468,7 +481,7 @@ struct snapshots *snapshots_new(struct requests *requests)
 {
     struct snapshots *snapshots = MEM_NEW(struct snapshots);
     snapshots->requests = requests;
-    snapshots->hold_us = HOLD_FIRST_US;
+    snapshots->slack_us = SLACK_LEAST_US;
     snapshots->timer.fire = timer_fired;
     list_init(&snapshots->known);
     list_init(&snapshots->openings);

@@ -171,7 +171,8 @@ static bool is_blocked(const struct env_conn *from, const struct env_conn *to)
 static uint64_t draw_latency(struct network *network, const struct env_sim *from,
                              const struct env_sim *to)
 {
-    return random_delay(&network->random, network->latency_us[from->machine][to->machine]);
+    return network->distance_us[from->machine][to->machine] +
+           random_delay(&network->random, network->latency_us[from->machine][to->machine]);
 }
 
 /* --- Listening and connecting */

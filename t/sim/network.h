@@ -30,6 +30,7 @@ struct network {
     struct env_sim *machines[NETWORK_MACHINES_MAX];
     bool blocked[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* [from][to]; set by network_block */
     uint32_t latency_us[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* typical */
+    uint32_t distance_us[NETWORK_MACHINES_MAX][NETWORK_MACHINES_MAX]; /* a constant added to that */
     uint32_t window_bytes;  /* what a socket takes before a write waits */
     uint32_t patience_us;   /* how long unacknowledged bytes wait before a stream breaks */
     uint32_t cut_percent;   /* pieces that are cut */

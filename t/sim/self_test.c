@@ -1,12 +1,13 @@
 /* Tests of the simulator itself: what finds bugs in others must not have these. TAP on stdout. Here: the schedule;
  * self_test_disk.c, self_test_network.c (and the env over both), self_test_linear.c and self_test_world.c have the rest,
- * memory_test.c and lease_test.c a whole cluster. */
+ * the files named *_test.c a whole cluster. */
 #include "sim/self_test.h"
 
 #include <stdio.h>
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "sim/distance_test.h"
 #include "sim/lease_test.h"
 #include "sim/memory_test.h"
 #include "sim/random.h"
@@ -83,6 +84,7 @@ int self_test(void)
     self_test_world(&tally);
     memory_test(tell, &tally);
     lease_test(tell, &tally);
+    distance_test(tell, &tally);
     printf("1..%d\n", tally.count);
     return tally.failed > 0;
 }

@@ -1,4 +1,4 @@
-/* Three simulated nodes without faults; see small_cluster.h. */
+/* A few simulated nodes without faults; see small_cluster.h. */
 #include "sim/small_cluster.h"
 
 #include <ftw.h>
@@ -9,7 +9,7 @@
 #include "base/check.h"
 #include "server/server.h"
 
-enum { NODES = SMALL_CLUSTER_NODES, SECOND_US = 1000 * 1000 };
+enum { REPLICAS = 3, SECOND_US = 1000 * 1000 };
 
 static void quiet(void *ctx, enum logger_level level, const char *text)
 {
@@ -49,7 +49,7 @@ void small_cluster_boot(struct small_cluster *cluster, uint32_t number)
         .insecure = true,
         .cluster_name = cluster->name,
         .partitions = 16,
-        .replicas = NODES,
+        .replicas = REPLICAS,
         .flush_bytes = 64 << 10,
         .overlay_bytes = 64 << 20,
         .flush_idle_ms = 200,
@@ -82,6 +82,8 @@ void small_cluster_begin(struct small_cluster *cluster, const char *name)
 {
     char *endpoints = cluster->endpoints, *bootstrap = cluster->bootstrap;
     cluster->name = name;
+    cluster->node_count = cluster->node_count ? cluster->node_count : SMALL_CLUSTER_NODES;
+    CHECK(cluster->node_count <= SMALL_CLUSTER_NODES_MAX);
     snprintf(cluster->directory, sizeof cluster->directory, "%s/cairn-%s-%d",
              access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp", name, (int)getpid());
     CHECK(mkdir(cluster->directory, 0700) == 0);
@@ -95,7 +97,7 @@ void small_cluster_begin(struct small_cluster *cluster, const char *name)
             cluster->network.latency_us[i][j] = 100;
         }
     }
-    for (uint32_t i = 0; i < NODES; i++) {
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
         struct test_node *node = &cluster->nodes[i];
         snprintf(node->name, sizeof node->name, "n%u", i + 1);
         snprintf(node->host, sizeof node->host, "127.0.0.%u", i + 1);
@@ -107,7 +109,7 @@ void small_cluster_begin(struct small_cluster *cluster, const char *name)
         snprintf(endpoints + used, sizeof cluster->endpoints - used, "%s%s", i ? "," : "",
                  node->address);
     }
-    for (uint32_t i = 0; i < NODES; i++) {
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
         make_node(cluster, i);
         small_cluster_boot(cluster, i);
     }
@@ -120,14 +122,14 @@ static int remove_one(const char *path, const struct stat *stat, int type, struc
 
 void small_cluster_end(struct small_cluster *cluster)
 {
-    for (uint32_t i = 0; i < NODES; i++) {
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
         struct test_node *node = &cluster->nodes[i];
         env_sim_kill(node->env, ENV_SIM_CRASH);
         server_abandon(node->server);
         env_sim_reap(node->env);
     }
     network_fini(&cluster->network);
-    for (uint32_t i = 0; i < NODES; i++) {
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
         env_sim_free(cluster->nodes[i].env);
         disk_free(cluster->nodes[i].disk);
         mem_free(cluster->nodes[i].data);

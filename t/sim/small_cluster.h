@@ -1,4 +1,4 @@
-/* Three simulated nodes without faults, for the scripted scenarios of the self-test. */
+/* A few simulated nodes without faults, for the scripted scenarios of the self-test. */
 #ifndef SIM_SMALL_CLUSTER_H
 #define SIM_SMALL_CLUSTER_H
 
@@ -7,7 +7,7 @@
 #include "sim/env_sim.h"
 
 /* The nodes are the network's first machines. The others are free for clients. */
-enum { SMALL_CLUSTER_NODES = 3 };
+enum { SMALL_CLUSTER_NODES = 3, SMALL_CLUSTER_NODES_MAX = 6 };
 
 struct small_cluster {
     struct schedule schedule;
@@ -15,6 +15,7 @@ struct small_cluster {
     struct random random;
     char directory[96], bootstrap[256], endpoints[256];
     const char *name;
+    uint32_t node_count; /* may be set before small_cluster_begin; 0: SMALL_CLUSTER_NODES */
     struct test_node {
         char name[16], host[32], address[48], *data;
         struct env_sim *env;
@@ -23,7 +24,7 @@ struct small_cluster {
         struct logger logger;
         struct mem_gates gates;
         bool has_stopped;
-    } nodes[SMALL_CLUSTER_NODES];
+    } nodes[SMALL_CLUSTER_NODES_MAX];
 };
 
 /* Starts the nodes of a zeroed cluster. They need some seconds to form it. */
