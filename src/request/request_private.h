@@ -288,6 +288,10 @@ void request_leave_silent(struct requests *requests, uint64_t now_us);
 /* group: one of those that it is about. NULL: there is no memory, nothing was sent. */
 struct forward *request_forward(struct request *request, struct peer_link *link, uint32_t group, uint16_t verb, const ProtobufCMessage *message,
                                 const struct conn_piece *pieces, size_t count);
+/* Like request_forward, for a request that may wait at the other node with nothing to report. That
+ * node does not count as silent meanwhile. */
+struct forward *request_forward_patient(struct request *request, struct peer_link *link,
+                                        uint16_t verb, const ProtobufCMessage *message);
 /* No node pauses its writes for longer, for a read snapshot or a named one. */
 enum { REQUEST_PAUSE_US_MAX = 1000 * 1000 };
 /* Returns how long nodes may pause their writes for a step that all of them must answer: the time

@@ -240,6 +240,15 @@ struct forward *request_forward(struct request *request, struct peer_link *link,
     return forward;
 }
 
+struct forward *request_forward_patient(struct request *request, struct peer_link *link,
+                                        uint16_t verb, const ProtobufCMessage *message)
+{
+    uint64_t asked_us = link->asked_us;
+    struct forward *forward = request_forward(request, link, 0, verb, message, NULL, 0);
+    link->asked_us = asked_us;
+    return forward;
+}
+
 uint32_t request_pause_us(const struct request_host *host, uint32_t slack_us)
 {
     uint64_t us = peer_links_patience_us(host->links) + slack_us;

@@ -18,6 +18,10 @@
  * place). The request as a whole fails only if it is malformed or denied, or if memory or room on
  * the connection is short.
  *
+ * A client that cannot reach a node names it in a request to any other, which *relays* the request.
+ * The named node answers as it would answer the client, but knows no user. So the relay applies the
+ * user's grants to the answer. A relayed request also fails if the named node does not answer.
+ *
  * Invariants
  *   A1  The verdict WELL requires proof that the replica is current (is_current), whatever its
  *       role. It is checked when the request arrives and again at its deadline. Otherwise the
@@ -40,6 +44,8 @@ enum {
     STALENESS_MAX_MS = 3000,        /* A1; longer than an election */
     PAGE_BYTES_FIRST = 1024,        /* initial size of a page */
     WAIT_MAX_US = 10 * 1000 * 1000, /* bounds the life of a vanished client's request */
+    /* Raft shares the connection to a relay. No page is added while this much is queued on it. */
+    RELAY_BACKLOG_BYTES = 8 << 20,
 };
 
 typedef Cairn__V1__WatchPlace Place;
@@ -162,6 +168,7 @@ static void answer(struct watching *watching, struct buf *page)
     move_places(watching);
     /* The answer reuses the request's list of places. */
     response.rights = watching->rights;
+    response.node_id = asked->node_id;
     response.n_places = asked->n_places;
     response.places = asked->places;
     for (size_t i = 0; i < asked->n_places; i++) {
@@ -180,16 +187,15 @@ static void answer(struct watching *watching, struct buf *page)
 
 /* Whether the change matches the watch. As in a listing, keys that the user may not read are left
  * out. */
-static bool is_wanted(const struct watching *watching, const struct change *change)
+static bool is_wanted(const struct watching *watching, struct span key)
 {
     const Cairn__V1__WatchRequest *asked = watching->asked;
     const struct request *request = watching->request;
-    bool matches =
-        asked->key.len > 0
-            ? span_equal(change->key, span_of(asked->key.data, asked->key.len))
-            : span_has_prefix(change->key, span_of(asked->prefix.data, asked->prefix.len));
-    return matches && (!request_is_judged(request) ||
-                       rights_list(request->origin->principal->user, change->key));
+    bool matches = asked->key.len > 0
+                       ? span_equal(key, span_of(asked->key.data, asked->key.len))
+                       : span_has_prefix(key, span_of(asked->prefix.data, asked->prefix.len));
+    return matches &&
+           (!request_is_judged(request) || rights_list(request->origin->principal->user, key));
 }
 
 /* Finds the value of a change in the ring, or in the store if the key has not changed since.
@@ -271,7 +277,7 @@ static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
             *is_cut = true;
             return 0;
         }
-        if (slot >= 0 && is_wanted(watching, &change)) {
+        if (slot >= 0 && is_wanted(watching, change.key)) {
             struct change_page_entry entry = make_entry(watching, &change, (size_t)slot);
             size_t size = change_page_entry_size(&entry);
             if (page->size > 0 && page->size + size > bytes_max) {
@@ -305,6 +311,12 @@ static void note_rights(struct watching *watching)
     watching->has_news = watching->has_news || has_changed;
 }
 
+static bool is_relay_backlogged(const struct request *request)
+{
+    return request->origin && request->origin->is_node &&
+           request_room(request) < LIMIT_CONN_OUT_BYTES - RELAY_BACKLOG_BYTES;
+}
+
 /* Answers the request if there is something to report, and lets it wait otherwise. */
 static void poll_changes(struct watching *watching)
 {
@@ -326,6 +338,8 @@ static void poll_changes(struct watching *watching)
     }
     if (status != 0) {
         request_fail(request, status, NULL);
+    } else if (page.size > 0 && is_relay_backlogged(request)) {
+        request_fail(request, ERR_BUSY, NULL);
     } else if (page.size > 0 || is_cut || watching->has_news) {
         answer(watching, &page);
     } else if (!list_is_linked(&watching->link)) {
@@ -374,6 +388,88 @@ void requests_advance_watchers(struct requests *requests)
             watching->has_news = true;
             poll_changes(watching);
         }
+    }
+}
+
+/* --- Relaying */
+
+/* Copies the changes that the user may see. Returns 0, ERR_PROTOCOL or ERR_NO_MEMORY. */
+static int filter_page(const struct watching *watching, struct span from, struct buf *to)
+{
+    struct change_page_entry change;
+    if (!buf_try_reserve(to, env_gate(watching->request->host->env, MEM_SCAN), from.size)) {
+        return ERR_NO_MEMORY;
+    }
+    for (const uint8_t *at = from.data; change_page_next(&from, &change); at = from.data) {
+        if (is_wanted(watching, change.entry.key)) {
+            buf_append(to, at, (size_t)(from.data - at));
+        }
+    }
+    return from.size == 0 ? 0 : ERR_PROTOCOL;
+}
+
+static void relay_answered(struct forward *forward, const struct frame *frame)
+{
+    struct request *request = forward->request;
+    struct watching *watching = request->watching;
+    request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
+    if (frame->status != 0) {
+        request_answer_packed(request, frame->status, 0, frame->message, NULL, 0);
+        return;
+    }
+    Cairn__V1__WatchResponse *response =
+        message_unpack(&cairn__v1__watch_response__descriptor, &request->allocator, frame->message);
+    if (!response) {
+        request_fail_unpack(request);
+        return;
+    }
+    struct buf page = { 0 };
+    const char *text = NULL;
+    int status = request_judge_asker(request, &text); /* the user may have changed meanwhile */
+    status = status == 0 ? filter_page(watching, frame->payload, &page) : status;
+    if (status != 0) {
+        request_fail(request, status, text);
+    } else {
+        note_rights(watching);
+        response->rights = watching->rights;
+        response->node_id = watching->asked->node_id;
+        struct conn_piece piece = { buf_span(&page), NULL };
+        request_answer(request, 0, 0, &response->base, &piece, page.size > 0);
+    }
+    buf_fini(&page);
+}
+
+static void relay_fail(struct request *request)
+{
+    request_fail(request, ERR_UNAVAILABLE,
+                 "a node that has some of the watched keys does not respond; see `cairn health`");
+}
+
+static void relay_lost(struct forward *forward)
+{
+    relay_fail(forward->request);
+}
+
+static const struct request_verb verb_relay = {
+    .answered = relay_answered,
+    .lost = relay_lost,
+    .expire = relay_fail,
+};
+
+static void relay(struct watching *watching)
+{
+    struct request *request = watching->request;
+    struct peer_link *link = peer_links_find(request->host->links, watching->asked->node_id);
+    Cairn__V1__WatchRequest message = *watching->asked;
+    message.node_id = 0;
+    request->handler = &verb_relay;
+    note_rights(watching);
+    if (!link || !link->peer.conn) {
+        relay_fail(request);
+    } else if (!request_forward_patient(request, link, VERB_WATCH, &message.base)) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+    } else {
+        request->deadline_us += CHANGE_PAGE_RELAY_US; /* the other node may use all of the time */
     }
 }
 
@@ -453,6 +549,10 @@ static void watch_start(struct request *request, const struct frame *frame)
     request->watching = watching;
     uint64_t latest_us = request->started_us + WAIT_MAX_US;
     request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
+    if (asked->node_id != 0 && asked->node_id != request->host->node_id) {
+        relay(watching);
+        return;
+    }
     watching->has_news = asked->at_once;
     for (size_t i = 0; i < asked->n_places; i++) {
         watching->watched[i].verdict = judge(watching, i);

@@ -28,6 +28,9 @@ enum change_page_kind {
     CHANGE_PAGE_EXPIRE = 4 /* the key expired */
 };
 
+/* How much longer than its deadline a watch request may take if a node relays it to another. */
+enum { CHANGE_PAGE_RELAY_US = 400 * 1000 };
+
 struct change_page_entry {
     uint8_t kind;
     uint32_t group, seen;

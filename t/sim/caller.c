@@ -113,7 +113,8 @@ static void transport_connect(void *ctx, uint64_t number, const char *address)
     link->broken.fire = on_broken;
     list_append(&caller->links, &link->link);
     struct err err;
-    if (env_connect(&caller->env->env, address, &link_events, link, &link->conn, &err) != 0) {
+    if ((caller->only_address[0] && strcmp(address, caller->only_address) != 0) ||
+        env_connect(&caller->env->env, address, &link_events, link, &link->conn, &err) != 0) {
         env_timer_start(&caller->env->env, &link->broken, BROKEN_SOON_US);
     }
 }

@@ -13,6 +13,7 @@ struct caller {
     struct list links;
     struct env_task step;
     struct env_timer due;
+    char only_address[48]; /* if not empty, connections to any other address fail */
 };
 
 struct caller_config {

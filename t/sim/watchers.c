@@ -607,6 +607,10 @@ struct watchers *watchers_new(const struct watchers_config *config)
                                                        .seed = config->seed,
                                                        .endpoints = config->endpoints,
                                                        .timeout_ms = TIMEOUT_MS });
+    if (config->only_address) {
+        snprintf(all->caller.only_address, sizeof all->caller.only_address, "%s",
+                 config->only_address);
+    }
     /* Small pages also end in the middle of a log entry's changes. */
     all->caller.core->watch_bytes =
         random_percent(&all->random, 50) ? 0 : (uint32_t)random_between(&all->random, 1, 4000);

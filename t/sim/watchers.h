@@ -28,6 +28,7 @@ struct watchers_config {
     uint32_t machine;
     uint64_t seed;
     const char *endpoints;
+    const char *only_address; /* of the one node that the client can reach; NULL: all */
     bool has_only_restarts; /* V7 is checked */
     void (*violated)(void *ctx, const char *text);
     void *ctx;

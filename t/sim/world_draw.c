@@ -409,15 +409,22 @@ static void draw_watchers(struct world *world)
         return;
     }
     world->workload.is_watched = true;
-    world->watchers = watchers_new(&(struct watchers_config){ .schedule = &world->schedule,
-                                                              .network = &world->network,
-                                                              .logger = &world->logger,
-                                                              .machine = NETWORK_MACHINES_MAX - 1,
-                                                              .seed = world->options->seed,
-                                                              .endpoints = world->endpoints,
-                                                              .has_only_restarts = has_only_restarts,
-                                                              .violated = world_note_violation,
-                                                              .ctx = world });
+    /* A client that reaches only one node is disconnected while that node restarts, and would lose
+     * the cluster if the node changed its address. */
+    const struct world_node *relay = &world->nodes[0];
+    bool is_relayed = !has_only_restarts && relay != world->mover && random_one_in(&draw, 4);
+    const char *only_address = is_relayed ? relay->address : NULL;
+    world->watchers =
+        watchers_new(&(struct watchers_config){ .schedule = &world->schedule,
+                                                .network = &world->network,
+                                                .logger = &world->logger,
+                                                .machine = NETWORK_MACHINES_MAX - 1,
+                                                .seed = world->options->seed,
+                                                .endpoints = world->endpoints,
+                                                .only_address = only_address,
+                                                .has_only_restarts = has_only_restarts,
+                                                .violated = world_note_violation,
+                                                .ctx = world });
 }
 
 /* A replica that restarts or joins knows only the dates of expiries. Beside a wrong clock it may
@@ -555,12 +562,12 @@ void world_init(struct world *world)
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);
     init_workload(world);
-    if (!is_plain) {
-        draw_watchers(world);
-    }
     if (world->node_count > 1 && random_percent(&world->draw, MOVER_PERCENT)) {
         /* Clients find one that moved by what the others tell. */
         world->mover = &world->nodes[random_below(&world->draw, world->node_count)];
+    }
+    if (!is_plain) {
+        draw_watchers(world);
     }
     world->strike.run = world_run_strike;
     world->heal_links.run = world_run_heal_links;

@@ -12,6 +12,9 @@
  *       ▲                       └── lost, silent, wrong node, too old ──┐
  *       └───────────────────────────────────────────────────────────────┘
  *
+ * If the client cannot connect to a node, it sends that node's request to any connected node, which
+ * *relays* it. The answer is that of the named node, so the rest of the watch works the same.
+ *
  * With `initial`, the watch first gets the places and then scans the keys. A scanned version that
  * is newer than its partition's place will arrive again as a change. The watch remembers only those
  * versions (`known`) and skips them when they arrive.
@@ -64,6 +67,8 @@ struct source {
     struct core_watch *watch;
     struct question question;
     struct timer timer;
+    uint64_t due_us;     /* when the request counts as lost */
+    uint64_t relayed_to; /* this node's id if the request goes through a relay, else 0 */
     uint32_t *parts; /* its partitions, as indexes into watch->parts */
     size_t part_count;
     bool is_changed; /* more partitions were assigned since the request was sent */
@@ -299,31 +304,72 @@ static void watch_build(struct core_watch *watch)
 
 /* --- Assigning partitions to nodes */
 
-static bool may_ask(const struct core *core, const struct part *part, size_t node)
+/* Whether the link is connected, or there is no sign yet that connecting will fail. */
+static bool is_direct(const struct core *core, const struct link *link)
 {
-    return !((part->tried | part->too_old) >> node & 1) && link_is_usable(core->node_links[node]);
+    return link->state == LINK_READY || (link_is_usable(link) && !link_is_doubtful(core, link));
 }
 
-/* Returns the node to ask next, or NO_NODE if all were tried. Sets *remember if some replica may
- * still have the history that the partition needs. */
-static int32_t choose_node(const struct core *core, const struct part *part, bool *remember)
+/* Returns the link on which to ask a node: its own, or else that of a relay. Returns NULL if there
+ * is none. The relay is chosen at random, because it may be too old or cut off from that node. */
+static struct link *choose_link(struct core *core, size_t node)
 {
-    size_t partition = route_find_group(core, part->place.group);
+    struct link *own = core->node_links[node], *relay = NULL;
+    uint64_t count = 0;
+    if (is_direct(core, own)) {
+        return own;
+    }
+    LIST_FOR(at, &core->links)
+    {
+        struct link *link = container_of(at, struct link, node);
+        if (link->state == LINK_READY && !link_is_doubtful(core, link) &&
+            core_random(core) % ++count == 0) {
+            relay = link;
+        }
+    }
+    return relay ? relay : link_is_usable(own) ? own : NULL;
+}
+
+/* Lists the nodes that may serve a partition, its presumed primary first. During a membership
+ * change, the primary may not be among the topology's replicas. Returns their number. */
+static size_t list_nodes(const struct core *core, const struct part *part,
+                         size_t nodes[1 + LIMIT_REPLICAS])
+{
+    size_t partition = route_find_group(core, part->place.group), count = 0;
     const struct topology_partition *of = &core->topology->partitions[partition];
-    size_t preferred = route_preferred(core, partition);
-    int32_t found = may_ask(core, part, preferred) ? (int32_t)preferred : NO_NODE;
-    /* During a membership change, the primary may not be among the topology's replicas. */
-    *remember = !(part->too_old >> preferred & 1);
+    nodes[count++] = route_preferred(core, partition);
     for (int i = 0; i < of->replica_count; i++) {
         const struct topology_node *node =
             topology_find_node(core->topology, of->replicas[i].node_id);
-        size_t at = node ? (size_t)(node - core->topology->nodes) : 0;
-        *remember = *remember || (node && !(part->too_old >> at & 1));
-        if (found == NO_NODE && node && may_ask(core, part, at)) {
-            found = (int32_t)at;
+        if (node) {
+            nodes[count++] = (size_t)(node - core->topology->nodes);
         }
     }
-    return found;
+    return count;
+}
+
+/* Returns the node to ask next, or NO_NODE if all were tried. Sets *remember if some replica may
+ * still have the history that the partition needs. A node that needs no relay is preferred, except
+ * that only the primary can give a new watch its place. */
+static int32_t choose_node(struct core *core, const struct part *part, bool *remember)
+{
+    size_t nodes[1 + LIMIT_REPLICAS], count = list_nodes(core, part, nodes);
+    int32_t best = NO_NODE, other = NO_NODE;
+    *remember = false;
+    for (size_t i = 0; i < count; i++) {
+        size_t node = nodes[i];
+        *remember = *remember || !(part->too_old >> node & 1);
+        if (best != NO_NODE || (part->tried | part->too_old) >> node & 1 ||
+            !choose_link(core, node)) {
+            continue;
+        }
+        if (is_direct(core, core->node_links[node]) || (i == 0 && part->place.from == 0)) {
+            best = (int32_t)node;
+        } else if (other == NO_NODE) {
+            other = (int32_t)node;
+        }
+    }
+    return best != NO_NODE ? best : other;
 }
 
 static void assign_part(struct core_watch *watch, uint32_t number)
@@ -379,20 +425,39 @@ static void source_lost(struct source *source)
 
 static void source_timer_fired(struct core *core, struct timer *timer)
 {
-    source_lost(container_of(timer, struct source, timer));
+    struct source *source = container_of(timer, struct source, timer);
+    if (core->now_us >= source->due_us || !source->question.link) {
+        source_lost(source);
+    } else if (source->question.link->state != LINK_READY &&
+               choose_link(core, (size_t)(source - source->watch->sources)) !=
+                   source->question.link) {
+        question_withdraw(&source->question); /* connecting takes too long: ask through a relay */
+        core->watches_dirty = true;
+    } else {
+        timer_set(core, timer, source->due_us);
+    }
 }
 
 /* --- Requests */
 
 static void source_ask(struct core *core, struct source *source)
 {
-    struct link *link = core->node_links[source - source->watch->sources];
+    size_t node = (size_t)(source - source->watch->sources);
+    struct link *link = choose_link(core, node);
     source->is_changed = false;
-    if (!link_is_usable(link)) {
+    if (!link) {
         source_lost(source);
         return;
     }
-    timer_set(core, &source->timer, core->now_us + WAIT_US + SLACK_US);
+    source->relayed_to = 0;
+    source->due_us = core->now_us + WAIT_US + SLACK_US;
+    if (link != core->node_links[node]) {
+        source->relayed_to = core->topology->nodes[node].id;
+        source->due_us += CHANGE_PAGE_RELAY_US;
+        link_probe(core, core->node_links[node]);
+    }
+    timer_set(core, &source->timer,
+              link->state == LINK_READY ? source->due_us : core->now_us + CORE_HEDGE_US);
     question_ask(core, &source->question, link);
 }
 
@@ -421,6 +486,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     *(watch->is_key ? &request.key : &request.prefix) =
         (ProtobufCBinaryData){ watch->filter.size, watch->filter.data };
     request.meta_only = watch->meta_only;
+    request.node_id = source->relayed_to;
     request.page_bytes = core->watch_bytes;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_WATCH,
@@ -516,6 +582,11 @@ static int source_take(struct core *core, struct source *source, const struct fr
         message_unpack(&cairn__v1__watch_response__descriptor, &core->allocator, frame->message);
     if (!response) {
         return ERR_PROTOCOL;
+    }
+    if (response->node_id != source->relayed_to) {
+        /* A node before 0.3.0 has answered for itself. Its "too old" would count for the other. */
+        source_lost(source);
+        return 0;
     }
     int status = check_places(source, response);
     status = status == 0 ? check_page(source->watch, source, frame->payload) : status;
