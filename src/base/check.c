@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/panic.h"
+
 enum { CHECK_FRAMES_MAX = 64 };
 
 _Noreturn void check_failed(const char *expression, const char *file, int line,
@@ -14,6 +16,7 @@ _Noreturn void check_failed(const char *expression, const char *file, int line,
 {
     void *frames[CHECK_FRAMES_MAX];
 
+    panic_prepare();
     dprintf(STDERR_FILENO, "PANIC: check failed: %s\n  at %s:%d in %s, pid %ld\n  backtrace:\n",
             expression, file, line, function, (long)getpid());
     int count = backtrace(frames, CHECK_FRAMES_MAX);

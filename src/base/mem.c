@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/panic.h"
 
 enum {
     ARENA_ALIGN = 16,
@@ -38,6 +39,7 @@ _Static_assert(sizeof(struct arena_chunk) % ARENA_ALIGN == 0, "data begins align
 static void *must_have(void *memory, size_t size)
 {
     if (!memory) {
+        panic_prepare();
         dprintf(STDERR_FILENO, "PANIC: out of memory: cannot allocate %zu bytes\n", size);
     }
     CHECK(memory != NULL);

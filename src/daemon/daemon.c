@@ -10,9 +10,8 @@
  *
  * Threads: a struct host belongs to its own thread; the others reach it through env_uv_post.
  * A node's HTTP door has one more thread (door_thread.c), which speaks to the node as clients do.
- * `daemon` fields belong to the main thread, but `exit_code`, which is atomic. Lines go to stderr
- * with one write each, so they don't mix. */
-#include <errno.h>
+ * `daemon` fields belong to the main thread, but `exit_code`, which is atomic. Log lines go to stderr
+ * through one more thread (log_writer.h). */
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -21,12 +20,12 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/panic.h"
 #include "base/version.h"
 #include "env/env_uv.h"
 #include "daemon/config.h"
@@ -34,6 +33,7 @@
 #include "daemon/door_thread.h"
 #include "daemon/existing.h"
 #include "daemon/local_token.h"
+#include "daemon/log_writer.h"
 #include "daemon/recover.h"
 #include "door/node_report.h"
 #include "server/server.h"
@@ -44,6 +44,9 @@ enum {
     READY_POLL_US = 50 * 1000,
     REPORT_US = 500 * 1000,
     STOP_DEADLINE_US = 30 * 1000000,
+    /* How long an exit waits for a blocked log: normally, and after a second signal. */
+    EXIT_FLUSH_MS = 3000,
+    HURRIED_FLUSH_MS = 500,
 };
 
 struct daemon;
@@ -81,33 +84,9 @@ extern char **environ;
 
 /* --- Text */
 
-static void write_all(const char *text, size_t size)
+void panic_prepare(void)
 {
-    while (size) {
-        ssize_t written = write(STDERR_FILENO, text, size);
-        if (written < 0 && errno != EINTR) {
-            return; /* nobody listens: there is nowhere to say so */
-        }
-        if (written > 0) {
-            text += written;
-            size -= (size_t)written;
-        }
-    }
-}
-
-static void write_line(void *ctx, enum logger_level level, const char *line)
-{
-    struct host *host = ctx;
-    uint64_t now_us = env_wall_us(host->env);
-    time_t seconds = (time_t)(now_us / 1000000);
-    struct tm tm;
-    char text[1200];
-
-    gmtime_r(&seconds, &tm);
-    size_t size = strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &tm);
-    size += (size_t)snprintf(text + size, sizeof text - size, ".%06uZ %s\n",
-                             (unsigned)(now_us % 1000000), line);
-    write_all(text, size < sizeof text ? size : sizeof text - 1);
+    log_writer_prepare_panic();
 }
 
 /* Tells the service manager (sd_notify(3)'s protocol: a datagram to the socket named in the
@@ -303,6 +282,7 @@ static int host_start(struct host *host, struct err *err)
     config_to_node(&host->config, &config);
     config.on_stopped = host_stopped;
     config.on_trust = host_pass_trust;
+    config.count_dropped_lines = log_writer_dropped;
     config.ctx = host;
     struct tls_paths files = tls_paths(&host->config);
     if (files.cert && (status = tls_env_new(host->env, &host->logger, &files, &host->tls, err))) {
@@ -396,6 +376,7 @@ static void on_terminate(void *ctx, int signal_number)
 
     if (daemon->is_stopping) {
         LOG_WARN(&daemon->hosts[0].logger, "signal %d again: exiting immediately", signal_number);
+        log_writer_flush(HURRIED_FLUSH_MS);
         _exit(1);
     }
     daemon->is_stopping = true;
@@ -412,10 +393,7 @@ static void host_dump(void *ctx)
 
     if (host->server && !host->is_stopped) {
         node_dump(server_node(host->server), &text);
-        if (text.size && text.data[text.size - 1] != '\n') {
-            buf_append(&text, "\n", 1);
-        }
-        write_all((const char *)text.data, text.size);
+        log_writer_text(buf_span(&text));
     }
     buf_fini(&text);
 }
@@ -536,7 +514,7 @@ static int daemon_make_hosts(struct daemon *daemon, struct err *err)
         } else {
             config_copy(config, &host->config);
         }
-        host->logger = (struct logger){ config->log_level, write_line, host, "" };
+        host->logger = (struct logger){ config->log_level, log_writer_line, NULL, "" };
         logger_set_node(&host->logger, host->config.name);
     }
     return 0;
@@ -552,6 +530,7 @@ static int daemon_run(struct daemon *daemon)
         fprintf(stderr, "cairnd: %s\n", err.text);
         return 1;
     }
+    log_writer_start();
     LOG_INFO(&daemon->hosts[0].logger, "cairnd version=%s pid=%ld", CAIRN_VERSION, (long)getpid());
     tell_warnings(&daemon->hosts[0].logger, &daemon->config);
     /* Signals are for the main thread's loop. */
@@ -645,5 +624,6 @@ int main(int argc, char **argv)
     }
     config_fini(&daemon->config);
     mem_free(daemon);
+    log_writer_flush(EXIT_FLUSH_MS);
     return exit_code;
 }

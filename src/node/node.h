@@ -67,6 +67,8 @@ struct node_config {
     void (*observe_turn)(void *ctx, uint32_t group);
     /* With TLS: members or revocations have changed. `trust` is borrowed for the call. NULL allowed. */
     void (*on_trust)(void *ctx, const struct tls_trust *trust);
+    /* For the metric log_lines_dropped. NULL allowed. */
+    uint64_t (*count_dropped_lines)(void);
     /* The node stopped: after node_stop (status 0), or by itself because it can't go on (a failed disk, another cluster's data): the
      * process ends with a failure. The node is still to be freed with node_abandon, not inside this call. */
     void (*on_stopped)(void *ctx, int status, const char *text);

@@ -83,6 +83,9 @@ void node_count(void *ctx, struct counters *out)
     out->descriptors_used = descriptors.used;
     out->descriptors_max = descriptors.max != UINT64_MAX ? descriptors.max : 0;
     out->connections_refused = descriptors.refused;
+    if (node->config.count_dropped_lines) {
+        out->log_lines_dropped = node->config.count_dropped_lines();
+    }
     if (!node->log) {
         return;
     }

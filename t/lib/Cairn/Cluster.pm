@@ -273,8 +273,17 @@ sub clock_offset { my ($self, $n, $seconds) = @_; $self->shim($n, clock => int($
 sub disk_delay   { my ($self, $n, $seconds) = @_; $self->shim($n, sync => int($seconds * 1e6), write => int($seconds * 1e5)); }
 sub store_hangs  { my ($self, $n, $hangs) = @_; $self->shim($n, hang => $hangs ? 1 : 0); }
 
+# Whether the thread that writes a node's log has work. It sleeps only when its queue is empty.
+sub is_logging {
+    my ($pid) = @_;
+    return grep { open(my $file, '<', $_); $file->opened && (<$file> // '') =~ /\(cairn-log\) [RD]/ } glob "/proc/$pid/task/*/stat";
+}
+
+# A node's log, including the lines that it had queued when this was called.
 sub log_text {
     my ($self, $n) = @_;
+    my ($pid, $deadline) = ($self->{pids}[$n], time + 2);
+    sleep 0.002 while $pid && is_logging($pid) && time < $deadline;
     open my $file, '<', "$self->{folder}/n$n.log" or return '';
     local $/;
     return scalar(<$file>) // '';
