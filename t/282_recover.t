@@ -8,6 +8,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Path qw(remove_tree);
+use List::Util qw(uniq);
 use Cairn::Cluster qw(run_command bin wait_until);
 
 sub recover { return run_command([ bin('cairnd'), 'recover', @_ ], timeout => 60) }
@@ -94,6 +95,40 @@ sub count_keys {
     put_keys($cluster, 'new');
     is(count_keys($cluster, 'new'), 500, 'every partition takes writes');
     ok(eval { wait_until('both to hold all', sub { (($cluster->log_text(2) =~ /event=(fill\w+)/g)[-1] // 'filled') eq 'filled' && $cluster->log_text(1) !~ /nothing/ }, 30) }, 'both are filled');
+}
+
+# --- Root on the data directories of other users
+SKIP: {
+    skip 'needs root', 1 if $> != 0;
+    my $cluster = Cairn::Cluster->new(nodes => 3, args => [ '--partitions', '16' ]);
+    $cluster->wait_back($_) for $cluster->nodes;
+    $cluster->kill9($_) for $cluster->nodes;
+    my %owner = (1 => '61001:61011', 2 => '61002:61012', 3 => '0:0');
+    system('chown', '-R', $owner{$_}, $cluster->folder($_)) == 0 or die 'chown' for 1 .. 3;
+    my $owners = sub {
+        my (undef, $out) = run_command([ 'find', $cluster->folder($_[0]), '-mindepth', 1, '-printf', '%U:%G\n' ]);
+        return join ' ', uniq sort split /\n/, $out;
+    };
+    chown 0, 0, $cluster->folder(2) or die "chown: $!";    # like a container's volume
+
+    my ($exit, undef, $err) = recover((map { $cluster->folder($_) } 1 .. 3), '--accept-loss');
+    is($exit, 0, 'root recovers the directories of three users') or diag $err;
+    is($owners->($_), $owner{$_}, "the files of n$_ keep their owner") for 1 .. 3;
+
+    remove_tree($cluster->folder(1) . '/store');    # LMDB creates these files itself
+    $cluster->start($_) for $cluster->nodes;
+    $cluster->wait_back($_) for $cluster->nodes;
+    like($cluster->log_text(1), qr/running as root; new files in \S+ will belong to user 61001/, 'root runs a node');
+    wait_until('the recovery to be applied', sub { $cluster->log_text(1) =~ /event=recovery_applied/ });
+    is(scalar(() = $cluster->log_text(1) =~ /event=recovery_applied nodes=3/g), 1, 'which logs the recovery once');
+    $cluster->stop($_) for $cluster->nodes;
+    is($owners->($_), $owner{$_}, "the new files of n$_ have that owner too") for 1 .. 3;
+
+    my $first = Cairn::Cluster->new(standalone => 1, start => 0, args => [ '--partitions', '16' ]);
+    chown 61001, 61011, $first->folder or die "chown: $!";
+    $first->start(1);
+    $first->wait_ready;
+    is((run_command([ 'find', $first->folder(1), '!', '-uid', 61001 ]))[1], '', 'a new data directory belongs to the owner of its parent');
 }
 
 # --- What is refused

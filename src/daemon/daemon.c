@@ -29,6 +29,7 @@
 #include "base/version.h"
 #include "env/env_uv.h"
 #include "daemon/config.h"
+#include "daemon/data_owner.h"
 #include "daemon/descriptors.h"
 #include "daemon/door_thread.h"
 #include "daemon/existing.h"
@@ -520,6 +521,21 @@ static int daemon_make_hosts(struct daemon *daemon, struct err *err)
     return 0;
 }
 
+/* Call it before the nodes' threads start. */
+static void daemon_adopt_owner(struct daemon *daemon)
+{
+    struct logger *logger = &daemon->hosts[0].logger;
+    struct err err;
+    uid_t owner;
+
+    if (data_owner_adopt(daemon->config.data, &owner, &err)) {
+        LOG_WARN(logger, "%s", err.text);
+    } else if (owner != geteuid()) {
+        LOG_INFO(logger, "running as root; new files in %s will belong to user %u",
+                 daemon->config.data, (unsigned)owner);
+    }
+}
+
 static int daemon_run(struct daemon *daemon)
 {
     struct err err;
@@ -533,6 +549,7 @@ static int daemon_run(struct daemon *daemon)
     log_writer_start();
     LOG_INFO(&daemon->hosts[0].logger, "cairnd version=%s pid=%ld", CAIRN_VERSION, (long)getpid());
     tell_warnings(&daemon->hosts[0].logger, &daemon->config);
+    daemon_adopt_owner(daemon);
     /* Signals are for the main thread's loop. */
     sigset_t all, old;
     sigfillset(&all);

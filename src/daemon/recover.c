@@ -9,6 +9,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "daemon/config.h"
+#include "daemon/data_owner.h"
 #include "env/env_uv.h"
 #include "node/data_directory.h"
 #include "node/repair/salvage.h"
@@ -33,12 +34,26 @@ static void write_line(void *ctx, enum logger_level level, const char *line)
     fprintf(stderr, "cairnd: %s\n", line);
 }
 
+/* The directories may have different owners, because they come from different machines. A failure
+ * is not reported here, since directory_open has warned of it. */
+static void adopt_owner(const char *path)
+{
+    uid_t owner;
+    struct err ignored;
+    data_owner_adopt(path, &owner, &ignored);
+}
+
 static int directory_open(struct directory *directory, const char *path, struct err *err)
 {
     char *options[] = { "cairnd", "--standalone", "--data", (char *)path, NULL };
     char *nothing[] = { NULL };
     struct node_config config;
     enum config_action action;
+    struct err warning;
+    uid_t owner;
+    if (data_owner_adopt(path, &owner, &warning) != 0) {
+        fprintf(stderr, "cairnd: warning: %s\n", warning.text);
+    }
     int status = env_uv_new(&directory->env, err);
     if (status == 0) {
         status = config_load(directory->env, 4, options, nothing, &directory->config, &action, err);
@@ -91,7 +106,7 @@ static int recover(struct salvage *salvage, struct directory *directories, char 
         print(&text);
     }
     if (status == 0 && is_accepted) {
-        status = salvage_apply(salvage, err);
+        status = salvage_apply(salvage, adopt_owner, err);
     }
     buf_fini(&text);
     if (status == 0) {

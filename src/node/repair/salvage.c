@@ -436,16 +436,20 @@ static int save_identity(const struct salvage *salvage, const struct node *node,
     return status;
 }
 
-int salvage_apply(struct salvage *salvage, struct err *err)
+int salvage_apply(struct salvage *salvage, void (*before_write)(const char *directory),
+                  struct err *err)
 {
     int status = 0;
     for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        before_write(salvage->nodes[i]->config.data);
         status = save_salvage(salvage, salvage->nodes[i], err);
     }
     for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        before_write(salvage->nodes[i]->config.data);
         status = save_identity(salvage, salvage->nodes[i], err);
     }
     for (size_t i = 0; i < salvage->count && status == 0; i++) {
+        before_write(salvage->nodes[i]->config.data);
         status = identity_keep_topology(salvage->nodes[i], buf_span(&salvage->packed), err);
     }
     return status;

@@ -33,7 +33,9 @@ int salvage_plan(struct salvage *salvage, struct err *err);
 /* Appends a report for the operator: what survives, what is lost and what may be lost. */
 void salvage_report(const struct salvage *salvage, struct buf *out);
 /* Writes the plan to all data directories. After a failure, repeat the recovery with all of them.
- * After success, the nodes must be restarted. */
-int salvage_apply(struct salvage *salvage, struct err *err);
+ * After success, the nodes must be restarted. `before_write` is called with a node's data
+ * directory before each write to it. */
+int salvage_apply(struct salvage *salvage, void (*before_write)(const char *directory),
+                  struct err *err);
 
 #endif
