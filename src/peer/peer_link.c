@@ -1,6 +1,7 @@
 /* The connections to the other nodes: see peer_link.h. */
 #include "peer/peer_link.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -137,6 +138,23 @@ bool peer_link_works(const struct peer_link *link)
            !(is_answer_owed && env_now_us(link->links->env) - link->probed_us >= PROBE_US);
 }
 
+static uint64_t silent_ms(const struct peer_link *link)
+{
+    return (env_now_us(link->links->env) - link->heard_us) / 1000;
+}
+
+void peer_link_explain(const struct peer_link *link, char *out, size_t size)
+{
+    if (link->peer.conn) {
+        snprintf(out, size,
+                 "no answer for %lu ms on an open connection; the process is paused or hangs, its "
+                 "machine is down, or the network drops packets",
+                 silent_ms(link));
+    } else {
+        snprintf(out, size, "%s", link->failure[0] ? link->failure : "not connected yet");
+    }
+}
+
 bool peer_link_reaches(const struct peer_link *link, uint64_t node_id)
 {
     for (size_t at = 0; at + 8 <= link->cannot_reach.size; at += 8) {
@@ -164,6 +182,7 @@ void peer_link_open(struct peer_link *link)
     peer_up(&link->peer, link->conn);
     link->peer.owes_clock = true;
     link->notice.hash = 0;
+    link->failure[0] = '\0';
     LOG_INFO(link->links->logger, "peer=%s up", link->name);
 }
 
@@ -202,6 +221,14 @@ static bool is_news(struct peer_notice *notice, const struct err *err, uint64_t 
     return true;
 }
 
+/* Closes the connection, and keeps the reason for on_close. */
+static void close_for(struct peer_link *link, const char *reason)
+{
+    snprintf(link->failure, sizeof link->failure, "%.159s", reason);
+    link->is_closing = true;
+    conn_close(link->conn);
+}
+
 static void refuse(struct peer_link *link, const struct err *err)
 {
     struct peer_links *links = link->links;
@@ -211,7 +238,7 @@ static void refuse(struct peer_link *link, const struct err *err)
                  err_info(err->code)->name);
     }
     link->is_refused = err->code != ERR_BUSY && err->code != ERR_NO_MEMORY;
-    conn_close(link->conn);
+    close_for(link, err->text);
 }
 
 /* Unpacks a hello into the arena. Returns NULL if it is malformed or memory is short. */
@@ -300,6 +327,20 @@ static uint64_t pause_us(const struct peer_link *link)
     return !is_caller(link) ? UNCALLED_US : link->is_refused ? REFUSED_RETRY_US : RETRY_US;
 }
 
+static void note_failure(struct peer_link *link, int status, const char *reason)
+{
+    if (link->peer.conn && !peer_link_works(link) && status == ERR_CLOSED) {
+        /* The kernel gives up on a silent peer with the same status as for a reset. */
+        snprintf(link->failure, sizeof link->failure, "%s after %lu ms without an answer", reason,
+                 silent_ms(link));
+    } else {
+        snprintf(link->failure, sizeof link->failure, "%s",
+                 status == ERR_CONNECT
+                     ? "cannot connect; cairnd is not running there, or the address is unreachable"
+                     : reason);
+    }
+}
+
 static void on_close(void *ctx, struct conn *conn, int status, const char *reason)
 {
     struct peer_link *link = ctx;
@@ -308,11 +349,13 @@ static void on_close(void *ctx, struct conn *conn, int status, const char *reaso
         return; /* replaced by a newer one */
     }
     bool was_open = link->peer.conn != NULL;
+    if (!link->is_closing) {
+        note_failure(link, status, reason ? reason : err_info(status)->text);
+    }
     link->conn = NULL;
-    link->is_introduced = false;
+    link->is_introduced = link->is_closing = false;
     if (was_open) {
-        LOG_INFO(links->logger, "peer=%s connection lost: %s", link->name,
-                 reason ? reason : err_info(status)->name);
+        LOG_INFO(links->logger, "peer=%s connection lost: %s", link->name, link->failure);
         peer_down(&link->peer);
     }
     links->events->lost(links->ctx, link, was_open);
@@ -347,7 +390,8 @@ static void dial(struct env_timer *timer)
         /* No greeting arrived within greet_us. The kernel would wait minutes for a machine without
          * power or a route that drops packets, so a new attempt succeeds sooner. */
         if (!link->is_introduced) {
-            conn_close(link->conn);
+            close_for(link, "no answer to a connection attempt; the process is paused or hangs, "
+                            "its machine is down, or the network drops packets");
         }
         return;
     }
@@ -358,6 +402,7 @@ static void dial(struct env_timer *timer)
         conn_connect(links->env, next_address(link), &link_events, link, &link->conn, &err);
     if (status != 0) {
         LOG_WARN(links->logger, "peer=%s cannot connect: %s", link->name, err.text);
+        snprintf(link->failure, sizeof link->failure, "%.159s", err.text);
     }
     env_timer_start(links->env, &link->retry, status == 0 ? greet_us : pause_us(link));
 }

@@ -62,12 +62,18 @@ struct peer_link {
     bool knows_us;      /* it has exchanged greetings with this process */
     bool is_introduced; /* its hello has arrived on this connection */
     bool is_refused;    /* the connection is closing because one side refused the other */
+    bool is_closing;    /* this side is closing the connection, for the reason in `failure` */
     struct env_timer retry;
     uint64_t greet_us;       /* how long the next attempt waits for a greeting; 0: the minimum */
     unsigned attempts;       /* connection attempts since the last greeting */
     uint64_t nudged_us;      /* when it was last probed */
     uint64_t probed_us;      /* when it was first probed after it was last heard from */
     struct buf cannot_reach; /* from its last hello: node ids, u64 each */
+    char failure[160];       /* why the last connection or attempt ended; "": none has */
+    /* Set by the owner: since when the link does not work (0: it does), and whether that is in the
+     * log. */
+    uint64_t broken_us;
+    bool is_logged_broken;
     struct peer_notice {
         uint64_t hash, told_us;
     } notice; /* the last logged refusal, to avoid repeating it */
@@ -158,6 +164,8 @@ void peer_links_nudge(struct peer_links *links);
 void peer_links_probe(struct peer_links *links);
 /* False if the link is not open, or if the node has not answered a probe for a second. */
 bool peer_link_works(const struct peer_link *link);
+/* Writes why a link does not work, for the log. */
+void peer_link_explain(const struct peer_link *link, char *out, size_t size);
 /* Whether the other node said, in its last hello, that it reaches the node `node_id`. */
 bool peer_link_reaches(const struct peer_link *link, uint64_t node_id);
 /* Writes the ids of the nodes whose links do not work, u64 each. Returns the number of bytes. */

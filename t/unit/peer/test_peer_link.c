@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "base/level.h"
 #include "peer/peer_link.h"
 
 enum { SILENCE_US = 300000, TICK_US = 50000, SECOND_US = 1000000 };
@@ -338,6 +339,38 @@ static void a_quiet_one_is_greeted_now_and_then(void **state)
     assert_int_equal(conns[0].greetings, 1 + 3);
 }
 
+static void assert_explained(const struct peer_link *link, const char *start)
+{
+    char text[sizeof link->failure];
+    assert_false(peer_link_works(link));
+    peer_link_explain(link, text, strlen(start) + 1);
+    assert_string_equal(text, start);
+}
+
+/* A machine loses power, the kernel gives up on the connection, and the machine boots again. */
+static void a_broken_link_is_explained(void **state)
+{
+    struct peer_links *links = *state;
+    struct peer_link *link = links->items[0];
+    assert_explained(link, "not connected yet");
+    assert_int_equal(greet_from(links, 1, ""), 0);
+    link->level = LEVEL_0_2;
+    pass(3 * SECOND_US);
+    peer_links_nudge(links);
+    pass(SECOND_US);
+    assert_explained(link, "no answer for 4000 ms on an open connection");
+    pass(16 * SECOND_US);
+    conns[0].events->on_close(link, &conns[0], ERR_CLOSED, "the connection was closed");
+    assert_explained(link, "the connection was closed after 20000 ms without an answer");
+    pass(2 * SECOND_US);
+    assert_true(conns[1].is_closed);
+    conns[1].events->on_close(link, &conns[1], 0, "closed by this side");
+    assert_explained(link, "no answer to a connection attempt");
+    pass(3 * SECOND_US / 2);
+    conns[2].events->on_close(link, &conns[2], ERR_CONNECT, "no node could be reached");
+    assert_explained(link, "cannot connect");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -350,6 +383,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(one_that_moved_is_called_where_it_is, setup, teardown),
         cmocka_unit_test_setup_teardown(one_that_is_gone_is_called_no_more, setup, teardown),
         cmocka_unit_test_setup_teardown(a_quiet_one_is_greeted_now_and_then, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_broken_link_is_explained, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
