@@ -156,7 +156,7 @@ for my $n (1 .. 3) {
             CAIRN_PARTITIONS => 16
         });
 }
-ok(logged("$temp/n$_.log", qr/ ready nodes=1/), "n$_ is ready") for 1 .. 3;
+ok(logged("$temp/n$_.log", qr/ ready nodes=3/), "n$_ is ready") for 1 .. 3;
 ($exit) = run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$ports[2]", 'put', 'k', 'v' ]);
 is($exit, 0, 'they take a key');
 kill 'INT', @pids;

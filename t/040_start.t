@@ -82,7 +82,7 @@ my @ports     = free_ports(3);
 my $bootstrap = join ',', map { "n$_=127.0.0.1:$ports[$_ - 1]" } 1 .. 3;
 my @arguments = map { [ $cairnd, '--name', "n$_", '--data', "$temp/n$_", '--listen', "127.0.0.1:$ports[$_ - 1]", '--bootstrap', $bootstrap ] } 1 .. 3;
 my @pids = map { start("$temp/n$_.log", @{ $arguments[ $_ - 1 ] }, '--partitions', $_ == 3 ? 64 : 16) } 1 .. 3;
-ok(logged("$temp/n$_.log", qr/ ready nodes=1/), "n$_ is ready") for 1 .. 3;
+ok(logged("$temp/n$_.log", qr/ ready nodes=3/), "n$_ is ready") for 1 .. 3;
 ok(logged("$temp/n3.log", qr/--partitions 64 is ignored: .* formed with 16/), 'the node that wanted other partitions says that it has not got them');
 unlike(slurp("$temp/n1.log"), qr/ignored/, 'the others have no reason to');
 stop(@pids);

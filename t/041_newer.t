@@ -71,7 +71,7 @@ sub start_all {
     my ($program) = @_;
     my @pids = map { start($program, $_) } 1 .. 3;
     for my $n (1 .. 3) {
-        ok(within(sub { slurp("$temp/n$n.log") =~ / ready nodes=1/ }), "n$n is ready") or diag(substr slurp("$temp/n$n.log"), -1000);
+        ok(within(sub { slurp("$temp/n$n.log") =~ / ready nodes=3/ }), "n$n is ready") or diag(substr slurp("$temp/n$n.log"), -1000);
     }
     return @pids;
 }

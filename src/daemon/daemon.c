@@ -67,6 +67,7 @@ struct host {
     struct env_timer report; /* with a door */
     struct descriptors descriptors;
     uint64_t started_us;
+    size_t cluster_size; /* when the node became ready */
     bool has_data; /* of a cluster, when it was looked at last */
     bool is_stopped;
 };
@@ -201,10 +202,11 @@ static void host_stopped(void *ctx, int status, const char *text)
 /* On the main thread. */
 static void daemon_count_ready(void *ctx)
 {
-    struct daemon *daemon = ctx;
+    struct host *host = ctx;
+    struct daemon *daemon = host->daemon;
 
     if (++daemon->ready_count == daemon->count && !daemon->is_stopping) {
-        LOG_INFO(&daemon->hosts[0].logger, "ready nodes=%u", daemon->count);
+        LOG_INFO(&daemon->hosts[0].logger, "ready nodes=%zu", host->cluster_size);
         notify_manager("READY=1");
     }
 }
@@ -226,7 +228,8 @@ static void host_ready_poll(struct env_timer *timer)
         if (!host->has_data) { /* the cluster was formed meanwhile, by another node's options */
             host_check_data(host, NULL);
         }
-        env_uv_post(host->daemon->hosts[0].env, daemon_count_ready, host->daemon);
+        host->cluster_size = node_cluster_size(server_node(host->server));
+        env_uv_post(host->daemon->hosts[0].env, daemon_count_ready, host);
     } else {
         env_timer_start(host->env, timer, READY_POLL_US);
     }

@@ -78,6 +78,7 @@ static void continue_stop(struct node *node)
         return;
     }
     lease_grace_stop(node);
+    alarms_end(node);
     LOG_INFO(node->logger, "stopped");
     node_stopped(node, 0, "stopped");
 }

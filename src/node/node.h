@@ -101,6 +101,7 @@ uint64_t node_boot_id(const struct node *node);
 uint64_t node_value_bytes(const struct node *node); /* the most that it takes */
 const char *node_name(const struct node *node);
 uint64_t node_epoch(const struct node *node);
+size_t node_cluster_size(const struct node *node); /* 0 until the cluster is formed */
 uint64_t node_time(const struct node *node);
 /* The server tells how many clients are connected, and of frames that it refused. */
 void node_count_client(struct node *node, int change);

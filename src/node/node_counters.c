@@ -27,6 +27,32 @@ void node_count_refusals(struct node *node, struct counters *out)
                      disk_reserve_refuses(node->reserve, REFUSED_BYTES);
 }
 
+/* The topology names the planned replicas. One that is still being filled is not a member of its
+ * group yet, which only the nodes with a replica of that group know. */
+static size_t count_copies(const struct node *node, const struct topology_partition *partition)
+{
+    const struct replica *replica = groups_find(&node->groups, partition->group);
+    int members = replica ? replica_topology(replica)->replica_count : 0;
+    bool is_filling = members > 0 && members < partition->replica_count;
+
+    return (size_t)(is_filling ? members : partition->replica_count);
+}
+
+size_t node_count_under_replicated(const struct node *node)
+{
+    const struct topology *topology = node->groups.topology;
+    bool has_changed = false;
+    size_t count = 0;
+
+    for (size_t i = 0; i < topology->partition_count; i++) {
+        const struct topology_partition *partition = &topology->partitions[i];
+        has_changed |= partition->since != 0;
+        count += i > 0 && count_copies(node, partition) < topology->replicas;
+    }
+    /* A cluster that never had a second node is expected to have one replica. */
+    return topology->node_count == 1 && !has_changed ? 0 : count;
+}
+
 static void count_history(const struct store_replica *store, struct counters *out)
 {
     out->history_bytes += store_history_bytes(store);
@@ -90,6 +116,7 @@ void node_count(void *ctx, struct counters *out)
         return;
     }
     out->groups_without_majority = alarms_without_majority(node);
+    out->partitions_under_replicated = node_count_under_replicated(node);
     uint64_t room = disk_reserve_room(node->reserve);
     out->disk_free_bytes = room != UINT64_MAX ? room : 0;
     for (size_t i = 0; i < node->groups.count; i++) {

@@ -282,6 +282,8 @@ bool node_is_clock_wrong(const struct node *node, uint64_t node_id);
 void node_count(void *ctx, struct counters *out);
 /* Of them, whether ordinary writes are refused, and why: flush_awaited, store_full, disk_full. */
 void node_count_refusals(struct node *node, struct counters *out);
+/* Counts the partitions with fewer replicas than the cluster should have, as `cairn health` does. */
+size_t node_count_under_replicated(const struct node *node);
 
 /* genesis.c */
 

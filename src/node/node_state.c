@@ -41,6 +41,11 @@ uint64_t node_epoch(const struct node *node)
     return node->groups.topology ? node->groups.topology->epoch : 0;
 }
 
+size_t node_cluster_size(const struct node *node)
+{
+    return node->groups.topology ? node->groups.topology->node_count : 0;
+}
+
 void node_hear_time(struct node *node, uint64_t time)
 {
     /* However far ahead of the clock here: nodes whose logs' times differed would refuse the writes of each other's clients as late, or

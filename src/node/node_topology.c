@@ -16,7 +16,7 @@ static void publish_done(struct replica_write *write, int status, const struct s
     publication->node->is_publishing = false;
     publication->node->publications.ended++;
     if (status == 0 && result->status == 0) {
-        LOG_INFO(publication->node->logger, "topology published epoch=%lu", publication->epoch);
+        LOG_DEBUG(publication->node->logger, "topology published epoch=%lu", publication->epoch);
     } else {
         publication->node->publications.failed++;
     }

@@ -264,9 +264,11 @@ void genesis_adopt(struct node *node)
         node_fail(node, &err);
         return;
     }
-    LOG_INFO(node->logger, "cluster formed name=%s nodes=%zu partitions=%zu",
-             node->groups.topology->cluster_name, node->groups.topology->node_count,
-             node->groups.topology->partition_count - 1);
+    if (!node->has_joined) { /* join.c logs event=joined instead */
+        LOG_INFO(node->logger, "cluster formed name=%s nodes=%zu partitions=%zu",
+                 node->groups.topology->cluster_name, node->groups.topology->node_count,
+                 node->groups.topology->partition_count - 1);
+    }
     for (size_t i = 0; i < node->links.count; i++) {
         struct peer_link *link = node->links.items[i];
         if (link->conn && link->is_introduced) {

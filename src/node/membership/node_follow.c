@@ -363,7 +363,6 @@ static void release_former(struct node *node)
 static void dismiss(struct node *node)
 {
     uint64_t now_ms = env_now_us(node->env) / 1000;
-    size_t closed = 0;
     bool has_surplus = false;
     for (uint32_t i = 0; node->has_surplus && i < node->groups.count; i++) {
         struct replica *replica = node->groups.replicas[i];
@@ -387,12 +386,9 @@ static void dismiss(struct node *node)
         } else {
             add_replica(&node->retired, &node->retired_count, replica);
         }
-        closed++;
+        alarms_replica_left(node);
     }
     node->has_surplus = has_surplus;
-    if (closed > 0) {
-        LOG_INFO(node->logger, "event=replicas_left count=%zu", closed);
-    }
 }
 
 /* --- Applying a topology */

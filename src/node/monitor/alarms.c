@@ -8,10 +8,15 @@
 
 enum {
     CHECK_US = 250 * 1000,
-    /* Primaries change in bursts. A burst is logged as one line, BURST_END_US after its last change
-     * or BURST_MAX_US after its first. */
-    BURST_END_US = 500 * 1000,
+    /* A burst is logged after a pause, or BURST_MAX_US after its first change. Replicas move in
+     * rounds, so they get a longer pause than primaries. */
+    PRIMARIES_PAUSE_US = 500 * 1000,
+    MOVES_PAUSE_US = 2 * 1000 * 1000,
     BURST_MAX_US = 5 * 1000 * 1000,
+    /* A link that is reconnected within this time is not worth a warning. */
+    UNREACHABLE_US = 1000 * 1000,
+    STALL_US = 2 * 1000 * 1000, /* a longer gap between two checks is logged */
+    COPIES_US = 1000 * 1000,    /* the replica count must be stable for this long */
     /* A full store or disk briefly has room after each flush, so the alarm ends only after
      * ROOM_US. */
     FULL_US = 250 * 1000,
@@ -37,6 +42,51 @@ bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on
     alarm->changed_us = now_us;
     alarm->since_us = 0;
     return true;
+}
+
+/* --- Other nodes */
+
+static void check_peer(struct node *node, struct peer_link *link, uint64_t now_us)
+{
+    char reason[sizeof link->failure];
+
+    if (peer_link_works(link)) {
+        if (link->is_logged_broken) {
+            LOG_INFO(node->logger, "event=peer_reachable name=%s after_ms=%lu", link->name,
+                     (now_us - link->broken_us) / 1000);
+        }
+        link->broken_us = 0;
+        link->is_logged_broken = false;
+        return;
+    }
+    if (link->broken_us == 0) {
+        link->broken_us = link->peer.conn ? link->heard_us : now_us;
+    }
+    /* A removed node keeps its link for a while, and is expected to be gone. */
+    if (!link->is_logged_broken && now_us - link->broken_us >= UNREACHABLE_US &&
+        topology_find_node(node->groups.topology, link->node_id)) {
+        link->is_logged_broken = true;
+        peer_link_explain(link, reason, sizeof reason);
+        LOG_WARN(node->logger, "event=peer_unreachable name=%s address=%s %s", link->name,
+                 link->address, reason);
+    }
+}
+
+/* `gap_us` is the time since the previous check. */
+static void check_peers(struct node *node, uint64_t now_us, uint64_t gap_us)
+{
+    if (gap_us >= STALL_US) { /* otherwise the log shows only that the others went away */
+        LOG_WARN(node->logger,
+                 "event=stalled ms=%lu this node did not run; its process or machine was paused, "
+                 "overloaded, or waiting for the disk",
+                 gap_us / 1000);
+    }
+    if (gap_us >= UNREACHABLE_US) {
+        return; /* their answers may have arrived and not have been read yet */
+    }
+    for (size_t i = 0; i < node->links.count; i++) {
+        check_peer(node, node->links.items[i], now_us);
+    }
 }
 
 /* --- The majority */
@@ -85,13 +135,81 @@ size_t alarms_without_majority(const struct node *node)
     return node->alarms.majority.is_on ? reach_count_without_majority(node) : 0;
 }
 
-/* --- Primaries */
+/* --- Missing and suspect replicas */
+
+static void check_copies(struct node *node, uint64_t now_us)
+{
+    struct alarm *alarm = &node->alarms.copies;
+    size_t count = node_count_under_replicated(node);
+    uint64_t began_us = alarm->changed_us;
+
+    if (!alarm_update(alarm, count > 0, now_us, COPIES_US, COPIES_US)) {
+        return;
+    }
+    if (alarm->is_on) {
+        LOG_WARN(node->logger,
+                 "event=under_replicated partitions=%zu have fewer than %u replicas; `cairn "
+                 "health` says what to do",
+                 count, node->groups.topology->replicas);
+    } else {
+        LOG_INFO(node->logger, "event=fully_replicated after_ms=%lu", (now_us - began_us) / 1000);
+    }
+}
+
+/* Healed replicas are counted too, because a repair can begin and end between two checks. */
+static void check_suspects(struct node *node)
+{
+    struct alarms *alarms = &node->alarms;
+    uint64_t healed = log_stats(node->log)->healed, waiting = 0;
+
+    for (size_t i = 0; i < node->groups.count; i++) {
+        waiting += node->groups.replicas[i] && replica_raft(node->groups.replicas[i])->is_suspect;
+    }
+    uint64_t count = waiting + healed - alarms->healed;
+    if (count > alarms->suspects) {
+        LOG_WARN(node->logger,
+                 "event=replicas_suspect count=%lu this node's disk may have lost acknowledged "
+                 "writes; these replicas cannot vote until the others have repaired them, so stop "
+                 "no other node",
+                 count);
+        alarms->suspects = count;
+    }
+    if (alarms->suspects > 0 && waiting == 0) {
+        LOG_INFO(node->logger, "event=replicas_healed count=%lu no replica is suspect any more",
+                 count);
+        alarms->suspects = 0;
+        alarms->healed = healed;
+    }
+}
+
+/* --- Summaries */
+
+static void burst_extend(struct burst *burst, const struct node *node)
+{
+    burst->last_us = env_now_us(node->env);
+    burst->first_us = burst->first_us ? burst->first_us : burst->last_us;
+}
+
+/* Returns true, and resets the burst, if it is time to log it. */
+static bool burst_take(struct burst *burst, uint64_t now_us, uint64_t pause_us)
+{
+    bool is_due = burst->first_us != 0 &&
+                  (now_us - burst->last_us >= pause_us || now_us - burst->first_us >= BURST_MAX_US);
+    if (is_due) {
+        burst->first_us = 0;
+    }
+    return is_due;
+}
 
 void alarms_primary(struct node *node)
 {
-    struct alarms *alarms = &node->alarms;
-    alarms->last_us = env_now_us(node->env);
-    alarms->first_us = alarms->first_us ? alarms->first_us : alarms->last_us;
+    burst_extend(&node->alarms.primary_changes, node);
+}
+
+void alarms_replica_left(struct node *node)
+{
+    node->alarms.replicas_left++;
+    burst_extend(&node->alarms.departures, node);
 }
 
 static void log_primaries(struct node *node)
@@ -105,23 +223,43 @@ static void log_primaries(struct node *node)
         LOG_INFO(node->logger, "event=primaries now=%zu before=%zu", count, alarms->primaries);
     }
     alarms->primaries = count;
-    alarms->first_us = 0;
 }
 
-static void check_primaries(struct node *node, uint64_t now_us)
+static void log_images(struct node *node, uint64_t now_us)
 {
-    const struct alarms *alarms = &node->alarms;
-    if (alarms->first_us != 0 &&
-        (now_us - alarms->last_us >= BURST_END_US || now_us - alarms->first_us >= BURST_MAX_US)) {
+    struct alarms *alarms = &node->alarms;
+    uint64_t offered = node->counters.images_offered, received = node->counters.images_received;
+
+    if (offered + received != alarms->images_seen) {
+        alarms->images_seen = offered + received;
+        burst_extend(&alarms->images, node);
+    }
+    if (burst_take(&alarms->images, now_us, MOVES_PAUSE_US)) {
+        LOG_INFO(node->logger, "event=replica_snapshots offered=%lu installed=%lu",
+                 offered - alarms->images_offered, received - alarms->images_received);
+        alarms->images_offered = offered;
+        alarms->images_received = received;
+    }
+}
+
+/* With now_us UINT64_MAX, logs everything that is pending. */
+static void log_summaries(struct node *node, uint64_t now_us)
+{
+    struct alarms *alarms = &node->alarms;
+
+    if (burst_take(&alarms->primary_changes, now_us, PRIMARIES_PAUSE_US)) {
         log_primaries(node);
+    }
+    log_images(node, now_us);
+    if (burst_take(&alarms->departures, now_us, MOVES_PAUSE_US)) {
+        LOG_INFO(node->logger, "event=replicas_left count=%zu", alarms->replicas_left);
+        alarms->replicas_left = 0;
     }
 }
 
 void alarms_end(struct node *node)
 {
-    if (node->alarms.first_us != 0) {
-        log_primaries(node);
-    }
+    log_summaries(node, UINT64_MAX);
 }
 
 /* --- Free space */
@@ -206,10 +344,14 @@ void alarms_tick(struct node *node)
     if (node->is_stopped || node->is_stopping || now_us - node->alarms.checked_us < CHECK_US) {
         return;
     }
+    uint64_t gap_us = node->alarms.checked_us ? now_us - node->alarms.checked_us : 0;
     node->alarms.checked_us = now_us;
     if (node->log) {
+        check_peers(node, now_us, gap_us);
         check_majority(node, now_us);
-        check_primaries(node, now_us);
+        check_copies(node, now_us);
+        check_suspects(node);
+        log_summaries(node, now_us);
         check_space(node, now_us);
         node_update_topology(node);
     } else if (!node->genesis) {

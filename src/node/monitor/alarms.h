@@ -1,6 +1,7 @@
-/* Alarms write one log line when a problem begins and one when it ends. They cover a lost majority,
- * changes of primaries, and a full store or disk. A node without a cluster logs which nodes it is
- * waiting for.
+/* Alarms write one log line when a problem begins and one when it ends. They cover unreachable
+ * nodes, a lost majority, missing and suspect replicas, and a full store or disk. They also
+ * summarize what happens to many partitions at once: changes of primaries, and replica snapshots. A
+ * node without a cluster logs which nodes it is waiting for.
  *
  * The state is embedded in struct node. The node's timer calls alarms_tick, which checks the
  * conditions four times a second and returns no errors. Replication does not depend on the alarms,
@@ -27,11 +28,21 @@ struct alarm {
 bool alarm_update(struct alarm *alarm, bool is_bad, uint64_t now_us, uint64_t on_us,
                   uint64_t off_us);
 
+/* Changes that come close together and are logged as one line. */
+struct burst {
+    uint64_t first_us, last_us; /* 0: no change since the last line */
+};
+
 struct alarms {
     uint64_t checked_us;
-    struct alarm majority, store, disk;
-    size_t primaries;           /* the count that was last logged */
-    uint64_t first_us, last_us; /* first and last change since then; 0: none */
+    struct alarm majority, copies, store, disk;
+    struct burst primary_changes, images, departures;
+    size_t primaries; /* the count that was last logged */
+    /* The counters of replica snapshots at the last line, and their sum at the last check. */
+    uint64_t images_offered, images_received, images_seen;
+    size_t replicas_left; /* since the last line */
+    /* Replicas that have been suspect: how many are logged as such, and how many as healed. */
+    uint64_t suspects, healed;
     /* While there is no cluster: the last "waiting for" message, and when it was logged. */
     char missing[256];
     uint64_t logged_us;
@@ -43,7 +54,9 @@ void alarms_tick(struct node *node);
 size_t alarms_without_majority(const struct node *node);
 /* Notes that this node has become, or has stopped being, the primary of a partition. */
 void alarms_primary(struct node *node);
-/* Logs pending changes of primaries. Call it when the node stops. */
+/* Notes that a replica on this node was removed from its group. */
+void alarms_replica_left(struct node *node);
+/* Logs the pending summaries. Call it when the node stops. */
 void alarms_end(struct node *node);
 
 #endif

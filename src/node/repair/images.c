@@ -302,8 +302,8 @@ void images_want(struct images *images, struct replica *replica, const struct ra
         return;
     }
     node->counters.images_offered++;
-    LOG_INFO(node->logger, "part=%u image=%lu index=%lu offered to replica %lu", sending->group,
-             sending->id, store_image_index(image), want->to);
+    LOG_DEBUG(node->logger, "part=%u image=%lu index=%lu offered to replica %lu", sending->group,
+              sending->id, store_image_index(image), want->to);
 }
 
 static void answer(struct node *node, uint64_t node_id, uint64_t request_id, int status,
@@ -465,8 +465,8 @@ static void tick_sending(struct sending *sending, uint64_t now_us)
         return;
     }
     if (is_offered) {
-        LOG_INFO(node->logger, "part=%u image=%lu withdrawn from replica %lu", sending->group,
-                 sending->id, sending->to);
+        LOG_DEBUG(node->logger, "part=%u image=%lu withdrawn from replica %lu", sending->group,
+                  sending->id, sending->to);
         replica_image_withdraw(replica, sending->to);
     }
     sending_end(sending);
@@ -538,9 +538,9 @@ static void on_installed(void *ctx, int status, const struct err *err)
     if (status == 0) {
         receiving->stage = NULL;
         node->counters.images_received++;
-        LOG_INFO(node->logger, "part=%u image=%lu index=%lu bytes=%lu ms=%lu installed",
-                 receiving->group, image->id, image->index, receiving->bytes,
-                 (env_now_us(node->env) - receiving->begun_us) / 1000);
+        LOG_DEBUG(node->logger, "part=%u image=%lu index=%lu bytes=%lu ms=%lu installed",
+                  receiving->group, image->id, image->index, receiving->bytes,
+                  (env_now_us(node->env) - receiving->begun_us) / 1000);
         if (node->config.observe_image) {
             node->config.observe_image(node->config.ctx, receiving->group, image->index,
                                        image->term);

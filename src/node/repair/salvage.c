@@ -517,8 +517,8 @@ void salvage_fit(const struct node *node, struct log_group_start *start, uint8_t
             log_append_healed(node->log, start->group, start->raft.term, start->raft.vote);
             start->raft.is_suspect = false;
         }
-        LOG_WARN(node->logger, "event=recovered part=%u index=%lu members=1", start->group,
-                 start->raft.last_index);
+        LOG_DEBUG(node->logger, "event=recovered part=%u index=%lu members=1", start->group,
+                  start->raft.last_index);
     } else if (found->members.len <= RAFT_MEMBERS_BYTES_MAX) {
         memcpy(members, found->members.data, found->members.len);
         start->members = span_of(members, found->members.len);
@@ -598,6 +598,10 @@ void salvage_tick(struct node *node)
     if (!node->recovered || log_is_busy(node->log)) {
         return;
     }
+    LOG_WARN(node->logger,
+             "event=recovery_applied nodes=%zu this node now belongs to the new cluster that "
+             "`cairnd recover` formed",
+             node->groups.topology->node_count);
     char *path = mem_printf("%s/salvage", node->config.data);
     if (env_file_remove(node->env, path, &err) != 0) {
         LOG_WARN(node->logger, "cannot remove the file salvage after the recovery: %s", err.text);
