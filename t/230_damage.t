@@ -235,10 +235,14 @@ for (my $i = 512; $i + 512 <= length $bytes; $i += 512) {
     $last = $i if substr($bytes, $i, 4) eq pack('V', $number) and substr($bytes, $i + 8, 4) eq 'CBT1';
 }
 flip($late_path, $last + 30);
-$healing->start(3);
+$healing->start(3, '--log-level', 'debug');
 wait_until('the suspect replicas to heal', sub { $counter->(3, 'replicas_healed') > 0 and $counter->(3, 'replicas_suspect') == 0 }, 30);
 like($healing->log_text(3), qr/event=log_headers_lost segment=0*\w+ offset=\d+/, 'a lost record header: the log says where');
 like($healing->log_text(3), qr/event=replica_suspect group=\d+/, 'and whom it may concern');
+wait_until('the summary', sub { $healing->log_text(3) =~ /event=replicas_healed/ });
+my $suspects = () = $healing->log_text(3) =~ /event=replica_suspect /g;
+like($healing->log_text(3), qr/ warn node=n3 event=replicas_suspect count=$suspects .* info node=n3 event=replicas_healed count=$suspects /s,
+    'one warning counts the suspect replicas, and one line says that they are healed');
 $healing->wait_settled;
 $healing->kill9(2);
 is($all->(), $with_late, 'once healed, the node counts: without another one nothing is missing');

@@ -8,7 +8,7 @@ use Test::More;
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 
-my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '2s' ]);
+my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '2s', '--log-level', 'debug' ]);
 
 # Returns how many partitions list the node, and the smallest replica count of any partition.
 sub copies {

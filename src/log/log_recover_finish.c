@@ -163,8 +163,8 @@ static int finish_group(struct recovery *recovery, struct log_group *group)
         recovery->is_lost = true;
         recovery->log->stats.suspects += !group->is_suspect;
         group->is_suspect = true;
-        LOG_WARN(recovery->log->config.logger, "event=replica_suspect group=%u last=%llu",
-                 group->number, (unsigned long long)last);
+        LOG_DEBUG(recovery->log->config.logger, "event=replica_suspect group=%u last=%llu",
+                  group->number, (unsigned long long)last);
     }
     return rc;
 }

@@ -526,8 +526,8 @@ void replica_hole(struct replica *replica)
 
 void replica_healed(struct replica *replica)
 {
-    LOG_WARN(replica->host->logger, "part=%u the suspect replica is repaired and can vote again",
-             replica->group.group);
+    LOG_DEBUG(replica->host->logger, "part=%u the suspect replica is repaired and can vote again",
+              replica->group.group);
     raft_healed(&replica->raft);
     replica_settle(replica);
 }

@@ -338,8 +338,9 @@ static void propose(struct replica *replica, const struct raft_members *next, co
         log_append(replica->host->log, replica->group.group, index, &replica->raft.term, &payload,
                    1);
         raft_effects_clear_log(&replica->raft);
-        LOG_INFO(replica->host->logger, "event=members part=%u index=%lu %s=%lu node=%016lx now=%d",
-                 replica->group.group, index, what, id, replica_node_of(replica, id), next->count);
+        LOG_DEBUG(replica->host->logger,
+                  "event=members part=%u index=%lu %s=%lu node=%016lx now=%d", replica->group.group,
+                  index, what, id, replica_node_of(replica, id), next->count);
     }
     blob_unref(payload);
     replica_settle(replica);

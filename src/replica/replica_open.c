@@ -286,7 +286,7 @@ static void begin(struct replica *replica, struct raft_start *start,
     const struct replica_host *host = replica->host;
     replica->has_holes = log_first_hole(host->log, replica->group.group, 0) != 0;
     if (start->is_suspect) {
-        LOG_WARN(
+        LOG_DEBUG(
             host->logger,
             "part=%u the disk has lost data: this replica is suspect, because it may lack entries "
             "that it acknowledged. It cannot vote until a primary elected without it has repaired "

@@ -702,9 +702,9 @@ void store_install_end(struct store *store)
     store->is_swapped = store->is_installing = false;
     list_remove(&stage->install_link);
     list_remove(&stage->link);
-    LOG_INFO(store->logger, "store: image installed group=%u replica=%llx index=%llu keys=%llu",
-             replica->group, (unsigned long long)replica->id, (unsigned long long)replica->applied,
-             (unsigned long long)replica->keys);
+    LOG_DEBUG(store->logger, "store: image installed group=%u replica=%llx index=%llu keys=%llu",
+              replica->group, (unsigned long long)replica->id, (unsigned long long)replica->applied,
+              (unsigned long long)replica->keys);
     store_remove(store, &old, stage->replaced_bytes);
     store_remove_next(store);
     store_install_next(store);
