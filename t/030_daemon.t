@@ -89,6 +89,29 @@ my $own = '127.0.0.1:' . (free_ports(1))[0];
 my ($exit, $out, $err) = run_command([ $cairnd, '--name', 'n4', '--data', "$temp/joins", '--listen', $own, '--join', $own ]);
 isnt($exit, 0, 'a node does not wait for itself to let it in');
 like($err, qr/names only this node itself/, 'and says so');
+($exit, $out, $err) = run_command([ $cairnd, '--name', 'n4', '--data', "$temp/joins", '--listen', $own, '--advertise', '0.0.0.0:7400', '--join', $own ]);
+is($exit, 2, 'a node cannot join with a wildcard address');
+like($err, qr/cannot join: n4 advertises 0\.0\.0\.0:7400, .*set advertise/, 'the error names the address and the option');
+
+# A service manager retries after exit code 1, but not after 2. A new network namespace has no name
+# server and no addresses, like a machine early in its boot.
+SKIP: {
+    skip 'no network namespaces here', 1 if system('unshare -n true 2>/dev/null') != 0;
+    for my $case (
+        [ 'db1.invalid:7400', 1, qr/cannot resolve the host name/ ],
+        [ '192.0.2.1:7400',   1, qr/no interface of this machine has that address/ ],
+        [ '10.0.0.256:7400',  2, qr/neither a name nor an IP address/ ],
+        [ 'db 1:7400',        2, qr/neither a name nor an IP address/ ],
+        [ '[::g]:7400',       2, qr/neither a name nor an IP address/ ],
+      )
+    {
+        my ($address, $code, $pattern) = @$case;
+        ($exit, $out, $err) = run_command([ qw(unshare -n sh -c), 'ip link set lo up && exec "$@"', 'sh',
+            $cairnd, qw(--standalone --insecure --partitions 16 --data), "$temp/boot", '--listen', $address ]);
+        is($exit, $code, "--listen $address: exit $code");
+        like($err, $pattern, 'with the reason');
+    }
+}
 ($exit, $out, $err) = run_command([ $cairnd, '--help' ]);
 is($exit, 0, '--help');
 like($out, qr/--election-timeout-ms MS +\[CAIRN_ELECTION_TIMEOUT_MS; default 600ms\]\n +How long/, 'names options, variables, defaults');

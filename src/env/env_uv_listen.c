@@ -7,9 +7,10 @@
  * descriptor, so a high number shows that nearly all are in use, and no counter is needed.
  *
  * Callers reach env_uv_listen through env_listen (env.h). A connection that gets a reserved
- * descriptor is closed at once and counted in env->refused. Listening fails with ERR_IO if any
- * address cannot be bound, except that addresses which this machine lacks are skipped as long as
- * one works. env_uv_listener_close frees a listener once libuv has closed all its sockets. */
+ * descriptor is closed at once and counted in env->refused. Listening fails with ERR_USAGE for a
+ * malformed address. It fails with ERR_IO if the name does not resolve or any address cannot be
+ * bound, except that addresses which this machine lacks are skipped as long as one works.
+ * env_uv_listener_close frees a listener once libuv has closed all its sockets. */
 #include "env/env_uv_private.h"
 
 #include <dirent.h>
@@ -103,6 +104,16 @@ static int listen_at(struct env_listener *listener, struct sockaddr_storage *add
     return status ? status : uv_tcp_getsockname(tcp, (struct sockaddr *)address, &size);
 }
 
+/* Whether the host could be a name at all, unlike "db 1", "10.0.0.256" or "[::g]". */
+static bool is_host_name(const char *host)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
+
+    return host[strspn(host, allowed)] == '\0' && host[strspn(host, "0123456789.")] != '\0' &&
+           host[0] != '.' && !strstr(host, "..");
+}
+
 /* Resolves a host name to its addresses, without duplicates. It blocks, which is acceptable because
  * a node starts listening only once, at startup. */
 static int resolve(const char *address, struct sockaddr_storage *out, size_t *count,
@@ -120,8 +131,13 @@ static int resolve(const char *address, struct sockaddr_storage *out, size_t *co
         return status;
     }
     status = getaddrinfo(host, port, &hints, &found);
-    if (status) {
-        return err_set(err, ERR_USAGE, "address %s: %s", address, gai_strerror(status));
+    if (status && !is_host_name(host)) {
+        return err_set(err, ERR_USAGE, "address %s: the host is neither a name nor an IP address",
+                       address);
+    }
+    if (status) { /* not ERR_USAGE: at boot, the name may resolve a moment later */
+        return err_set(err, ERR_IO, "cannot listen on %s: cannot resolve the host name: %s",
+                       address, gai_strerror(status));
     }
     *count = 0;
     for (struct addrinfo *at = found; at && *count < ENV_LISTEN_ADDRESSES; at = at->ai_next) {
@@ -154,10 +170,10 @@ static bool is_family_missing(int status)
 
 static int listen_failed(const char *address, int status, struct err *err)
 {
-    return status == UV_EADDRINUSE
-               ? err_set(err, ERR_IO, "cannot listen on %s: the port is in use by another process",
-                         address)
-               : err_set(err, ERR_IO, "cannot listen on %s: %s", address, uv_strerror(status));
+    return err_set(err, ERR_IO, "cannot listen on %s: %s", address,
+                   status == UV_EADDRINUSE      ? "the port is in use by another process"
+                   : status == UV_EADDRNOTAVAIL ? "no interface of this machine has that address"
+                                                : uv_strerror(status));
 }
 
 int env_uv_listen(struct env *base, const char *address,

@@ -89,6 +89,12 @@ void join_free(struct join *join)
 int join_begin(struct join *join, struct err *err)
 {
     struct node *node = join->node;
+    if (!node_address(node)[0]) {
+        return err_set(err, ERR_USAGE,
+                       "cannot join: %.64s advertises %.40s, which other nodes cannot connect to; "
+                       "set advertise (--advertise) to HOST:PORT of this machine",
+                       node->config.name, node->config.advertise);
+    }
     char *text = mem_strdup(node->config.join), *rest = text, *item;
     int status = 0;
     while (status == 0 && (item = strsep(&rest, ","))) {

@@ -191,11 +191,13 @@ static int check_newcomer(const struct trust *trust, struct x509_st *certificate
     char hosts[TLS_NAMES_BYTES];
 
     if (!tls_certificate_is_for(certificate, hello->address)) {
+        bool is_wildcard = !hello->address[0]; /* see node_address */
         tls_certificate_list_hosts(certificate, hosts);
         return err_set(err, ERR_DENIED,
-                       "%.40s advertises %.60s, but its certificate is for %.80s: correct "
-                       "--advertise or the certificate",
-                       hello->name, hello->address, hosts);
+                       "%.40s advertises %.60s, but its certificate is for %.80s: %s", hello->name,
+                       is_wildcard ? "0.0.0.0 or [::]" : hello->address, hosts,
+                       is_wildcard ? "set advertise (--advertise) to that host and its port"
+                                   : "correct --advertise or the certificate");
     }
     if (trust->join_names && !tls_certificate_matches(certificate, trust->join_names)) {
         return err_set(err, ERR_DENIED,
