@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include <cmocka.h>
+#include <openssl/crypto.h>
 
 #include "base/hash.h"
 #include "wire/tls_issue.h"
@@ -418,6 +419,35 @@ static void authorities_sign_only_what_can_be(void **state)
     assert_int_equal(cert.size + key.size, 0);
 }
 
+/* Returns the key exchange group that the ServerHello at the start of `bytes` chooses (RFC 8446,
+ * 4.1.3 and 4.2.8). */
+static unsigned chosen_group(struct span bytes)
+{
+    enum { SESSION_ID_AT = 43, KEY_SHARE = 51 };
+    const uint8_t *at = bytes.data + SESSION_ID_AT;
+
+    at += 1 + at[0] + 5; /* session id, cipher suite, compression, size of the extensions */
+    while ((at[0] << 8 | at[1]) != KEY_SHARE) {
+        at += 4 + (at[2] << 8 | at[3]);
+        assert_true(at + 6 <= bytes.data + bytes.size);
+    }
+    return (unsigned)(at[4] << 8 | at[5]);
+}
+
+static void the_key_exchange_is_post_quantum_where_openssl_has_it(void **state)
+{
+    enum { X25519 = 0x001d, X25519_MLKEM768 = 0x11ec };
+    struct fixture *fixture = *state;
+    struct talk talk = talk_begin(fixture->client_tls, "127.0.0.1", fixture->node_tls);
+
+    assert_true(carry(&talk.client, &talk.server, SIZE_MAX, SIZE_MAX));
+    assert_int_equal(chosen_group(buf_span(tls_out(talk.server.session))),
+                     OpenSSL_version_num() >= 0x30500000 ? X25519_MLKEM768 : X25519);
+    assert_true(carry(&talk.server, &talk.client, SIZE_MAX, SIZE_MAX));
+    assert_true(tls_is_open(talk.client.session)); /* after one round trip */
+    talk_end(&talk);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -431,6 +461,7 @@ int main(void)
         cmocka_unit_test(plain_text_is_recognised),
         cmocka_unit_test(wrong_files_are_named),
         cmocka_unit_test(authorities_sign_only_what_can_be),
+        cmocka_unit_test(the_key_exchange_is_post_quantum_where_openssl_has_it),
     };
     return cmocka_run_group_tests_name("tls", tests, setup, teardown);
 }
