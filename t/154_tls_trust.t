@@ -179,8 +179,9 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the line that openssl prints');
     like(states(), qr/ alice:revoked :revoked$/, 'is listed');
     ok(ends($stream), 'ends an HTTP stream');
-    ok(logs(2, qr/connection closed: the peer's certificate is revoked/), 'and the connection of a watch');
+    ok(logs(2, qr/connection closed: the peer's certificate is revoked \(name "(alice|bob)"\)/), 'and the connection of a watch');
     is(http_status('alice'), '000', 'HTTP refuses the handshake');
+    ok(logs(1, qr/no connection: the peer's certificate is revoked \(name "alice"\)/), 'and the log names the certificate');
     $cluster->start(3, files('n3'));
     $cluster->wait_back(3);
     for my $name (qw(alice bob)) {
@@ -208,7 +209,7 @@ subtest 'a removed node' => sub {
     ok(ends($stream), 'which ends its connections');
     ok(wait_until('the refusal', sub { (at(1, 'n4', qw(--timeout 300ms user list)))[2] =~ /refused: the certificate is revoked/ }),
         'and is refused with the cause, although members have its host');
-    my $refusals = sub { scalar(() = $cluster->log_text(1) =~ /client=\S+ refused: the certificate is revoked/g) };
+    my $refusals = sub { scalar(() = $cluster->log_text(1) =~ /client=\S+ refused: the certificate is revoked \(name "n4"\)/g) };
     my ($logged, $began) = ($refusals->(), time);
     cmp_ok($logged, '>', 0, 'the refusal is logged');
     at(1, 'n4', qw(--timeout 300ms user list)) for 1 .. 5;

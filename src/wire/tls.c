@@ -359,7 +359,8 @@ static int explain_certificate(const struct tls_session *session, int verdict, X
         return err_set(err, ERR_TLS,
                        "the peer's certificate was signed by an unknown CA (not in --tls-ca)");
     case X509_V_ERR_CERT_REVOKED:
-        return err_set(err, ERR_TLS, "the peer's certificate is revoked");
+        tls_certificate_name(certificate, text, sizeof text);
+        return err_set(err, ERR_TLS, "the peer's certificate is revoked (name \"%s\")", text);
     case X509_V_ERR_INVALID_PURPOSE:
         return err_set(err, ERR_TLS, "the peer's certificate is not valid for %s",
                        session->is_client ? "servers" : "clients");

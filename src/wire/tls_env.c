@@ -313,7 +313,8 @@ static int check_trust(struct tls_conn *conn, uint64_t wall_us, struct err *err)
     conn->opened_revoked = identity->is_revoked &&
                            (is_first ? may_open_revoked(conn, identity) : conn->opened_revoked);
     if (identity->is_revoked && !conn->opened_revoked) {
-        return err_set(err, ERR_TLS, "the peer's certificate is revoked");
+        return err_set(err, ERR_TLS, "the peer's certificate is revoked (name \"%s\")",
+                       identity->name);
     }
     if (conn->was_node && !identity->is_node) {
         return err_set(err, ERR_TLS,
