@@ -205,10 +205,11 @@ static void log_revoked(const struct client *client, const char *reason)
 {
     struct server *server = client->server;
     uint64_t now_us = env_now_us(server->env);
-    if (now_us >= server->next_revoked_log_us) {
+    struct env_identity identity;
+    if (now_us >= server->next_revoked_log_us && conn_identity(client->conn, &identity)) {
         server->next_revoked_log_us = now_us + REVOKED_LOG_US;
-        LOG_WARN(server->logger, "client=%s refused: %s (ERR_TLS)", conn_peer(client->conn),
-                 reason);
+        LOG_WARN(server->logger, "client=%s refused: %s (name \"%s\") (ERR_TLS)",
+                 conn_peer(client->conn), reason, identity.name);
     }
 }
 
