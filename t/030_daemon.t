@@ -5,6 +5,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
+use Fcntl qw(O_RDWR O_NONBLOCK);
 use File::Temp qw(tempdir);
 use IO::Select;
 use IO::Socket::UNIX;
@@ -163,6 +164,32 @@ ok(logged($log, qr/reload: .*loud.*nothing was changed/), 'a wrong file changes 
 kill 'TERM', $pid;
 is(ends($pid), 0, 'SIGTERM: exit 0');
 like(slurp($log), qr/signal 15: stopping/, 'with a line about it');
+
+# --- A log that nobody reads
+POSIX::mkfifo("$temp/pipe", 0600) or die "mkfifo: $!";
+sysopen my $pipe, "$temp/pipe", O_RDWR | O_NONBLOCK or die "pipe: $!";
+sub fill_pipe { 1 while syswrite $pipe, "\n" x 512; 1 while syswrite $pipe, "\n"; }
+sub cairn { return run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$port", @_ ]) }
+sub dropped_lines { return ((cairn(qw(status n1)))[1] =~ /log_lines_dropped\s+(\d+)/)[0] }
+fill_pipe();
+$pid = start("$temp/pipe", {}, '--standalone', '--data', "$temp/blocked", '--listen', "127.0.0.1:$port", '--partitions', '1024');
+ok(eval { wait_until('a write', sub { (cairn(qw(--timeout 2s put k v)))[0] eq '0' }, 60) }, 'a node starts although its log is blocked');
+is(dropped_lines(), 0, 'its first lines are queued');
+ok(eval { wait_until('dropped lines', sub { kill 'USR1', $pid; dropped_lines() }, 60) }, 'state dumps fill the queue; the metric counts what is dropped');
+is((cairn(qw(put k w)))[0], 0, 'the node still takes writes');
+my $drained = '';
+ok(eval {
+    wait_until('the report', sub {
+        1 while sysread $pipe, $drained, 1 << 16, length $drained;
+        my $reported = 0;
+        $reported += $_ for $drained =~ / warn event=log_lines_dropped count=(\d+)/g;
+        return $reported && $reported == dropped_lines();
+    }, 60);
+}, 'when the log drains, it reports the same number');
+like($drained, qr/cairnd version=.* ready nodes=1$/ms, 'and has the queued lines');
+fill_pipe();
+kill 'TERM', $pid;
+is(ends($pid), 0, 'a blocked log does not prevent a clean exit');
 
 # --- Three nodes by the environment alone
 my @ports     = free_ports(3);
