@@ -61,6 +61,10 @@ ok(eval { wait_until('the summaries', sub { total(news(4) =~ /event=replica_snap
 unlike(news(4), qr/cluster formed/, 'it does not claim to have formed a cluster');
 unlike(news($_), qr/ (info|warn) (?!.*slow_requests).*\b(part|group)=\d/, "n$_ wrote no line about a single partition") for 1, 2, 4;
 
+$cluster->kill9(2);
+is(($cluster->cairn(qw(node remove n2)))[0], 0, 'another dead node is removed');
+logs(4, qr/ info node=n4 event=node_gone name=n2/, 'a node that has joined logs that too');
+
 is($cluster->stop(1), 0, 'n1 stops');
 like($cluster->log_text(1), qr/ stopped\n\z/, 'which is the last line of its log');
 done_testing;

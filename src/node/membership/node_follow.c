@@ -135,7 +135,7 @@ static bool is_needed(const struct node *node, uint64_t node_id)
 
 static void log_gone(const struct node *node, const struct peer_link *link)
 {
-    if (link->is_seed || node->config.join) {
+    if (link->is_seed || (node->config.join && !node->followed)) {
         return; /* only an initial address */
     }
     CHECK(node->groups.topology);
