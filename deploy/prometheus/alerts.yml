@@ -3,6 +3,9 @@
 #
 # Page for severity critical. `runbook` is the section of the manual that says what to do, and
 # `entry` is the text to look for there.
+#
+# increase() misses what a node counts before its first scrape, such as damage that it finds while
+# it starts. Rules for rare events therefore also fire on any count in a node's first hour.
 groups:
   - name: cairn
     rules:
@@ -35,7 +38,9 @@ groups:
           entry: "names the full nodes"
 
       - alert: CairnReplicasDiffer
-        expr: increase(cairn_digests_differed_total[1h]) > 0
+        expr: >-
+          increase(cairn_digests_differed_total[1h]) > 0
+          or (cairn_digests_differed_total > 0 and cairn_uptime_seconds < 3600)
         labels: { severity: critical }
         annotations:
           summary: "A replica on {{ $labels.instance }} differed from its primary"
@@ -95,6 +100,16 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "cannot reach"
 
+      # Every node reports on the whole cluster. A replacement normally ends within the 15 minutes.
+      - alert: CairnReplicasMissing
+        expr: max by (job) (cairn_partitions_under_replicated) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions have fewer replicas than they should"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "have fewer than"
+
       - alert: CairnStoreAlmostFull
         expr: (cairn_store_used_bytes + cairn_store_overlay_bytes) / cairn_store_size_bytes > 0.8
         for: 10m
@@ -124,7 +139,11 @@ groups:
           entry: "in repair"
 
       - alert: CairnDamageFound
-        expr: increase(cairn_log_holes_total[1h]) > 0 or increase(cairn_replicas_damaged_total[1h]) > 0
+        expr: >-
+          increase(cairn_log_holes_total[1h]) > 0
+          or (cairn_log_holes_total > 0 and cairn_uptime_seconds < 3600)
+          or increase(cairn_replicas_damaged_total[1h]) > 0
+          or (cairn_replicas_damaged_total > 0 and cairn_uptime_seconds < 3600)
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} found damaged data on its disk"
@@ -174,6 +193,16 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
           entry: "ulimit -n"
+
+      - alert: CairnLogLinesDropped
+        expr: >-
+          increase(cairn_log_lines_dropped_total[1h]) > 0
+          or (cairn_log_lines_dropped_total > 0 and cairn_uptime_seconds < 3600)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not write some of its log messages"
+          runbook: docs/operations/troubleshooting.md#slow-or-unstable-clusters
+          entry: "event=log_lines_dropped"
 
       # One restart causes many elections, so this looks at how long they continue.
       - alert: CairnElectionsContinue

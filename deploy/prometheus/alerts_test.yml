@@ -65,6 +65,21 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnReplicasDiffer", instance="bad"}', value: 1 }
 
+  - name: CairnReplicasDiffer before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cairn", instance="good"}', values: 1x70 }
+      - { series: 'cairn_digests_differed_total{instance="bad"}', values: 3x70 }
+      - { series: 'cairn_uptime_seconds{instance="bad"}', values: 10+60x70 }
+      - { series: 'cairn_digests_differed_total{instance="good"}', values: 0x70 }
+      - { series: 'cairn_uptime_seconds{instance="good"}', values: 10+60x70 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="CairnReplicasDiffer", instance="bad"}', value: 1 }
+      - { expr: *firing, eval_time: 62m, exp_samples: [] }
+
   - name: CairnCertificateExpiresSoon
     interval: 1m
     input_series:
@@ -147,6 +162,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnPeerUnreachable", instance="bad"}', value: 1 }
 
+  - name: CairnReplicasMissing
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_partitions_under_replicated{job="bad", instance="n1"}', values: 128x20 }
+      - { series: 'cairn_partitions_under_replicated{job="bad", instance="n2"}', values: 0x20 }
+      - { series: 'cairn_partitions_under_replicated{job="good", instance="n1"}', values: 128x13 0x6 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 14m, exp_samples: [] }
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="CairnReplicasMissing", job="bad"}', value: 1 }
+
   - name: CairnStoreAlmostFull
     interval: 1m
     input_series:
@@ -223,6 +252,24 @@ tests:
           - { labels: '{alertname="CairnDamageFound", instance="log"}', value: 1 }
           - { labels: '{alertname="CairnDamageFound", instance="store"}', value: 1 }
 
+  - name: CairnDamageFound before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cairn", instance="good"}', values: 1x70 }
+      - { series: 'cairn_log_holes_total{instance="log"}', values: 3x70 }
+      - { series: 'cairn_uptime_seconds{instance="log"}', values: 10+60x70 }
+      - { series: 'cairn_replicas_damaged_total{instance="store"}', values: 3x70 }
+      - { series: 'cairn_uptime_seconds{instance="store"}', values: 10+60x70 }
+      - { series: 'cairn_log_holes_total{instance="good"}', values: 0x70 }
+      - { series: 'cairn_uptime_seconds{instance="good"}', values: 10+60x70 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="CairnDamageFound", instance="log"}', value: 1 }
+          - { labels: '{alertname="CairnDamageFound", instance="store"}', value: 1 }
+      - { expr: *firing, eval_time: 62m, exp_samples: [] }
+
   - name: CairnHistoryTrimmedEarly
     interval: 1m
     input_series:
@@ -293,6 +340,35 @@ tests:
         eval_time: 6m
         exp_samples:
           - { labels: '{alertname="CairnDescriptorsLow", instance="bad"}', value: 1 }
+
+  - name: CairnLogLinesDropped
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_log_lines_dropped_total{instance="bad"}', values: 0x4 70x9 }
+      - { series: 'cairn_log_lines_dropped_total{instance="good"}', values: 70x14 }
+      - { series: 'cairn_uptime_seconds{instance="good"}', values: 7200+60x14 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnLogLinesDropped", instance="bad"}', value: 1 }
+
+  - name: CairnLogLinesDropped before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'up{job="cairn", instance="good"}', values: 1x70 }
+      - { series: 'cairn_log_lines_dropped_total{instance="bad"}', values: 3x70 }
+      - { series: 'cairn_uptime_seconds{instance="bad"}', values: 10+60x70 }
+      - { series: 'cairn_log_lines_dropped_total{instance="good"}', values: 0x70 }
+      - { series: 'cairn_uptime_seconds{instance="good"}', values: 10+60x70 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="CairnLogLinesDropped", instance="bad"}', value: 1 }
+      - { expr: *firing, eval_time: 62m, exp_samples: [] }
 
   - name: CairnElectionsContinue
     interval: 1m
