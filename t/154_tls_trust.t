@@ -179,14 +179,14 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke), $fingerprint))[0], 0, 'by the line that openssl prints');
     like(states(), qr/ alice:revoked :revoked$/, 'is listed');
     ok(ends($stream), 'ends an HTTP stream');
-    ok(logs(2, qr/connection closed: the peer's certificate is revoked \(name "(alice|bob)"\)/), 'and the connection of a watch');
+    ok(logs(2, qr/connection closed: the peer's certificate is revoked \(name "alice"\)/), 'and the connection of a watch');
     is(http_status('alice'), '000', 'HTTP refuses the handshake');
-    ok(logs(1, qr/no connection: the peer's certificate is revoked \(name "alice"\)/), 'and the log names the certificate');
     $cluster->start(3, files('n3'));
     $cluster->wait_back(3);
     for my $name (qw(alice bob)) {
         ok(wait_until("n3 to refuse $name", sub { (at(3, $name, qw(--timeout 300ms get open/key)))[2] =~ /certificate: revoked/ }),
             "a node that was away refuses $name");
+        ok(logs(3, qr/the peer's certificate is revoked \(name "$name"\)/), 'and logs the name');
     }
     is((root(qw(put open/late 1)))[0], 0, 'a later change');
     is((root(qw(cert revoke --undo), "$pki/bob.crt"))[0], 0, 'is undone');
