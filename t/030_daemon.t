@@ -5,6 +5,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until free_ports bin);
+use Fcntl qw(O_RDWR O_NONBLOCK);
 use File::Temp qw(tempdir);
 use IO::Select;
 use IO::Socket::UNIX;
@@ -89,6 +90,29 @@ my $own = '127.0.0.1:' . (free_ports(1))[0];
 my ($exit, $out, $err) = run_command([ $cairnd, '--name', 'n4', '--data', "$temp/joins", '--listen', $own, '--join', $own ]);
 isnt($exit, 0, 'a node does not wait for itself to let it in');
 like($err, qr/names only this node itself/, 'and says so');
+($exit, $out, $err) = run_command([ $cairnd, '--name', 'n4', '--data', "$temp/joins", '--listen', $own, '--advertise', '0.0.0.0:7400', '--join', $own ]);
+is($exit, 2, 'a node cannot join with a wildcard address');
+like($err, qr/cannot join: n4 advertises 0\.0\.0\.0:7400, .*set advertise/, 'the error names the address and the option');
+
+# A service manager retries after exit code 1, but not after 2. A new network namespace has no name
+# server and no addresses, like a machine early in its boot.
+SKIP: {
+    skip 'no network namespaces here', 1 if system('unshare -n true 2>/dev/null') != 0;
+    for my $case (
+        [ 'db1.invalid:7400', 1, qr/cannot resolve the host name/ ],
+        [ '192.0.2.1:7400',   1, qr/no interface of this machine has that address/ ],
+        [ '10.0.0.256:7400',  2, qr/neither a name nor an IP address/ ],
+        [ 'db 1:7400',        2, qr/neither a name nor an IP address/ ],
+        [ '[::g]:7400',       2, qr/neither a name nor an IP address/ ],
+      )
+    {
+        my ($address, $code, $pattern) = @$case;
+        ($exit, $out, $err) = run_command([ qw(unshare -n sh -c), 'ip link set lo up && exec "$@"', 'sh',
+            $cairnd, qw(--standalone --insecure --partitions 16 --data), "$temp/boot", '--listen', $address ]);
+        is($exit, $code, "--listen $address: exit $code");
+        like($err, $pattern, 'with the reason');
+    }
+}
 ($exit, $out, $err) = run_command([ $cairnd, '--help' ]);
 is($exit, 0, '--help');
 like($out, qr/--election-timeout-ms MS +\[CAIRN_ELECTION_TIMEOUT_MS; default 600ms\]\n +How long/, 'names options, variables, defaults');
@@ -141,6 +165,32 @@ kill 'TERM', $pid;
 is(ends($pid), 0, 'SIGTERM: exit 0');
 like(slurp($log), qr/signal 15: stopping/, 'with a line about it');
 
+# --- A log that nobody reads
+POSIX::mkfifo("$temp/pipe", 0600) or die "mkfifo: $!";
+sysopen my $pipe, "$temp/pipe", O_RDWR | O_NONBLOCK or die "pipe: $!";
+sub fill_pipe { 1 while syswrite $pipe, "\n" x 512; 1 while syswrite $pipe, "\n"; }
+sub cairn { return run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$port", @_ ]) }
+sub dropped_lines { return ((cairn(qw(status n1)))[1] =~ /log_lines_dropped\s+(\d+)/)[0] }
+fill_pipe();
+$pid = start("$temp/pipe", {}, '--standalone', '--data', "$temp/blocked", '--listen', "127.0.0.1:$port", '--partitions', '1024');
+ok(eval { wait_until('a write', sub { (cairn(qw(--timeout 2s put k v)))[0] eq '0' }, 60) }, 'a node starts although its log is blocked');
+is(dropped_lines(), 0, 'its first lines are queued');
+ok(eval { wait_until('dropped lines', sub { kill 'USR1', $pid; dropped_lines() }, 60) }, 'state dumps fill the queue; the metric counts what is dropped');
+is((cairn(qw(put k w)))[0], 0, 'the node still takes writes');
+my $drained = '';
+ok(eval {
+    wait_until('the report', sub {
+        1 while sysread $pipe, $drained, 1 << 16, length $drained;
+        my $reported = 0;
+        $reported += $_ for $drained =~ / warn event=log_lines_dropped count=(\d+)/g;
+        return $reported && $reported == dropped_lines();
+    }, 60);
+}, 'when the log drains, it reports the same number');
+like($drained, qr/cairnd version=.* ready nodes=1$/ms, 'and has the queued lines');
+fill_pipe();
+kill 'TERM', $pid;
+is(ends($pid), 0, 'a blocked log does not prevent a clean exit');
+
 # --- Three nodes by the environment alone
 my @ports     = free_ports(3);
 my $bootstrap = join ',', map { "n$_=127.0.0.1:$ports[$_ - 1]" } 1 .. 3;
@@ -156,7 +206,7 @@ for my $n (1 .. 3) {
             CAIRN_PARTITIONS => 16
         });
 }
-ok(logged("$temp/n$_.log", qr/ ready nodes=1/), "n$_ is ready") for 1 .. 3;
+ok(logged("$temp/n$_.log", qr/ ready nodes=3/), "n$_ is ready") for 1 .. 3;
 ($exit) = run_command([ bin('cairn'), '--endpoints', "127.0.0.1:$ports[2]", 'put', 'k', 'v' ]);
 is($exit, 0, 'they take a key');
 kill 'INT', @pids;

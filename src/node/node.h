@@ -67,6 +67,8 @@ struct node_config {
     void (*observe_turn)(void *ctx, uint32_t group);
     /* With TLS: members or revocations have changed. `trust` is borrowed for the call. NULL allowed. */
     void (*on_trust)(void *ctx, const struct tls_trust *trust);
+    /* For the metric log_lines_dropped. NULL allowed. */
+    uint64_t (*count_dropped_lines)(void);
     /* The node stopped: after node_stop (status 0), or by itself because it can't go on (a failed disk, another cluster's data): the
      * process ends with a failure. The node is still to be freed with node_abandon, not inside this call. */
     void (*on_stopped)(void *ctx, int status, const char *text);
@@ -99,6 +101,7 @@ uint64_t node_boot_id(const struct node *node);
 uint64_t node_value_bytes(const struct node *node); /* the most that it takes */
 const char *node_name(const struct node *node);
 uint64_t node_epoch(const struct node *node);
+size_t node_cluster_size(const struct node *node); /* 0 until the cluster is formed */
 uint64_t node_time(const struct node *node);
 /* The server tells how many clients are connected, and of frames that it refused. */
 void node_count_client(struct node *node, int change);
