@@ -129,7 +129,8 @@ shell('mv out/in p/in; mv p/gone out/gone; mv p/d out/d; echo edited > p/in');
 is(shell('ls out; cat out/in p/gone p/d/f; ls p/in 2>/dev/null || true'), "b\nin\nin\ngone\n1\n",
     'renames are reversed at keys that have no history');
 ($undo) = @{ json('undo', $undo)->{transactions} };
-is(shell('ls out; cat p/in out/gone out/d/f'), "b\nd\ngone\nedited\ngone\n1\n", 'and that can be undone too');
+is(shell('ls out; cat p/in out/gone out/d/f'), "b\nd\ngone\nin\nedited\ngone\n1\n",
+    'and that can be undone too; out/in stays, because p/in gets another value');
 cairn('undo', $undo);
 shell('mv p/gone out/gone; echo later >> out/gone');
 ($exit, $out) = attempt('undo', last_transaction('w/p/gone'));
@@ -167,8 +168,8 @@ is(shell('cat p/e/saved p/e/other'), "a\nother\nmore\n", 'but restores a file th
 
 $point = snapshot();
 shell('mv p/e/other out/other; echo later >> out/other');
-like(cairn(qw(undo w/p/ -n --overwrite-conflicts --to), $point), qr{^no rule keeps w/out/other, so its changes would be lost}m,
-    'overwriting a key without history is announced');
+like(cairn(qw(undo w/p/ -n --overwrite-conflicts --to), $point), qr{^keep +w/out/other }m,
+    'a changed key outside the prefix is never overwritten');
 
 shell('echo secret > p/e/saved');
 $point = last_transaction('w/p/e/saved');

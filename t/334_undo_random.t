@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows undo after random file operations by two users. An undo to a snapshot restores the tree, and
-# undoing that restores the later one. An undo of one user keeps link counts right.
+# undoing that restores the later one. An undo of one user keeps link counts right. An undo of
+# one directory loses no file outside it, and neither does the undo of that undo.
 #
 # SEED and ROUNDS choose the run. With an odd seed, all keys are kept and undone by an administrator.
 use strict;
@@ -21,12 +22,15 @@ my $cluster = start_cluster();
 my $folder = tempdir(CLEANUP => 1);
 cairn(qw(user add root --admin --save), "$folder/root");
 $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
-cairn(qw(user add), $_, qw(--read p/ --write p/ --save), "$folder/$_") for qw(ann bob);
+cairn(qw(user add), $_, qw(--read p/ --write p/ --read q/ --write q/ --save), "$folder/$_") for qw(ann bob);
 my ($prefix, @undoer) = $seed % 2 ? ('') : ('p/', qw(--user ann));
 cairn(qw(history keep), $prefix, qw(--for 1h));
-my @mounts = map {
-    Cairn::Mount->new(source => $cluster->endpoints . '/p', options => "timeout=30s,credentials=$folder/$_")
-} qw(ann bob);
+
+sub mount_both {
+    my $source = $cluster->endpoints . "/$_[0]";
+    return map { Cairn::Mount->new(source => $source, options => "timeout=30s,credentials=$folder/$_") } qw(ann bob);
+}
+my @mounts = mount_both('p');
 
 sub pick { return $_[ rand @_ ]; }
 sub directory { return pick('d', 'e', 'd/d', 'e/d'); }
@@ -99,6 +103,48 @@ for my $round (1 .. $ENV{ROUNDS} // 4) {
     is($miscounted, '', "after undoing one user, link counts are right");
     is(shared_lists(), '', 'no files share their extended attributes');
     unlike($tree, qr/error: /, 'and all files are readable');
+}
+system('rm', '-rf', glob $mounts[0]->path('*'));
+is($_->unmount, 0, 'unmounted') for @mounts;
+
+# Returns the mode, attribute and contents of each file by its path, and whether it has hard links.
+sub files {
+    my ($root, %files, %is_linked) = $mounts[1]->root;
+    find({ no_chdir => 1, wanted => sub {
+        my ($mode, $links) = (lstat)[ 2, 3 ];
+        return if -d _;
+        my $path = substr $_, 1 + length $root;
+        $files{$path} = join ' ', $mode, -l _ ? readlink : (xattr($_, 'user.a') // '-', read_bytes($_));
+        $is_linked{$path} = $links > 1;
+    } }, $root);
+    return (\%files, \%is_linked);
+}
+
+sub inside { my ($files) = @_; return { map { $_ => $files->{$_} } grep { m{^d/} } keys %$files }; }
+
+# With an even seed, only the undone directory has history.
+@mounts = mount_both('q');
+cairn(qw(history keep q/d/ --for 1h));
+for my $round (1 .. 2 * ($ENV{ROUNDS} // 4)) {
+    mkdir $mounts[0]->path($_) for qw(d e d/d);
+    operate() for 1 .. 30;
+    my ($before) = files();
+    cairn(qw(snapshot create), "u$round", 'q/d/');
+    operate() for 1 .. 50;
+    my ($after, $is_linked) = files();
+    my @undone = undo(qw(q/d/ --overwrite-conflicts --to), "u$round");
+    my ($now) = files();
+    is_deeply(inside($now), inside($before), "round $round: one directory is restored");
+
+    # A hard link that was not renamed is the same file as its name in the directory.
+    my %restored = map { $_ => 1 } values %{ inside($now) };
+    my @lost = grep { !m{^d/} && !($now->{$_} && ($is_linked->{$_} || $now->{$_} eq $after->{$_})) && !$restored{ $after->{$_} } }
+        sort keys %$after;
+    is("@lost", '', 'each file outside it stays, or is restored inside');
+    undo($_, '--overwrite-conflicts') for @undone;
+    ($now) = files();
+    is_deeply({ map { $_ => $now->{$_} } keys %$after }, $after, 'the undo of that brings back every file');
+    cairn(qw(snapshot remove), "u$round");
 }
 system('rm', '-rf', glob $mounts[0]->path('*'));
 is(cairn(qw(ls -R .cairn-links/)), '', 'no linked inode outlives its links');

@@ -1776,8 +1776,11 @@ void cairn_diff_close(struct cairn_diff *diff);
 /* --- Undo
  *
  * An undo is an ordinary transaction that writes old records as new versions, so it can itself be
- * undone. Each write is conditional on the version that the undo has read. It reverses a rename at
- * both keys, even if one lies outside the prefix. It never restores a lock.
+ * undone. Each write is conditional on the version that the undo has read. It never restores a lock.
+ *
+ * The other key of a rename is *outside* if it is not among the keys to undo or, with `commit`, has
+ * no history. The undo creates an absent outside key again. It deletes or overwrites one only if it
+ * restores the same value and attributes inside; otherwise the key is *kept* as it is.
  *
  * With `commit` or `by`, a key is a *conflict* if another change follows the first change that is
  * to be undone. A later change of a rename's key outside the prefix is always a conflict. */
@@ -1811,7 +1814,8 @@ struct cairn_undo_item {
     size_t key_size;
     enum cairn_log_kind action; /* what the undo does to it: CREATE, UPDATE, ATTRIBUTES or DELETE */
     bool is_conflict;
-    bool is_purged; /* its old value was purged; CAIRN_CONFLICT_SKIP treats that as a conflict */
+    bool is_purged;  /* its old value was purged; CAIRN_CONFLICT_SKIP treats that as a conflict */
+    bool is_outside; /* it is the outside key of a rename */
     /* Of a conflict: the latest change by others. The strings are never NULL. */
     struct cairn_commit commit;
     const char *user, *claim;
@@ -1823,6 +1827,8 @@ struct cairn_undo_report {
     const struct cairn_commit *commits;  /* the transactions that the undo has committed */
     size_t commit_count;
     uint32_t restarts;                   /* how often it started again, because keys had changed */
+    const struct cairn_undo_item *kept;  /* the kept outside keys, in key order; `action` is 0 */
+    size_t kept_count;
 };
 
 /* Blocking. Stores a report in *out, or NULL if it failed before it had one; free it with free(3).

@@ -5,6 +5,7 @@
  *   undo_log.c             read the log: which records changed, and who changed them afterwards
  *   undo_read.c            read their old and current metadata, and compare their values
  *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
+ *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
  *   undo_copy.c            copy old large values to temporary keys
  *   undo_commit.c          stream the writes into a load, and commit it
  *
@@ -18,6 +19,7 @@
  *     written together or not at all.
  * U4  A record that is already as it was is not written, so an undo can be repeated.
  * U5  Nothing old goes into an internal record whose number may have been reused (undo_reuse.c).
+ * U6  An outside key is deleted or overwritten only if its value is restored inside.
  *
  * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
 #include <stdlib.h>

@@ -21,6 +21,7 @@ enum {
     TOTAL_BYTES_MAX = 316 << 20,
 };
 enum { OPEN, ASK, ADD };
+enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_KINDS }; /* of one record, in this order */
 
 static bool is_copied(const struct undo_record *record)
 {
@@ -36,12 +37,15 @@ static bool needs_value(const struct undo_record *record)
  * must know that rename: the outside key may have none, and an undo of this undo must find it. */
 static const struct undo_record *find_destination(const struct undo_record *record)
 {
-    const struct undo_record *to = record->returns_to;
-    return to && record->write == UNDO_DELETE && to->write == UNDO_PUT &&
-                   (record->is_outside || to->is_outside) && !key_is_directory(record->key) &&
-                   !key_is_directory(to->key)
-               ? to
-               : NULL;
+    const struct undo_record *to = record->origin;
+    if (!to || to == record || to->write != UNDO_PUT || record->write == UNDO_NOTHING ||
+        record->is_outside == to->is_outside || key_is_directory(record->key) ||
+        key_is_directory(to->key)) {
+        return NULL;
+    }
+    bool is_exchange =
+        to->origin == record && record->write == UNDO_PUT && record->has_current && to->has_current;
+    return record->write == UNDO_DELETE || is_exchange ? to : NULL;
 }
 
 /* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
@@ -232,13 +236,21 @@ static int add_record(struct undo *undo, const struct undo_record *record,
     }
     struct cairn_request write = write_of(record, source);
     const struct undo_record *to = find_destination(record);
-    int status = undo->is_half_added ? 0 : add(undo, &write);
-    if (status != 0 || !(record->copy || to)) {
-        return status;
+    for (; undo->items_added < ITEM_KINDS; undo->items_added++) {
+        int status = 0;
+        if (undo->items_added == ITEM_WRITE) {
+            status = add(undo, &write);
+        } else if (undo->items_added == ITEM_RELEASE && record->copy) {
+            status = add_release(undo, record->copy, &write);
+        } else if (undo->items_added == ITEM_MOVE && to) {
+            status = add_move(undo, record, to);
+        }
+        if (status != 0) {
+            return status;
+        }
     }
-    status = to ? add_move(undo, record, to) : add_release(undo, record->copy, &write);
-    undo->is_half_added = status == UNDO_WAITS;
-    return status;
+    undo->items_added = 0;
+    return 0;
 }
 
 static int check_value(struct undo *undo, const struct undo_record *record,
@@ -364,7 +376,8 @@ static int open_part(struct undo *undo)
     undo->commit_capacity = capacity;
     undo->at = undo->part_begin;
     bool is_one_frame = choose_part(undo);
-    undo->awaits_load = undo->is_half_added = false;
+    undo->awaits_load = false;
+    undo->items_added = 0;
     undo->stage = ASK;
     int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
     if (status != 0) {

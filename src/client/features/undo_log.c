@@ -31,6 +31,7 @@ static void note_selected(const struct undo *undo, struct undo_record *record,
         record->is_selected = true;
         record->is_purged = entry->is_purged;
         record->is_created = entry->kind == CAIRN_LOG_CREATE;
+        record->created_time = record->is_created ? entry->commit.time : 0;
         record->is_outside = false;
     }
     record->is_deleted = entry->kind == CAIRN_LOG_DELETE;
@@ -82,6 +83,36 @@ static bool is_saved_from(const struct cairn_log_entry *entry, struct span other
            span_equal(directory_of(span_of(entry->key, entry->key_size)), directory_of(other_key));
 }
 
+/* Returns the origin of the file that the key had before the commit at `time`. */
+static struct undo_record *origin_before(struct undo_record *record, uint64_t time)
+{
+    struct undo_record *origin =
+        record->origin_time == time ? record->earlier_origin : record->origin;
+    return origin ? origin : record;
+}
+
+static void set_origin(struct undo_record *record, struct undo_record *origin, uint64_t time)
+{
+    if (record->origin_time != time) {
+        record->earlier_origin = record->origin;
+        record->origin_time = time;
+    }
+    record->origin = origin;
+}
+
+/* The entry of an exchange shows only the arrival, so an outside key may have got a file in return.
+ * If it has not, it is absent or its value differs. */
+static void follow_file(struct undo_record *record, struct undo_record *other, bool has_arrived,
+                        uint64_t time)
+{
+    if (has_arrived) {
+        set_origin(record, origin_before(other, time), time);
+    }
+    if (other->is_outside && (!has_arrived || other->origin_time != time)) {
+        set_origin(other, origin_before(record, time), time);
+    }
+}
+
 /* Groups the two keys of a rename. Until the other key has an entry of its own, it is outside. */
 static int note_rename(struct undo *undo, struct undo_record *record,
                        const struct cairn_log_entry *entry)
@@ -112,9 +143,8 @@ static int note_rename(struct undo *undo, struct undo_record *record,
         other->is_deleted = has_arrived;
         other->own_until = entry->commit.time;
         other->own_us = entry->time_us;
-        other->returns_to = has_arrived ? NULL : record;
-        record->returns_to = has_arrived ? other : record->returns_to;
     }
+    follow_file(record, other, has_arrived, entry->commit.time);
     return 0;
 }
 
@@ -158,6 +188,9 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return 0; /* link counts are computed, not restored */
     }
     note_selected(undo, record, entry);
+    if (record->is_deleted) {
+        set_origin(record, NULL, entry->commit.time);
+    }
     return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
 }
 
@@ -205,7 +238,7 @@ int undo_read_log(struct undo *undo)
         core_set_error(undo->core, ERR_NOT_FOUND, "the transaction is not in the history");
         return ERR_NOT_FOUND;
     }
-    return status;
+    return status ? status : undo_trace_markers(undo);
 }
 
 /* --- The logs of single records */

@@ -98,6 +98,7 @@ int undo_judge(struct undo *undo)
     for (size_t i = 0; i < plan->count; i++) {
         plan->records[i]->write = choose_write(plan->records[i]);
     }
+    undo_keep_outside(undo);
     undo_avoid_reused(undo);
     for (size_t i = 0; i < plan->count; i++) {
         judge_record(undo, plan->records[i]);
@@ -116,7 +117,11 @@ int undo_judge(struct undo *undo)
         if (!root->blocker || !root->is_wanted) {
             continue;
         }
-        record->is_conflict = record->write != UNDO_NOTHING || record->has_conflict;
+        if (undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
+            record->is_kept = false; /* its whole group stays */
+        }
+        record->is_conflict =
+            record->write != UNDO_NOTHING || (record->has_conflict && !record->is_kept);
         record->other = record->has_conflict ? record->other : root->blocker->other;
         if (undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
             record->write = UNDO_NOTHING;
@@ -186,6 +191,19 @@ static int find_survivor(struct undo *undo, const struct undo_record *marker)
     return status < 0 ? status : 0;
 }
 
+/* A directory that an earlier undo has moved in returns to its outside key, even if it is empty. */
+static void restore_traced_markers(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *marker = undo->plan.records[i];
+        if (undo_is_traced(marker) && marker->moved_to->write == UNDO_DELETE && marker->has_old &&
+            !marker->has_current) {
+            marker->write = UNDO_PUT;
+            occupy_ancestors(undo, marker->key, true);
+        }
+    }
+}
+
 int undo_keep_markers(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
@@ -208,6 +226,7 @@ int undo_keep_markers(struct undo *undo)
         }
         marker->write = marker->has_keys ? UNDO_NOTHING : UNDO_DELETE;
     }
+    restore_traced_markers(undo);
     return 0;
 }
 
@@ -370,6 +389,9 @@ static void report_through(struct undo_record *record)
     struct undo_record *target = final_target(record);
     for (; target; target = final_target(target)) {
         target->is_reported = true;
+        if (record->is_kept) {
+            continue;
+        }
         if (target->is_conflict && !record->is_conflict) {
             record->is_conflict = true;
             record->other = target->other;

@@ -47,9 +47,13 @@ struct undo_record {
     uint64_t own_us;       /* for an outside key: the date of that change */
     bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
     uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
-    struct undo_record *moved_to;   /* for an outside key: where its first rename took the file */
-    struct undo_record *returns_to; /* where its file was before a rename across the boundary */
-    struct undo_change other;       /* the latest change by others */
+    struct undo_record *moved_to; /* for an outside key: where its first rename took the file */
+    uint64_t created_time;        /* the commit time at which is_created applies, or 0 */
+    struct undo_change other;     /* the latest change by others */
+    /* Where its present file was before the selected renames; NULL: at this key. A transaction can
+     * rename several files, so the value from before the commit at origin_time is kept too. */
+    struct undo_record *origin, *earlier_origin;
+    uint64_t origin_time;
 
     /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
     struct span source;
@@ -57,6 +61,7 @@ struct undo_record {
     uint64_t needed_time; /* when the record that needs this one had its restored state */
     bool is_as_needed;    /* `time` is that time, not the one before its selected changes */
     bool is_read;
+    bool lacks_history;     /* of an outside key: its own past cannot be read */
     bool is_target;         /* the old or current state of some record refers to it */
     bool is_hidden;         /* the user may not read it */
     bool is_current_target; /* the current state of some record refers to it */
@@ -77,6 +82,10 @@ struct undo_record {
 
     /* The plan. */
     bool is_same_value;
+    bool has_origin_value; /* of an outside key: it now has the old value of its inside origin */
+    bool is_returned_to;   /* the file of an outside key returns to it */
+    bool is_traceable;     /* of an outside marker: an undo of this undo can infer its rename */
+    bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
     bool is_lock;
     bool is_conflict;            /* it is reported as one */
     struct undo_record *blocker; /* of a group's root: the member with the latest conflict */
@@ -164,7 +173,7 @@ struct undo {
     bool is_split;
     bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;
-    bool is_half_added; /* the current record's write is added, but not the item that follows it */
+    int items_added; /* of the current record, while the load waits before its next one */
     uint64_t done_bytes, total_bytes;
 
     struct cairn_commit *commits;
@@ -214,6 +223,8 @@ int undo_add(struct undo *undo, struct span key, struct undo_record **out);
 char *undo_dup(struct arena *arena, struct span bytes);
 struct undo_record *undo_root(struct undo_record *record);
 void undo_join(struct undo_record *a, struct undo_record *b);
+/* Returns the key of the directory that contains the key or marker. It is empty at the top. */
+struct span undo_parent(struct span key);
 void undo_sort_by_key(struct undo_plan *plan);
 bool undo_is_marker(const struct undo_record *record);
 /* Returns the attributes of the put that restores the record. */
@@ -235,6 +246,12 @@ static inline bool undo_is_gone(const struct undo_record *record)
 static inline bool undo_is_restorable(const struct undo_record *record)
 {
     return record->is_selected || record->is_needed;
+}
+
+/* Whether it is an outside marker whose rename was inferred (undo_trace_markers). */
+static inline bool undo_is_traced(const struct undo_record *record)
+{
+    return record->moved_to && !record->is_selected;
 }
 
 /* Returns the time of the record's `old`. A record that only refers to a changed one is read for
@@ -287,6 +304,19 @@ void undo_suspect_reuse(struct undo *undo);
 /* Detaches the records that may be reused and that the plan's writes would change or refer to, and
  * adds the writes that move their files to new numbers. */
 void undo_avoid_reused(struct undo *undo);
+/* Whether the chosen writes change an attribute list, or an inode or its list. */
+bool undo_would_change(const struct undo_record *internal);
+/* Leaves such a record as it is. The keys that need its old state get a copy. */
+void undo_spare(struct undo_record *internal);
+
+/* --- undo_outside.c */
+
+/* Cancels the writes that would lose the present state of an outside key. The plan is in key
+ * order. */
+void undo_keep_outside(struct undo *undo);
+/* Adds the outside markers from which an earlier undo has moved directories. Returns 0 or an error
+ * of undo_add. */
+int undo_trace_markers(struct undo *undo);
 
 /* --- undo_report.c */
 

@@ -11,17 +11,19 @@
 #include "client/features/undo_private.h"
 
 enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
+enum { OWN_VALUES, ORIGIN_VALUES };
 enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
 
 bool undo_is_as_left(const struct undo_record *record)
 {
-    if (record->is_deleted || !record->has_current) {
-        return record->is_deleted && !record->has_current;
+    if (!record->has_current) {
+        return record->is_deleted;
     }
     if (!record->is_outside) {
-        return (record->current.version & ~NAME_VERSION) == record->own_version;
+        return !record->is_deleted &&
+               (record->current.version & ~NAME_VERSION) == record->own_version;
     }
-    /* All keys of a transaction have its time. */
+    /* All keys of a transaction have its time. After an exchange, the key is not deleted. */
     return record->current.time_us == record->own_us ||
            record->current.time_us == hlc_to_us(record->own_until);
 }
@@ -132,7 +134,8 @@ static int expand(struct undo *undo, struct undo_record *record)
     if (status == 0 && record->old_target && undo_is_restorable(record)) {
         need_target(undo, record);
     }
-    bool is_created = record->role == UNDO_KEY && record->is_selected && !record->has_current;
+    bool is_created = record->role == UNDO_KEY && !record->has_current &&
+                      (record->is_selected || undo_is_traced(record));
     return status == 0 && is_created ? need_markers(undo, record) : status;
 }
 
@@ -193,6 +196,7 @@ static int take_old(struct undo *undo, struct undo_record *record,
         result->status == 0 && !has_expired(undo, &result->meta) && !record->is_hidden;
     record->old = record->has_old ? result->meta : (struct cairn_meta){ 0 };
     if (is_unknown && is_optional) {
+        record->lacks_history = true;
         record->is_read = record->is_hidden || !read_elsewhere(record);
         return 0;
     }
@@ -234,8 +238,8 @@ static int take_batch(struct undo *undo)
     return status;
 }
 
-/* Reads both sides of every record in the batch. */
-static int ask_batch(struct undo *undo, enum cairn_verb verb)
+/* Reads the current state of every record in the batch, and its old state or that of its origin. */
+static int ask_batch(struct undo *undo, enum cairn_verb verb, bool of_origins)
 {
     struct {
         struct cairn_request requests[2 * UNDO_BATCH_RECORDS];
@@ -246,10 +250,11 @@ static int ask_batch(struct undo *undo, enum cairn_verb verb)
     }
     for (size_t i = 0; i < undo->batch_count; i++) {
         const struct undo_record *record = undo->batch[i];
+        const struct undo_record *old = of_origins ? record->origin : record;
         room->requests[2 * i] = undo_get(undo, record->role == UNDO_COUNT ? CAIRN_GET : verb,
                                          record->key, 0, &room->snapshots[2 * i]);
-        room->requests[2 * i + 1] = undo_get(
-            undo, verb, record->source, undo_old_time(undo, record), &room->snapshots[2 * i + 1]);
+        room->requests[2 * i + 1] = undo_get(undo, verb, old->source, undo_old_time(undo, old),
+                                             &room->snapshots[2 * i + 1]);
     }
     int status = undo_ask(undo, room->requests, 2 * undo->batch_count);
     mem_free(room);
@@ -268,7 +273,7 @@ static int read_role(struct undo *undo)
             undo->batch[undo->batch_count++] = record;
         }
     }
-    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET_META) : 0;
+    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET_META, false) : 0;
 }
 
 static enum undo_role find_unread_role(const struct undo *undo)
@@ -354,37 +359,52 @@ static bool needs_values(struct undo_record *record)
     return (may_be_same && !record->is_same_value) || may_be_lock(&record->current);
 }
 
-static int compare_values(struct undo *undo, struct undo_record *record,
-                          const struct cairn_result *current, const struct cairn_result *old)
+/* Returns whether the values must be read to tell if an outside key has the old one of its origin. */
+static bool needs_origin_value(struct undo_record *record)
 {
+    const struct undo_record *origin = record->origin;
+    bool may_be_same = record->is_outside && record->has_current && origin && !origin->is_outside &&
+                       origin->has_old && origin->old.size == record->current.size &&
+                       undo_is_link(&origin->old) == undo_is_link(&record->current);
+    record->has_origin_value = may_be_same && record->current.size == 0;
+    return may_be_same && !record->has_origin_value;
+}
+
+/* Compares the current value of `record` with the old one of `past`. */
+static int compare_values(struct undo *undo, struct undo_record *record,
+                          const struct undo_record *past, const struct cairn_result *results,
+                          bool *is_same)
+{
+    const struct cairn_result *current = &results[0], *old = &results[1];
     if (!err_is_answer(current->status)) {
         return undo_fail(undo, current->status, record->key);
     }
     /* A purged value counts as different. The undo fails only if it has to write it. */
-    if (record->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
-        return undo_fail(undo, old->status, record->source);
+    if (past->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
+        return undo_fail(undo, old->status, past->source);
     }
     record->is_lock = current->status == 0 && may_be_lock(&record->current) &&
                       lock_is_value(current->value, current->value_size);
-    if (current->status != 0 || old->status != 0 || record->old.size != record->current.size ||
-        !record->has_old) {
+    if (current->status != 0 || old->status != 0 || past->old.size != record->current.size ||
+        !past->has_old) {
         return 0;
     }
-    record->is_same_value = old->meta.attributes.form == current->meta.attributes.form &&
-                            span_equal(span_of(old->value, old->value_size),
-                                       span_of(current->value, current->value_size));
+    *is_same = old->meta.attributes.form == current->meta.attributes.form &&
+               span_equal(span_of(old->value, old->value_size),
+                          span_of(current->value, current->value_size));
     bool has_chunks =
         old->meta.attributes.form == CAIRN_LARGE || current->meta.attributes.form == CAIRN_LARGE;
-    return !record->is_same_value && has_chunks
-               ? undo_compare_large(undo, old, current, &record->is_same_value)
-               : 0;
+    return !*is_same && has_chunks ? undo_compare_large(undo, old, current, is_same) : 0;
 }
 
-int undo_compare(struct undo *undo)
+static int compare_stage(struct undo *undo)
 {
+    bool of_origins = undo->stage == ORIGIN_VALUES;
     for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
-        const struct cairn_result *results = &undo->results[2 * undo->batch_at];
-        int status = compare_values(undo, undo->batch[undo->batch_at], &results[0], &results[1]);
+        struct undo_record *record = undo->batch[undo->batch_at];
+        int status = compare_values(
+            undo, record, of_origins ? record->origin : record, &undo->results[2 * undo->batch_at],
+            of_origins ? &record->has_origin_value : &record->is_same_value);
         if (status != 0) {
             return status;
         }
@@ -395,10 +415,21 @@ int undo_compare(struct undo *undo)
            bytes < UNDO_BATCH_BYTES;
          undo->at++) {
         struct undo_record *record = undo->plan.records[undo->at];
-        if (needs_values(record)) {
+        if (of_origins ? needs_origin_value(record) : needs_values(record)) {
             undo->batch[undo->batch_count++] = record;
-            bytes += record->old.size + record->current.size;
+            bytes += (of_origins ? record->origin : record)->old.size + record->current.size;
         }
     }
-    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET) : 0;
+    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET, of_origins) : 0;
+}
+
+int undo_compare(struct undo *undo)
+{
+    int status = compare_stage(undo);
+    if (status != 0 || undo->stage == ORIGIN_VALUES) {
+        return status;
+    }
+    undo->stage = ORIGIN_VALUES;
+    undo->at = 0;
+    return compare_stage(undo);
 }

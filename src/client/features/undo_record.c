@@ -100,6 +100,15 @@ void undo_join(struct undo_record *a, struct undo_record *b)
     undo_root(a)->group = undo_root(b);
 }
 
+struct span undo_parent(struct span key)
+{
+    key.size -= key.size > 0;
+    while (key.size > 0 && key.data[key.size - 1] != '/') {
+        key.size--;
+    }
+    return key;
+}
+
 static int compare_keys(const void *a, const void *b)
 {
     return span_compare((*(struct undo_record *const *)a)->key,

@@ -6,8 +6,9 @@
 /* An internal record appears only if no key stands for it. */
 static bool is_listed(const struct undo_record *record)
 {
-    return record->action != 0 &&
-           (record->role == UNDO_KEY || (record->role != UNDO_COUNT && !record->is_reported));
+    return record->is_kept ||
+           (record->action != 0 &&
+            (record->role == UNDO_KEY || (record->role != UNDO_COUNT && !record->is_reported)));
 }
 
 static struct cairn_undo_item item_of(const struct undo_record *record)
@@ -17,6 +18,7 @@ static struct cairn_undo_item item_of(const struct undo_record *record)
                                     .action = record->action,
                                     .is_conflict = record->is_conflict,
                                     .is_purged = record->is_conflict && record->is_purged,
+                                    .is_outside = record->is_outside || undo_is_traced(record),
                                     .user = "",
                                     .claim = "" };
     if (record->is_conflict) {
@@ -36,7 +38,7 @@ int undo_keep_committed(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
-        if (!is_listed(record) || !undo_root(record)->is_committed) {
+        if (!is_listed(record) || record->is_kept || !undo_root(record)->is_committed) {
             continue;
         }
         struct cairn_undo_item item = item_of(record);
@@ -54,9 +56,12 @@ int undo_keep_committed(struct undo *undo)
     return 0;
 }
 
-static int compare_items(const void *a, const void *b)
+/* Orders the kept keys last. */
+static int compare_items(const void *left, const void *right)
 {
-    return span_compare(key_of(a), key_of(b));
+    const struct cairn_undo_item *a = left, *b = right;
+    int order = (a->action == 0) - (b->action == 0);
+    return order ? order : span_compare(key_of(a), key_of(b));
 }
 
 /* Returns the number of items. Stores them unless `out` is NULL, and adds up their strings. */
@@ -103,7 +108,6 @@ struct cairn_undo_report *undo_report(struct undo *undo)
     char *text = (void *)(commits + undo->commit_count);
     *report = (struct cairn_undo_report){
         .items = items,
-        .item_count = count,
         .commits = commits,
         .commit_count = undo->commit_count,
         .restarts = undo->attempts,
@@ -115,7 +119,10 @@ struct cairn_undo_report *undo_report(struct undo *undo)
         items[i].user = place(&text, span_of_string(items[i].user));
         items[i].claim = place(&text, span_of_string(items[i].claim));
         report->conflict_count += items[i].is_conflict;
+        report->item_count += items[i].action != 0;
     }
+    report->kept = items + report->item_count;
+    report->kept_count = count - report->item_count;
     for (size_t i = 0; i < undo->commit_count; i++) {
         commits[i] = undo->commits[i];
     }

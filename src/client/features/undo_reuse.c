@@ -62,14 +62,20 @@ void undo_suspect_reuse(struct undo *undo)
     }
 }
 
+/* Such a list has no write yet. It gets one if a file refers to it (plan_xattrs). */
+static bool is_refilled(const struct undo_record *record)
+{
+    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
+           undo_is_gone(record) && record->old.size > 0;
+}
+
 /* Emptying the list of a file in the plan discloses nothing. */
 static bool gets_old_state(const struct undo_record *record)
 {
     if (record->write != UNDO_NOTHING) {
         return record->write != UNDO_DELETE || !record->is_current_target;
     }
-    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
-           undo_is_gone(record) && record->old.size > 0;
+    return is_refilled(record);
 }
 
 static void detach(struct undo_record *internal)
@@ -110,32 +116,42 @@ static void avoid_role(struct undo_plan *plan, enum undo_role role)
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *target = record->old_target;
         if (target && target->role == role && target->is_detached &&
-            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock) {
+            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock &&
+            !record->is_outside) {
             rewrite(record);
         }
     }
 }
 
-static bool is_written(const struct undo_record *record)
+static bool is_changed(const struct undo_record *record)
 {
-    return record && record->write != UNDO_NOTHING;
+    return record && (record->write != UNDO_NOTHING || is_refilled(record));
+}
+
+bool undo_would_change(const struct undo_record *internal)
+{
+    return is_changed(internal) || is_changed(internal->old_target) ||
+           is_changed(internal->current_target);
+}
+
+void undo_spare(struct undo_record *internal)
+{
+    struct undo_record *lists[] = { internal->old_target, internal->current_target };
+    detach(internal);
+    for (size_t i = 0; i < 2; i++) {
+        if (lists[i]) {
+            lists[i]->is_detached = true;
+        }
+    }
 }
 
 /* An inode whose present links all lie outside the plan is no longer a file of the undone keys. If
  * it has changed, it stays as it is, and the links that return get a copy of its old state. */
 static void spare_outside_inode(const struct undo *undo, struct undo_record *inode)
 {
-    struct undo_record *lists[] = { inode->old_target, inode->current_target };
-    if (inode->role != UNDO_INODE || !inode->has_current || inode->is_current_target ||
-        undo_is_in_scope(undo, inode->key) ||
-        !(is_written(inode) || is_written(lists[0]) || is_written(lists[1]))) {
-        return;
-    }
-    detach(inode);
-    for (size_t i = 0; i < 2; i++) {
-        if (lists[i]) {
-            lists[i]->is_detached = true;
-        }
+    if (inode->role == UNDO_INODE && inode->has_current && !inode->is_current_target &&
+        !undo_is_in_scope(undo, inode->key) && undo_would_change(inode)) {
+        undo_spare(inode);
     }
 }
 

@@ -61,22 +61,6 @@ static bool is_undoable(struct ctl *ctl, const struct cairn_undo_options *option
     return options->to == 0 || past_is_kept(ctl, span_of_string(ctl->argv[0]));
 }
 
-/* An overwritten conflict can be the outside key of a rename, which no rule may keep. */
-static void warn_of_lost_conflicts(struct ctl *ctl, const struct cairn_undo_options *options,
-                                   const struct cairn_undo_report *report)
-{
-    for (size_t i = 0; i < report->item_count; i++) {
-        const struct cairn_undo_item *item = &report->items[i];
-        struct span key = span_of(item->key, item->key_size);
-        if (item->is_conflict && item->commit.time == 0 && !internal_key_is_inside(key) &&
-            !past_is_kept(ctl, key)) {
-            fputs("no rule keeps ", stdout);
-            ctl_print_escaped(item->key, item->key_size);
-            printf(", so its changes %s lost for good\n", options->is_dry_run ? "would be" : "are");
-        }
-    }
-}
-
 static void print_json(const struct ctl *ctl, const struct cairn_undo_options *options,
                        const struct cairn_undo_report *report)
 {
@@ -85,18 +69,28 @@ static void print_json(const struct ctl *ctl, const struct cairn_undo_options *o
         const struct cairn_undo_item *item = &report->items[i];
         json_t *object = json_pack("{s:s}", "action", cairn_log_kind_name(item->action));
         ctl_json_bytes(object, "key", item->key, item->key_size);
+        if (item->is_outside) {
+            json_object_set_new(object, "outside", json_true());
+        }
         if (item->is_conflict) {
             past_json_change(object, item->commit, item->user, item->claim);
         }
         json_array_append_new(item->is_conflict ? conflicts : changes, object);
+    }
+    json_t *kept = json_array();
+    for (size_t i = 0; i < report->kept_count; i++) {
+        json_t *object = json_object();
+        ctl_json_bytes(object, "key", report->kept[i].key, report->kept[i].key_size);
+        json_array_append_new(kept, object);
     }
     for (size_t i = 0; i < report->commit_count; i++) {
         char id[CAIRN_COMMIT_ID_BYTES];
         cairn_commit_format(report->commits[i], id);
         json_array_append_new(commits, json_string(id));
     }
-    ctl_print_json(json_pack("{s:b,s:o,s:o,s:o}", "dry_run", options->is_dry_run, "transactions",
-                             commits, "changes", changes, "conflicts", conflicts),
+    ctl_print_json(json_pack("{s:b,s:o,s:o,s:o,s:o}", "dry_run", options->is_dry_run,
+                             "transactions", commits, "changes", changes, "conflicts", conflicts,
+                             "kept", kept),
                    ctl->output == CTL_JSON);
 }
 
@@ -142,11 +136,25 @@ static void print_changes(const struct cairn_undo_report *report, char *const *f
         if (!item->is_conflict && count++ < most) {
             printf("%-10s  ", cairn_log_kind_name(item->action));
             print_key(report, files, i);
-            putchar('\n');
+            puts(!item->is_outside                  ? ""
+                 : item->action == CAIRN_LOG_CREATE ? "  (outside; moved back there)"
+                                                    : "  (outside; its file is moved back inside)");
         }
     }
     if (count > most) {
         printf("... and %zu more\n", count - most);
+    }
+}
+
+static void print_kept(const struct cairn_undo_report *report, size_t most)
+{
+    for (size_t i = 0; i < report->kept_count && i < most; i++) {
+        printf("%-10s  ", "keep");
+        ctl_print_escaped(report->kept[i].key, report->kept[i].key_size);
+        puts("  (outside; moving it back would lose its present state)");
+    }
+    if (report->kept_count > most) {
+        printf("... and %zu more to keep\n", report->kept_count - most);
     }
 }
 
@@ -182,7 +190,9 @@ static void print_result(struct ctl *ctl, const struct cairn_undo_options *optio
 {
     bool skips = options->on_conflict == CAIRN_CONFLICT_SKIP;
     size_t count = report->item_count - (skips ? report->conflict_count : 0);
-    print_changes(report, files, options->is_dry_run ? SIZE_MAX : CHANGES_SHOWN);
+    size_t most = options->is_dry_run ? SIZE_MAX : CHANGES_SHOWN;
+    print_changes(report, files, most);
+    print_kept(report, most);
     print_conflicts(report, files);
     if (report->item_count == 0) {
         print_nothing(ctl, options);
@@ -195,9 +205,6 @@ static void print_result(struct ctl *ctl, const struct cairn_undo_options *optio
                past_plural(report->conflict_count));
     }
     putchar('\n');
-    if (options->on_conflict == CAIRN_CONFLICT_OVERWRITE) {
-        warn_of_lost_conflicts(ctl, options, report);
-    }
     if (count > 0 && !is_undoable(ctl, options)) {
         puts(options->is_dry_run
                  ? "no rule keeps these keys, so create a snapshot first if you may "
@@ -220,6 +227,7 @@ static void print_text(struct ctl *ctl, int status, const struct cairn_undo_opti
     } else {
         if (options->is_dry_run) {
             print_changes(report, files, SIZE_MAX);
+            print_kept(report, SIZE_MAX);
         }
         print_conflicts(report, files);
         print_commits(report);
