@@ -11,7 +11,17 @@ static Cairn__V1__UndoStep *step_of(struct api_call *call, const struct cairn_un
     cairn__v1__undo_step__init(step);
     step->kind = (char *)cairn_log_kind_name(item->action);
     step->key = (ProtobufCBinaryData){ item->key_size, (uint8_t *)item->key };
+    step->outside = item->is_outside;
     return step;
+}
+
+static Cairn__V1__UndoKept *kept_of(struct api_call *call, const struct cairn_undo_item *item)
+{
+    Cairn__V1__UndoKept *kept = api_alloc(call, 1, sizeof *kept);
+
+    cairn__v1__undo_kept__init(kept);
+    kept->key = (ProtobufCBinaryData){ item->key_size, (uint8_t *)item->key };
+    return kept;
 }
 
 static Cairn__V1__UndoConflict *conflict_of(struct api_call *call,
@@ -46,6 +56,12 @@ static void answer(struct api_call *call, bool is_blocked, const struct cairn_un
         if (is_written && response.step_count++ < API_CHANGES_MAX) {
             response.steps[response.n_steps++] = step_of(call, item);
         }
+    }
+    response.kept_count = report->kept_count;
+    response.n_kept = report->kept_count < API_CHANGES_MAX ? report->kept_count : API_CHANGES_MAX;
+    response.kept = api_alloc(call, response.n_kept, sizeof(Cairn__V1__UndoKept *));
+    for (size_t i = 0; i < response.n_kept; i++) {
+        response.kept[i] = kept_of(call, &report->kept[i]);
     }
     response.n_committed = report->commit_count;
     response.committed =
