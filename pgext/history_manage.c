@@ -267,6 +267,26 @@ static void refuse_conflicts(const struct cairn_undo_report *report)
                             "'overwrite'.")));
 }
 
+/* The result has a row only for a key that the undo changes or that conflicts. */
+static void announce_kept(const struct cairn_undo_report *report)
+{
+    StringInfoData keys;
+
+    if (report->kept_count == 0) {
+        return;
+    }
+    initStringInfo(&keys);
+    for (size_t i = 0; i < report->kept_count && i < CONFLICTS_NAMED; i++) {
+        appendStringInfo(&keys, "%s%s", i > 0 ? ", " : "",
+                         key_quote(report->kept[i].key, (int)report->kept[i].key_size));
+    }
+    ereport(NOTICE,
+            (errmsg("the undo keeps %s%s", keys.data,
+                    report->kept_count > CONFLICTS_NAMED ? " and others" : ""),
+             errdetail("A key that was renamed out of the undone keys is moved back only if "
+                       "it still has the value that the undo restores.")));
+}
+
 static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *options,
                       const struct cairn_undo_report *report)
 {
@@ -321,6 +341,7 @@ static Datum undo(FunctionCallInfo fcinfo, struct connection *connection,
     } else if (status != 0) {
         connection_raise(connection, status, NULL);
     }
+    announce_kept(report);
     put_items(fcinfo, options, report);
     return (Datum)0;
 }
