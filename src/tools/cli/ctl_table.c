@@ -583,10 +583,12 @@ const struct ctl_command ctl_commands[] = {
         },
         .details =
             "Restores values, modes, owners, times, links and extended attributes in one "
-            "transaction, which can itself be undone while a rule keeps the keys. A rename is "
-            "reversed at both keys, even if one is outside PREFIX. Locks and expired keys are not "
-            "restored. Of a transaction, only the keys that have history and that you may read are "
-            "undone.\n\n"
+            "transaction, which can itself be undone while a rule keeps the keys. Locks and "
+            "expired keys are not restored. Of a transaction, only the keys that have history and "
+            "that you may read are undone.\n\n"
+            "A file that was moved into PREFIX is moved out again. A file that was moved out is "
+            "moved back only if it is exactly what the undo restores; a new or changed one stays "
+            "where it is. The output marks these keys as outside.\n\n"
             "With TRANSACTION or --by, a key that others have changed since is a conflict. The "
             "command then changes nothing, names the conflicts and exits with 4. With --to alone, "
             "it undoes everyone's changes.\n\n"
