@@ -1,9 +1,12 @@
 #!/usr/bin/perl
-# Shows `cairn backup --at`: a backup from a named snapshot has that state, and can be restored.
+# Shows `cairn backup --at`: a backup from a named snapshot has that state, and can be restored. It
+# does not count as the newest backup. Both commands say that a backup has no history rules.
 use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
+use JSON::PP qw(decode_json);
+use Cairn::Cluster qw(bin run_command);
 use Cairn::Past;
 
 my $cluster = start_cluster();
@@ -25,6 +28,57 @@ my $summary = json(qw(backup --at nightly), $backups);
 is_deeply([ @$summary{qw(number moment keys changed gone)} ], [ 2, $created, 3, 3, 1 ],
     'is followed by an incremental one of the past');
 cairn('verify', $backups);
+
+sub listed { return join ' ', map { $_->{number} } @{ json(qw(restore --list), $_[0]) }; }
+
+# Returns the keys under k/ that a restore with these arguments writes.
+sub restored {
+    cairn(qw(del --prefix k/));
+    cairn(qw(restore --merge), @_, 'k/');
+    return contents('k/');
+}
+
+is(listed($backups), '2 1', 'the list is in the order of the data');
+is(restored($backups), 'k/a=2 k/c=2', 'a restore takes the newest data');
+like((attempt(qw(restore --merge), $backups, 'k/'))[2], qr/\Acairn: restoring backup 1,.*--at 2\)\n\z/, 'and says so');
+
+my $kept = "$backups-kept";
+cairn('backup', $kept);
+cairn(qw(backup --keep 1 --at nightly), $kept);
+is(listed($kept), '2 1', '--keep removes neither the newest data nor the backup that it has just taken');
+cairn(qw(backup --keep 1 --at nightly), $kept);
+is(listed($kept), '3 1', 'but an earlier backup of the past');
+cairn(qw(put k/a 3));
+cairn(qw(del k/c));
+cairn('backup', $kept);
+is(restored($kept), 'k/a=3', 'an incremental backup after one of the past has the present');
+cairn(qw(backup --at nightly), $kept);
+cairn(qw(backup --keep 1 --at nightly), $kept);
+is(listed($kept), '6 4', 'backups are removed before and between those that stay');
+cairn('verify', $kept);
+is(restored(qw(--at 6), $kept), 'k/a=1 k/b=1', 'which still restore the past');
+is(restored($kept), 'k/a=3', 'and the present');
+truncate "$kept/000004.keys", 10 or die "truncate: $!";
+like((attempt(qw(restore --merge), $kept))[2], qr/000004\.keys.*--at chooses an older backup/,
+    'old data does not silently replace a damaged newer backup');
+like((attempt('verify', $kept))[1], qr/take a new backup first/, 'and verify asks for a new one');
+
+SKIP: {
+    my $released = bin('../released/030688dd/build/bin/cairn');
+    skip '030688dd is not built, because the git history is missing', 2 if !-x $released;
+    my @released = ($released, '--endpoints', $cluster->endpoints, qw(--timeout 30s));
+    run_command([ @released, 'backup', @$_, "$backups-0.2" ]) for [], [qw(--at nightly)];
+    is(listed("$backups-0.2"), '2 1', 'a backup of the past by 0.2.0 is recognized');
+    is((run_command([ @released, 'verify', $backups ]))[0], 0, 'and 0.2.0 reads the current format');
+}
+
+is((attempt('backup', "$backups-snapshots"))[2], '', 'a backup without rules gives no warning');
+cairn(qw(snapshot remove), $_) for qw(nightly part);
+cairn('backup', "$backups-plain");
+cairn(qw(history keep k/ --for 1h));
+($exit, my $out, $err) = attempt(qw(-o json backup), "$backups-rules");
+like($err, qr/warning: .* 1 history rule; .*cairn history list/, 'a backup warns that it lacks the rules');
+is(decode_json($out)->{keys}, 1, 'beside its usual output');
 $cluster->destroy;
 
 start_cluster(nodes => 1);
@@ -33,4 +87,9 @@ is(contents('k/'), 'k/a=1 k/b=1', 'its restore has the state of the snapshot');
 ok(cairn(qw(get large)) eq $large, 'with a large value that was deleted since');
 cairn(qw(restore --merge --at 2999-01-01T00:00:00Z), $backups);
 is(cairn(qw(get k/a)), 2, 'a time chooses the latest state, not the last backup');
+for my $kind (qw(rules snapshots)) {
+    like(join(' ', attempt(qw(restore --merge), "$backups-$kind")), qr/\A0 1\n cairn: warning: .*cairn history keep/,
+        "a restore into another cluster warns that the $kind are missing");
+}
+is((attempt(qw(restore --merge), "$backups-plain"))[2], '', 'but not if the cluster had neither');
 done_testing;

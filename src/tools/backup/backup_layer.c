@@ -24,6 +24,8 @@ enum {
     BODY_BYTES_MAX = 64 << 20,
 };
 
+enum { END_COMPLETE = 1, END_PAST = 2, END_NO_HISTORY = 4 };
+
 static const char magic[16] = "cairn backup";
 
 char *layer_keys_path(const char *directory, uint32_t number)
@@ -128,7 +130,8 @@ static int add_end(struct layer_writer *writer, const struct layer_end *end, str
     put_u64(body + 32, end->added);
     put_u64(body + 40, end->gone);
     put_u64(body + 48, end->values_size);
-    put_u32(body + 56, end->is_complete);
+    put_u32(body + 56, (end->is_complete ? END_COMPLETE : 0) | (end->is_past ? END_PAST : 0) |
+                           (end->had_no_history ? END_NO_HISTORY : 0));
     put_u32(body + 60, RECORD_HEAD_BYTES + END_BYTES);
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
@@ -242,7 +245,11 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
                                .added = get_u64(body + 32),
                                .gone = get_u64(body + 40),
                                .values_size = get_u64(body + 48),
-                               .is_complete = get_u32(body + 56) & 1 };
+                               .is_complete = get_u32(body + 56) & END_COMPLETE,
+                               .is_past = get_u32(body + 56) & END_PAST,
+                               .had_no_history = get_u32(body + 56) & END_NO_HISTORY };
+    /* 0.2.0 did not set the flag. A backup of the present takes its snapshot after it has begun. */
+    end->is_past |= end->snapshot_us < reader->head.begun_us;
     return 0;
 }
 

@@ -38,9 +38,10 @@
  * The link count is not stored, because a reader can count the links.
  *
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
- * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4 (1 if this layer
- * completes a backup), and size of the whole record 4. Readers find the record by that last
- * field.
+ * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, and size of the
+ * whole record 4. Readers find the record by that last field. The flags are 1 if the layer completes
+ * a backup, 2 if it was taken with --at, and 4 if the cluster had no history rules and no named
+ * snapshots. Releases before 0.3.0 write and read only the first.
  *
  * To write a layer, ctl_backup.c and backup_retention.c call layer_create, add the records, and
  * call layer_finish. To read one, backup_set.c and backup_verify.c call layer_open and layer_next.
@@ -61,7 +62,7 @@ enum layer_kind {
     LAYER_NAME =
         /* a hard link, laid out as a value; a reader that does not know this kind must stop, or it
          * would restore empty files */
-        4,
+    4,
     LAYER_FENCES = 5, /* no key; see backup_fences.h. Readers of 0.1.0 skip it */
 };
 
@@ -76,6 +77,8 @@ struct layer_end {
     /* Whether the layer completes a backup. If false, the run ended before it had seen all keys.
      * The next run builds on the layer and need not fetch its values again. */
     bool is_complete;
+    bool is_past;        /* it was taken with --at, so its data may be older than earlier layers' */
+    bool had_no_history; /* the cluster is known to have had no rules and no named snapshots */
     uint64_t snapshot_us, keys, bytes, version_max, added, gone, values_size;
 };
 

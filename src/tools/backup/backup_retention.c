@@ -1,6 +1,6 @@
-/* See backup_retention.h. A crash at any point leaves all retained backups intact. The new full
- * layer replaces the incremental one atomically. The older layers are then removed from newest to
- * oldest, so those that remain are usable too. */
+/* See backup_retention.h. A crash at any point leaves all retained backups intact. A new full
+ * layer replaces the incremental one atomically. The other layers are then removed from last to
+ * first, so those that remain are usable too. */
 #include "tools/backup/backup_retention.h"
 
 #include <errno.h>
@@ -79,19 +79,35 @@ static int remove_layer(const struct backup_set *set, const struct backup_layer 
     return code;
 }
 
+/* A layer that completes no backup shares the fate of the backup before it. */
+static void choose_retained(const struct backup_set *set, size_t keep, bool *stays)
+{
+    for (size_t i = set->backup_count - keep; i < set->backup_count; i++) {
+        stays[set->backups[i]] = true;
+    }
+    stays[set->count - 1] = true;
+    for (size_t i = 1; i < set->count; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        stays[i] |= stays[i - 1] && (layer->err.code != 0 || !layer->end.is_complete);
+    }
+}
+
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
 {
-    size_t backups = 0, at = set->count;
-    for (size_t i = set->count; i-- > 0;) {
-        backups += set->layers[i].err.code == 0 && set->layers[i].end.is_complete;
-        at = backups == keep && at == set->count ? i : at;
-    }
-    if (backups < 2 * keep || at == set->count) {
+    if (set->backup_count / 2 < keep) {
         return 0;
     }
-    int code = set->layers[at].head.is_full ? 0 : make_full(set, at, err);
-    for (size_t i = at; i-- > 0 && code == 0;) {
-        code = remove_layer(set, &set->layers[i], err);
+    bool *stays = mem_zalloc(set->count * sizeof *stays);
+    int code = 0;
+    choose_retained(set, keep, stays);
+    /* Later layers come first, because each is read through the earlier ones as `set` knows them. */
+    for (size_t i = set->count; i-- > 1 && code == 0;) {
+        bool loses_base = stays[i] && !stays[i - 1] && !set->layers[i].head.is_full;
+        code = loses_base ? make_full(set, i, err) : 0;
     }
+    for (size_t i = set->count; i-- > 0 && code == 0;) {
+        code = stays[i] ? 0 : remove_layer(set, &set->layers[i], err);
+    }
+    mem_free(stays);
     return code;
 }

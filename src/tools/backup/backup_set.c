@@ -149,6 +149,26 @@ static void add_lost_layer(struct backup_set *set, DIR *listing)
     }
 }
 
+/* A backup of the present is newer than all that were taken before it, even if a clock was wrong.
+ * Only a backup of the past is placed by its date. */
+static void order_backups(struct backup_set *set)
+{
+    set->backups = mem_zalloc((set->count + 1) * sizeof *set->backups);
+    for (size_t i = 0; i < set->count; i++) {
+        const struct layer_end *end = &set->layers[i].end;
+        if (set->layers[i].err.code != 0 || !end->is_complete) {
+            continue;
+        }
+        size_t at = set->backup_count++;
+        while (end->is_past && at > 0 &&
+               set->layers[set->backups[at - 1]].end.snapshot_us > end->snapshot_us) {
+            set->backups[at] = set->backups[at - 1];
+            at--;
+        }
+        set->backups[at] = i;
+    }
+}
+
 int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err)
 {
     DIR *listing = opendir(directory);
@@ -173,6 +193,7 @@ int backup_set_read(struct backup_set *set, const char *directory, bool is_new, 
     for (size_t i = 0; i < set->count; i++) {
         inspect_layer(&set->layers[i], directory);
     }
+    order_backups(set);
     return 0;
 }
 
@@ -183,7 +204,22 @@ void backup_set_fini(struct backup_set *set)
     }
     mem_free(set->directory);
     mem_free(set->layers);
+    mem_free(set->backups);
     *set = (struct backup_set){ .lock = -1 };
+}
+
+const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set)
+{
+    for (size_t i = set->count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (layer->err.code != 0) {
+            return layer;
+        }
+        if (layer->end.is_complete && !layer->end.is_past) {
+            break;
+        }
+    }
+    return NULL;
 }
 
 int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err)

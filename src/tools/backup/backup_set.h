@@ -4,6 +4,9 @@
  * the newest record wins. A run therefore adds only what has changed, and a backup can be read
  * without writing anything.
  *
+ * Layers are numbered in the order in which they were written. `backup --at` can add older data, so
+ * "the newest backup" always refers to the order of `backups` in struct backup_set.
+ *
  * One process writes at a time, and holds a lock on the directory's file `lock`. Readers need no
  * lock: a layer's files never change, so a reader that has them open can continue.
  *
@@ -28,6 +31,8 @@ struct backup_set {
     char *directory;
     struct backup_layer *layers; /* sorted by number */
     size_t count;
+    size_t *backups; /* indexes of the readable layers that complete a backup, oldest data first */
+    size_t backup_count;
     int lock; /* descriptor of the lock file; -1 if not locked */
 };
 
@@ -40,6 +45,9 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
 int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err);
 void backup_set_fini(struct backup_set *set);
 
+/* Returns the last unreadable layer that may have newer data than all backups, or NULL. */
+const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set);
+
 /* Finds the full layer that the layer at `last` builds on. Both are indexes into set->layers.
  * Returns ERR_CORRUPT if a layer in between is damaged or missing. */
 int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err);
@@ -50,7 +58,7 @@ struct backup_walk {
     struct layer_reader *readers; /* oldest first */
     struct layer_record *heads;   /* each reader's current record; LAYER_END at its end */
     size_t count, current; /* `current`: the reader of the last record returned, or count if none */
-    struct buf users;             /* the newest user list; empty if there are no users */
+    struct buf users;      /* the newest user list; empty if there are no users */
 };
 
 int backup_walk_open(struct backup_walk *walk, const struct backup_set *set, size_t last,

@@ -54,7 +54,7 @@ struct change {
 struct run {
     struct ctl *ctl;
     const char *directory;
-    uint64_t keep; /* number of backups to retain; 0 keeps all */
+    uint64_t keep;        /* number of backups to retain; 0 keeps all */
     struct past_point at; /* its time is 0 without --at */
     json_t *cluster;
     struct layer_head head;
@@ -73,6 +73,7 @@ struct run {
     struct layer_end all;           /* totals over all layers of this run */
     uint64_t file_bytes;            /* the size of their files */
     bool lacks_fences;              /* the cluster could not list them */
+    size_t rule_count;              /* of the cluster's history rules */
     time_t until;                   /* deadline for retries */
     char outage[OUTAGE_TEXT_BYTES]; /* why the cluster is unavailable; empty if unknown */
     struct err err;
@@ -158,6 +159,15 @@ static int add_fences(struct run *run)
     fences_fini(&fences);
     run->lacks_fences = status == CAIRN_UNSUPPORTED;
     return run->lacks_fences ? 0 : status;
+}
+
+/* A backup has no rules and no named snapshots, so it records whether a restore must say so. */
+static void note_history(struct run *run)
+{
+    struct cairn_history_report *catalog = run->lacks_fences ? NULL : past_catalog(run->ctl);
+    run->rule_count = catalog ? catalog->rule_count : 0;
+    run->end.had_no_history = catalog && catalog->rule_count + catalog->snapshot_count == 0;
+    free(catalog);
 }
 
 /* --- Keys */
@@ -376,6 +386,7 @@ static int open_snapshot(struct run *run)
     int status = run->at.time ? past_open_time(ctl, run->at.time)
                               : cairn_snapshot_open(ctl_open(ctl), ctl->timeout_ms, &ctl->snapshot);
     run->end.snapshot_us = run->at.time ? run->at.date_us : now_us();
+    run->end.is_past = run->at.time != 0;
     return status;
 }
 
@@ -396,6 +407,9 @@ static int run_once(struct run *run)
     }
     run->change_count = run->change_bytes = 0;
     run->end.is_complete = status == 0;
+    if (run->end.is_complete) {
+        note_history(run);
+    }
     if (!run->is_local && (status == 0 || run->end.added + run->end.gone > 0)) {
         int code = local(run, layer_finish(&run->writer, &run->end, &run->err));
         status = code ? code : status;
@@ -429,6 +443,12 @@ static int print_summary(const struct run *run, uint32_t number)
     if (run->lacks_fences) {
         fprintf(stderr, "cairn: warning: this backup has all keys but no fences, because a node is "
                         "older than 0.2.0; upgrade all nodes to back up fences\n");
+    }
+    if (run->rule_count > 0) {
+        fprintf(stderr,
+                "cairn: warning: this backup has neither the history nor the cluster's %zu history "
+                "rule%s; save the output of `cairn history list` with it\n",
+                run->rule_count, past_plural(run->rule_count));
     }
     if (run->ctl->output == CTL_JSON || run->ctl->output == CTL_JSONL) {
         json_t *object = json_object();

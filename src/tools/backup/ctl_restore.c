@@ -50,14 +50,13 @@ static int list_backups(const struct ctl *ctl, const struct backup_set *set)
         printf("%-8s %-28s %12s %10s %10s\n", "NUMBER", "MOMENT", "KEYS", "SIZE", "ADDED");
     }
     for (size_t i = 0; i < set->count; i++) {
-        const struct backup_layer *layer = &set->layers[i];
+        if (set->layers[i].err.code) {
+            fprintf(stderr, "cairn: %s\n", set->layers[i].err.text);
+        }
+    }
+    for (size_t i = 0; i < set->backup_count; i++) {
+        const struct backup_layer *layer = &set->layers[set->backups[i]];
         char when[40], all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES];
-        if (layer->err.code) {
-            fprintf(stderr, "cairn: %s\n", layer->err.text);
-        }
-        if (layer->err.code || !layer->end.is_complete) {
-            continue;
-        }
         ctl_format_time((int64_t)layer->end.snapshot_us, when);
         if (is_json) {
             json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s}", "number",
@@ -80,7 +79,19 @@ static int list_backups(const struct ctl *ctl, const struct backup_set *set)
     return ctl_finish_output(0);
 }
 
-/* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
+/* Releases before 0.3.0 restored the backup that was taken last, so a different choice is explained. */
+static void explain_choice(const struct backup_set *set, size_t chosen)
+{
+    const struct backup_layer *last = &set->layers[set->count - 1];
+    if (last != &set->layers[chosen] && last->end.is_complete) {
+        fprintf(stderr,
+                "cairn: restoring backup %u, which has the newest data; backup %u was taken later "
+                "but has older data (choose it with --at %u)\n",
+                set->layers[chosen].number, last->number, last->number);
+    }
+}
+
+/* Chooses the backup with the newest data, or the one that --at names. Returns 0 or an exit code. */
 static int choose_backup(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
     const char *at = ctl_option(ctl, "at");
@@ -91,22 +102,19 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
                          "2026-01-31T12:34:56Z",
                          at);
     }
-    /* A backup of the past can be older than the one before it, so a time considers them all. */
-    const struct backup_layer *best = NULL;
-    for (size_t i = set->count; i-- > 0 && (!best || until != INT64_MAX);) {
-        const struct backup_layer *layer = &set->layers[i];
-        if (layer->err.code && !at) { /* never fall back to an older backup silently */
-            return ctl_fail(layer->err.code, "%s; --at chooses an older backup", layer->err.text);
-        }
-        bool is_it = number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until;
-        if (layer->err.code == 0 && layer->end.is_complete && is_it &&
-            (!best || layer->end.snapshot_us > best->end.snapshot_us)) {
-            best = layer;
-            *out = i;
-        }
+    const struct backup_layer *damaged = at ? NULL : backup_set_find_newer_damage(set);
+    if (damaged) { /* never fall back to an older backup silently */
+        return ctl_fail(damaged->err.code, "%s; --at chooses an older backup", damaged->err.text);
     }
-    if (best) {
-        return 0;
+    for (size_t i = set->backup_count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[set->backups[i]];
+        if (number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until) {
+            *out = set->backups[i];
+            if (!at) {
+                explain_choice(set, *out);
+            }
+            return 0;
+        }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
                     !at      ? ""
@@ -122,6 +130,7 @@ struct restore {
     struct backup_set set;
     const struct backup_layer *backup;
     struct span prefix;
+    bool is_same_cluster; /* the backup was taken from the cluster that it is restored into */
     struct backup_walk walk;
     struct backup_links links;
     struct fences fences; /* of the backup and of the cluster */
@@ -169,12 +178,11 @@ static uint64_t include_fences(const struct fences *fences, uint64_t version)
 }
 
 /* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
-static int raise_versions(const struct restore *restore)
+static int raise_versions(struct restore *restore)
 {
     const struct backup_layer *backup = restore->backup;
     uint64_t above = now_us();
     char *text, id[2 * sizeof backup->head.cluster_id + 1];
-    bool is_same = false;
     for (size_t i = 0; i < sizeof backup->head.cluster_id; i++) {
         snprintf(id + 2 * i, 3, "%02x", backup->head.cluster_id[i]);
     }
@@ -182,11 +190,11 @@ static int raise_versions(const struct restore *restore)
     if (status == 0) {
         json_t *cluster = json_loads(text, 0, NULL);
         const char *found = json_string_value(json_object_get(cluster, "cluster_id"));
-        is_same = found && strcmp(found, id) == 0;
+        restore->is_same_cluster = found && strcmp(found, id) == 0;
         json_decref(cluster);
         free(text);
     }
-    if (status || (is_same && ctl_flag(restore->ctl, "merge"))) {
+    if (status || (restore->is_same_cluster && ctl_flag(restore->ctl, "merge"))) {
         return status;
     }
     /* in case this clock is behind */
@@ -395,6 +403,17 @@ static int restore_all(struct restore *restore)
     return exit_code;
 }
 
+/* Nodes that cannot list their fences have no history either. */
+static void warn_of_history(const struct restore *restore)
+{
+    if (!restore->backup->end.had_no_history && restore->fences.is_known &&
+        !restore->is_same_cluster) {
+        fprintf(stderr, "cairn: warning: a backup has no history, history rules or named "
+                        "snapshots; create the rules that you need with `cairn history keep`, or "
+                        "later changes cannot be undone\n");
+    }
+}
+
 /* Keys and fences can safely be written again, so an interrupted restore is finished by running it
  * again with --merge. */
 static int run(struct restore *restore)
@@ -439,6 +458,9 @@ static int run(struct restore *restore)
         fprintf(stderr,
                 "cairn: %llu keys were restored; to finish, repeat the command with --merge\n",
                 (unsigned long long)restore->load.stored);
+    }
+    if (exit_code == 0) {
+        warn_of_history(restore);
     }
     if (exit_code == 0 && restore->damaged > 0) {
         exit_code =

@@ -70,16 +70,20 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
 {
     struct backup_links links = { 0 };
     struct err err = { 0 };
-    size_t at = set->count;
-    while (at > 0 && (is_bad[at - 1] || !set->layers[at - 1].end.is_complete)) {
-        at--;
+    size_t count = set->backup_count;
+    while (count > 0 && is_bad[set->backups[count - 1]]) {
+        count--;
     }
-    int code = at > 0 ? backup_links_open(&links, set, at - 1, span_of(NULL, 0), &err) : 0;
+    if (count == 0) {
+        return 0;
+    }
+    size_t at = set->backups[count - 1];
+    int code = backup_links_open(&links, set, at, span_of(NULL, 0), &err);
     backup_links_fini(&links);
     if (code == 0) {
         return 0;
     }
-    is_bad[at - 1] = true;
+    is_bad[at] = true;
     spread_damage(set, is_bad);
     return ctl_fail(code, "%s", err.text);
 }
@@ -135,6 +139,13 @@ static void print_damage(const char *directory, const json_t *good, const json_t
     putchar('\n');
 }
 
+/* Whether the newest data may be damaged, or the layer on which the next backup would build is. */
+static bool needs_new_backup(const struct backup_set *set, const bool *is_bad)
+{
+    return is_bad[set->count - 1] || backup_set_find_newer_damage(set) ||
+           (set->backup_count > 0 && is_bad[set->backups[set->backup_count - 1]]);
+}
+
 static void print_verdict(const struct ctl *ctl, const struct backup_set *set, const bool *is_bad)
 {
     json_t *good = list_numbers(set, is_bad, false), *bad = list_numbers(set, is_bad, true);
@@ -153,7 +164,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
         printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
-        print_damage(set->directory, good, bad, is_bad[set->count - 1]);
+        print_damage(set->directory, good, bad, needs_new_backup(set, is_bad));
     }
     json_decref(good);
     json_decref(bad);
