@@ -695,8 +695,8 @@ const struct ctl_command ctl_commands[] = {
               "store everything again, so that this backup depends on no earlier one (default: "
               "incremental)" },
             { "keep", 0, "N",
-              "keep the last N backups; older ones are removed once there are 2N (default: keep "
-              "all)" },
+              "keep this backup and the N with the newest data; the others are removed once there "
+              "are 2N (default: keep all)" },
             { "at", 0, "WHEN",
               "back up the past, such as a named snapshot of all keys; users and fencing tokens "
               "are the present ones" },
@@ -706,7 +706,7 @@ const struct ctl_command ctl_commands[] = {
             "changed since the last backup in DIR. A backup covers values, modes, owners, times, "
             "expiry, fencing tokens and users. The command reports the size of the values and the "
             "bytes written to disk. An interrupted run leaves the earlier backups intact. A backup "
-            "holds no history and no named snapshots.\n\n"
+            "holds no history, no history rules and no named snapshots.\n\n"
             "If the cluster has users, run it as an administrator. Exits with 5 if the cluster is "
             "unavailable, and with 1 on a local error such as a full disk.",
         .examples = {
