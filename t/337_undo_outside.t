@@ -68,6 +68,11 @@ my @stories = (
     [ 'a reused name, with --overwrite-conflicts', 'w out/a A', 'mv out/a in/; w out/a B', 'out/a=B',
         options => ['--overwrite-conflicts'], kept => 'out/a' ],
     [ 'a chain', 'w in/a A', 'mv in/a in/b; mv in/b out/c', 'in/a=A', taken => 'out/c' ],
+    [ 'a file that was moved on', 'w in/a A', 'x in/a 0; x in/a 1; mv in/a out/; mv out/a out/b', 'in/a=A out/b=A@1', only => 'in' ],
+    [ "one author's file that was moved on", 'w in/a A', 'x in/a 0; x in/a 1; mv in/a out/; mv out/a out/b', 'in/a=A out/b=A@1',
+        options => [ '--overwrite-conflicts', '--by', "uid:$<" ], only => 'in' ],
+    [ "one author's edit of a link that remains outside", 'w in/a A; ln in/a out/', 'w in/a B; rm in/a', 'in/a=A out/a=B',
+        options => [ '--by', "uid:$<" ] ],
     [ 'a chain inwards', 'w out/a A', 'mv out/a in/b; mv in/b in/c', 'out/a=A' ],
     [ 'a file that visited', 'w out/a A', 'mv out/a in/; w in/a B; mv in/a out/', 'out/a=B', kept => 'out/a' ],
     [ 'an edited arrival', 'w out/a A', 'mv out/a in/; w in/a B', 'out/a=A', extra => 'out/a=A', only => 'in' ],
@@ -151,6 +156,12 @@ cairn('put', "$top/in/plain", 'P');
 shell('mv in/plain out/');
 is(names_in(@{ json('undo', last_transaction("$top/in/plain"))->{changes} }), 'in/plain out/plain',
     'the rename of a key without mode and owner is reversed');
+
+$point = begin_story('in', 'w in/a A; w in/b B; ln in/a out/a2; ln in/b out/b2');
+as('ann', 'put', "$top/in/$_", 'ann') for qw(a b);
+shell('mv in/a out/; mv in/b in/c');
+cairn('undo', "$top/in/", qw(--by login:ann --to), $point);
+is(tree(), 'in/c=B out/a2=ann out/a=ann out/b2=B', "an author's edit is undone only if others have left the file inside");
 
 is($mount->unmount, 0, 'unmounted');
 done_testing;

@@ -182,6 +182,10 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
         return status ? status : note_internal(undo, record, entry);
     }
     if (!is_selected(undo, entry)) {
+        if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
+            record->is_moved_out |=
+                !undo_is_in_scope(undo, span_of(entry->other_key, entry->other_key_size));
+        }
         return record ? note_other(undo, record, entry) : 0;
     }
     if (record->role == UNDO_COUNT) {

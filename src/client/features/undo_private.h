@@ -41,6 +41,7 @@ struct undo_record {
     bool is_created;       /* the first selected change has created it */
     bool has_conflict;     /* another change follows the first selected one */
     bool is_touched;       /* of a marker: others have changed only its attributes */
+    bool is_moved_out;     /* another author has renamed its file to an outside key */
     bool needs_log;        /* its own log must still be read */
     uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version;  /* the version that the last selected change has left, or 0 */

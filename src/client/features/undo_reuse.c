@@ -145,20 +145,25 @@ void undo_spare(struct undo_record *internal)
     }
 }
 
-/* An inode whose present links all lie outside the plan is no longer a file of the undone keys. If
- * it has changed, it stays as it is, and the links that return get a copy of its old state. */
-static void spare_outside_inode(const struct undo *undo, struct undo_record *inode)
+/* Whether only keys outside the plan refer to an inode or attribute list now, so that it no longer
+ * belongs to the undone keys. With `by`, the plan lacks the keys to which others have renamed a
+ * file, and those may be inside. */
+static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
 {
-    if (inode->role == UNDO_INODE && inode->has_current && !inode->is_current_target &&
-        !undo_is_in_scope(undo, inode->key) && undo_would_change(inode)) {
-        undo_spare(inode);
-    }
+    const struct undo_record *name = internal->referrer;
+    return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
+           !undo_is_gone(internal) && !internal->is_current_target &&
+           !undo_is_in_scope(undo, internal->key) &&
+           (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
 }
 
 void undo_avoid_reused(struct undo *undo)
 {
-    for (size_t i = 0; !undo_is_selective(undo) && i < undo->plan.count; i++) {
-        spare_outside_inode(undo, undo->plan.records[i]);
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (belongs_outside(undo, record) && undo_would_change(record)) {
+            undo_spare(record);
+        }
     }
     avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */
     avoid_role(&undo->plan, UNDO_INODE);
