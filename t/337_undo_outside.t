@@ -6,14 +6,19 @@ use strict;
 use warnings;
 use Test::More;
 use File::Find qw(find);
-use Cairn::Cluster qw(run_command);
+use HTTP::Tiny;
+use JSON::PP qw(decode_json encode_json);
+use Cairn::Cluster qw(free_ports run_command);
 use Cairn::Mount qw(read_bytes xattr);
 use Cairn::Past;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 plan skip_all => 'needs setfattr' if (run_command([qw(which setfattr)]))[0] ne '0';
 
-my $cluster = start_cluster(nodes => 1);
+my ($port) = free_ports(1);
+my $cluster = start_cluster(nodes => 1, start => 0);
+$cluster->start(1, '--http', "127.0.0.1:$port");
+$cluster->wait_ready;
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 my $top;    # the directory of the current story
 
@@ -145,6 +150,12 @@ create      out/c  (outside; moved back there)
 keep        out/a  (outside; moving it back would lose its present state)
 would change 5 keys
 END
+
+my $request = { headers => { 'Content-Type' => 'application/json' },
+    content => encode_json({ prefix => "$top/in/", to => $point, dry_run => \1 }) };
+my $answer = decode_json(HTTP::Tiny->new(http_proxy => undef)->post("http://127.0.0.1:$port/v1/undo", $request)->{content});
+is_deeply([ names_in(grep { $_->{outside} } @{ $answer->{steps} }), names_in(@{ $answer->{kept} }), $answer->{kept_count} ],
+    [ 'out/b out/c', 'out/a', 1 ], 'and so does HTTP');
 
 my $id = last_transaction("$top/in/b");
 shell('w out/b later');

@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
+use Cairn::Mount qw(write_bytes);
 use Cairn::Postgres;
 use Test::More;
 
@@ -171,6 +172,21 @@ subtest 'undo' => sub {
     is(sql("SET DateStyle = '$_'", "SET TimeZone = 'Asia/Tokyo'", "SELECT count(*) FROM cairn_undo('users', now()::text)"),
         0, "a timestamp in DateStyle $_") for 'ISO', 'German', 'SQL, DMY', 'SQL, MDY', 'Postgres';
     fails(["SELECT cairn_undo_transaction('nonsense')"], qr/22023/, 'a malformed id');
+};
+
+# Only files have the ids with which a change of their key is recorded as a rename.
+subtest 'undo of a prefix from which files were renamed' => sub {
+    plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/moved');
+    write_bytes($mount->path($_), 'old') for qw(a1 a2);
+    $mount->unmount;
+    sql("CREATE FOREIGN TABLE moved (key text, value text) SERVER cairn OPTIONS (prefix 'moved/')",
+        "SELECT cairn_history_keep('moved/a', '1 hour')", "SELECT cairn_snapshot_create('moved', 'moved/a')",
+        "UPDATE moved SET value = 'new' WHERE key = 'a2'", "UPDATE moved SET key = replace(key, 'a', 'b')");
+    like(($postgres->run("SET client_min_messages = notice; SELECT cairn_undo('moved', 'moved', prefix => 'a')"))[2],
+        qr{NOTICE: .*the undo keeps "moved/b2"\n}, 'a notice names the changed file that stays');
+    is(sql("SELECT string_agg(key || value, ' ' ORDER BY key) FROM moved"), 'a1old a2old b2new', 'the unchanged one is moved back');
+    sql("SELECT cairn_snapshot_remove('moved')", "SELECT cairn_history_stop('moved/a')", 'DROP FOREIGN TABLE moved');
 };
 
 subtest 'every kind of write has its claim, and purged versions are marked' => sub {
