@@ -6,7 +6,8 @@
  *   H11  It overwrites a change by others only if it was told to.
  *   H12  If it succeeds, it has restored every selected key, except conflicts and purged values
  *        that it was told to skip. If it reports conflicts, there are some.
- *   H13  After every commit, each hard link has its inode, and each inode the right link count. */
+ *   H13  After every commit, each hard link has its inode, and each inode the right link count.
+ *   H14  It deletes or overwrites a key outside its range only if it writes that value inside. */
 #include "sim/workload_history.h"
 
 #include <stdio.h>
@@ -205,6 +206,23 @@ static void judge_other_key(struct past *past, const struct undo_call *undo,
     }
 }
 
+/* H14 */
+static void judge_replaced_value(struct past *past, const struct undo_call *undo,
+                                 const struct ledger_change *written)
+{
+    const struct ledger_change *replaced = written->previous;
+    bool is_restored = !replaced || replaced->version == 0;
+    for (size_t i = 0; i < PAST_KEYS && !is_restored; i++) {
+        const struct ledger_change *inside = find_plan(undo, past->keys[i]).written;
+        is_restored = inside && inside->version != 0 && past_range_has(undo->range, inside->key) &&
+                      span_equal(inside->value, replaced->value);
+    }
+    if (!is_restored) {
+        past_fail(past, &undo->call, "%s loses the value of %s, which is outside its range",
+                  undo->claim, ledger_name(written->key->name));
+    }
+}
+
 /* The condition on an absent key holds again if the key is created and deleted during the undo. */
 static bool came_and_went(const struct undo_call *undo, const struct plan *plan)
 {
@@ -221,6 +239,9 @@ static void judge_written(struct past *past, const struct undo_call *undo, const
 {
     const struct ledger_change *written = plan->written;
     const char *name = ledger_name(written->key->name);
+    if (!past_range_has(undo->range, written->key)) {
+        judge_replaced_value(past, undo, written);
+    }
     if (!past_range_has(undo->range, written->key) ||
         (undo->options.commit.time != 0 && plan->may_be_renamed &&
          !is_covered(past, undo, written->key))) {
