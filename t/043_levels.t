@@ -6,7 +6,8 @@
 #
 # The second part upgrades a cluster under load, node by node, from each release to the current
 # build. There must be no error and no lost write, and the builds must repair each other's stores.
-# After the upgrade, the released build refuses to start.
+# After the upgrade, the released client still works. If the feature level has risen, the released
+# node refuses to start; otherwise the cluster can go back to it.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -18,9 +19,10 @@ my $build    = abs_path($ENV{BUILD} // 'build');
 my $next     = "$build/t/cairnd-next";
 my $known    = known_level();
 my $coming   = $known + 1;
-# Each release: its feature level, and how it refuses the data once all nodes are upgraded.
-my @releases = ([ '98c23db', 1, qr/store of format 3, this build knows 2/ ],
-                [ 'c341629', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ]);
+# Each release: its version and feature level, and how it refuses the data of a higher level.
+my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 3, this build knows 2/ ],
+                [ 'c341629', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
+                [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ]);
 
 my ($version) = (run_command([ bin('cairnd'), '--version' ]))[1] =~ /^cairnd (\S+)/;
 
@@ -111,7 +113,7 @@ sub levels { my ($cluster, $first) = @_; return join ' ', map { (($cluster->log_
 }
 
 for my $release (@releases) { SKIP: {
-    my ($commit, $level, $refusal) = @$release;
+    my ($commit, $released_version, $level, $refusal) = @$release;
     my $released = "$build/released/$commit/build/bin/cairnd";
     skip "$commit is not built, because the git history is missing", 1 if !-x $released;
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)], start => 0);
@@ -134,7 +136,7 @@ for my $release (@releases) { SKIP: {
     restart($cluster, 2, undef);
     spoil_and_mend($cluster, 3, $versions{3});    # repaired by the current build
     is(levels($cluster, $level), "$level $level $level", "while a node of $commit is there, nothing newer is used");
-    like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* 0\.1\.0  /ms, 'the status shows which nodes are upgraded');
+    like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* \Q$released_version\E  /ms, 'the status shows which nodes are upgraded');
     restart($cluster, 2, $released);
     restart($cluster, $_, undef) for 2, 3;
     wait_until('the level to rise', sub { levels($cluster, $level) eq "$known $known $known" });
@@ -155,7 +157,18 @@ for my $release (@releases) { SKIP: {
     delete $written{$_} for split /\n/, ($cluster->cairn('ls', '-R', 'load/'))[1];
     is(scalar keys %written, 0, 'none is lost') or diag((sort keys %written)[0]);
 
+    my @client = ("$build/released/$commit/build/bin/cairn", '--endpoints', $cluster->endpoints);
+    run_command([ @client, 'put', 'client', $commit ]);
+    is((run_command([ @client, 'get', 'client' ]))[1], $commit, 'the released client writes and reads');
+
     $cluster->stop($_), $cluster->program($_, $released), $cluster->start($_) for 1 .. 3;
+    if ($level == $known) {
+        $cluster->wait_ready;
+        is(($cluster->cairn('get', 'client'))[1], $commit, "the cluster goes back to $commit, which has the same level");
+        put_and_get($cluster, 'back');
+        $cluster->destroy;
+        next;
+    }
     is($cluster->reap($_), 1, "the released build ends on n$_") for 1 .. 3;
     like($cluster->log_text($_), $refusal, 'and says why') for 1 .. 3;
 } }

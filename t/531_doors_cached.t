@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
-# release c341629 (one with -o ac), SQL and the command line share some keys. Unlike in t/530, they
-# write so rarely that the mounts keep their leases, and most reads are answered from a cache.
+# release c341629 (one with -o ac), one of 030688dd, SQL and the command line share some keys. Unlike
+# in t/530, they write so rarely that the mounts keep their leases, and most reads come from a cache.
 #
 # SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
 use strict;
@@ -26,6 +26,7 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;
 my @old = map { Cairn::Mount->new(source => $cluster->endpoints, options => $_, program => $released) } '', 'ac';
+push @old, Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', program => $released =~ s/c341629/030688dd/r);
 
 # A directory with many recalls loses its lease, so each key has its own.
 my @keys = map { "d$_/key" } 1 .. 6;

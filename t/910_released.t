@@ -50,6 +50,27 @@ sub counter {
 }
 
 sub has_tree { return -e "$_[0].tree" && -e '/dev/fuse' }
+sub has_past { return -e "$_[0].past" && -e '/dev/fuse' }
+
+sub check_undo {
+    my ($cluster) = @_;
+    my ($exit, undef, $err) = $cluster->cairn(qw(--timeout 30s undo past/ --to first));
+    is($exit, 0, 'the changes that the release has recorded can be undone') or diag $err;
+    my ($then, $now) = map { ($cluster->cairn(qw(scan past/), @$_))[1] } [qw(--at first)], [];
+    like($then, qr{past/deleted\tthe first text}, 'to a snapshot with a deleted file');
+    is($now, $then, 'which restores its keys');
+}
+
+# The release's own command line and mount run its scripts against the current nodes.
+sub check_clients {
+    my ($release, $name, $cluster) = @_;
+    my $build = ($ENV{BUILD} // 'build') . "/released/$name/build";
+    SKIP: {
+        skip "$name is not built, because the git history is missing", 2 if !-x "$build/bin/cairn";
+        is(difference(slurp("$release/$_.out"), Released::run_script("$release/$_.sh", $cluster, $scratch, $build)), '',
+            "$name: its own programs give the same for $_") for qw(commands files);
+    }
+}
 
 # A restore gives keys new versions and write times. Everything else, including a file's mtime, must
 # be as it was saved.
@@ -77,6 +98,8 @@ for my $release (@releases) {
         eval { $cluster->wait_ready(30); 1 } or diag "$kind: nobody answers\n", map { "n$_: " . join "\nn$_: ", grep { /warn|error/ } split /\n/, $cluster->log_text($_) } $cluster->nodes;
         is(difference($right, Released::digest($cluster)), '', "$name, $Released::folders{$kind}{what}: every key is as it was");
         is(difference(slurp("$release/$kind.tree"), Released::tree($cluster)), '', 'and so is every file') if has_tree("$release/$kind");
+        is(difference(slurp("$release/$kind.past"), Released::past($cluster)), '', 'and its history, snapshots and file ids')
+            if has_past("$release/$kind");
         if ($kind eq 'damaged') {
             wait_until('the damaged log to be filled', sub { counter($cluster, 2, 'log_holes_filled') > 0 });
             wait_until('the damaged store to be repaired', sub { counter($cluster, 3, 'replicas_repaired') > 0 });
@@ -89,11 +112,13 @@ for my $release (@releases) {
     $again->start($_) for $again->nodes;
     $again->wait_ready;
     is(difference(slurp("$release/killed.keys"), Released::digest($again)), '', 'and start again on what they wrote');
+    check_undo($again) if has_past("$release/killed");
     is(stop_all($again), 0, 'which they can stop, too');
 
     my %came = Released::use_as_written($release, $clusters{clean}, $scratch, "$FindBin::Bin/../src/client");
     is(missing(slurp("$release/members.out"), delete $came{'members.out'}), '', "$name: JSON has all members that it had");
     is(difference(slurp("$release/$_"), $came{$_}), '', "$name: " . s/\.out$//r . ' as people wrote them give what they gave') for sort keys %came;
+    check_clients($release, $name, $clusters{clean}) if has_past("$release/clean");
     is(stop_all($clusters{clean}), 0, 'the nodes behind them stop in order');
     check_backup($release, $name) if -e "$release/backup.tar.xz";
 }

@@ -119,6 +119,30 @@ sub tree {
     return $text;
 }
 
+# Returns these members of each object that a command prints, one line per object.
+sub columns {
+    my ($cluster, $command, @names) = @_;
+    my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 20s -o json), @$command);
+    return "@$command: exit $exit: $err" if $exit ne '0';
+    return join '', map { join(' ', $command->[0], map { ($_ // '-') =~ s/\n\z//r } @$_{@names}) . "\n" } @{ JSON::PP->new->utf8->decode($out) };
+}
+
+# Returns the history rules, the named snapshots, the logs of changes, the keys below past/ in each
+# snapshot, and the inode numbers that a mount derives from file ids.
+sub past {
+    my ($cluster) = @_;
+    my $snapshots = columns($cluster, [qw(snapshot list)], qw(name prefix created_at));
+    my $text = columns($cluster, [qw(history list)], qw(prefix keep_ms max_bytes)) . $snapshots;
+    $text .= columns($cluster, [ 'log', $_ ], qw(key kind transaction time claim version size renamed_from renamed_to)) for qw(past/ users/01);
+    for my $name ($snapshots =~ /^snapshot (\S+)/mg) {
+        $text .= "at $name\n" . columns($cluster, [ qw(scan past/ --at), $name ], qw(key value version mode));
+    }
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/past');
+    $text .= sprintf "inode %s %s\n", $_, (lstat $mount->path($_))[1] for split(' ', names($mount->root)), 'moved/file';
+    $mount->unmount;
+    return $text;
+}
+
 # --- Scripts and programs written for the release
 
 # Returns the paths of all members of a JSON document.
@@ -156,9 +180,10 @@ sub run_program {
     return "$out${err}exit $exit\n";
 }
 
+# The script uses the programs of $build, by default those of the build under test.
 sub run_script {
-    my ($path, $cluster, $scratch) = @_;
-    local $ENV{PATH} = abs_path($ENV{BUILD} // 'build') . "/bin:$ENV{PATH}";
+    my ($path, $cluster, $scratch, $build) = @_;
+    local $ENV{PATH} = abs_path($build // $ENV{BUILD} // 'build') . "/bin:$ENV{PATH}";
     local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
     local $ENV{CAIRN_URL} = "http://127.0.0.1:$http_port";
     local $ENV{SCRATCH} = $scratch;

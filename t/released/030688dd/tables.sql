@@ -1,0 +1,28 @@
+-- Tables and statements that are new in this release. The variable endpoints names a cluster.
+SET client_min_messages = error;
+CREATE EXTENSION IF NOT EXISTS cairn_fdw;
+CREATE SERVER rel FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints :'endpoints');
+CREATE FOREIGN TABLE rel_kv (key text COLLATE "C" NOT NULL, value text) SERVER rel OPTIONS (prefix 'r/');
+CREATE FOREIGN TABLE rel_users (id bigint OPTIONS (key '1'), n int, city text) SERVER rel OPTIONS (prefix 'r/users/', format 'json');
+CREATE FOREIGN TABLE rel_sales (path text OPTIONS (role 'path'), line bigint OPTIONS (role 'line'), day date, total numeric) SERVER rel OPTIONS (prefix 'r/sales/', pattern '*.csv', format 'csv', header 'true');
+SELECT cairn_history_keep('r/', '1 day', server => 'rel');
+INSERT INTO rel_users VALUES (1, 1, 'Oslo'), (2, 2, 'Oslo'), (3, 4, 'Rome');
+INSERT INTO rel_kv VALUES ('sales/a.csv', E'Day;Total\r\n2026-01-02;1.5\r\n2026-01-03;2\r\n');
+SELECT * FROM rel_sales;
+SELECT city, count(*), sum(n) FROM rel_users WHERE n > 0 GROUP BY city ORDER BY city;
+BEGIN; SELECT id FROM rel_users WHERE id = 3 FOR UPDATE SKIP LOCKED; COMMIT;
+SELECT cairn_snapshot_create('rel', 'r/', 'rel');
+UPDATE rel_users SET n = 0 WHERE id = 1;
+DELETE FROM rel_users WHERE id = 2;
+SET cairn.as_of = 'rel'; SELECT sum(n) FROM rel_users; RESET cairn.as_of;
+SELECT kind, old, new FROM cairn_diff(NULL::rel_users, 'rel') ORDER BY kind;
+SELECT kind, key FROM cairn_log('rel_users', 'rel') ORDER BY kind;
+SELECT data, valid_to IS NULL FROM cairn_history(NULL::rel_users, 'rel') ORDER BY (data).id, (data).n;
+SELECT key, action, conflict FROM cairn_undo('rel_users', 'rel');
+SELECT sum(n) FROM rel_users;
+SELECT prefix, keep FROM cairn_history_rules('rel') WHERE prefix = 'r/';
+SELECT name, prefix FROM cairn_snapshots('rel') WHERE name = 'rel';
+SELECT cairn_snapshot_remove('rel', 'rel');
+SELECT cairn_history_stop('r/', 'rel');
+DELETE FROM rel_kv; SELECT count(*) FROM rel_kv;
+DROP SERVER rel CASCADE;
