@@ -1,10 +1,10 @@
 /* Protects the outside keys of renames. Users move files out of a directory to save them before
  * they undo it, and an outside key may have no history from which to get its value back.
  *
- * An outside key is therefore deleted or overwritten only if its file *returns*: the undo writes the
- * same value and attributes to the inside key where the file was at first (its origin), and an undo
- * of this undo could move it out again. Every other outside key that exists is *kept*, and so are
- * its inode and its extended attributes.
+ * An outside key is therefore deleted or overwritten only if its file *returns*: the undo writes
+ * the same value and attributes to the inside key where the file was at first (its origin), and an
+ * undo of this undo could move it out again. Every other outside key that exists is *kept*, and so
+ * are its inode and its extended attributes.
  *
  * The undo declares the return of a file as a rename, which is how its own undo finds the outside
  * key. It cannot do that for a directory marker, because that note needs a range condition. So the

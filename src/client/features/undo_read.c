@@ -359,7 +359,7 @@ static bool needs_values(struct undo_record *record)
     return (may_be_same && !record->is_same_value) || may_be_lock(&record->current);
 }
 
-/* Returns whether the values must be read to tell if an outside key has the old one of its origin. */
+/* Returns whether the values must be read to tell if an outside key has its origin's old one. */
 static bool needs_origin_value(struct undo_record *record)
 {
     const struct undo_record *origin = record->origin;

@@ -39,9 +39,9 @@
  *
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
  * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, and size of the
- * whole record 4. Readers find the record by that last field. The flags are 1 if the layer completes
- * a backup, 2 if it was taken with --at, and 4 if the cluster had no history rules and no named
- * snapshots. Releases before 0.3.0 write and read only the first.
+ * whole record 4. Readers find the record by that last field. The flags are 1 if the layer
+ * completes a backup, 2 if it was taken with --at, and 4 if the cluster had no history rules and no
+ * named snapshots. Releases before 0.3.0 write and read only the first.
  *
  * To write a layer, ctl_backup.c and backup_retention.c call layer_create, add the records, and
  * call layer_finish. To read one, backup_set.c and backup_verify.c call layer_open and layer_next.

@@ -100,7 +100,7 @@ int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
     bool *stays = mem_zalloc(set->count * sizeof *stays);
     int code = 0;
     choose_retained(set, keep, stays);
-    /* Later layers come first, because each is read through the earlier ones as `set` knows them. */
+    /* Later layers come first, because each is read through the unchanged earlier ones. */
     for (size_t i = set->count; i-- > 1 && code == 0;) {
         bool loses_base = stays[i] && !stays[i - 1] && !set->layers[i].head.is_full;
         code = loses_base ? make_full(set, i, err) : 0;

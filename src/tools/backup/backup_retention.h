@@ -9,10 +9,10 @@
 
 #include "tools/backup/backup_set.h"
 
-/* Keeps the `keep` backups with the newest data, and the one that was taken last. The directory must
- * be locked and `set` must be current; it is stale afterwards. A retained backup that follows a
- * removed one is rewritten as a full one, which copies all its values. To limit that cost, nothing
- * is removed until there are 2 * keep backups. */
+/* Keeps the `keep` backups with the newest data, and the one that was taken last. The directory
+ * must be locked and `set` must be current; it is stale afterwards. A retained backup that follows
+ * a removed one is rewritten as a full one, which copies all its values. To limit that cost,
+ * nothing is removed until there are 2 * keep backups. */
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err);
 
 #endif

@@ -79,7 +79,7 @@ static int list_backups(const struct ctl *ctl, const struct backup_set *set)
     return ctl_finish_output(0);
 }
 
-/* Releases before 0.3.0 restored the backup that was taken last, so a different choice is explained. */
+/* A user may expect the backup that was taken last, so any other choice is explained. */
 static void explain_choice(const struct backup_set *set, size_t chosen)
 {
     const struct backup_layer *last = &set->layers[set->count - 1];
@@ -91,7 +91,7 @@ static void explain_choice(const struct backup_set *set, size_t chosen)
     }
 }
 
-/* Chooses the backup with the newest data, or the one that --at names. Returns 0 or an exit code. */
+/* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
 static int choose_backup(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
     const char *at = ctl_option(ctl, "at");
