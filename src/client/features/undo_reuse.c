@@ -62,14 +62,20 @@ void undo_suspect_reuse(struct undo *undo)
     }
 }
 
+/* Such a list has no write yet. It gets one if a file refers to it (plan_xattrs). */
+static bool is_refilled(const struct undo_record *record)
+{
+    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
+           undo_is_gone(record) && record->old.size > 0;
+}
+
 /* Emptying the list of a file in the plan discloses nothing. */
 static bool gets_old_state(const struct undo_record *record)
 {
     if (record->write != UNDO_NOTHING) {
         return record->write != UNDO_DELETE || !record->is_current_target;
     }
-    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
-           undo_is_gone(record) && record->old.size > 0;
+    return is_refilled(record);
 }
 
 static void detach(struct undo_record *internal)
@@ -110,28 +116,28 @@ static void avoid_role(struct undo_plan *plan, enum undo_role role)
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *target = record->old_target;
         if (target && target->role == role && target->is_detached &&
-            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock) {
+            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock &&
+            !record->is_outside) {
             rewrite(record);
         }
     }
 }
 
-static bool is_written(const struct undo_record *record)
+static bool is_changed(const struct undo_record *record)
 {
-    return record && record->write != UNDO_NOTHING;
+    return record && (record->write != UNDO_NOTHING || is_refilled(record));
 }
 
-/* An inode whose present links all lie outside the plan is no longer a file of the undone keys. If
- * it has changed, it stays as it is, and the links that return get a copy of its old state. */
-static void spare_outside_inode(const struct undo *undo, struct undo_record *inode)
+bool undo_would_change(const struct undo_record *internal)
 {
-    struct undo_record *lists[] = { inode->old_target, inode->current_target };
-    if (inode->role != UNDO_INODE || !inode->has_current || inode->is_current_target ||
-        undo_is_in_scope(undo, inode->key) ||
-        !(is_written(inode) || is_written(lists[0]) || is_written(lists[1]))) {
-        return;
-    }
-    detach(inode);
+    return is_changed(internal) || is_changed(internal->old_target) ||
+           is_changed(internal->current_target);
+}
+
+void undo_spare(struct undo_record *internal)
+{
+    struct undo_record *lists[] = { internal->old_target, internal->current_target };
+    detach(internal);
     for (size_t i = 0; i < 2; i++) {
         if (lists[i]) {
             lists[i]->is_detached = true;
@@ -139,10 +145,25 @@ static void spare_outside_inode(const struct undo *undo, struct undo_record *ino
     }
 }
 
+/* Whether only keys outside the plan refer to an inode or attribute list now, so that it no longer
+ * belongs to the undone keys. With `by`, the plan lacks the keys to which others have renamed a
+ * file, and those may be inside. */
+static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
+{
+    const struct undo_record *name = internal->referrer;
+    return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
+           !undo_is_gone(internal) && !internal->is_current_target &&
+           !undo_is_in_scope(undo, internal->key) &&
+           (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
+}
+
 void undo_avoid_reused(struct undo *undo)
 {
-    for (size_t i = 0; !undo_is_selective(undo) && i < undo->plan.count; i++) {
-        spare_outside_inode(undo, undo->plan.records[i]);
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (belongs_outside(undo, record) && undo_would_change(record)) {
+            undo_spare(record);
+        }
     }
     avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */
     avoid_role(&undo->plan, UNDO_INODE);
