@@ -14,7 +14,7 @@ struct unit {
 };
 
 const char units_bytes_examples[] = "such as 4096, 64MiB or 1.5G";
-const char units_ms_examples[] = "such as 500ms, 5s or 2m";
+const char units_ms_examples[] = "such as 500ms, 5s or 1h30m";
 
 /* A decimal number: its integer part, and its fraction in billionths. */
 struct quantity {
@@ -65,23 +65,34 @@ static bool quantity_times(const struct quantity *quantity, uint64_t factor, uin
     return !__builtin_add_overflow(whole, (uint64_t)fraction, out);
 }
 
-static bool parse_quantity(const char *text, const struct unit *units, size_t count, uint64_t *out)
+/* Reads a number and its unit, and advances *at past them and any blanks. Returns the unit, or NULL
+ * if the text is malformed or the value overflows. */
+static const struct unit *take_term(const char **at, const struct unit *units, size_t count,
+                                    uint64_t *out)
 {
     struct quantity quantity;
-    const char *name = read_quantity(text, &quantity);
+    const char *name = read_quantity(*at, &quantity);
     if (!name) {
-        return false;
+        return NULL;
     }
-    size_t size = strlen(name);
-    while (size > 0 && strchr(" \t\r\n", name[size - 1])) {
-        size--;
-    }
+    size_t size = strcspn(name, "0123456789. \t\r\n");
     for (size_t i = 0; i < count; i++) {
         if (strlen(units[i].name) == size && strncasecmp(units[i].name, name, size) == 0) {
-            return quantity_times(&quantity, units[i].factor, out);
+            *at = skip_blanks(name + size);
+            return quantity_times(&quantity, units[i].factor, out) ? &units[i] : NULL;
         }
     }
-    return false;
+    return NULL;
+}
+
+static bool parse_quantity(const char *text, const struct unit *units, size_t count, uint64_t *out)
+{
+    uint64_t value;
+    if (!take_term(&text, units, count, &value) || *text != '\0') {
+        return false;
+    }
+    *out = value;
+    return true;
 }
 
 bool units_parse_number(const char *text, uint64_t *out)
@@ -123,7 +134,42 @@ bool units_parse_ms(const char *text, uint64_t plain_ms, uint64_t *out)
         { "d", DAY },          { "day", DAY },     { "days", DAY },
         { "w", WEEK },         { "week", WEEK },   { "weeks", WEEK },
     };
-    return parse_quantity(text, units, COUNT(units), out);
+    if (parse_quantity(text, units, COUNT(units), out)) {
+        return true;
+    }
+    /* In a sum, every number needs a unit, and the units must decrease. That refuses "1h30", and
+     * "1M2d", in which M can only have been meant as a month. */
+    uint64_t sum = 0, previous = UINT64_MAX;
+    do {
+        uint64_t term;
+        const struct unit *unit = take_term(&text, units + 1, COUNT(units) - 1, &term);
+        if (!unit || unit->factor >= previous || __builtin_add_overflow(sum, term, &sum)) {
+            return false;
+        }
+        previous = unit->factor;
+    } while (*text != '\0');
+    *out = sum;
+    return true;
+}
+
+const char *units_ms_warning(const char *text, uint64_t plain_ms)
+{
+    enum { PLAIN_LARGE = 1000 };
+    struct quantity quantity;
+    const char *unit = read_quantity(text, &quantity);
+    if (unit && unit[0] == 'M' && *skip_blanks(unit + 1) == '\0') {
+        return "M means minutes, not months; write min for minutes, or 30d for a month";
+    }
+    if (!unit || unit[0] != '\0') {
+        return NULL;
+    }
+    if (plain_ms == 1 && quantity.whole > 0 && quantity.whole < PLAIN_LARGE) {
+        return "a number without a unit is in milliseconds here; add ms or s";
+    }
+    if (plain_ms == 1000 && quantity.whole >= PLAIN_LARGE) {
+        return "a number without a unit is in seconds here; add s or ms";
+    }
+    return NULL;
 }
 
 bool units_parse_flag(const char *text, bool *out)

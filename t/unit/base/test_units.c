@@ -4,6 +4,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -52,6 +53,103 @@ static void durations_are_taken_as_people_write_them(void **state)
     }
     assert_true(units_parse_ms("250", 1, &value));
     assert_int_equal(value, 250);
+}
+
+static void every_released_unit_keeps_its_value(void **state)
+{
+    static const struct sample durations[] = {
+        { "3ms", 3 },
+        { "3msec", 3 },
+        { "3MS", 3 },
+        { "3s", 3000 },
+        { "3sec", 3000 },
+        { "3secs", 3000 },
+        { "3second", 3000 },
+        { "3seconds", 3000 },
+        { "3m", 180000 },
+        { "3M", 180000 },
+        { "3min", 180000 },
+        { "3mins", 180000 },
+        { "3minute", 180000 },
+        { "3minutes", 180000 },
+        { "3h", 10800000 },
+        { "3hour", 10800000 },
+        { "3hours", 10800000 },
+        { "3d", 259200000 },
+        { "3day", 259200000 },
+        { "3days", 259200000 },
+        { "3w", 1814400000 },
+        { "3week", 1814400000 },
+        { " 3 Weeks\r\n", 1814400000 },
+    };
+    static const struct sample sizes[] = {
+        { "3b", 3 },
+        { "3k", 3 << 10 },
+        { "3KB", 3 << 10 },
+        { "3KiB", 3 << 10 },
+        { "3m", 3 << 20 },
+        { "3Mb", 3 << 20 },
+        { "3MiB", 3 << 20 },
+        { "3G", 3ull << 30 },
+        { "3GB", 3ull << 30 },
+        { "3GiB", 3ull << 30 },
+        { "3T", 3ull << 40 },
+        { "3TB", 3ull << 40 },
+        { "3TiB", 3ull << 40 },
+    };
+    uint64_t value = 0;
+    for (size_t i = 0; i < sizeof durations / sizeof *durations; i++) {
+        assert_true(units_parse_ms(durations[i].text, 1000, &value));
+        assert_int_equal(value, durations[i].value);
+    }
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        assert_true(units_parse_bytes(sizes[i].text, &value));
+        assert_int_equal(value, sizes[i].value);
+    }
+}
+
+static void durations_with_decreasing_units_are_added(void **state)
+{
+    static const struct sample samples[] = {
+        { "1h30m", 5400000 }, { "1h 30m", 5400000 },       { "1 hour 30 minutes ", 5400000 },
+        { "1H30M", 5400000 }, { "1w2d", 777600000 },       { "2m0.5s", 120500 },
+        { "1h90m", 9000000 }, { "1d1h1m1s1ms", 90061001 },
+    };
+    static const char *const refused[] = {
+        "1h30", "1 30m", "30m1h", "1h1h", "1M2d", "1h-30m", "1h,30m", "1h m", "30500568904w6d23h",
+    };
+    uint64_t value = 0;
+    for (size_t i = 0; i < sizeof samples / sizeof *samples; i++) {
+        assert_true(units_parse_ms(samples[i].text, 1000, &value));
+        assert_int_equal(value, samples[i].value);
+    }
+    for (size_t i = 0; i < sizeof refused / sizeof *refused; i++) {
+        if (units_parse_ms(refused[i], 1000, &value)) {
+            fail_msg("%s", refused[i]);
+        }
+    }
+    assert_false(units_parse_bytes("1G512M", &value));
+}
+
+static void surprising_durations_get_a_warning(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t plain_ms;
+        const char *word; /* in the warning; NULL if there is none */
+    } cases[] = {
+        { "1M", 0, "months" }, { "0.5 M ", 1000, "months" }, { "1m", 0, NULL },
+        { "1MIN", 0, NULL },   { "5MS", 0, NULL },           { "1H30M", 0, NULL },
+        { "1M30S", 0, NULL },  { "30", 1, "milliseconds" },  { "0", 1, NULL },
+        { "5000", 1, NULL },   { "30ms", 1, NULL },          { "5000", 1000, "in seconds" },
+        { "30", 1000, NULL },  { "86400", 0, NULL },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        const char *warning = units_ms_warning(cases[i].text, cases[i].plain_ms);
+        if (cases[i].word ? !warning || !strstr(warning, cases[i].word) : warning != NULL) {
+            fail_msg("%s", cases[i].text);
+        }
+    }
 }
 
 static void flags_are_taken_as_people_write_them(void **state)
@@ -129,6 +227,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sizes_are_taken_as_people_write_them),
         cmocka_unit_test(durations_are_taken_as_people_write_them),
+        cmocka_unit_test(every_released_unit_keeps_its_value),
+        cmocka_unit_test(durations_with_decreasing_units_are_added),
+        cmocka_unit_test(surprising_durations_get_a_warning),
         cmocka_unit_test(flags_are_taken_as_people_write_them),
         cmocka_unit_test(what_is_no_number_is_refused_and_changes_nothing),
         cmocka_unit_test(sizes_are_shown_short),
