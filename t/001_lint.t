@@ -68,6 +68,7 @@ is("@twice", '', 'file names are unique');
 my $outside = qr/^(?:clock_gettime|gettimeofday|time|rand|random|srand|getrandom|pthread_create|socket|connect|accept|bind|open|open64|openat|
     fopen|fopen64|read|pread|pread64|write|pwrite|pwrite64|fsync|fdatasync|getenv|secure_getenv|usleep|sleep|nanosleep|epoll_wait|poll|select)$/x;
 my %allowed = ('src/client/transport/sockets.o' => 1, 'src/client/transport/credentials.o' => 1, 'src/client/transport/token_file.o' => 1, 'src/client/transport/resolver.o' => 1, 'src/base/check.o' => 1);
+$allowed{'src/client/transport/wall_clock.o'} = 1;
 my @reach;
 for my $folder (grep { !/^(env|daemon|tools)$/ } map { m{^src/(.*)} } keys %may) {
     for my $object (glob "$build/obj/src/$folder/*.o $build/obj/src/$folder/*/*.o") {

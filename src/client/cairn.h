@@ -1572,7 +1572,12 @@ void cairn_keep_list_end(struct cairn_listing *listing);
  *
  *   nightly                  a named snapshot: a letter, then up to 63 of A-Z a-z 0-9 . _ -
  *   2026-03-01T12:00:00Z     a date in ISO 8601; UTC unless it has an offset
- *   90s, 10m, 2h, 30d        that long ago
+ *   2026-03-01 13:00 CET     the same with a zone's abbreviation
+ *   Sun Mar 1 13:00:00 2026  the output of date(1) or git; local time unless it names a zone
+ *   14:30, yesterday 14:30   a time of day; local time unless it names a zone
+ *   @1772366400              seconds since 1970
+ *   90s, 10m, 1h30m, 30d     that long ago
+ *   yesterday                24 hours ago, unless a snapshot has this name
  *   6629c1a04e7d3000-17      just after this transaction; with a trailing '~', just before it
  *   now                      a time after every write that was acknowledged before the call
  *
@@ -1595,6 +1600,49 @@ bool cairn_commit_parse(const char *text, struct cairn_commit *out);
 
 /* Whether the text has one of the forms under POINTS. It does not contact the cluster. */
 bool cairn_point_is_valid(const char *text);
+
+/* A time zone. It stores its offset from UTC at a time, in seconds since 1970, in *east_s, and
+ * returns its abbreviation at that time. The result must not be NULL, and must stay valid until the
+ * next call. */
+typedef const char *(*cairn_zone)(int64_t time_s, int32_t *east_s);
+
+/* The zone of this process, which the variable TZ selects. */
+const char *cairn_local_zone(int64_t time_s, int32_t *east_s);
+
+/* Sets the zone in which the handle reads local times. The default is cairn_local_zone. With NULL,
+ * a point in local time fails with CAIRN_USAGE; use that for text from users in unknown zones. */
+void cairn_use_zone(struct cairn *cairn, cairn_zone zone);
+
+/* Returns a static warning if a point probably does not mean what a user in this zone thinks, such
+ * as "1M" (one minute) or a date that is taken as UTC. Otherwise it returns NULL. */
+const char *cairn_point_warning(const char *text, cairn_zone zone);
+
+/* Parses a duration such as "500ms" or "1h30m", as Cairn's own programs do. A number without a unit
+ * is multiplied by plain_ms. Returns false if the text is malformed. Otherwise sets *warning to
+ * NULL, or to a static text if the spelling is easily misunderstood. */
+bool cairn_duration_parse(const char *text, uint64_t plain_ms, uint64_t *ms, const char **warning);
+
+/* Parses a size such as "4096", "64MiB" or "1.5G". Returns false if the text is malformed. */
+bool cairn_size_parse(const char *text, uint64_t *bytes);
+
+/* The keys, and optionally the author, that a user has named. */
+struct cairn_selection {
+    const char *base; /* a prefix that the program puts before `text`; NULL: none */
+    const char *text; /* the prefix or key as the user wrote it */
+    const char *by;   /* an author, as in struct cairn_log_options; NULL: none */
+    bool is_key;      /* `text` is one key, not a prefix */
+    bool is_past;     /* keys that exist only in history count too */
+};
+
+enum { CAIRN_WARNING_BYTES = 512 };
+
+/* Blocking. Returns true and writes a warning, with the likely remedy, if the selection matches
+ * nothing because of a common mistake: a wildcard, a leading "/" or "./", a directory without its
+ * "/", or a misspelled author. A selection that is merely empty gets no warning, and an ordinary
+ * prefix costs no request. If `cairn` is NULL or a request fails, it warns only of wildcards. The
+ * warning is printable ASCII. */
+bool cairn_selection_warning(struct cairn *cairn, const struct cairn_selection *selection,
+                             char out[CAIRN_WARNING_BYTES]);
 
 /* Sets the claim of the writes that are submitted from now on without a `claim` of their own. NULL
  * sets none. The text is copied. Returns 0 or CAIRN_USAGE. */

@@ -94,6 +94,7 @@ int cairn_open(const struct cairn_options *options, struct cairn **out, char *er
         return ERR_NO_MEMORY;
     }
     cairn->timeout_ms = options && options->timeout_ms ? options->timeout_ms : TIMEOUT_DEFAULT_MS;
+    cairn->zone = cairn_local_zone;
     cairn->wait = options ? options->wait : NULL;
     cairn->wait_ctx = options ? options->wait_ctx : NULL;
     int status = open_parts(cairn, options, &err);

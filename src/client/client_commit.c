@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/point.h"
 #include "client/client_private.h"
 
 enum { TIME_DIGITS = 16, PARTITION_DIGITS_MAX = 9 };
@@ -31,12 +30,6 @@ bool cairn_commit_parse(const char *text, struct cairn_commit *out)
     }
     *out = commit;
     return true;
-}
-
-bool cairn_point_is_valid(const char *text)
-{
-    struct point point;
-    return point_parse(text, &point);
 }
 
 const char *cairn_log_kind_name(enum cairn_log_kind kind)

@@ -19,6 +19,7 @@ struct cairn {
     int (*wait)(void *ctx, int fd, int timeout_ms);
     void *wait_ctx;
     uint32_t timeout_ms;
+    cairn_zone zone; /* NULL: local times are refused */
     char located[256];
 };
 

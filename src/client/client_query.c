@@ -32,6 +32,23 @@ int cairn_where_check(const char *where, size_t size, const char **message, size
     return status;
 }
 
+void client_query_visit_members(const char *where, void (*visit)(void *arg, struct span path),
+                                void *arg)
+{
+    struct arena arena = { 0 };
+    struct query_where_error error;
+    struct query_program *program;
+    struct span packed;
+    struct err err;
+    if (query_where_compile(span_of_string(where), &arena, &packed, &error) == 0 &&
+        query_program_unpack(packed, &arena, &program, &err) == 0) {
+        for (uint32_t i = 0; i < program->field_count; i++) {
+            visit(arg, program->fields[i].path);
+        }
+    }
+    arena_fini(&arena);
+}
+
 static int convert_step(const struct cairn_step *from, struct arena *arena, struct query_step *to)
 {
     if (from->constant_count > LIMIT_QUERY_CONSTANTS) {

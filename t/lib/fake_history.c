@@ -67,6 +67,16 @@ bool cairn_point_is_valid(const char *text)
     return false;
 }
 
+const char *cairn_local_zone(int64_t time_s, int32_t *east_s)
+{
+    *east_s = 0;
+    return "UTC";
+}
+
+void cairn_use_zone(struct cairn *cairn, cairn_zone zone)
+{
+}
+
 const char *cairn_log_kind_name(enum cairn_log_kind kind)
 {
     abort();
