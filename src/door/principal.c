@@ -119,6 +119,7 @@ int principal_open_handle(const struct door_principal *principal, struct cairn *
     if (status) {
         return status;
     }
+    cairn_use_zone(*out, NULL); /* this host's zone is not the caller's */
     if (!door->cairn && door->config.tls) {
         status = cairn_use_tls(*out, door->config.tls, error_text);
     }
