@@ -82,6 +82,18 @@ static int quantity_refused(const struct config_row *row, const char *text, cons
                    *examples ? ", " : "", examples);
 }
 
+static void warn_of_duration(struct config *config, const struct config_row *row, const char *text,
+                             const char *where)
+{
+    size_t size = strlen(row->name), suffix_size = strlen("-ms");
+    bool names_unit = size > suffix_size && strcmp(row->name + size - suffix_size, "-ms") == 0;
+    const char *warning = units_ms_warning(text, names_unit ? 0 : 1);
+
+    if (warning) {
+        config_warn(config, "%s%s: '%.40s': %s", where, row->name, text, warning);
+    }
+}
+
 int config_set(struct config *config, int index, const char *text, enum config_source source,
                const char *where, struct err *err)
 {
@@ -117,6 +129,9 @@ int config_set(struct config *config, int index, const char *text, enum config_s
             return quantity_refused(row, text, where, err);
         }
         *(uint64_t *)field = number;
+        if (row->kind == KIND_MS) {
+            warn_of_duration(config, row, text, where);
+        }
         break;
     }
     char *copy = mem_strdup(text);
