@@ -86,10 +86,16 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
     const char *at = ctl_option(ctl, "at");
     uint64_t number = 0;
     int64_t until = INT64_MAX;
-    if (at && !units_parse_number(at, &number) && !iso_time_parse(at, &until)) {
-        return ctl_usage("--at: \"%s\" is neither a backup number (see --list) nor a time such as "
-                         "2026-01-31T12:34:56Z",
-                         at);
+    const char *problem = NULL, *warning = NULL;
+    if (at && !units_parse_number(at, &number)) {
+        problem = iso_time_parse_when(at, &until, &warning);
+    }
+    if (problem) {
+        return ctl_usage("--at: \"%s\" is neither a backup number (see --list) nor a time: %s", at,
+                         problem);
+    }
+    if (warning) {
+        ctl_warn("--at %s: %s", at, warning);
     }
     /* A backup of the past can be older than the one before it, so a time considers them all. */
     const struct backup_layer *best = NULL;

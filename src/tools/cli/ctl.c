@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "base/version.h"
 #include "tools/cli/ctl_past.h"
+#include "tools/cli/ctl_warnings.h"
 
 #include <limits.h>
 #include <pwd.h>
@@ -98,6 +99,17 @@ int ctl_usage(const char *format, ...)
     return CTL_USAGE_EXIT;
 }
 
+void ctl_warn(const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    fflush(stdout);
+    fputs("cairn: warning: ", stderr);
+    vfprintf(stderr, format, args);
+    fputc('\n', stderr);
+    va_end(args);
+}
+
 /* --- Values of options */
 
 bool ctl_parse_u64(const char *what, const char *text, uint64_t *out)
@@ -127,8 +139,9 @@ static bool is_too_long(const char *text)
     return strpbrk(text, "0123456789") && *text != '-' && units_parse_ms(unit, 1000, &ms);
 }
 
-/* A plain number is seconds. */
-static bool parse_duration_ms(const char *what, const char *text, uint64_t most_days, uint64_t *out)
+/* A plain number is seconds. That surprises only in a timeout, which is often in milliseconds. */
+static bool parse_duration_ms(const char *what, const char *text, uint64_t most_days,
+                              bool is_timeout, uint64_t *out)
 {
     uint64_t ms;
     bool is_good = units_parse_ms(text, 1000, &ms), is_long = !is_good && is_too_long(text);
@@ -141,18 +154,22 @@ static bool parse_duration_ms(const char *what, const char *text, uint64_t most_
         ctl_usage("%s: \"%s\" is not a duration %s", what, text, units_ms_examples);
         return false;
     }
+    const char *warning = units_ms_warning(text, is_timeout ? 1000 : 0);
+    if (warning) {
+        ctl_warn("%s %s: %s", what, text, warning);
+    }
     *out = ms;
     return true;
 }
 
 bool ctl_parse_duration_ms(const char *what, const char *text, uint64_t *out)
 {
-    return parse_duration_ms(what, text, 11, out);
+    return parse_duration_ms(what, text, 11, true, out);
 }
 
 bool ctl_parse_life_ms(const char *what, const char *text, uint64_t *out)
 {
-    return parse_duration_ms(what, text, 12000, out); /* base/attributes.h has 34 years */
+    return parse_duration_ms(what, text, 12000, false, out); /* base/attributes.h has 34 years */
 }
 
 const char *ctl_option(const struct ctl *ctl, const char *name)
@@ -557,6 +574,7 @@ static int run(struct ctl *ctl, const struct parse *parse)
         ctl_warn_of_variables();
     }
     ctl_find_cluster(ctl, options);
+    warnings_check_arguments(ctl);
     exit_code = ctl->command->run(ctl);
     if (ctl->lacks_history) {
         past_explain(ctl);

@@ -34,6 +34,7 @@ struct ctl_command {
     /* Runs the command and returns its exit code. */
     int (*run)(struct ctl *ctl);
     bool is_raw; /* takes all that follows unread: argv[0] is the command's word */
+    bool has_literal_prefix; /* its PREFIX selects no keys of the cluster; see ctl_warnings.h */
     struct ctl_option options[CTL_OPTIONS_MAX];
     const char *details; /* for help; NULL: none */
     const char *examples[CTL_EXAMPLES_MAX]; /* shell command lines; at least one */
@@ -122,6 +123,8 @@ int ctl_fail_scan(struct ctl *ctl, int code, const char *prefix);
 int ctl_transact(struct ctl *ctl, const struct cairn_transaction *transaction,
                  struct cairn_outcome *outcome);
 int ctl_usage(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Prints "cairn: warning: text" on stderr. */
+void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- What was meant: ctl_suggest.c */
 

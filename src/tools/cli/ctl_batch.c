@@ -8,6 +8,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "tools/transfer/xattrs.h"
+#include "tools/cli/ctl_warnings.h"
 
 enum {
     BATCH_OPERATIONS = 4096, /* of mput, mget and del --prefix, sent at once */
@@ -271,6 +272,9 @@ int ctl_del(struct ctl *ctl)
         }
     }
     batch_fini(&batch);
+    if (exit_code == 0 && count == 0) {
+        warnings_check_key(ctl, ctl->argv[0]);
+    }
     return exit_code ? exit_code : ctl_print_count(ctl, "deleted", count, 0);
 }
 

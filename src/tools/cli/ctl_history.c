@@ -79,8 +79,7 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
                          "or 52w; `cairn history stop` removes a rule");
     }
     /* Elsewhere a plain number means seconds and M minutes, but here people mean days and months. */
-    if (!units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0 ||
-        duration[strlen(duration) - 1] == 'M') {
+    if (!units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0 || units_ms_warning(duration, 0)) {
         return ctl_usage("--for: \"%s\" is not a number above 0 with a unit (s, min, h, d or w), "
                          "such as 30d; `cairn history stop` removes a rule",
                          duration);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/ctl_warnings.h"
 
 enum {
     FOLD_STEPS_MAX = 512
@@ -299,5 +300,9 @@ int ctl_scan(struct ctl *ctl)
     if (ctl->output == CTL_JSON) {
         listing.list = json_array();
     }
-    return list_all(&listing, &options, where);
+    exit_code = list_all(&listing, &options, where);
+    if (exit_code == 0 && listing.lines == 0) {
+        warnings_check_empty_scan(ctl, &options, where);
+    }
+    return exit_code;
 }

@@ -284,8 +284,7 @@ static void explain_nothing(const struct listing *listing, const struct cairn_lo
         fprintf(stderr, " since its history begins, at %s",
                 past_date_since(hlc_to_us(listing->since), date));
     }
-    fputs(options->key_size > 0 ? "; for a directory, end it with /\n" : "\n", stderr);
-    past_explain_author(options->by);
+    fputc('\n', stderr);
 }
 
 /* If the history begins after --since, the kept changes are still what the user wants to see. The

@@ -12,6 +12,10 @@ int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
     struct cairn_history_report *report;
     char shown[100];
     *out = (struct past_point){ 0 };
+    const char *warning = cairn_point_warning(when, cairn_local_zone);
+    if (warning) {
+        ctl_warn("\"%s\": %s", when, warning);
+    }
     int status = cairn_history_call(ctl_open(ctl), &request, &report);
     if (status == CAIRN_NOT_FOUND) { /* whose exit code would tell a script that a key is absent */
         return ctl_fail(CAIRN_NO_HISTORY,
@@ -158,15 +162,6 @@ void past_explain(struct ctl *ctl)
         }
     }
     free(catalog);
-}
-
-void past_explain_author(const char *by)
-{
-    if (by && !strchr(by, ':')) {
-        fputs("cairn: --by selected an authenticated user; for a claim, which the log shows in "
-              "parentheses, include its kind, as in login:ann or uid:1000\n",
-              stderr);
-    }
 }
 
 const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES])

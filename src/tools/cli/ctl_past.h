@@ -40,8 +40,6 @@ bool past_scope_has(const struct past_scope *scope, struct span key);
 int past_fail(struct ctl *ctl, int status, const struct past_scope *scope);
 /* After ERR_NO_HISTORY, prints what is kept of the keys and snapshots that the command names. */
 void past_explain(struct ctl *ctl);
-/* After an empty result, prints a hint if `by` may be a claim without its kind. `by` may be NULL. */
-void past_explain_author(const char *by);
 /* Returns the rules and snapshots, to be freed with free(3), or NULL if they cannot be read. */
 struct cairn_history_report *past_catalog(struct ctl *ctl);
 /* Whether a rule covers the key or prefix. Also true if the rules cannot be read. */

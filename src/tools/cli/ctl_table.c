@@ -73,7 +73,8 @@ const struct ctl_option ctl_globals[] = {
     { "snapshot", 0, NULL, "read all keys from one consistent snapshot" }
 #define AT                                                                                         \
     { "at", 0, "WHEN",                                                                             \
-      "read the past: at a named snapshot, a date, an age such as 10m, or a transaction" }
+      "read the past: at a named snapshot, a date, a time such as 14:30, an age such as 10m, or "  \
+      "a transaction" }
 #define AS_PREFIX                                                                                  \
     { "prefix", 0, NULL, "take the argument as a prefix even if it does not end in /" }
 #define ENCODING                                                                                   \
@@ -466,6 +467,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_history_stop,
+        .has_literal_prefix = true,
         .details = "Current values and named snapshots stay. Needs an administrator.",
         .examples = { "cairn history stop config/" },
     },
@@ -559,8 +561,10 @@ const struct ctl_command ctl_commands[] = {
             "Compares the first point with the second (default: now). The argument is a prefix if "
             "it is empty or ends in /. Prints create, delete, update or attributes before each "
             "key.\n\n"
-            "WHEN is a snapshot's name, a date (2026-03-01T12:00:00Z; UTC without an offset), an "
-            "age (10m), a transaction id (just after it), or the id and ~ (just before it).",
+            "WHEN is a snapshot's name, a date (2026-03-01T12:00:00Z; UTC without an offset), a "
+            "local time (14:30, 'yesterday 14:30'), the output of date(1), @SECONDS, an age (10m, "
+            "1h30m, yesterday), a transaction id (just after it), or the id and ~ (just before "
+            "it).",
         .examples = { "cairn diff config/ before-upgrade", "cairn diff -u config/db 2h 1h" },
     },
     {
@@ -733,6 +737,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 2,
         .run = ctl_restore,
+        .has_literal_prefix = true,
         .options = {
             { "list", 0, NULL, "list the backups in DIR instead of restoring; needs no cluster" },
             { "at", 0, "WHEN",
@@ -789,6 +794,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_import,
+        .has_literal_prefix = true,
         .options = {
             { "format", 0, "FORMAT",
               "jsonl or csv (default: from the file name, or else from the content)" },
@@ -1145,6 +1151,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_user_revoke,
+        .has_literal_prefix = true,
         .options = {
             RIGHTS,
         },
@@ -1215,6 +1222,7 @@ const struct ctl_command ctl_commands[] = {
         .summary = "measure throughput and latency",
         .arguments = "",
         .run = ctl_bench,
+        .has_literal_prefix = true,
         .options = {
             { "clients", 0, "N", "number of simulated clients (default: 64)" },
             { "handles", 0, "N",

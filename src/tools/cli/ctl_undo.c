@@ -291,8 +291,6 @@ int ctl_undo(struct ctl *ctl)
         fputs("cairn: if the transaction also wrote keys that have no history or that you may not "
               "read, those are not undone\n",
               stderr);
-    } else if (report && status == 0 && report->item_count == 0) {
-        past_explain_author(options.by);
     }
     exit_code = status ? fail(ctl, status, &options, report) : 0;
     free(report);

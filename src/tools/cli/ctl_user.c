@@ -439,8 +439,11 @@ static int give(struct ctl *ctl, struct list *list, void *ctx)
     return edit(ctl, list, true);
 }
 
+/* `ctx` is a bool that is set if the user is an administrator. It stays set over retries. */
 static int take_away(struct ctl *ctl, struct list *list, void *ctx)
 {
+    const User *user = list_find(list, ctl->argv[0]);
+    *(bool *)ctx |= user && user->is_admin;
     return edit(ctl, list, false);
 }
 
@@ -463,8 +466,14 @@ int ctl_user_grant(struct ctl *ctl)
 
 int ctl_user_revoke(struct ctl *ctl)
 {
+    bool was_admin = false;
     int exit_code = check_given(ctl);
-    return exit_code ? exit_code : change_list(ctl, take_away, NULL);
+    exit_code = exit_code ? exit_code : change_list(ctl, take_away, &was_admin);
+    if (!exit_code && ctl_flag(ctl, "admin") && !was_admin) {
+        ctl_warn("%s was not an administrator; `cairn user show %s` lists the grants", ctl->argv[0],
+                 ctl->argv[0]);
+    }
+    return exit_code;
 }
 
 static int renew(struct ctl *ctl, struct list *list, void *ctx)

@@ -1,7 +1,9 @@
 /* Parses timestamps in the local time zone; see iso_time.h. */
 #include "tools/cli/iso_time.h"
 
-#include "base/date.h"
+#include "base/point.h"
+#include "client/cairn.h"
+#include "client/transport/wall_clock.h"
 
 bool iso_time_parse(const char *text, int64_t *time_us)
 {
@@ -9,7 +11,34 @@ bool iso_time_parse(const char *text, int64_t *time_us)
     if (!date_parse(text, &date)) {
         return false;
     }
-    *time_us = date.has_offset ? date_to_us(&date)
-                               : (int64_t)mktime(&date.fields) * 1000000 + date.part_us;
-    return true;
+    if (date.form == DATE_ISO && !date.has_offset) {
+        /* Releases accept a time that daylight saving skips or repeats; zone_resolve would not. */
+        *time_us = (int64_t)mktime(&date.fields) * 1000000 + date.part_us;
+        return true;
+    }
+    return (date.form == DATE_ISO || date.form == DATE_ABSOLUTE) &&
+           zone_resolve(&date, cairn_local_zone, 0, time_us) == NULL;
+}
+
+const char *iso_time_parse_when(const char *text, int64_t *time_us, const char **warning)
+{
+    static const char forms[] = "use a date such as 2026-01-31T12:34:56Z, a time such as 14:30, "
+                                "or an age such as 2d";
+    int64_t now_us = wall_clock_now_us();
+    struct date date;
+    struct point point;
+    *warning = NULL;
+    if (iso_time_parse(text, time_us)) {
+        return NULL;
+    }
+    if (date_parse(text, &date)) {
+        return zone_resolve(&date, cairn_local_zone, now_us, time_us);
+    }
+    const char *age = point_fallback(text) ? point_fallback(text) : text;
+    if (!point_parse(age, &point) || (point.kind != POINT_AGO && point.kind != POINT_NOW)) {
+        return forms;
+    }
+    *time_us = point.value < (uint64_t)now_us ? now_us - (int64_t)point.value : 0;
+    *warning = point_warning(age, NULL);
+    return NULL;
 }
