@@ -22,6 +22,7 @@
 #include <syslog.h>
 #include <unistd.h>
 
+#include "base/point.h"
 #include "base/version.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -598,6 +599,17 @@ static int run_background(struct daemon *daemon)
     return serve(daemon);
 }
 
+static void warn_of_options(const struct mount_options *options)
+{
+    const char *at_warning = point_warning(options->at, cairn_local_zone);
+    if (options->timeout_warning != NULL) {
+        fprintf(stderr, "cairn-fuse: warning: timeout: %s\n", options->timeout_warning);
+    }
+    if (at_warning != NULL) {
+        fprintf(stderr, "cairn-fuse: warning: at=%s: %s\n", options->at, at_warning);
+    }
+}
+
 int main(int argc, char **argv)
 {
     char error[MOUNT_OPTIONS_ERROR_MAX];
@@ -615,6 +627,7 @@ int main(int argc, char **argv)
         printf("cairn-fuse %s (libfuse %s)\n", CAIRN_VERSION, fuse_pkgversion());
         return 0;
     }
+    warn_of_options(&daemon.options);
     if (daemon.options.is_fake) {
         return 0;
     }

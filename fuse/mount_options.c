@@ -286,6 +286,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
                                           NULL };
     unsigned long number = 0;
     if (strncmp(option, "timeout=", 8) == 0) {
+        out->timeout_warning = units_ms_warning(option + 8, 1000);
         return parse_duration(option + 8, &out->timeout_ms) ||
                fail(error, "timeout=%s: not a duration from 1ms to 24h, such as 5s or 500ms",
                     option + 8);

@@ -32,6 +32,7 @@ struct mount_options {
     gid_t gid;
     mode_t umask;
     uint32_t timeout_ms;
+    const char *timeout_warning; /* static; NULL if the spelling is not surprising */
     /* Files of the cluster's authorities, of this side's certificate and its key; "" when not given. */
     char tls_ca[MOUNT_OPTIONS_TEXT_MAX], tls_cert[MOUNT_OPTIONS_TEXT_MAX],
         tls_key[MOUNT_OPTIONS_TEXT_MAX];

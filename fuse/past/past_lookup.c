@@ -13,6 +13,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/point.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
@@ -295,6 +296,12 @@ static void point_resolved(struct op *op, int status)
 {
     struct past_lookup *self = lookup_of(op);
     struct past_op *base = &self->loading.base;
+    /* Without a snapshot of that name, "yesterday" must not exist here, or mkdir could not create
+     * one. */
+    if (point_fallback(self->name) != NULL &&
+        (status == 0 ? base->report->snapshot_count == 0 : status == CAIRN_NO_HISTORY)) {
+        status = CAIRN_NOT_FOUND;
+    }
     past_pin_note_resolved(op, past_salt(base->inode, self->name),
                            status == 0 ? base->report->time : 0);
     if (status != 0) {
@@ -328,6 +335,10 @@ static void find_point(struct op *op)
     const struct past_inode *parent = self->loading.base.inode;
     struct mapping_path path = path_of(parent->path, parent->path_size);
     uint64_t time = past_pin_use(op, past_salt(parent, self->name), self->name);
+    if (point_warning(self->name, cairn_local_zone) != NULL) {
+        host_log_once(LOG_WARNING, "a name in .cairn-snap may not mean what its user thinks: M "
+                                   "means minutes, and a date without an offset is in UTC");
+    }
     /* A pin does not say whether the point exists in another directory. */
     if (time == 0 || make_child(op, PAST_DIRECTORY, time, &path)) {
         past_inode_free(self->child);
