@@ -12,6 +12,7 @@
 
 #include "access/parallel.h"
 #include "miscadmin.h"
+#include "pgtime.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/datetime.h"
@@ -33,7 +34,8 @@ struct held_snapshot {
 };
 
 static const char point_hint[] =
-    "Specify a snapshot's name, a timestamp, a transaction id, or an age such as '10m'.";
+    "Specify a snapshot's name, a timestamp, a time such as '14:30', a transaction id, or an age "
+    "such as '10m'.";
 
 static char *setting;
 static List *resolved_points; /* struct resolved *, in TopTransactionContext */
@@ -79,11 +81,26 @@ void as_of_explain(const struct table *table, ExplainState *es)
 
 /* --- Points */
 
+/* The session's TimeZone, as a cairn_zone. */
+static const char *session_zone(int64_t time_s, int32_t *east_s)
+{
+    pg_time_t time = time_s;
+    const struct pg_tm *fields = pg_localtime(&time, session_timezone);
+
+    *east_s = fields != NULL ? (int32_t)fields->tm_gmtoff : 0;
+    return fields != NULL && fields->tm_zone != NULL ? fields->tm_zone : "";
+}
+
 static bool begins_with_year(const char *point)
 {
     const size_t year_size = strlen("2026");
 
     return strspn(point, "0123456789") == year_size && point[year_size] == '-';
+}
+
+static bool begins_with_clock(const char *point)
+{
+    return point[strspn(point, "0123456789")] == ':';
 }
 
 /* True for a date in ISO's order without a "T", and for a timestamp in any other DateStyle. Those
@@ -125,8 +142,10 @@ static const char *interval_to_age(const char *point)
     int types[MAXDATEFIELDS], count, type;
     struct pg_itm_in parts = { 0 };
     double days, ms;
+    /* "14:30:00" is also a time of day, but PostgreSQL writes intervals so. */
+    bool is_other_point = cairn_point_is_valid(point) && !begins_with_clock(point);
 
-    if (cairn_point_is_valid(point) || !looks_like_interval(point) ||
+    if (is_other_point || !looks_like_interval(point) ||
         ParseDateTime(point, room, sizeof room, fields, types, MAXDATEFIELDS, &count) != 0 ||
         DecodeInterval(fields, types, count, INTERVAL_FULL_RANGE, &type, &parts) != 0 ||
         type != DTK_DELTA) {
@@ -160,6 +179,24 @@ static const char *normalize(const char *point)
                     date.tm_hour, date.tm_min, date.tm_sec, (int)microseconds);
 }
 
+/* `normal` is the result of normalize. */
+static void warn_of_point(const char *point, const char *normal)
+{
+    const char *warning = cairn_point_warning(normal, session_zone);
+
+    /* The other interfaces read "14:30:00" as a time of day. Intervals of less than an hour are
+     * common, and are rarely meant as one. */
+    if (normal != point && begins_with_clock(point) && strncmp(point, "00:", 3) != 0 &&
+        cairn_point_is_valid(point)) {
+        warning =
+            "this is an interval, so it means that long ago; for a time of day, put \"today\" "
+            "before it, and for an age, write it like 1h30m";
+    }
+    if (warning != NULL) {
+        ereport(WARNING, (errmsg("point in the past \"%s\": %s", point, warning)));
+    }
+}
+
 void as_of_validate(const char *point)
 {
     /* Another session, such as one that restores a dump, may have another DateStyle. */
@@ -177,8 +214,11 @@ uint64 as_of_resolve(struct connection *connection, const char *point)
     struct cairn_history_request request = { .verb = CAIRN_HISTORY_RESOLVE,
                                              .name = normalize(point) };
     const struct cairn_history_report *report;
-    int status = connection_history(connection, &request, &report);
+    int status;
 
+    warn_of_point(point, request.name);
+    cairn_use_zone(connection->handle, session_zone);
+    status = connection_history(connection, &request, &report);
     if (status == CAIRN_NOT_FOUND) {
         ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT),
                         errmsg("snapshot \"%s\" does not exist on server \"%s\"", point,

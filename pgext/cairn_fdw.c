@@ -12,6 +12,8 @@
 #include "reading.h"
 #include "repeat.h"
 
+#include "utils/guc.h"
+
 PG_MODULE_MAGIC;
 
 extern PGDLLEXPORT void _PG_init(void);
@@ -35,6 +37,8 @@ void _PG_init(void)
     upsert_init();
     copy_freeze_init();
     dump_loss_init();
+    /* After all settings are defined. Otherwise a misspelled one would be accepted and ignored. */
+    MarkGUCPrefixReserved("cairn");
 }
 
 Datum cairn_fdw_handler(PG_FUNCTION_ARGS)

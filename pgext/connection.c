@@ -811,6 +811,21 @@ int connection_history(struct connection *connection, const struct cairn_history
     return status;
 }
 
+void connection_check_selection(struct connection *connection,
+                                const struct cairn_selection *selection)
+{
+    char warning[CAIRN_WARNING_BYTES];
+    bool has_warning;
+
+    library_enter(connection);
+    has_warning = cairn_selection_warning(connection->handle, selection, warning);
+    library_leave(connection);
+    connection_rethrow(connection, NULL);
+    if (has_warning) {
+        ereport(WARNING, (errmsg("%s", warning)));
+    }
+}
+
 int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
                     const struct cairn_undo_report **out)
 {

@@ -146,6 +146,9 @@ extern int connection_history(struct connection *connection,
                               const struct cairn_history_report **out);
 extern int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
                            const struct cairn_undo_report **out);
+/* Raises a WARNING if the selection matches nothing by mistake; see cairn_selection_warning. */
+extern void connection_check_selection(struct connection *connection,
+                                       const struct cairn_selection *selection);
 /* These two return false at the end, and raise an error if the read fails. */
 extern bool connection_log_next(struct connection *connection, struct cairn_log *log,
                                 struct cairn_log_entry *entry);

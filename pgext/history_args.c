@@ -1,10 +1,12 @@
 #include "history_args.h"
 #include "as_of.h"
+#include "compat.h"
 #include "function.h"
 #include "segment.h"
 #include "text.h"
 
 #include "access/relation.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 #include "miscadmin.h"
@@ -77,6 +79,23 @@ void history_table_open(Oid relid, const char *prefix, struct history_table *out
     initStringInfo(&out->prefix);
     appendBinaryStringInfo(&out->prefix, table->prefix, table->prefix_size);
     appendStringInfoString(&out->prefix, prefix != NULL ? history_to_cluster(prefix) : "");
+}
+
+void history_table_check(const struct history_table *table, const char *author)
+{
+    int base_size = table->table->prefix_size;
+    struct cairn_selection selection = { .base = pnstrdup(table->prefix.data, base_size),
+                                         .text = table->prefix.data + base_size,
+                                         .by = author,
+                                         .is_past = true };
+    char warning[CAIRN_WARNING_BYTES];
+
+    /* The full check also looks at keys under the table's prefix that are not its rows. */
+    if (compat_server_aclcheck(table->table->server_id, GetUserId(), ACL_USAGE) == ACLCHECK_OK) {
+        connection_check_selection(table->connection, &selection);
+    } else if (cairn_selection_warning(NULL, &selection, warning)) {
+        ereport(WARNING, (errmsg("%s", warning)));
+    }
 }
 
 bool history_table_store(struct history_table *table, const void *key, size_t key_size,

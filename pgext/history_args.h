@@ -32,6 +32,9 @@ extern uint64 history_time(struct connection *connection, FunctionCallInfo fcinf
 extern Oid history_table_of_type(FunctionCallInfo fcinfo);
 /* Locks the table until the transaction ends. `prefix` may be NULL. */
 extern void history_table_open(Oid relid, const char *prefix, struct history_table *out);
+/* Warns if the function's prefix, or the author, matches nothing by mistake. `author` is in UTF-8,
+ * and may be NULL. */
+extern void history_table_check(const struct history_table *table, const char *author);
 /* Stores a record in table->slot, and returns false if it is not a row of the table. Without a
  * value only the key columns and the metadata are set. */
 extern bool history_table_store(struct history_table *table, const void *key, size_t key_size,

@@ -135,6 +135,7 @@ Datum cairn_fdw_history_keep(PG_FUNCTION_ARGS)
     request.max_bytes = PG_ARGISNULL(MAX_BYTES) ? 0 : (uint64)PG_GETARG_INT64(MAX_BYTES);
     request.is_forced = !PG_ARGISNULL(FORCE) && PG_GETARG_BOOL(FORCE);
     check_may_change(connection, "cairn_history_keep()");
+    connection_check_selection(connection, &(struct cairn_selection){ .text = request.prefix });
     perform(connection, request);
     PG_RETURN_VOID();
 }
@@ -188,6 +189,7 @@ Datum cairn_fdw_snapshot_create(PG_FUNCTION_ARGS)
     };
 
     check_may_change(connection, "cairn_snapshot_create()");
+    connection_check_selection(connection, &(struct cairn_selection){ .text = request.prefix });
     perform(connection, request);
     PG_RETURN_VOID();
 }
@@ -352,6 +354,7 @@ Datum cairn_fdw_undo(PG_FUNCTION_ARGS)
         ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
                         errmsg("foreign table \"%s\" is not updatable", source.table->name)));
     }
+    history_table_check(&source, options.by);
     options.prefix = source.prefix.data;
     options.prefix_size = source.prefix.len;
     options.to = as_of_resolve(source.connection, history_required(fcinfo, SINCE, "since"));

@@ -67,7 +67,7 @@ static void close_call(void *arg)
     }
 }
 
-static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid)
+static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid, const char *author)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw history", ALLOCSET_DEFAULT_SIZES);
@@ -80,6 +80,7 @@ static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid)
     call->batch_context = AllocSetContextCreate(context, "cairn_fdw batch", ALLOCSET_DEFAULT_SIZES);
     call->row_context = AllocSetContextCreate(context, "cairn_fdw row", ALLOCSET_DEFAULT_SIZES);
     history_table_open(relid, history_text(fcinfo, ARGUMENT_PREFIX), &call->source);
+    history_table_check(&call->source, author);
     call->callback = (MemoryContextCallback){ .func = close_call, .arg = call };
     MemoryContextRegisterResetCallback(context, &call->callback);
     call->since = history_time(call->source.connection, fcinfo, ARGUMENT_SINCE);
@@ -233,13 +234,14 @@ Datum cairn_fdw_log(PG_FUNCTION_ARGS)
 {
     enum { KIND, KEY, CHANGED_AT, CHANGED_BY, CLAIM, TRANSACTION, COLUMNS };
     struct cairn_log_entry entry;
+    const char *author = history_to_cluster(history_text(fcinfo, ARGUMENT_AUTHOR));
     struct call *call;
 
     if (PG_ARGISNULL(ARGUMENT_TABLE)) {
         history_required(fcinfo, ARGUMENT_TABLE, "relation");
     }
-    call = call_begin(fcinfo, PG_GETARG_OID(ARGUMENT_TABLE));
-    open_log(call, history_to_cluster(history_text(fcinfo, ARGUMENT_AUTHOR)));
+    call = call_begin(fcinfo, PG_GETARG_OID(ARGUMENT_TABLE), author);
+    open_log(call, author);
     while (connection_log_next(call->source.connection, call->log, &entry)) {
         Datum values[COLUMNS];
         bool nulls[COLUMNS] = { false };
@@ -405,7 +407,7 @@ static size_t put_versions(struct call *call, const struct versions *versions, s
 
 Datum cairn_fdw_history(PG_FUNCTION_ARGS)
 {
-    struct call *call = call_begin(fcinfo, history_table_of_type(fcinfo));
+    struct call *call = call_begin(fcinfo, history_table_of_type(fcinfo), NULL);
     struct versions versions = { .items = palloc(sizeof *versions.items * BATCH_VERSIONS),
                                  .capacity = BATCH_VERSIONS };
 
@@ -461,7 +463,7 @@ Datum cairn_fdw_diff(PG_FUNCTION_ARGS)
     int status;
 
     history_required(fcinfo, ARGUMENT_SINCE, "since");
-    call = call_begin(fcinfo, history_table_of_type(fcinfo));
+    call = call_begin(fcinfo, history_table_of_type(fcinfo), NULL);
     connection = call->source.connection;
     options.prefix = call->source.prefix.data;
     options.prefix_size = call->source.prefix.len;

@@ -20,6 +20,7 @@
 #include "catalog/pg_type.h"
 #include "catalog/pg_user_mapping.h"
 #include "commands/defrem.h"
+#include "common/string.h"
 #include "foreign/foreign.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -96,6 +97,7 @@ static const struct {
 PG_FUNCTION_INFO_V1(cairn_fdw_validator);
 
 static void validate_value(DefElem *option);
+static void warn_of_value(DefElem *option);
 static void refuse_name(const char *name, Oid catalog) pg_attribute_noreturn();
 static int parse_timeout(const char *name, const char *value);
 static int parse_bounded(const char *name, const char *value, int max);
@@ -131,6 +133,7 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
             refuse_name(option->defname, catalog);
         }
         validate_value(option);
+        warn_of_value(option);
     }
     if (catalog == ForeignTableRelationId) {
         (void)flat_options_parse(options);
@@ -183,6 +186,31 @@ static void validate_file(const char *name, const char *value)
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
                         errhint("Specify the absolute path of a file that the PostgreSQL server "
                                 "can read.")));
+    }
+}
+
+static bool is_plain_number(const char *value)
+{
+    return value[strspn(value, "0123456789 \t\r\n")] == '\0';
+}
+
+/* Warns of a valid value that probably does not mean what its author thinks. */
+static void warn_of_value(DefElem *option)
+{
+    const char *name = option->defname, *value = defGetString(option), *warning = NULL;
+    char text[CAIRN_WARNING_BYTES];
+    uint64_t ms;
+
+    if (pg_str_endswith(name, "timeout")) {
+        cairn_duration_parse(value, 1, &ms, &warning);
+    } else if (strcmp(name, "write_bytes_max") == 0 && is_plain_number(value)) {
+        warning = "a number without a unit is in kilobytes here; add kB or MB";
+    } else if (strcmp(name, "prefix") == 0 &&
+               cairn_selection_warning(NULL, &(struct cairn_selection){ .text = value }, text)) {
+        ereport(WARNING, (errmsg("%s", text)));
+    }
+    if (warning != NULL) {
+        ereport(WARNING, (errmsg("option \"%s\" is \"%s\": %s", name, value, warning)));
     }
 }
 
@@ -242,18 +270,25 @@ static void validate_value(DefElem *option)
     }
 }
 
+/* PostgreSQL's own spellings, such as '1e3' and '500us', come first: releases accept them. */
 static int parse_timeout(const char *name, const char *value)
 {
-    const char *hint = NULL;
-    int ms;
+    const char *warning;
+    uint64_t ms = 0;
+    int number;
 
-    if (!parse_int(value, &ms, GUC_UNIT_MS, &hint) || ms < 1 || ms > TIMEOUT_MS_MAX) {
+    if (parse_int(value, &number, GUC_UNIT_MS, NULL)) {
+        ms = Max(number, 0);
+    } else {
+        cairn_duration_parse(value, 1, &ms, &warning);
+    }
+    if (ms < 1 || ms > TIMEOUT_MS_MAX) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
                         errhint("Specify a time from 1ms to 1h, such as '500ms' or '5s'. A number "
                                 "without a unit is in milliseconds.")));
     }
-    return ms;
+    return (int)ms;
 }
 
 static int parse_bounded(const char *name, const char *value, int max)
@@ -270,14 +305,20 @@ static int parse_bounded(const char *name, const char *value, int max)
 
 static int64 parse_bytes(const char *name, const char *value)
 {
+    uint64_t bytes = 0;
     int kilobytes;
 
-    if (!parse_int(value, &kilobytes, GUC_UNIT_KB, NULL) || kilobytes < 64) {
+    if (parse_int(value, &kilobytes, GUC_UNIT_KB, NULL)) {
+        bytes = (uint64_t)Max(kilobytes, 0) * 1024;
+    } else if (!is_plain_number(value)) {
+        cairn_size_parse(value, &bytes);
+    }
+    if (bytes < 64 * 1024 || bytes / 1024 > INT_MAX) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"%s\": \"%s\"", name, value),
                         errhint("Specify a size of at least '64kB', such as '256MB'.")));
     }
-    return (int64)kilobytes * 1024;
+    return (int64)bytes;
 }
 
 static double parse_rows(const char *value)

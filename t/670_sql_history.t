@@ -77,7 +77,7 @@ subtest 'as of' => sub {
     fails(["SET cairn.as_of = '2001-01-01'", $ROWS], qr/55C02/, 'a time before the history');
 
     my $set = 'ALTER FOREIGN TABLE users_now OPTIONS (SET as_of';
-    fails(["$set '$_')"], qr/22023.*option "as_of"/, "the option cannot be $_") for 'a b', '10', '12:00', '-00:10:00', '10 parsecs', '@ 1 day ago';
+    fails(["$set '$_')"], qr/22023.*option "as_of"/, "the option cannot be $_") for 'a b', '10', '12:60', '-00:10:00', '10 parsecs', '@ 1 day ago';
     fails(["$set '2026-13-01')"], qr/22008/, 'or a date that does not exist');
     is(sql(map { "$set '$_')" } 'not-yet-taken', '10m', '2026-03-01 12:00', '26.12.2026 12:00:00 CET', ''), '', 'but any point');
     is(sql("SET cairn.as_of = '00:00:00'", $ROWS), $NOW, 'the text of an interval is an age');
