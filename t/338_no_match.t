@@ -35,6 +35,7 @@ warns(qr{did you mean "later/"}, qw(history keep later/** --for 1h));
 warns(qr/wildcards are not expanded[^?]*\z/, qw(ls app/*.json));
 warns(qr/wildcards/, @$_) for [qw(del app/*)], [qw(log app/*)];
 warns($to_app, @$_) for [qw(del app)], [qw(log app)], [qw(-o json log /app)], [qw(diff app start)], [qw(undo app --to start)];
+warns(qr/as a prefix \(pass a prefix with --prefix/, qw(del app/));
 warns(qr{did you mean "app/1"}, qw(log ./app/1));
 warns(qr{did you mean "gone/"}, qw(diff gone start));
 is(contents('app/') =~ s/=.*//r, 'app/1', 'no warning made a command guess');
@@ -47,7 +48,7 @@ my $watch = (run_command([ bin('cairn'), '--endpoints', $cluster->endpoints, qw(
 like($watch, $to_app, 'watch is checked before it starts');
 
 warns(qr/did you mean "login:ann"/, qw(log app/ --by), $_) for qw(ann role:ann login:anne);
-warns(qr/written like "login:ann"/, qw(-o json undo app/ --to start --by uid:4711));
+warns(qr/latest is by "login:ann"/, qw(-o json undo app/ --to start --by uid:4711));
 is_quiet(qw(log app/ --by login:ann --since now));
 is_quiet(qw(log none/ --by login:bob));
 

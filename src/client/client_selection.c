@@ -196,8 +196,8 @@ static bool warn_of_keys(struct cairn *cairn, const struct cairn_selection *sele
     meant.text = text;
     meant.is_key = false;
     return find(cairn, &meant) == PRESENT &&
-           warn(selection, "there is no such key, but there is a directory, which is a prefix",
-                text, out);
+           warn(selection, "there is no such key, and a directory must be passed as a prefix",
+                strcmp(text, selection->text) != 0 ? text : NULL, out);
 }
 
 /* Whether `by` is a slip for this author: it has the wrong kind, no kind, or a typing error. */
@@ -238,10 +238,17 @@ static bool warn_of_author(struct cairn *cairn, const struct cairn_selection *se
     if (is_found || status < 0 || !other[0] || (!is_whole && !is_similar)) {
         return false;
     }
-    snprintf(out, CAIRN_WARNING_BYTES, "author \"%s\": it made none of the %s changes; %s \"%s\"%s",
-             show(selection->by, by), is_whole ? "recorded" : "latest",
-             is_similar ? "did you mean" : "authors are written like", other,
-             is_similar ? "?" : "");
+    show(selection->by, by);
+    if (is_similar) {
+        snprintf(out, CAIRN_WARNING_BYTES,
+                 "author \"%s\": none of the latest changes has this author; did you mean \"%s\"?",
+                 by, other);
+    } else {
+        snprintf(out, CAIRN_WARNING_BYTES,
+                 "author \"%s\": no change of these keys has this author, and the latest is by "
+                 "\"%s\"; write a user's name, or a claim with its kind, such as login:ann",
+                 by, other);
+    }
     return true;
 }
 

@@ -273,7 +273,7 @@ int ctl_del(struct ctl *ctl)
     }
     batch_fini(&batch);
     if (exit_code == 0 && count == 0) {
-        warnings_check_key(ctl, ctl->argv[0]);
+        warnings_check_key(ctl, ctl->argv[0], "pass a prefix with --prefix");
     }
     return exit_code ? exit_code : ctl_print_count(ctl, "deleted", count, 0);
 }

@@ -23,9 +23,13 @@ static void check(struct ctl *ctl, struct cairn_selection selection)
     }
 }
 
-void warnings_check_key(struct ctl *ctl, const char *key)
+void warnings_check_key(struct ctl *ctl, const char *key, const char *prefix_usage)
 {
-    check(ctl, (struct cairn_selection){ .text = key, .is_key = true });
+    struct cairn_selection selection = { .text = key, .is_key = true };
+    char warning[CAIRN_WARNING_BYTES];
+    if (cairn_selection_warning(ctl_open(ctl), &selection, warning)) {
+        ctl_warn("%s (%s)", warning, prefix_usage);
+    }
 }
 
 /* Like ctl_option, but the command need not have the option. */
@@ -81,7 +85,7 @@ void warnings_check_arguments(struct ctl *ctl)
         if (strcmp(option->argument, "PREFIX") == 0) {
             check(ctl, (struct cairn_selection){ .text = ctl->given[i].value });
         } else if (strcmp(option->argument, "KEY") == 0 && strcmp(option->name, "key") == 0) {
-            warnings_check_key(ctl, ctl->given[i].value);
+            warnings_check_key(ctl, ctl->given[i].value, "pass a prefix without --key");
         }
     }
 }

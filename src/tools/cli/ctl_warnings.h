@@ -12,8 +12,9 @@
 /* Checks PREFIX, KEY|PREFIX, --key and --by. Call it before the command runs, because the command
  * may delete the keys, or never end. */
 void warnings_check_arguments(struct ctl *ctl);
-/* Checks one key, for a command that succeeds although the key does not exist. */
-void warnings_check_key(struct ctl *ctl, const char *key);
+/* Checks one key, for a command that succeeds although the key does not exist. `prefix_usage`
+ * tells the user how the command takes a prefix instead. */
+void warnings_check_key(struct ctl *ctl, const char *key, const char *prefix_usage);
 /* Checks the range and the filter of a scan that has found nothing. `where` may be NULL. */
 void warnings_check_empty_scan(struct ctl *ctl, const struct cairn_scan_options *options,
                                const char *where);
