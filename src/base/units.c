@@ -14,7 +14,7 @@ struct unit {
 };
 
 const char units_bytes_examples[] = "such as 4096, 64MiB or 1.5G";
-const char units_ms_examples[] = "such as 500ms, 5s or 1h30m";
+const char units_ms_examples[] = "such as 500ms, 5s or 2m";
 
 /* A decimal number: its integer part, and its fraction in billionths. */
 struct quantity {
