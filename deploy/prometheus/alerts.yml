@@ -158,6 +158,14 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "trimmed history"
 
+      - alert: CairnDataDirectoryLost
+        expr: cairn_data_directory_lost == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has lost its data directory; back up before you stop it"
+          runbook: docs/operations/troubleshooting.md#a-lost-data-directory
+          entry: "event=data_directory_lost"
+
       - alert: CairnDiskSlow
         expr: cairn_disk_slow == 1 or cairn_flush_slow == 1
         for: 5m

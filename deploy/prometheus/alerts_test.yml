@@ -283,6 +283,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnHistoryTrimmedEarly", instance="short"}', value: 1 }
 
+  - name: CairnDataDirectoryLost
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_data_directory_lost{instance="lost"}', values: 0 0 1x3 }
+      - { series: 'cairn_data_directory_lost{instance="good"}', values: 0x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="CairnDataDirectoryLost", instance="lost"}', value: 1 }
+
   - name: CairnDiskSlow
     interval: 1m
     input_series:
