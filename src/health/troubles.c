@@ -233,8 +233,8 @@ static void add_absent(json_t *troubles, const json_t *cluster, const char *name
                      "other nodes now hold its replicas; start it, or run `cairn node remove`");
     } else if (does_one_reach_all(cluster)) {
         troubles_add(troubles, name, "unreachable",
-                     "other nodes still reach it; check the network from here, and its "
-                     "--advertise address");
+                     "another node heard from it in the last seconds; if this lasts, check the "
+                     "network from here, and its --advertise address");
     } else {
         troubles_add(troubles, name, "unreachable",
                      "start it, or check its machine and the network");
