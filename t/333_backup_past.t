@@ -78,6 +78,7 @@ cairn('backup', "$backups-plain");
 cairn(qw(history keep k/ --for 1h));
 ($exit, my $out, $err) = attempt(qw(-o json backup), "$backups-rules");
 like($err, qr/warning: .* 1 history rule; .*cairn history list/, 'a backup warns that it lacks the rules');
+is((attempt('backup', "$backups-rules"))[2], '', 'but a later one from cron is silent');
 is(decode_json($out)->{keys}, 1, 'beside its usual output');
 $cluster->destroy;
 

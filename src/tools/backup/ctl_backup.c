@@ -444,7 +444,8 @@ static int print_summary(const struct run *run, uint32_t number)
         fprintf(stderr, "cairn: warning: this backup has all keys but no fences, because a node is "
                         "older than 0.2.0; upgrade all nodes to back up fences\n");
     }
-    if (run->rule_count > 0) {
+    /* cron would mail this warning every night. */
+    if (run->rule_count > 0 && (number == 1 || isatty(STDERR_FILENO))) {
         fprintf(stderr,
                 "cairn: warning: this backup has neither the history nor the cluster's %zu history "
                 "rule%s; save the output of `cairn history list` with it\n",
