@@ -17,7 +17,7 @@ missing_for_build() {
     for program in protoc protoc-gen-c perl; do
         has_program $program || echo "the program $program"
     done
-    for library in libuv libprotobuf-c libxxhash 'openssl >= 3' 'fuse3 >= 3.14' libnghttp2 jansson; do
+    for library in libuv libprotobuf-c libxxhash 'openssl >= 3' 'fuse3 >= 3.14' libnghttp2 jansson zlib; do
         ! has_program "$pkg_config" || has_library "$library" || echo "development files of $library"
     done
     has_library lmdb || has_header lmdb.h || echo 'development files of lmdb'

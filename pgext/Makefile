@@ -14,7 +14,7 @@ NM        ?= nm
 OBJCOPY   ?= objcopy
 
 PKG_CONFIG  ?= pkg-config
-CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl) -lm
+CAIRN_NEEDS := $(shell $(PKG_CONFIG) --libs libprotobuf-c libxxhash openssl zlib) -lm
 
 PG_SERVER_HEADERS := $(shell $(PG_CONFIG) --includedir-server)
 ifeq ($(wildcard $(PG_SERVER_HEADERS)/postgres.h),)
@@ -26,6 +26,7 @@ endif
 # headers that PostgreSQL's own need (ICU), but must not hide those of the libraries that we link.
 PG_INCLUDES := $(shell $(PG_CONFIG) --includedir) $(patsubst -I%,%,$(filter -I/%,$(shell $(PG_CONFIG) --cppflags)))
 OWN_CPPFLAGS := -D_GNU_SOURCE -iquote ../src -iquote . -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
+OWN_CPPFLAGS += $(shell $(PKG_CONFIG) --cflags zlib)
 # Minor releases added this, so compat.h cannot tell it from the version number.
 OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/nodes/parsenodes.h && \
                         echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
