@@ -10,7 +10,8 @@
  * - Empty lines are not records. Neither are lines of delimiters, which spreadsheets write.
  *
  * If a record's quotes are malformed, only its first line is consumed, so that an unclosed quote
- * does not swallow the records after it.
+ * does not swallow the records after it. The exception is a quote that is still open at the end of
+ * the file: its writer may be in the middle of a field of several lines (has_stray_quote).
  *
  * I1: The cost is linear. If malformed records have caused too much rereading, a record may not
  *     span lines until the parser has caught up. */
@@ -39,7 +40,7 @@ void flat_csv_init(struct flat_csv *csv, const struct flat_options *options, str
     csv->fields = palloc(sizeof *csv->fields * csv->capacity);
 }
 
-static void set_delimiter(struct flat_csv *csv, char delimiter)
+void flat_csv_set_delimiter(struct flat_csv *csv, char delimiter)
 {
     csv->delimiter = delimiter;
     csv->is_padded = false;
@@ -153,6 +154,49 @@ static const char *describe(enum outcome outcome, const struct flat_csv *csv, ui
     }
 }
 
+/* The text ends inside the quotes of the record at `start`. Returns true if the quote is a mistake:
+ * the file ends with a line end, and each line after the first has the fields of a whole record. */
+static bool has_stray_quote(const struct flat_csv *csv, const char *start, const char *end)
+{
+    int lines = 0, count = 1, size = 0;
+
+    if (end[-1] != '\n' && end[-1] != '\r') {
+        return false;
+    }
+    for (const char *at = start; at < end; at++) {
+        if (*at != '\n' && *at != '\r') {
+            count += *at == csv->delimiter;
+            size++;
+        } else if (size > 0) {
+            if (lines++ > 0 && csv->width > 0 && count != csv->width) {
+                return false;
+            }
+            count = 1;
+            size = 0;
+        }
+    }
+    return lines > 1;
+}
+
+/* Consumes the rest of the file as one record. */
+static void take_open_record(struct flat_csv *csv, const struct parse *parse,
+                             struct flat_line *record)
+{
+    struct flat_text *text = csv->text;
+    int lines = parse->line_breaks + (parse->end[-1] != '\n' && parse->end[-1] != '\r');
+
+    *record = (struct flat_line){
+        .text = text->data + text->at,
+        .size = text->end - text->at,
+        .number = text->line,
+        .is_in_quotes = true,
+        .problem = psprintf("the quotes of field %d are not closed%s", csv->count,
+                            lines > 1 ? psprintf(" in the last %d lines of the file", lines) : ""),
+    };
+    text->at = text->end;
+    text->line += lines;
+}
+
 static bool read_record(struct flat_csv *csv, struct flat_line *record)
 {
     struct flat_text *text = csv->text;
@@ -166,10 +210,14 @@ static bool read_record(struct flat_csv *csv, struct flat_line *record)
             .at = start,
             .end = text->data + text->end,
             .is_one_line =
-                csv->reread_bytes > REREAD_FACTOR * (text->offset + text->at) + REREAD_BYTES_FREE,
+                csv->reread_bytes > REREAD_FACTOR * flat_text_position(text) + REREAD_BYTES_FREE,
         };
         outcome = parse_record(csv, &parse);
     } while (outcome == NEEDS_TEXT && flat_text_fill(text));
+    if (outcome == UNCLOSED && parse.at == parse.end && !has_stray_quote(csv, start, parse.end)) {
+        take_open_record(csv, &parse, record);
+        return true;
+    }
     if (outcome != PARSED) {
         csv->reread_bytes += parse.at - start;
         flat_text_line(text, record);
@@ -194,12 +242,24 @@ bool flat_csv_next(struct flat_csv *csv, struct flat_line *record)
     /* With another marker for NULL, a line of delimiters is a row of empty strings. */
     const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
 
-    while (read_record(csv, record)) {
-        if (!flat_line_has_only(record, blank)) {
-            return true;
+    do {
+        if (csv->options->comment != NULL) {
+            flat_text_skip_comments(csv->text, csv->options->comment);
         }
-    }
-    return false;
+        if (!read_record(csv, record)) {
+            return false;
+        }
+    } while (flat_line_has_only(record, blank + (csv->width > 0)));
+    return true;
+}
+
+void flat_csv_look_ahead(const struct flat_csv *csv, struct flat_csv *ahead, struct flat_text *text)
+{
+    *text = *csv->text;
+    text->is_complete = true; /* so it never reads, which would move the shared buffer */
+    flat_csv_init(ahead, csv->options, text);
+    ahead->fixed_delimiter = csv->fixed_delimiter;
+    flat_csv_set_delimiter(ahead, csv->delimiter);
 }
 
 /* Excel reads and some programs write a first line such as `sep=;`, with or without quotes. */
@@ -213,39 +273,55 @@ static char named_delimiter(const struct flat_line *line)
     return line->text[quotes + 4];
 }
 
-void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
-                   void *arg)
-{
-    static const char usual[] = ",;\t|";
-    const struct flat_options *options = csv->options;
-    const char *blank = options->delimiter == '\0' && options->null_size == 0 ? " ,;\t|" : " ";
-    struct flat_text *text = csv->text;
-    char delimiter = options->delimiter;
-    struct flat_line line;
-    int best = -1;
+/* The start of a line in a file's text. */
+struct position {
+    uint64 offset, line; /* line is 0 for no position */
+};
 
-    while (flat_text_line(text, &line)) {
-        char named = named_delimiter(&line);
+/* Consumes empty lines, comments and a `sep=` line. Returns the first empty line with a space. */
+static struct position skip_preamble(struct flat_csv *csv)
+{
+    const struct flat_options *options = csv->options;
+    const char *blank =
+        options->delimiter == '\0' && options->null_size == 0 ? " " FLAT_CSV_DELIMITERS : " ";
+    struct position spaces = { 0 };
+    struct flat_line line;
+
+    while (flat_text_next(csv->text, options->comment, &line)) {
+        char named;
 
         if (line.text == NULL) {
             ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
                             errmsg("the first line of a CSV file is longer than %d MiB",
                                    LINE_MEBIBYTES_MAX)));
         }
+        named = named_delimiter(&line);
         if (named != '\0' && named != options->quote) {
-            delimiter = named;
+            csv->fixed_delimiter = named;
+            spaces.line = 0;
         } else if (!flat_line_has_only(&line, blank)) {
-            flat_text_unread(text, &line);
+            flat_text_unread(csv->text, &line);
             break;
+        } else if (spaces.line == 0 && memchr(line.text, ' ', line.size) != NULL) {
+            spaces.offset = csv->text->offset + (line.text - csv->text->data);
+            spaces.line = line.number;
         }
     }
-    if (delimiter != '\0') {
-        set_delimiter(csv, delimiter);
-        return;
-    }
-    delimiter = usual[options->quote == usual[0]];
+    return spaces;
+}
+
+static char detect_delimiter(struct flat_csv *csv,
+                             int (*score)(void *arg, const struct flat_csv *csv), void *arg)
+{
+    static const char usual[] = FLAT_CSV_DELIMITERS;
+    const struct flat_options *options = csv->options;
+    struct flat_text *text = csv->text;
+    struct flat_line line;
+    int best = -1;
+    char delimiter = usual[options->quote == usual[0]];
+
     for (const char *candidate = usual; *candidate != '\0'; candidate++) {
-        set_delimiter(csv, *candidate);
+        flat_csv_set_delimiter(csv, *candidate);
         if (*candidate != options->quote && read_record(csv, &line)) {
             /* A delimiter that does not occur can only be the default. */
             bool is_possible = line.problem == NULL && (csv->count > 1 || candidate == usual);
@@ -258,7 +334,31 @@ void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct fl
             flat_text_unread(text, &line);
         }
     }
-    set_delimiter(csv, delimiter);
+    return delimiter;
+}
+
+void flat_csv_reopen(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
+                     void *arg)
+{
+    struct position spaces = skip_preamble(csv);
+
+    flat_csv_set_delimiter(csv, (char)(csv->fixed_delimiter != '\0'
+                                           ? csv->fixed_delimiter
+                                           : detect_delimiter(csv, score, arg)));
+    /* Spaces do not show the delimiter, but without a header they may be the first row. */
+    if (csv->options->header == HEADER_NONE && spaces.line > 0 &&
+        spaces.offset >= csv->text->offset) {
+        csv->text->at = (int)(spaces.offset - csv->text->offset);
+        csv->text->line = spaces.line;
+    }
+}
+
+void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
+                   void *arg)
+{
+    csv->fixed_delimiter = csv->options->delimiter;
+    csv->width = 0;
+    flat_csv_reopen(csv, score, arg);
 }
 
 const char *flat_csv_value(const struct flat_csv *csv, const struct flat_field *field, int *size)
@@ -294,25 +394,61 @@ char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *field)
     return pnstrdup(name, size);
 }
 
-char *flat_csv_fold_name(const char *name)
+const char **flat_csv_names(const struct flat_csv *csv)
 {
-    char *out = palloc(strlen(name) + 1);
-    bool has_gap = false;
-    int size = 0;
+    const char **names = palloc(sizeof *names * csv->count);
 
-    for (; *name != '\0'; name++) {
-        char c = (char)pg_ascii_tolower((unsigned char)*name);
-
-        if (!IS_HIGHBIT_SET(c) && !(c >= 'a' && c <= 'z') && !(c >= '0' && c <= '9')) {
-            has_gap = size > 0;
-            continue;
-        }
-        if (has_gap) {
-            out[size++] = '_';
-        }
-        out[size++] = c;
-        has_gap = false;
+    for (int k = 0; k < csv->count; k++) {
+        names[k] = flat_csv_name(csv, &csv->fields[k]);
+        names[k] = names[k][0] != '\0' ? names[k] : psprintf("column%d", k + 1);
     }
-    out[size] = '\0';
-    return out;
+    return names;
+}
+
+int flat_csv_count_filled(const struct flat_csv *csv)
+{
+    int count = 0;
+
+    for (int k = 0; k < csv->count; k++) {
+        struct flat_line field = { .text = csv->fields[k].text, .size = csv->fields[k].size };
+
+        count += !flat_line_has_only(&field, " ");
+    }
+    return count;
+}
+
+bool flat_csv_has_padding(const struct flat_csv *csv)
+{
+    for (int k = 1; k < csv->count; k++) {
+        if (csv->fields[k].text[csv->fields[k].is_quoted ? -2 : 0] != ' ') {
+            return false;
+        }
+    }
+    return csv->count > 1 && csv->delimiter != ' ';
+}
+
+bool flat_csv_is_total(const struct flat_csv *csv)
+{
+    static const char *const words[] = { "Total",       "TOTAL", "Totals", "Grand Total",
+                                         "Grand total", "Sum",   "Summe",  "Gesamt" };
+    const struct flat_text *text = csv->text;
+
+    for (int at = text->at; at < text->end; at++) {
+        if ((csv->classes[(uint8)text->data[at]] & (ENDS_FIELD | PADDING)) == 0) {
+            return false;
+        }
+    }
+    for (size_t i = 0; csv->count > 1 && i < lengthof(words); i++) {
+        if ((size_t)csv->fields[0].size == strlen(words[i]) &&
+            memcmp(csv->fields[0].text, words[i], csv->fields[0].size) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool flat_csv_looks_like_comment(const struct flat_line *record)
+{
+    return record->size > 0 &&
+           (record->text[0] == '#' || (record->size > 1 && memcmp(record->text, "//", 2) == 0));
 }

@@ -8,6 +8,11 @@
 #include "cairn_fdw.h"
 #include "flat_text.h"
 
+/* The delimiters that are detected, in the order of preference. */
+#define FLAT_CSV_DELIMITERS ",;\t|"
+/* A header is looked for in this many records at the start of a file. */
+enum { HEADER_RECORDS_MAX = 50 };
+
 struct flat_field {
     const char *text; /* inside the quotes, if there are any */
     int size;
@@ -18,6 +23,8 @@ struct flat_csv {
     const struct flat_options *options;
     struct flat_text *text;
     char delimiter;
+    char fixed_delimiter; /* from the options or a `sep=` line; 0 if it must be detected */
+    int width; /* the fields of a record. The caller sets this when the rows begin; until then, 0. */
     bool is_padded;     /* spaces at the start of a field are not data; the caller may set this */
     uint8 classes[256]; /* what each byte means to the parser */
     struct flat_field *fields; /* of the last record */
@@ -33,14 +40,31 @@ extern void flat_csv_init(struct flat_csv *csv, const struct flat_options *optio
  * `score` is highest. */
 extern void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
                           void *arg);
-/* Reads the next record that is not empty. Returns false at the end of the file. */
+/* Like flat_csv_open, but in the middle of a file. */
+extern void flat_csv_reopen(struct flat_csv *csv,
+                            int (*score)(void *arg, const struct flat_csv *csv), void *arg);
+extern void flat_csv_set_delimiter(struct flat_csv *csv, char delimiter);
+/* Makes `ahead` a reader of the text that `csv` has buffered but not consumed. It uses `text`, does
+ * not move `csv`, and is valid until `csv` reads again. Its last record may be cut off. */
+extern void flat_csv_look_ahead(const struct flat_csv *csv, struct flat_csv *ahead,
+                                struct flat_text *text);
+/* Reads the next record that is neither empty nor a comment. Until `width` is set, a record of
+ * spaces counts as empty. Returns false at the end of the file. */
 extern bool flat_csv_next(struct flat_csv *csv, struct flat_line *record);
 /* Returns the field's value. It is a copy in the current memory context if it had escapes. */
 extern const char *flat_csv_value(const struct flat_csv *csv, const struct flat_field *field,
                                   int *size);
 /* Returns a header's field without surrounding spaces, palloc'd. */
 extern char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *field);
-/* Returns the name as people would spell its column: "Order Date" gives order_date. */
-extern char *flat_csv_fold_name(const char *name);
+/* Returns all of a header's names, palloc'd. A field without a name is called columnN. */
+extern const char **flat_csv_names(const struct flat_csv *csv);
+/* Returns the number of the last record's fields that have more than spaces. */
+extern int flat_csv_count_filled(const struct flat_csv *csv);
+/* Returns true if a space follows each delimiter of the last record. */
+extern bool flat_csv_has_padding(const struct flat_csv *csv);
+/* Returns true if the last record ends the buffered text, and starts with a word such as Total. */
+extern bool flat_csv_is_total(const struct flat_csv *csv);
+/* Returns true if the record starts as comments usually do. */
+extern bool flat_csv_looks_like_comment(const struct flat_line *record);
 
 #endif

@@ -15,6 +15,8 @@
 #include "utils/sampling.h"
 
 enum { LISTED_KEYS_MAX = 2048, LISTING_TIMEOUT_MS = 500 };
+/* Typical of logs and CSV. The true ratio is at the end of each file, which would cost a request. */
+enum { GZIP_RATIO = 8 };
 
 /* Returns the smallest range that contains the set, which must not be empty. */
 static struct key_range range_around(const struct key_set *set)
@@ -74,8 +76,9 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
             if (set_contains(set, entry.key, (int)entry.key_size) &&
                 flat_has_file(table, entry.key, (int)entry.key_size)) {
                 bool is_link = entry.meta.attributes.form == CAIRN_NAME;
+                int ratio = flat_name_is_gzip(entry.key, (int)entry.key_size) ? GZIP_RATIO : 1;
 
-                bytes += is_link ? 0 : (double)entry.meta.size;
+                bytes += is_link ? 0 : (double)entry.meta.size * ratio;
                 links += is_link;
                 found++;
             }

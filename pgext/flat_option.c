@@ -1,7 +1,8 @@
 /* flat_option.c: parses the options of a file table, and matches paths against its pattern.
  *
  * A pattern works as in .gitignore. Without a slash it matches a file's name at any depth. With one
- * it matches the whole path, and a segment of two asterisks matches any number of directories. */
+ * it matches the whole path, and a segment of two asterisks matches any number of directories.
+ * As in a shell, no wildcard matches the dot at the start of a hidden name. */
 #include "flat_option.h"
 #include "row.h"
 #include "text.h"
@@ -10,7 +11,9 @@
 
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
+#include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 
 static const char *const format_names[] = {
     [FLAT_CSV] = "csv",
@@ -138,8 +141,109 @@ static List *parse_pattern(DefElem *option)
                                         : split_path(pattern + (pattern[0] == '/'));
 }
 
-/* Returns false if the option is not one of CSV's. */
-static bool parse_csv_option(DefElem *option, struct flat_options *flat)
+static int parse_fallback_encoding(DefElem *option)
+{
+    int encoding = pg_char_to_encoding(defGetString(option));
+
+    if (encoding <= PG_SQL_ASCII || pg_encoding_max_length(encoding) != 1) {
+        refuse_value(option, "Specify a single-byte encoding, such as 'WIN1252' or 'LATIN2'.");
+    }
+    return encoding;
+}
+
+static int parse_line_count(DefElem *option)
+{
+    int count;
+
+    if (!parse_int(defGetString(option), &count, 0, NULL) || count < 0) {
+        refuse_value(option, "Specify the number of lines to skip at the start of each file.");
+    }
+    return count;
+}
+
+static const char *parse_comment(DefElem *option)
+{
+    const char *comment = parse_text(option);
+
+    if (comment[0] == '\0' || strpbrk(comment, "\r\n") != NULL) {
+        refuse_value(option, "Specify the text that comment lines start with, such as '#'.");
+    }
+    return comment;
+}
+
+/* Returns the index of the option's value among the choices, which end with NULL. */
+static int parse_choice(DefElem *option, const char *const *choices, const char *hint)
+{
+    for (int i = 0; choices[i] != NULL; i++) {
+        if (pg_strcasecmp(defGetString(option), choices[i]) == 0) {
+            return i;
+        }
+    }
+    refuse_value(option, hint);
+}
+
+/* PostgreSQL would read '+02:00' and 'UTC+2' as POSIX does: as two hours west of Greenwich. Here the
+ * first has the meaning that it has in a timestamp, and the second is refused. */
+static pg_tz *parse_time_zone(DefElem *option)
+{
+    const char *name = defGetString(option);
+    pg_tz *zone = NULL;
+
+    if (fnmatch("[+-][01][0-9]", name, 0) == 0 ||
+        fnmatch("[+-][01][0-9]:[0-5][0-9]", name, 0) == 0) {
+        long minutes =
+            strtol(name + 1, NULL, 10) * 60 + (name[3] == ':' ? strtol(name + 4, NULL, 10) : 0);
+
+        zone = pg_tzset_offset((name[0] == '+' ? -60 : 60) * minutes);
+    } else if (strchr(name, '/') != NULL || strpbrk(name, "0123456789") == NULL) {
+        zone = pg_tzset(name);
+    }
+    if (zone == NULL || !pg_tz_acceptable(zone)) {
+        refuse_value(option, "Specify a name such as 'UTC' or 'Europe/Berlin', or an offset such "
+                             "as '+02:00'.");
+    }
+    return zone;
+}
+
+static void parse_notation(DefElem *option, struct flat_options *flat)
+{
+    static const char *const decimals[] = { ".", ",", NULL };
+    static const char *const zeros[] = { "ignore", "invalid", NULL };
+    static const char *const orders[] = {
+        [DATEORDER_YMD] = "YMD", [DATEORDER_DMY] = "DMY", [DATEORDER_MDY] = "MDY", NULL
+    };
+
+    if (strcmp(option->defname, "decimal_separator") == 0) {
+        flat->decimal = *decimals[parse_choice(option, decimals, "Specify '.' or ','.")];
+    } else if (strcmp(option->defname, "leading_zeros") == 0) {
+        flat->refuses_leading_zeros =
+            parse_choice(option, zeros, "Valid values are \"ignore\" and \"invalid\".") == 1;
+    } else if (strcmp(option->defname, "date_order") == 0) {
+        flat->date_order =
+            parse_choice(option, orders, "Valid values are \"DMY\", \"MDY\" and \"YMD\".");
+    } else {
+        flat->time_zone = parse_time_zone(option);
+    }
+}
+
+static void parse_file_option(DefElem *option, struct flat_options *flat)
+{
+    if (strcmp(option->defname, "pattern") == 0) {
+        flat->pattern = parse_pattern(option);
+    } else if (strcmp(option->defname, "include_hidden") == 0) {
+        flat->includes_hidden = defGetBoolean(option);
+    } else if (strcmp(option->defname, "encoding") == 0) {
+        flat->encoding = parse_encoding(option);
+    } else if (strcmp(option->defname, "fallback_encoding") == 0) {
+        flat->fallback_encoding = parse_fallback_encoding(option);
+    } else if (strcmp(option->defname, "skip_lines") == 0) {
+        flat->skip_lines = parse_line_count(option);
+    } else {
+        flat->comment = parse_comment(option);
+    }
+}
+
+static void parse_csv_option(DefElem *option, struct flat_options *flat)
 {
     if (strcmp(option->defname, "header") == 0) {
         flat->header = parse_header(option);
@@ -149,13 +253,46 @@ static bool parse_csv_option(DefElem *option, struct flat_options *flat)
         flat->quote = parse_character(option);
     } else if (strcmp(option->defname, "escape") == 0) {
         flat->escape = parse_character(option);
-    } else if (strcmp(option->defname, "null") == 0) {
+    } else {
         flat->null = parse_text(option);
         flat->null_size = (int)strlen(flat->null);
-    } else {
-        return false;
     }
-    return true;
+}
+
+static const struct option_group {
+    const char *names[7]; /* ends with NULL */
+    int last_format;      /* the options apply to the formats up to this one */
+    const char *formats;
+    void (*parse)(DefElem *option, struct flat_options *flat);
+} option_groups[] = {
+    { { "header", "delimiter", "quote", "escape", "null" }, FLAT_CSV, "'csv'", parse_csv_option },
+    { { "decimal_separator", "leading_zeros", "date_order", "time_zone" },
+      FLAT_JSONL,
+      "'csv' or 'jsonl'",
+      parse_notation },
+    { { "pattern", "include_hidden", "encoding", "fallback_encoding", "skip_lines", "comment" },
+      FLAT_LINES,
+      "'csv', 'jsonl' or 'lines'",
+      parse_file_option },
+};
+
+static const struct option_group *find_group(const char *name)
+{
+    for (size_t i = 0; i < lengthof(option_groups); i++) {
+        for (const char *const *known = option_groups[i].names; *known != NULL; known++) {
+            if (strcmp(*known, name) == 0) {
+                return &option_groups[i];
+            }
+        }
+    }
+    return NULL;
+}
+
+bool flat_option_applies(const char *name, enum flat_format format)
+{
+    const struct option_group *group = find_group(name);
+
+    return group != NULL && (int)format <= group->last_format;
 }
 
 static void check_csv(const struct flat_options *flat)
@@ -181,7 +318,7 @@ static void refuse_option(const DefElem *option, const char *formats)
 
 struct flat_options *flat_options_parse(List *options)
 {
-    struct flat_options flat = { .encoding = PG_UTF8, .quote = '"', .null = "" };
+    struct flat_options flat = { .encoding = PG_UTF8, .quote = '"', .null = "", .date_order = -1 };
     int format = -1;
     ListCell *cell;
 
@@ -192,17 +329,12 @@ struct flat_options *flat_options_parse(List *options)
     }
     foreach (cell, options) {
         DefElem *option = lfirst_node(DefElem, cell);
-        bool is_encoding = strcmp(option->defname, "encoding") == 0;
-        bool is_pattern = strcmp(option->defname, "pattern") == 0;
+        const struct option_group *group = find_group(option->defname);
 
-        if ((is_encoding || is_pattern) && format < 0) {
-            refuse_option(option, "'csv', 'jsonl' or 'lines'");
-        } else if (is_encoding) {
-            flat.encoding = parse_encoding(option);
-        } else if (is_pattern) {
-            flat.pattern = parse_pattern(option);
-        } else if (parse_csv_option(option, &flat) && format != FLAT_CSV) {
-            refuse_option(option, "'csv'");
+        if (group != NULL && (format < 0 || format > group->last_format)) {
+            refuse_option(option, group->formats);
+        } else if (group != NULL) {
+            group->parse(option, &flat);
         } else if (format >= 0 && strcmp(option->defname, "updatable") == 0 &&
                    defGetBoolean(option)) {
             refuse_option(option, "'raw' or 'json'");
@@ -291,8 +423,9 @@ void flat_describe_path(struct table *table)
 }
 
 /* Backtracks only to the last double asterisk, so the cost is at most the product of the lengths. */
-static bool segments_match(const List *pattern, const List *path)
+static bool segments_match(const List *pattern, const List *path, bool includes_hidden)
 {
+    const int flags = includes_hidden ? 0 : FNM_PERIOD;
     int at = 0, retry_at = -1, retry_name = 0;
 
     for (int name = 0; name < list_length(path);) {
@@ -301,10 +434,10 @@ static bool segments_match(const List *pattern, const List *path)
         if (segment != NULL && strcmp(segment, "**") == 0) {
             retry_at = ++at;
             retry_name = name;
-        } else if (segment != NULL && fnmatch(segment, list_nth(path, name), 0) == 0) {
+        } else if (segment != NULL && fnmatch(segment, list_nth(path, name), flags) == 0) {
             at++;
             name++;
-        } else if (retry_at >= 0) {
+        } else if (retry_at >= 0 && fnmatch("*", list_nth(path, retry_name), flags) == 0) {
             at = retry_at;
             name = ++retry_name;
         } else {
@@ -318,15 +451,24 @@ bool flat_has_file(const struct table *table, const char *key, int size)
 {
     static const char internal[] = ".cairn-";
     const int internal_size = sizeof internal - 1;
+    const struct flat_options *flat = table->flat;
+    char *path;
 
     if (size == 0 || key[size - 1] == '/' || row_is_excluded(table, key, size) ||
         (table->prefix_size < internal_size && size > internal_size &&
          memcmp(key, internal, internal_size) == 0)) {
         return false;
     }
-    return table->flat->pattern == NIL ||
-           segments_match(table->flat->pattern, split_path(pnstrdup(key + table->prefix_size,
-                                                                    size - table->prefix_size)));
+    path = pnstrdup(key + table->prefix_size, size - table->prefix_size);
+    if (flat->pattern == NIL) {
+        return flat->includes_hidden || (path[0] != '.' && strstr(path, "/.") == NULL);
+    }
+    return segments_match(flat->pattern, split_path(path), flat->includes_hidden);
+}
+
+bool flat_name_is_gzip(const char *name, int size)
+{
+    return size > 3 && memcmp(name + size - 3, ".gz", 3) == 0;
 }
 
 char *flat_pattern_prefix(const struct table *table)

@@ -8,6 +8,8 @@
 #include "cairn_fdw.h"
 #include "option.h"
 
+#include "pgtime.h"
+
 enum flat_format { FLAT_CSV, FLAT_JSONL, FLAT_LINES };
 
 enum flat_header {
@@ -24,6 +26,15 @@ struct flat_options {
     enum flat_format format;
     int encoding;  /* of files without a byte order mark */
     List *pattern; /* char *: the pattern's segments, in UTF-8; NIL matches all files */
+    bool includes_hidden;
+    int fallback_encoding; /* of text that is not valid UTF-8; PG_SQL_ASCII if there is none */
+    int skip_lines;
+    const char *comment; /* what a comment line starts with, in UTF-8; NULL if there are none */
+    /* CSV and JSON lines only. */
+    char decimal; /* 0 for PostgreSQL's notation, which has no thousands separators */
+    bool refuses_leading_zeros;
+    int date_order;   /* DATEORDER_…; -1 for the session's */
+    pg_tz *time_zone; /* NULL for the session's */
     /* CSV only. */
     enum flat_header header;
     char delimiter; /* 0 to detect it in each file */
@@ -38,12 +49,16 @@ extern const char *flat_format_name(enum flat_format format);
 /* Parses a table's options. Returns NULL if it is no file table. Raises an error for an invalid
  * value, and for an option that does not apply to the table's format. */
 extern struct flat_options *flat_options_parse(List *options);
+/* Returns true if the option is one that only file tables have, and this format takes it. */
+extern bool flat_option_applies(const char *name, enum flat_format format);
 /* Gives a column without the option `role` its role, and checks that the format allows it. */
 extern void flat_describe_role(const struct table *table, struct column *column, bool has_role);
 /* Sets the table's key column, after all columns have been described. */
 extern void flat_describe_path(struct table *table);
 /* Returns true if the key's name makes it one of the table's files. Allocates temporary memory. */
 extern bool flat_has_file(const struct table *table, const char *key, int size);
+/* Returns true if the name ends in .gz. A scan goes by a file's first bytes instead. */
+extern bool flat_name_is_gzip(const char *name, int size);
 /* Returns the text that all paths matching the table's pattern begin with, in UTF-8. */
 extern char *flat_pattern_prefix(const struct table *table);
 

@@ -1,12 +1,14 @@
 /* flat_rows.c: turns the lines of a file table's files into rows, and applies on_invalid.
  *
- *                         unset, 'error'   'null'                 'skip'
- *   a field or member     error            the column is NULL     the line is skipped
- *   a malformed line      error            its columns are NULL   the line is skipped
- *   a file or its header  error            the file is skipped    the file is skipped
+ *                         unset     'error'   'null'                 'skip'
+ *   a field or member     error     error     the column is NULL     the line is skipped
+ *   a malformed line      error     error     its columns are NULL   the line is skipped
+ *   a file or its header  error     error     the file is skipped    the file is skipped
+ *   an unfinished record  skipped   error     skipped                skipped
  *
- * A file's last line is *unfinished* if it has no line end, and is malformed or ends in an invalid
- * field. Its writer may not have written the rest yet, so it is always skipped, with a warning.
+ * A file's last record is *unfinished* if it has no line end, is not valid, and more text could make
+ * it valid (flat_cut.h). A line break inside quotes is no line end. Whatever is skipped or read as
+ * NULL gets a warning.
  *
  * I1: Whether a line is a row does not depend on the columns that a statement uses.
  * I2: No error is caught except those of built-in input functions (member_errors_are_caught), so an
@@ -15,7 +17,10 @@
 #include "column_default.h"
 #include "document.h"
 #include "flat_csv.h"
+#include "flat_cut.h"
 #include "flat_header.h"
+#include "flat_notice.h"
+#include "flat_value.h"
 #include "member.h"
 #include "row.h"
 #include "segment.h"
@@ -26,17 +31,6 @@
 #include "parser/parse_coerce.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
-
-/* What a statement warns of, once for each kind. */
-enum notice {
-    NOTICE_NULL,
-    NOTICE_SKIPPED_LINE,
-    NOTICE_SKIPPED_FILE,
-    NOTICE_UNFINISHED,
-    NOTICE_MISSING,
-    NOTICE_GUESSED,
-    NOTICE_COUNT
-};
 
 enum verdict { LINE_VALID, LINE_IGNORED, LINE_INVALID, LINE_UNFINISHED };
 
@@ -58,20 +52,24 @@ struct flat_rows {
     bool *wanted;
     AttrNumber line_attnum; /* 0 if there is no such column */
     bool is_lenient;        /* on_invalid is 'null' or 'skip' */
-    MemoryContext context, file_context, row_context;
+    struct flat_settings settings;
+    bool has_settings;
+    MemoryContext file_context, row_context;
 
     /* The position, for messages. */
     const struct flat_file *file; /* NULL between files */
     struct flat_line line;
     const struct column *column;
+    const char *hint; /* for the line's problem; NULL for the usual one */
+    StringInfoData previous_key;
 
     /* Of the current file. */
     struct flat_layout layout;
     Datum *file_values;
     bool *file_isnull;
 
-    uint64 counts[NOTICE_COUNT];
-    char *firsts[NOTICE_COUNT];
+    struct flat_doubts doubts; /* of the current line */
+    struct flat_notices notices;
 };
 
 static void init_input(struct input *input, const struct table *table, const struct column *column,
@@ -104,12 +102,13 @@ struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *s
     rows->file_values = palloc0(sizeof *rows->file_values * count);
     rows->file_isnull = palloc0(sizeof *rows->file_isnull * count);
     for (int i = 0; i < count; i++) {
-        const struct column *column = &table->columns[i];
+        struct column *column = &table->columns[i];
 
         if (column->role == ROLE_LINE) {
             rows->line_attnum = (AttrNumber)(i + 1);
         } else if (column_is_of_value(column)) {
             init_input(&rows->inputs[i], table, column, TupleDescAttr(desc, i));
+            column->notation = flat_value_new(column->type, table->flat, &rows->doubts);
             rows->wanted[i] =
                 list_member_int(wanted, i + 1) ||
                 (table->on_invalid == INVALID_IS_SKIPPED && rows->inputs[i].is_catchable); /* I1 */
@@ -117,7 +116,11 @@ struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *s
     }
     flat_text_init(&rows->text, source);
     flat_csv_init(&rows->csv, table->flat, &rows->text);
-    rows->context = CurrentMemoryContext;
+    flat_layout_init(&rows->layout);
+    flat_notices_init(&rows->notices);
+    initStringInfo(&rows->previous_key);
+    rows->settings = (struct flat_settings){ table->flat->date_order, table->flat->time_zone };
+    rows->has_settings = table->flat->date_order >= 0 || table->flat->time_zone != NULL;
     rows->file_context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw file", ALLOCSET_DEFAULT_SIZES);
     rows->row_context =
@@ -128,6 +131,7 @@ struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *s
 void flat_rows_start(struct flat_rows *rows, const struct flat_pass *pass)
 {
     rows->file = NULL;
+    resetStringInfo(&rows->previous_key);
     flat_source_start(rows->source, pass);
 }
 
@@ -142,11 +146,23 @@ static char *describe_place(const struct flat_rows *rows)
                : psprintf("file %s", key);
 }
 
+/* Returns the hint for the value that the column has just refused, or NULL. */
+static const char *hint_for(const struct column *column)
+{
+    return column->notation != NULL ? flat_value_hint(column->notation) : NULL;
+}
+
 static void add_context(void *arg)
 {
     const struct flat_rows *rows = arg;
 
     if (rows->file != NULL && rows->column != NULL) {
+        bool is_about_data = ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_DATA_EXCEPTION;
+        const char *hint = is_about_data ? hint_for(rows->column) : NULL;
+
+        if (hint != NULL) {
+            errhint("%s", hint);
+        }
         errcontext("column \"%s\" in %s of foreign table \"%s\"", rows->column->name,
                    describe_place(rows), rows->table->name);
     } else if (rows->file != NULL) {
@@ -155,32 +171,56 @@ static void add_context(void *arg)
     }
 }
 
-static void note(struct flat_rows *rows, enum notice notice, const char *problem)
+static void note(struct flat_rows *rows, enum flat_notice notice, const char *problem)
 {
-    if (rows->counts[notice]++ == 0) {
-        rows->firsts[notice] =
-            MemoryContextStrdup(rows->context, psprintf("%s: %s", describe_place(rows), problem));
+    if (flat_notices_count(&rows->notices, notice)) {
+        flat_notices_describe(&rows->notices, notice, describe_place(rows), problem, rows->hint);
     }
 }
 
-/* Raises the error, unless on_invalid allows the scan to continue. */
-static void note_invalid(struct flat_rows *rows, enum notice notice, const char *problem)
+static const char *usual_hint(const struct flat_rows *rows, enum flat_notice notice,
+                              const char *problem)
 {
-    const char *hint =
-        strstr(problem, "not valid UTF-8") != NULL || strstr(problem, "'s encoding") != NULL
-            ? "Set the table's option \"encoding\" to that of the file, such as 'WIN1252', or set "
-              "\"on_invalid\" to 'skip' or 'null'."
-        : notice == NOTICE_SKIPPED_FILE
-            ? "Correct the file, or leave it out with the table's option \"pattern\" or "
-              "\"exclude\"."
-        : rows->table->flat->format == FLAT_JSONL && rows->line.number == 1 &&
-                strstr(problem, "JSON") != NULL
-            ? "Each line must be one whole JSON object, as `jq -c` writes it. To pass over other "
-              "lines, set the table's option \"on_invalid\" to 'skip'."
-            : "Correct the file, or set the table's option \"on_invalid\" to 'skip' or 'null'.";
+    const struct flat_options *options = rows->table->flat;
+
+    if (notice == NOTICE_UNFINISHED) {
+        return "The record has no line end, so it may still be being written. Such a record is "
+               "skipped with a warning unless the option \"on_invalid\" is 'error'.";
+    }
+    if (strstr(problem, "not valid UTF-8") != NULL || strstr(problem, "'s encoding") != NULL) {
+        return "Set the table's option \"encoding\" to that of the file, such as 'WIN1252'. If "
+               "other text is in UTF-8, set \"fallback_encoding\" instead.";
+    }
+    if (notice == NOTICE_SKIPPED_FILE && rows->line.number > 0) {
+        return "If the header has other names, set the columns' option \"field\". Skip a title "
+               "with "
+               "the table's option \"skip_lines\", or leave the file out with \"pattern\" or "
+               "\"exclude\".";
+    }
+    if (notice == NOTICE_SKIPPED_FILE || notice == NOTICE_DAMAGED) {
+        return "Correct the file, or leave it out with the table's option \"pattern\" or "
+               "\"exclude\".";
+    }
+    if (flat_csv_looks_like_comment(&rows->line) && options->comment == NULL) {
+        return "To skip comments, set the table's option \"comment\", such as '#'.";
+    }
+    if (rows->line.number != (uint64)options->skip_lines + 1 || options->format == FLAT_LINES) {
+        return "Correct the file, or set the table's option \"on_invalid\" to 'skip' or 'null'.";
+    }
+    return options->format == FLAT_JSONL
+               ? "Each line must be one whole JSON object, as `jq -c` writes it. Skip other lines "
+                 "with the table's option \"skip_lines\" or \"on_invalid\"."
+               : "If the file starts with a header or a title, set the table's option \"header\" "
+                 "or \"skip_lines\".";
+}
+
+/* Raises the error, unless on_invalid allows the scan to continue. */
+static void note_invalid(struct flat_rows *rows, enum flat_notice notice, const char *problem)
+{
     char *place;
 
-    if (rows->is_lenient) {
+    if (notice == NOTICE_UNFINISHED ? rows->table->on_invalid != INVALID_IS_ERROR
+                                    : rows->is_lenient) {
         note(rows, notice, problem);
         return;
     }
@@ -189,38 +229,27 @@ static void note_invalid(struct flat_rows *rows, enum notice notice, const char 
     ereport(ERROR,
             (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
              errmsg("foreign table \"%s\" cannot read %s: %s", rows->table->name, place, problem),
-             errhint("%s", hint)));
+             errhint("%s", rows->hint != NULL ? rows->hint : usual_hint(rows, notice, problem))));
+}
+
+static void note_damage(struct flat_rows *rows)
+{
+    rows->line = (struct flat_line){ 0 };
+    rows->hint = NULL;
+    note_invalid(rows, NOTICE_DAMAGED, rows->text.failure);
+}
+
+static void note_doubt(struct flat_rows *rows, enum flat_notice notice, const char *text)
+{
+    if (text != NULL && flat_notices_count(&rows->notices, notice)) {
+        flat_notices_describe(&rows->notices, notice, describe_place(rows),
+                              psprintf("\"%s\"", text), NULL);
+    }
 }
 
 void flat_rows_warn(struct flat_rows *rows)
 {
-    static const struct {
-        const char *verb, *one, *many, *rest, *hint;
-    } texts[NOTICE_COUNT] = {
-        [NOTICE_NULL] = { "read", "line", "lines", " with NULL for invalid data", NULL },
-        [NOTICE_SKIPPED_LINE] = { "skipped", "invalid line", "invalid lines", "", NULL },
-        [NOTICE_SKIPPED_FILE] = { "skipped", "invalid file", "invalid files", "", NULL },
-        [NOTICE_UNFINISHED] = { "skipped", "unfinished last line", "unfinished last lines", "",
-                                "The line has no line end, so it may still be being written." },
-        [NOTICE_MISSING] = { "read", "file", "files", " with NULL for a missing column",
-                             "If the header has another name for it, set the column's option "
-                             "\"field\"." },
-        [NOTICE_GUESSED] = { "read", "file", "files", " by the position of the columns",
-                             "If that is intended, set the option \"header\" to 'skip'." },
-    };
-
-    for (int i = 0; i < NOTICE_COUNT; i++) {
-        if (rows->counts[i] > 0) {
-            ereport(WARNING,
-                    (errcode(ERRCODE_WARNING),
-                     errmsg("foreign table \"%s\" %s " UINT64_FORMAT " %s%s", rows->table->name,
-                            texts[i].verb, rows->counts[i],
-                            rows->counts[i] == 1 ? texts[i].one : texts[i].many, texts[i].rest),
-                     errdetail("The first one is %s.", rows->firsts[i]),
-                     texts[i].hint != NULL ? errhint("%s", texts[i].hint) : 0));
-            rows->counts[i] = 0;
-        }
-    }
+    flat_notices_warn(&rows->notices, rows->table->name);
 }
 
 /* --- Files */
@@ -291,6 +320,57 @@ static const char *fill_missing(struct flat_rows *rows)
     return NULL;
 }
 
+/* Notes a file that is named like a copy of the one before it, because its rows may count twice. */
+static void check_for_copy(struct flat_rows *rows)
+{
+    static const char *const suffixes[] = { ".gz", "~", ".bak", ".orig", ".tmp", ".part" };
+    const struct flat_file *file = rows->file;
+    StringInfo previous = &rows->previous_key;
+
+    if (previous->len > 0 && file->key_size > previous->len &&
+        memcmp(file->key, previous->data, previous->len) == 0) {
+        const char *suffix = pnstrdup(file->key + previous->len, file->key_size - previous->len);
+
+        for (size_t i = 0; i < lengthof(suffixes); i++) {
+            if (strcmp(suffix, suffixes[i]) == 0) {
+                note(rows, NOTICE_COPY,
+                     psprintf("the table also reads %s", key_quote(previous->data, previous->len)));
+                return;
+            }
+        }
+    }
+    resetStringInfo(previous);
+    appendBinaryStringInfo(previous, file->key, file->key_size);
+}
+
+/* Returns NULL, or the reason why the header does not fit. */
+static const char *open_csv(struct flat_rows *rows)
+{
+    const struct flat_layout *layout = &rows->layout;
+    const char *problem = flat_layout_read(&rows->layout, rows->table, &rows->csv);
+
+    rows->line = layout->header;
+    rows->doubts.checks_points = rows->csv.delimiter == ';' && rows->table->flat->decimal == '\0';
+    if (problem == NULL && rows->line.has_end) {
+        problem = fill_missing(rows);
+    }
+    if (problem != NULL) {
+        return problem;
+    }
+    if (layout->is_guessed) {
+        note(rows, NOTICE_GUESSED,
+             psprintf("the header %s names none of the table's columns",
+                      key_quote(layout->header.text, Min(layout->header.size, 100))));
+    }
+    if (layout->skipped != NULL) {
+        note(rows, NOTICE_ABOVE_HEADER, layout->skipped);
+    }
+    if (layout->reordered != NULL) {
+        note(rows, NOTICE_REORDERED, layout->reordered);
+    }
+    return NULL;
+}
+
 /* Returns false if the file is skipped. */
 static bool open_file(struct flat_rows *rows)
 {
@@ -298,23 +378,18 @@ static bool open_file(struct flat_rows *rows)
         flat_file_columns(rows->table, rows->file, rows->file_values, rows->file_isnull);
 
     rows->line = (struct flat_line){ .has_end = true };
+    rows->hint = rows->text.failure = NULL;
+    check_for_copy(rows);
     if (problem == NULL) {
         problem = flat_text_open(&rows->text, rows->table->flat);
     }
     if (problem == NULL && rows->table->flat->format == FLAT_CSV) {
-        problem = flat_layout_read(&rows->layout, rows->table, &rows->csv);
-        rows->line = rows->layout.header;
-        if (problem == NULL && rows->line.has_end) {
-            problem = fill_missing(rows);
-        }
-        if (problem == NULL && rows->layout.is_guessed) {
-            note(rows, NOTICE_GUESSED, "the header names none of the table's columns");
-        }
+        problem = open_csv(rows);
     }
-    if (problem != NULL && !rows->line.has_end) {
-        note(rows, NOTICE_UNFINISHED, problem);
+    if (problem != NULL && rows->text.failure != NULL) {
+        note_damage(rows);
     } else if (problem != NULL) {
-        note_invalid(rows, NOTICE_SKIPPED_FILE, problem);
+        note_invalid(rows, rows->line.has_end ? NOTICE_SKIPPED_FILE : NOTICE_UNFINISHED, problem);
     }
     return problem == NULL;
 }
@@ -336,7 +411,7 @@ static bool next_file(struct flat_rows *rows)
 /* --- Fields */
 
 /* Calls the input function. Returns NULL, or the message of its error about the data. */
-static const char *try_input(struct input *input, const struct column *column, char *text,
+static const char *try_input(struct input *input, const struct column *column, const char *text,
                              Datum *value)
 {
     MemoryContext context = CurrentMemoryContext;
@@ -344,7 +419,8 @@ static const char *try_input(struct input *input, const struct column *column, c
 
     PG_TRY();
     {
-        *value = InputFunctionCall(&input->function, text, input->parameter, column->typmod);
+        *value =
+            InputFunctionCall(&input->function, (char *)text, input->parameter, column->typmod);
     }
     PG_CATCH();
     {
@@ -359,6 +435,23 @@ static const char *try_input(struct input *input, const struct column *column, c
         problem = error->message;
     }
     PG_END_TRY();
+    return problem;
+}
+
+static const char *call_input(struct input *input, const struct column *column, const char *text,
+                              bool catches, Datum *value)
+{
+    const char *problem = NULL;
+
+    if (column->notation != NULL) {
+        text = flat_value_prepare(column->notation, text, &problem);
+    }
+    if (text != NULL && catches && input->is_catchable) {
+        problem = try_input(input, column, text, value);
+    } else if (text != NULL) {
+        *value =
+            InputFunctionCall(&input->function, (char *)text, input->parameter, column->typmod);
+    }
     return problem;
 }
 
@@ -385,11 +478,11 @@ static const char *convert(struct flat_rows *rows, int i, const char *text, int 
     } else if (column->declared == INT4OID && size <= 9 &&
                read_small_integer(text, size, &number)) {
         *value = Int32GetDatum((int32)number);
-    } else if (catches && input->is_catchable) {
-        problem = try_input(input, column, pnstrdup(text, size), value);
     } else {
-        *value = InputFunctionCall(&input->function, pnstrdup(text, size), input->parameter,
-                                   column->typmod);
+        problem = call_input(input, column, pnstrdup(text, size), catches, value);
+        if (problem != NULL && rows->hint == NULL) {
+            rows->hint = hint_for(column);
+        }
     }
     slot->tts_isnull[i] = problem != NULL;
     rows->column = NULL;
@@ -412,9 +505,10 @@ static bool field_is_null(const struct flat_rows *rows, int i, const struct flat
 
 /* --- Lines. Each decoder sets *problem unless the line is valid or ignored. */
 
-static enum verdict malformed(const struct flat_rows *rows)
+/* The line is not valid. `may_grow` says whether more text could change that. */
+static enum verdict malformed(const struct flat_rows *rows, bool may_grow)
 {
-    return rows->line.has_end ? LINE_INVALID : LINE_UNFINISHED;
+    return may_grow && !rows->line.has_end ? LINE_UNFINISHED : LINE_INVALID;
 }
 
 /* Returns true if the line's bytes need no further check or conversion. Sets *problem if they are
@@ -432,44 +526,84 @@ static bool check_text(const struct flat_rows *rows, const char **problem)
     return false;
 }
 
+/* A record of only spaces is a row if they can be the values of string columns, as COPY writes them.
+ * Otherwise it is an empty line. */
+static bool is_blank_record(const struct flat_rows *rows)
+{
+    const struct flat_csv *csv = &rows->csv;
+    const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
+
+    if ((csv->fields[0].size > 0 && rows->line.text[0] != ' ') ||
+        !flat_line_has_only(&rows->line, blank)) {
+        return false;
+    }
+    if (csv->is_padded || csv->count != rows->layout.count_max) {
+        return true;
+    }
+    for (int i = 0; i < rows->table->column_count; i++) {
+        int at = rows->layout.fields[i];
+
+        if (at >= 0 && csv->fields[at].size > 0 && !rows->inputs[i].is_string) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true, and sets *problem, if the record's last field is only the start of a value. It also
+ * looks at a column that the statement does not use (I1). */
+static bool is_last_field_cut(struct flat_rows *rows, TupleTableSlot *slot, bool is_valid_text,
+                              const char **problem)
+{
+    const struct flat_field *field = &rows->csv.fields[rows->csv.count - 1];
+
+    for (int i = 0; i < rows->table->column_count && !field->is_quoted; i++) {
+        if (rows->layout.fields[i] == rows->csv.count - 1 && rows->inputs[i].is_catchable &&
+            !field_is_null(rows, i, field) &&
+            flat_cut_in_value(rows->table->flat, &rows->table->columns[i], field->text,
+                              field->size)) {
+            *problem = convert(rows, i, field->text, field->size, is_valid_text, true, slot);
+        }
+    }
+    return *problem != NULL;
+}
+
 static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
 {
     const struct flat_layout *layout = &rows->layout;
     const struct flat_csv *csv = &rows->csv;
     bool is_valid_text;
 
+    if (is_blank_record(rows)) {
+        return LINE_IGNORED;
+    }
     if (csv->count < layout->count_min || csv->count > layout->count_max) {
         *problem = psprintf("it has %d field%s instead of %d", csv->count,
                             csv->count == 1 ? "" : "s", layout->count_max);
-        return malformed(rows);
+        return malformed(rows, csv->count < layout->count_min);
     }
     is_valid_text = check_text(rows, problem);
-    if (*problem != NULL && (!rows->line.has_end || rows->table->on_invalid != INVALID_IS_NULL)) {
-        return malformed(rows);
+    if (!rows->line.has_end &&
+        (*problem != NULL ? flat_cut_in_character(&rows->text, &rows->line)
+                          : is_last_field_cut(rows, slot, is_valid_text, problem))) {
+        return LINE_UNFINISHED;
+    }
+    if (*problem != NULL && rows->table->on_invalid != INVALID_IS_NULL) {
+        return LINE_INVALID;
     }
     for (int i = 0; i < rows->table->column_count; i++) {
         int at = layout->fields[i], size;
-        bool may_be_cut = !rows->line.has_end && at == csv->count - 1 && !csv->fields[at].is_quoted;
         const char *text, *reason;
 
-        if (at < 0 || at >= csv->count ||
-            !(rows->wanted[i] || (may_be_cut && rows->inputs[i].is_catchable)) ||
+        if (at < 0 || at >= csv->count || !rows->wanted[i] ||
             field_is_null(rows, i, &csv->fields[at])) {
             continue;
         }
         text = flat_csv_value(csv, &csv->fields[at], &size);
-        reason = convert(rows, i, text, size, is_valid_text, rows->is_lenient || may_be_cut, slot);
-        if (reason != NULL && may_be_cut) {
-            *problem = reason;
-            return LINE_UNFINISHED;
-        }
+        reason = convert(rows, i, text, size, is_valid_text, rows->is_lenient, slot);
         *problem = *problem != NULL ? *problem : reason;
     }
     return *problem != NULL ? LINE_INVALID : LINE_VALID;
-}
-
-static void ignore_member(void *arg, const char *name, int name_size, const char *value, int size)
-{
 }
 
 static enum verdict decode_jsonl(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
@@ -487,16 +621,17 @@ static enum verdict decode_jsonl(struct flat_rows *rows, TupleTableSlot *slot, c
         return LINE_VALID;
     }
     (void)check_text(rows, problem); /* it tells a zero byte from a wrong encoding */
-    return document_each(rows->line.text, rows->line.size, ignore_member, NULL) == NULL
-               ? LINE_INVALID
-               : malformed(rows);
+    for (int attnum = 0; rows->hint == NULL && (attnum = bms_next_member(refused, attnum)) > 0;) {
+        rows->hint = hint_for(table_column(table, (AttrNumber)attnum));
+    }
+    return malformed(rows, flat_cut_in_object(&rows->line));
 }
 
 static enum verdict decode_line(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
 {
     const struct flat_line *line = &rows->line;
     int i = rows->table->value_attnum - 1;
-    bool is_valid_text;
+    bool is_valid_text, may_be_cut;
 
     if (i < 0) {
         return LINE_VALID;
@@ -507,11 +642,16 @@ static enum verdict decode_line(struct flat_rows *rows, TupleTableSlot *slot, co
         return LINE_VALID;
     }
     is_valid_text = check_text(rows, problem);
-    if (*problem == NULL && (rows->wanted[i] || !line->has_end)) {
-        *problem = convert(rows, i, line->text, line->size, is_valid_text,
-                           rows->is_lenient || !line->has_end, slot);
+    if (*problem != NULL) {
+        return malformed(rows, flat_cut_in_character(&rows->text, line));
     }
-    return *problem != NULL ? malformed(rows) : LINE_VALID;
+    may_be_cut = !line->has_end && flat_cut_in_value(rows->table->flat, &rows->table->columns[i],
+                                                     line->text, line->size);
+    if (rows->wanted[i] || may_be_cut) {
+        *problem = convert(rows, i, line->text, line->size, is_valid_text,
+                           rows->is_lenient || may_be_cut, slot);
+    }
+    return *problem != NULL ? malformed(rows, may_be_cut) : LINE_VALID;
 }
 
 static enum verdict decode(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
@@ -522,12 +662,31 @@ static enum verdict decode(struct flat_rows *rows, TupleTableSlot *slot, const c
         return LINE_IGNORED;
     }
     *problem = rows->line.problem;
-    if (*problem != NULL) { /* a line that is too long does not become valid by growing */
-        return rows->line.text != NULL ? malformed(rows) : LINE_INVALID;
+    if (*problem != NULL) {
+        return malformed(rows, rows->line.is_in_quotes);
     }
     return format == FLAT_CSV     ? decode_csv(rows, slot, problem)
            : format == FLAT_JSONL ? decode_jsonl(rows, slot, problem)
                                   : decode_line(rows, slot, problem);
+}
+
+/* Decodes with the table's date order and time zone in place of the session's. */
+static enum verdict decode_with_settings(struct flat_rows *rows, TupleTableSlot *slot,
+                                         const char **problem)
+{
+    volatile enum verdict verdict = LINE_IGNORED;
+
+    flat_settings_swap(&rows->settings);
+    PG_TRY();
+    {
+        verdict = decode(rows, slot, problem);
+    }
+    PG_FINALLY();
+    {
+        flat_settings_swap(&rows->settings);
+    }
+    PG_END_TRY();
+    return verdict;
 }
 
 /* Fills the slot from the current line. Returns false if the line is not a row. */
@@ -535,6 +694,7 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
 {
     const struct table *table = rows->table;
     bool skips = table->on_invalid == INVALID_IS_SKIPPED;
+    enum verdict verdict;
     const char *problem;
 
     memcpy(slot->tts_values, rows->file_values, sizeof(Datum) * table->column_count);
@@ -544,18 +704,42 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
             count_datum(table_column(table, rows->line_attnum), rows->line.number);
         slot->tts_isnull[rows->line_attnum - 1] = false;
     }
-    switch (decode(rows, slot, &problem)) {
-    case LINE_VALID:
-        return true;
-    case LINE_INVALID:
+    rows->hint = NULL;
+    flat_doubts_clear(&rows->doubts);
+    verdict = rows->has_settings ? decode_with_settings(rows, slot, &problem)
+                                 : decode(rows, slot, &problem);
+    if (verdict == LINE_INVALID) {
         note_invalid(rows, skips ? NOTICE_SKIPPED_LINE : NOTICE_NULL, problem);
-        return !skips;
-    case LINE_UNFINISHED:
-        note(rows, NOTICE_UNFINISHED, problem);
-        return false;
-    default:
+    } else if (verdict == LINE_UNFINISHED) {
+        note_invalid(rows, NOTICE_UNFINISHED, problem);
+    }
+    if (verdict != LINE_VALID && (verdict != LINE_INVALID || skips)) {
         return false;
     }
+    if (rows->text.is_complete && table->flat->format == FLAT_CSV && verdict == LINE_VALID &&
+        flat_csv_is_total(&rows->csv)) {
+        note(rows, NOTICE_TOTAL, key_quote(rows->line.text, Min(rows->line.size, 100)));
+    }
+    note_doubt(rows, NOTICE_POINT, rows->doubts.number);
+    note_doubt(rows, NOTICE_DATE_ORDER, rows->doubts.date);
+    note_doubt(rows, NOTICE_TIME_ZONE, rows->doubts.time);
+    return true;
+}
+
+/* Returns false at the end of the file. Once a compressed file has shown damage, a strict table
+ * reports that at once, because it explains any invalid line. Otherwise the whole lines before it
+ * are still rows. */
+static bool next_line(struct flat_rows *rows)
+{
+    bool is_found = rows->table->flat->format == FLAT_CSV
+                        ? flat_csv_next(&rows->csv, &rows->line)
+                        : flat_text_next(&rows->text, rows->table->flat->comment, &rows->line);
+
+    if (rows->text.failure != NULL && (!is_found || !rows->line.has_end || !rows->is_lenient)) {
+        note_damage(rows);
+        return false;
+    }
+    return is_found;
 }
 
 bool flat_rows_next(struct flat_rows *rows, TupleTableSlot *slot)
@@ -564,15 +748,13 @@ bool flat_rows_next(struct flat_rows *rows, TupleTableSlot *slot)
                                       .callback = add_context,
                                       .arg = rows };
     MemoryContext old = MemoryContextSwitchTo(rows->row_context);
-    bool is_csv = rows->table->flat->format == FLAT_CSV;
 
     ExecClearTuple(slot);
     error_context_stack = &callback;
     while (rows->file != NULL || next_file(rows)) {
         CHECK_FOR_INTERRUPTS();
         MemoryContextReset(rows->row_context);
-        if (is_csv ? !flat_csv_next(&rows->csv, &rows->line)
-                   : !flat_text_line(&rows->text, &rows->line)) {
+        if (!next_line(rows)) {
             rows->file = NULL;
         } else if (store_line(rows, slot)) {
             ExecStoreVirtualTuple(slot);

@@ -10,6 +10,9 @@
 #include "connection.h"
 #include "key_set.h"
 
+/* The number of bytes that a reader asks for at a time. */
+enum { FLAT_BLOCK_BYTES = 64 << 10 };
+
 struct flat_source;
 
 struct flat_file {

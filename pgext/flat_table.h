@@ -18,8 +18,8 @@ extern void flat_table_wrap(FdwRoutine *routine);
 extern void flat_plan_init(FdwRoutine *routine);
 extern void flat_scan_init(FdwRoutine *routine);
 
-/* Estimates the total size of the table's files in the set. Returns a negative number if the cluster
- * does not answer quickly. */
+/* Estimates the total size of the table's files in the set, after decompression. Returns a negative
+ * number if the cluster does not answer quickly. */
 extern double flat_estimate_bytes(const struct table *table, Oid user_id,
                                   const struct key_set *set);
 extern bool flat_analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber *total_pages);

@@ -1,4 +1,4 @@
-/* flat_text.c: turns a file's bytes into UTF-8, and cuts that into lines.
+/* flat_text.c: decompresses a file's bytes, turns them into UTF-8, and cuts that into lines.
  *
  * A byte order mark decides a file's encoding, whatever the table's option says, because a table's
  * files may come from different programs. The whole file is converted before it is parsed: in
@@ -8,7 +8,7 @@
 #include "catalog/namespace.h"
 #include "miscadmin.h"
 
-enum { BLOCK_BYTES = 64 << 10, CHARACTER_BYTES_MAX = 4 };
+enum { BLOCK_BYTES = FLAT_BLOCK_BYTES, CHARACTER_BYTES_MAX = 4 };
 enum { RAW_BYTES = BLOCK_BYTES + CHARACTER_BYTES_MAX };
 enum { LINE_BYTES_MAX = LINE_MEBIBYTES_MAX << 20 };
 static const char UNDECODABLE = '\xff';
@@ -74,6 +74,52 @@ static int decode_other(struct flat_text *text)
     return at;
 }
 
+/* Returns the size of the raw text at `at` that is kept as UTF-8. Single-byte text can look like
+ * UTF-8 by chance, as a German sharp s before a closing quote does. So after an invalid byte, the
+ * rest of the line is taken as single-byte text, except for the accented letters of UTF-8. */
+static int measure_utf8(struct flat_text *text, int at)
+{
+    const char *raw = text->raw + at;
+
+    if (!text->is_in_fallback) {
+        return pg_encoding_verifymbstr(PG_UTF8, raw, text->raw_size - at);
+    }
+    text->is_in_fallback = *raw != '\n' && *raw != '\r';
+    return IS_HIGHBIT_SET(*raw) && *raw != '\xc3'
+               ? 0
+               : Max(pg_encoding_verifymbchar(PG_UTF8, raw, text->raw_size - at), 0);
+}
+
+static int decode_mixed(struct flat_text *text)
+{
+    int at = 0;
+
+    while (at < text->raw_size) {
+        char *out = text->data + text->end;
+        int size = text->raw[at] == '\0' ? 1 : measure_utf8(text, at);
+
+        if (size > 0) {
+            memcpy(out, text->raw + at, size);
+            text->end += size;
+            at += size;
+            continue;
+        }
+        if (!text->is_complete && text->raw_size - at < CHARACTER_BYTES_MAX) {
+            break;
+        }
+        text->is_in_fallback = text->has_used_fallback = true;
+        if (pg_do_encoding_conversion_buf(text->conversion, text->fallback_encoding, PG_UTF8,
+                                          (unsigned char *)text->raw + at++, 1,
+                                          (unsigned char *)out, text->capacity - text->end,
+                                          true) == 1) {
+            text->end += (int)strlen(out);
+        } else {
+            text->data[text->end++] = UNDECODABLE;
+        }
+    }
+    return at;
+}
+
 static void drop_raw(struct flat_text *text, int size)
 {
     text->raw_size -= size;
@@ -88,7 +134,9 @@ static void decode(struct flat_text *text)
         text->capacity = needed + needed / 4;
         text->data = repalloc(text->data, text->capacity);
     }
-    if (text->encoding == PG_UTF8) {
+    if (text->encoding == PG_UTF8 && text->fallback_encoding != PG_SQL_ASCII) {
+        used = decode_mixed(text);
+    } else if (text->encoding == PG_UTF8) {
         memcpy(text->data + text->end, text->raw, used);
         text->end += used;
     } else {
@@ -100,10 +148,12 @@ static void decode(struct flat_text *text)
 
 static void read_block(struct flat_text *text)
 {
+    char *out = text->raw + text->raw_size;
     int size;
 
     CHECK_FOR_INTERRUPTS();
-    size = flat_source_read(text->source, text->raw + text->raw_size, BLOCK_BYTES);
+    size = text->is_compressed ? flat_gzip_read(text->gzip, out, BLOCK_BYTES, &text->failure)
+                               : flat_source_read(text->source, out, BLOCK_BYTES);
     text->raw_size += size;
     text->is_complete = size < BLOCK_BYTES;
 }
@@ -124,7 +174,7 @@ static const char *find_binary_format(const struct flat_text *text)
         int size;
         const char *problem;
     } formats[] = {
-        { SIGNATURE("\x1f\x8b"), "it is compressed with gzip" },
+        { SIGNATURE("\x1f\x8b"), "it is compressed twice" },
         { SIGNATURE("\x28\xb5\x2f\xfd"), "it is compressed with zstd" },
         { SIGNATURE("\xfd\x37\x7a\x58\x5a"), "it is compressed with xz" },
         { SIGNATURE("BZh91AY&SY"), "it is compressed with bzip2" },
@@ -139,6 +189,10 @@ static const char *find_binary_format(const struct flat_text *text)
         if (starts_with(text, formats[i].bytes, formats[i].size)) {
             return formats[i].problem;
         }
+    }
+    /* A tar header has this at a fixed offset. Its other fields are padded with zero bytes. */
+    if (text->raw_size > 512 && memcmp(text->raw + 256, "\0ustar", 6) == 0) {
+        return "it is a tar archive";
     }
     return NULL;
 }
@@ -166,21 +220,41 @@ static int detect_encoding(struct flat_text *text, int otherwise)
     return otherwise;
 }
 
+static void read_first_block(struct flat_text *text)
+{
+    text->is_compressed = false;
+    read_block(text);
+    if (starts_with(text, SIGNATURE("\x1f\x8b"))) {
+        if (text->gzip == NULL) {
+            text->gzip = flat_gzip_new(text->source, GetMemoryChunkContext(text->raw));
+        }
+        flat_gzip_start(text->gzip, text->raw, text->raw_size);
+        text->is_compressed = true;
+        text->raw_size = 0;
+        read_block(text);
+    }
+}
+
 const char *flat_text_open(struct flat_text *text, const struct flat_options *options)
 {
     const char *problem;
+    int converted;
 
     text->at = text->end = text->raw_size = 0;
     text->offset = 0;
     text->line = 1;
-    read_block(text);
+    text->failure = NULL;
+    text->fallback_encoding = options->fallback_encoding;
+    text->is_in_fallback = text->has_used_fallback = false;
+    read_first_block(text);
     problem = find_binary_format(text);
     if (problem != NULL) {
         return problem;
     }
     text->encoding = detect_encoding(text, options->encoding);
-    if (text->encoding >= 0 && text->encoding != PG_UTF8) {
-        text->conversion = FindDefaultConversionProc(text->encoding, PG_UTF8);
+    converted = text->encoding == PG_UTF8 ? text->fallback_encoding : text->encoding;
+    if (converted > PG_SQL_ASCII) {
+        text->conversion = FindDefaultConversionProc(converted, PG_UTF8);
         if (!OidIsValid(text->conversion)) {
             return "there is no conversion from its encoding to UTF-8";
         }
@@ -190,6 +264,7 @@ const char *flat_text_open(struct flat_text *text, const struct flat_options *op
     text->ends_at_cr =
         options->format == FLAT_CSV || (memchr(text->data, '\n', text->end) == NULL &&
                                         memchr(text->data, '\r', text->end) != NULL);
+    flat_text_skip_to(text, (uint64)options->skip_lines + 1);
     return NULL;
 }
 
@@ -256,6 +331,26 @@ bool flat_text_line(struct flat_text *text, struct flat_line *line)
     text->at = (int)(stop - text->data) + line->has_end;
     text->line++;
     return true;
+}
+
+void flat_text_skip_to(struct flat_text *text, uint64 number)
+{
+    struct flat_line line;
+
+    while (text->line < number && flat_text_line(text, &line)) {
+    }
+}
+
+void flat_text_skip_comments(struct flat_text *text, const char *comment)
+{
+    int size = (int)strlen(comment);
+    struct flat_line line;
+
+    do {
+        while (text->end - text->at < size && !text->is_complete && flat_text_fill(text)) {
+        }
+    } while (text->end - text->at >= size && memcmp(text->data + text->at, comment, size) == 0 &&
+             flat_text_line(text, &line));
 }
 
 void flat_text_unread(struct flat_text *text, const struct flat_line *line)

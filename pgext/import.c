@@ -19,7 +19,7 @@
  * raises an error if a scan fails, an option is invalid, or the directory has no keys. */
 #include "cairn_fdw.h"
 #include "connection.h"
-#include "flat_csv.h"
+#include "flat_name.h"
 #include "import_flat.h"
 #include "import_sample.h"
 #include "segment.h"
@@ -273,7 +273,7 @@ static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
 
     foreach (cell, guess->members) {
         char *name = ((struct member_guess *)lfirst(cell))->name;
-        char *folded = guess->format == FLAT_CSV ? flat_csv_fold_name(name) : name;
+        char *folded = guess->format == FLAT_CSV ? flat_name_of_column(name) : name;
 
         wanted = lappend(wanted, folded[0] != '\0' ? folded : name);
     }
@@ -293,38 +293,33 @@ static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
     }
 }
 
-/* Hidden files are always excluded, because programs such as rsync create them at any time. */
 static char *write_flat_command(const struct flat_guess *guess, const char *server,
                                 const char *prefix, const char *name)
 {
     const char *problem;
     StringInfoData out;
+    ListCell *cell;
     int size;
 
     initStringInfo(&out);
     appendStringInfo(&out, "CREATE FOREIGN TABLE %s (", quote_identifier(name));
     append_flat_columns(&out, guess);
     prefix = text_from_cluster(prefix, (int)strlen(prefix), &size, &problem);
-    appendStringInfo(&out,
-                     "\n) SERVER %s OPTIONS (prefix %s, format '%s', pattern %s, exclude %s",
+    appendStringInfo(&out, "\n) SERVER %s OPTIONS (prefix %s, format '%s'",
                      quote_identifier(server), quote_literal_cstr(pnstrdup(prefix, size)),
-                     flat_format_name(guess->format), quote_literal_cstr(guess->pattern),
-                     quote_literal_cstr(guess->exclude));
-    if (guess->has_header) {
-        appendStringInfoString(&out, ", header 'true'");
-    } else if (guess->format == FLAT_CSV) {
-        appendStringInfo(&out, ", delimiter '%c'", guess->delimiter);
+                     flat_format_name(guess->format));
+    foreach (cell, guess->options) {
+        DefElem *option = lfirst_node(DefElem, cell);
+
+        appendStringInfo(&out, ", %s %s", quote_identifier(option->defname),
+                         quote_literal_cstr(defGetString(option)));
     }
-    if (guess->has_invalid_lines) {
-        appendStringInfoString(&out, ", on_invalid 'skip'");
-        ereport(NOTICE, (errmsg("foreign table \"%s\" skips invalid lines", name),
-                         errdetail("Some lines of its files are not JSON objects.")));
-    }
-    if (guess->is_legacy_text) {
-        appendStringInfoString(&out, ", encoding 'WIN1252'");
-        ereport(NOTICE, (errmsg("foreign table \"%s\" reads its files as WIN1252", name),
-                         errdetail("They are not valid UTF-8."),
-                         errhint("If that is wrong, change the table's option \"encoding\".")));
+    foreach (cell, guess->remarks) {
+        const struct flat_remark *remark = lfirst(cell);
+
+        ereport(remark->level, (errmsg("foreign table \"%s\" %s", name, remark->message),
+                                errdetail("%s", remark->detail),
+                                remark->hint != NULL ? errhint("%s", remark->hint) : 0));
     }
     appendStringInfoChar(&out, ')');
     return out.data;
@@ -337,6 +332,7 @@ struct import {
     struct connection *connection;
     char tables; /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
     char files;  /* the option `files`: 's' for split, 'w' for whole, or 0 for both */
+    List *file_options;   /* DefElem *: the statement's options for file tables */
     bool has_directories; /* each subdirectory has tables of its own */
     List *names;          /* char *: the table names that are taken */
     List *commands;
@@ -372,7 +368,7 @@ static const char *take_name(struct import *import, const char *directory, const
 static bool define_flat_tables(struct import *import, const char *prefix, const char *directory)
 {
     struct flat_guesses guesses =
-        import_flat_guess(import->connection, prefix, import->tables == 'o');
+        import_flat_guess(import->connection, prefix, import->tables == 'o', import->file_options);
     bool is_name_free = import->files == 's';
     ListCell *cell;
 
@@ -439,12 +435,21 @@ static void read_options(struct import *import)
                 read_choice(option, "split", "whole",
                             "Valid values are \"split\" (a row per line of CSV files and logs) and "
                             "\"whole\" (a row per file).");
+        } else if (flat_option_applies(option->defname, FLAT_CSV) &&
+                   strcmp(option->defname, "pattern") != 0 &&
+                   strcmp(option->defname, "include_hidden") != 0) {
+            import->file_options = lappend(import->file_options, option);
         } else {
-            ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_OPTION_NAME),
-                            errmsg("invalid option \"%s\"", option->defname),
-                            errhint("Valid options in this context are: tables, files")));
+            ereport(
+                ERROR,
+                (errcode(ERRCODE_FDW_INVALID_OPTION_NAME),
+                 errmsg("invalid option \"%s\"", option->defname),
+                 errhint("Valid options in this context are: tables, files, header, "
+                         "delimiter, quote, escape, null, encoding, fallback_encoding, skip_lines, "
+                         "comment, decimal_separator, leading_zeros, date_order, time_zone")));
         }
     }
+    (void)import_flat_options(import->file_options, FLAT_CSV);
 }
 
 /* Returns true if the statement may want a table of the directory. PostgreSQL itself then drops the

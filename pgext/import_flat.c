@@ -4,53 +4,121 @@
  * the same extension and the same name up to the first digit form a *series*, such as
  * sales-2026-01.csv and sales-2026-02.csv. If all series of an extension have nearly the same
  * columns, they are one table. Otherwise each series is a table. A rotated file, such as app.log.1
- * or app.log-20260102, belongs to the series of app.log, unless it has been compressed.
+ * or app.log-20260102.gz, belongs to the series of app.log.
  *
- * I1: The sample is bounded: SERIES_MAX series, SERIES_FILES files of each, and FILE_BYTES of each
- *     file or its first line. */
+ * I1: The sample is bounded. It covers SERIES_MAX series of each extension. It reads the start of
+ *     each of their files, or of evenly spaced ones if that would fetch too much. */
 #include "import_flat.h"
 #include "document.h"
-#include "flat_csv.h"
+#include "flat_name.h"
+#include "import_csv.h"
 #include "import_sample.h"
+#include "import_type.h"
+#include "member.h"
 #include "segment.h"
 #include "text.h"
 
 #include <ctype.h>
 
-#include "catalog/pg_type.h"
+#include "commands/defrem.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 
-enum { KEYS_LISTED = 3000, SERIES_MAX = 100, SERIES_FILES = 8, FILE_BYTES = 256 << 10 };
+enum { KEYS_LISTED = 3000, SERIES_MAX = 100, SERIES_FILES_MIN = 8 };
+/* The text that is sampled of all series together, and at least of each. */
+enum { SAMPLE_BYTES = 16 << 20, SERIES_BYTES_MIN = 2 << 20 };
+/* Reading the start of a file fetches up to FETCHED_BYTES_MAX. A series may fetch FETCH_FACTOR times
+ * as much as it samples. */
+enum { FETCHED_BYTES_MAX = 8 << 20, FETCH_FACTOR = 8 };
 enum { COLUMNS_MAX = MaxHeapAttributeNumber - KEY_COLUMNS_MAX };
 
 static const struct extension {
     const char *suffix;
     enum flat_format format;
 } extensions[] = {
-    { ".csv", FLAT_CSV },     { ".CSV", FLAT_CSV },      { ".tsv", FLAT_CSV },
-    { ".jsonl", FLAT_JSONL }, { ".ndjson", FLAT_JSONL }, { ".log", FLAT_LINES },
+    { ".csv", FLAT_CSV },      { ".CSV", FLAT_CSV },     { ".tsv", FLAT_CSV },
+    { ".TSV", FLAT_CSV },      { ".jsonl", FLAT_JSONL }, { ".JSONL", FLAT_JSONL },
+    { ".ndjson", FLAT_JSONL }, { ".log", FLAT_LINES },   { ".LOG", FLAT_LINES },
 };
 
 struct series {
     const struct extension *extension;
-    char *stem;       /* the name up to its first digit or its extension */
-    bool is_numbered; /* a digit follows the stem */
-    bool is_rotated;  /* some file's name continues after the extension */
-    int file_count;
-    struct key_item keys[SERIES_FILES];
+    char *stem;            /* the name up to its first digit or its extension */
+    bool is_numbered;      /* a digit follows the stem */
+    bool is_rotated;       /* some file's name continues after the extension */
+    List *keys;            /* struct key_item * */
+    uint64 fetched_bytes;  /* if all files were sampled */
+    const char *gzip_copy; /* the first compressed file that is beside its original, or NULL */
     /* What the sample shows. */
-    struct guess columns;
-    int lines, objects;
-    bool has_header, is_legacy_text;
-    char delimiter;
+    MemoryContext context;
+    struct csv_sample csv;
+    struct guess json;
+    int lines, objects, comments;
+    const char *legacy_file; /* the first that is not all UTF-8, or NULL */
 };
 
 struct survey {
+    struct connection *connection;
+    List *given; /* DefElem * */
     int prefix_size, keys;
     int majority; /* files with one of the extensions, minus other files that are not notes */
     List *series; /* struct series * */
     struct flat_guesses result;
 };
+
+/* --- Options and remarks */
+
+static bool has_option(const List *options, const char *name)
+{
+    ListCell *cell;
+
+    foreach (cell, options) {
+        if (strcmp(lfirst_node(DefElem, cell)->defname, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static DefElem *make_option(const char *name, const char *value)
+{
+    return makeDefElem(pstrdup(name), (Node *)makeString(pstrdup(value)), -1);
+}
+
+static List *options_for(const List *given, enum flat_format format)
+{
+    List *options = NIL;
+    ListCell *cell;
+
+    foreach (cell, given) {
+        if (flat_option_applies(lfirst_node(DefElem, cell)->defname, format)) {
+            options = lappend(options, lfirst(cell));
+        }
+    }
+    return options;
+}
+
+struct flat_options *import_flat_options(List *given, enum flat_format format)
+{
+    return flat_options_parse(
+        lappend(options_for(given, format), make_option("format", flat_format_name(format))));
+}
+
+void flat_guess_set(struct flat_guess *guess, const char *name, const char *value)
+{
+    if (!has_option(guess->options, name)) {
+        guess->options = lappend(guess->options, make_option(name, value));
+    }
+}
+
+void flat_guess_remark(struct flat_guess *guess, int level, const char *message, const char *detail,
+                       const char *hint)
+{
+    struct flat_remark *remark = palloc(sizeof *remark);
+
+    *remark = (struct flat_remark){ level, message, detail, hint };
+    guess->remarks = lappend(guess->remarks, remark);
+}
 
 /* --- Names */
 
@@ -90,8 +158,11 @@ static struct series *find_series(struct survey *survey, const struct extension 
         }
     }
     series = palloc0(sizeof *series);
-    *series =
-        (struct series){ .extension = extension, .stem = stem, .is_numbered = stem_size < size };
+    *series = (struct series){ .extension = extension,
+                               .stem = stem,
+                               .is_numbered = stem_size < size,
+                               .context = CurrentMemoryContext,
+                               .csv.context = CurrentMemoryContext };
     survey->series = lappend(survey->series, series);
     return series;
 }
@@ -101,10 +172,11 @@ static struct series *place_file(struct survey *survey, const char *name, int si
 {
     const char *problem, *rest;
     bool is_note = sample_is_note(name, size);
+    bool is_gzip = flat_name_is_gzip(name, size);
     const struct extension *extension;
     struct series *series;
 
-    name = text_from_cluster(name, size, &size, &problem);
+    name = text_from_cluster(name, size - (is_gzip ? 3 : 0), &size, &problem);
     name = name != NULL ? pnstrdup(name, size) : "?";
     extension = find_extension(name, &rest);
     if (extension == NULL) {
@@ -113,12 +185,42 @@ static struct series *place_file(struct survey *survey, const char *name, int si
     }
     if (rest[0] != '\0' &&
         (rest[strspn(rest, "0123456789.-_")] != '\0' || !isdigit((unsigned char)name[size - 1]))) {
-        return NULL; /* such as app.log.2.gz, which is at home among logs */
+        return NULL; /* such as app.log.2.xz, which is at home among logs */
     }
     survey->majority++;
     series = find_series(survey, extension, name, (int)(rest - name - strlen(extension->suffix)));
-    series->is_rotated |= rest[0] != '\0';
+    series->is_rotated |= rest[0] != '\0' || is_gzip;
     return series;
+}
+
+/* Keys come in order, so only rotated files can lie between a file and its compressed copy. */
+static bool is_gzip_copy(const struct series *series, const char *key, int size)
+{
+    for (int i = list_length(series->keys) - 1; i >= 0 && flat_name_is_gzip(key, size); i--) {
+        const struct key_item *other = list_nth(series->keys, i);
+        int order = key_compare(other->bytes, other->size, key, size - 3);
+
+        if (order <= 0) {
+            return order == 0;
+        }
+    }
+    return false;
+}
+
+static void add_file(struct series *series, const struct cairn_entry *entry)
+{
+    struct key_item *item = palloc(sizeof *item);
+    int size = (int)entry->key_size;
+    bool is_link = entry->meta.attributes.form == CAIRN_NAME; /* its size is not known */
+
+    if (is_gzip_copy(series, entry->key, size)) {
+        series->gzip_copy =
+            series->gzip_copy != NULL ? series->gzip_copy : key_quote(entry->key, size);
+        return;
+    }
+    *item = (struct key_item){ memcpy(palloc(size), entry->key, size), size };
+    series->keys = lappend(series->keys, item);
+    series->fetched_bytes += is_link ? FETCHED_BYTES_MAX : Min(entry->meta.size, FETCHED_BYTES_MAX);
 }
 
 static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int *directory_end)
@@ -145,324 +247,286 @@ static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int 
     if (series == NULL && survey->result.other_count++ == 0) {
         survey->result.first_other = key_quote(key, (int)entry->key_size);
     }
-    if (series != NULL && series->file_count++ < SERIES_FILES) {
-        series->keys[series->file_count - 1] =
-            (struct key_item){ memcpy(palloc(entry->key_size), key, entry->key_size),
-                               (int)entry->key_size };
+    if (series != NULL) {
+        add_file(series, entry);
     }
     return WALK_NEXT;
 }
 
-/* --- Types */
-
-/* Returns true if the text starts with the shape, in which 9 stands for any digit. */
-static bool has_shape(const char *text, const char *shape)
-{
-    for (; *shape != '\0'; text++, shape++) {
-        if (*shape == '9' ? !isdigit((unsigned char)*text) : *text != *shape) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Recognizes ISO 8601 only, because other forms depend on DateStyle. */
-static const char *type_of_time(const char *text)
-{
-    const char *rest;
-
-    if (strlen(text) < 16 || sample_key_type(text, 10) != DATEOID || !strchr("T ", text[10]) ||
-        !has_shape(text + 11, "99:99")) {
-        return NULL;
-    }
-    rest = text + 16 + strspn(text + 16, "0123456789:.");
-    if (rest[0] == '\0') {
-        return "timestamp";
-    }
-    return strcmp(rest, "Z") == 0 || ((has_shape(rest, "+99") || has_shape(rest, "-99")) &&
-                                      rest[1 + strspn(rest + 1, "0123456789:")] == '\0')
-               ? "timestamptz"
-               : NULL;
-}
-
-/* A number with a leading zero is a code, such as a postcode, and stays text. */
-static bool is_decimal(const char *text)
-{
-    const char *digits = text + (text[0] == '-');
-    size_t whole = strspn(digits, "0123456789");
-    const char *rest = digits + whole;
-
-    if (whole == 0 || (whole > 1 && digits[0] == '0')) {
-        return false;
-    }
-    return rest[0] == '\0' ||
-           (rest[0] == '.' && rest[1] != '\0' && rest[1 + strspn(rest + 1, "0123456789")] == '\0');
-}
-
-static const char *type_of_field(const char *text)
-{
-    Oid type = sample_key_type(text, (int)strlen(text));
-    const char *time = type_of_time(text);
-
-    if (text[0] == '\0') {
-        return NULL;
-    }
-    if (pg_strcasecmp(text, "true") == 0 || pg_strcasecmp(text, "false") == 0) {
-        return "boolean";
-    }
-    return time != NULL       ? time
-           : type == INT8OID  ? "bigint"
-           : type == UUIDOID  ? "uuid"
-           : type == DATEOID  ? "date"
-           : is_decimal(text) ? "numeric"
-                              : "text";
-}
-
-/* Any field of CSV can be read as text, so that is the widest type there. */
-static const char *join_types(enum flat_format format, const char *a, const char *b)
-{
-    const char *type = sample_join_types(a, b);
-
-    return format == FLAT_CSV && type != NULL && strcmp(type, "jsonb") == 0 ? "text" : type;
-}
-
 /* --- Sampling */
+
+/* A line that is being sampled. */
+struct visit {
+    struct series *series;
+    struct place place;
+};
 
 static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)
 {
-    const char *time = value[0] == '"' ? type_of_time(pnstrdup(value + 1, size - 2)) : NULL;
+    const struct visit *visit = arg;
+    const char *type = sample_member_type(value, size), *problem;
+    MemoryContext old = MemoryContextSwitchTo(visit->series->context);
+    struct member_guess *member = sample_add_member(&visit->series->json, name, name_size, type);
 
-    sample_add_member(arg, name, name_size, time != NULL ? time : sample_member_type(value, size));
+    if (member != NULL && value[0] == '"' && member->strings == NULL) {
+        member->strings = import_type_new_column("");
+    }
+    MemoryContextSwitchTo(old);
+    if (member != NULL && value[0] == '"') {
+        value = json_unescape(value + 1, size - 2, &size, &problem);
+        import_type_add(member->strings, value != NULL ? value : "", visit->place);
+    }
 }
 
-static bool has_sampled(const struct flat_text *text)
+static void sample_lines(struct series *series, struct flat_text *text, const char *comment,
+                         const char *file, uint64 bytes)
 {
-    return text->offset + text->at >= FILE_BYTES;
-}
-
-static void sample_lines(struct series *series, struct flat_text *text)
-{
+    MemoryContext scratch =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw line", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(scratch);
     struct flat_line line;
 
-    while (!has_sampled(text) && flat_text_line(text, &line) && line.problem == NULL) {
+    while (flat_text_position(text) < bytes && flat_text_next(text, comment, &line) &&
+           line.problem == NULL) {
         if (!flat_line_has_only(&line, " \t\r")) {
-            bool is_object =
-                document_each(line.text, line.size, visit_member, &series->columns) == NULL;
+            struct visit visit = { series, { file, line.number } };
+            bool is_object = document_each(line.text, line.size, visit_member, &visit) == NULL;
 
             series->objects += is_object;
+            series->comments += line.text[0] == '#' && line.has_end;
             series->lines += is_object || line.has_end;
         }
+        MemoryContextReset(scratch);
     }
+    MemoryContextSwitchTo(old);
 }
 
-static int count_fields(void *arg, const struct flat_csv *csv)
+/* Returns up to `count` of the series' files, evenly spaced from the first to the last. */
+static struct key_set choose_files(const struct series *series, int count)
 {
-    return csv->count;
-}
+    int all = list_length(series->keys);
+    struct key_set set = { .key_count = Min(count, all) };
 
-/* Returns the column of each field of the first record, which is NULL if the name cannot be used. */
-static struct member_guess **read_columns(struct series *series, const struct flat_csv *csv)
-{
-    struct member_guess **columns = palloc0(sizeof(struct member_guess *) * csv->count);
+    set.keys = palloc(sizeof *set.keys * set.key_count);
+    for (int i = 0; i < set.key_count; i++) {
+        int index = set.key_count > 1 ? i * (all - 1) / (set.key_count - 1) : 0;
 
-    for (int k = 0; k < csv->count && k < COLUMNS_MAX; k++) {
-        const char *name = series->has_header ? flat_csv_name(csv, &csv->fields[k]) : "";
-
-        name = name[0] != '\0' ? name : psprintf("column%d", k + 1);
-        columns[k] = sample_find_member(&series->columns, name, (int)strlen(name));
-        for (int before = 0; before < k; before++) {
-            columns[k] = columns[before] == columns[k] ? NULL : columns[k];
-        }
+        set.keys[i] = *(struct key_item *)list_nth(series->keys, index);
     }
-    return columns;
+    return set;
 }
 
-/* The first record is a header unless its first field, or half of them, look like data. */
-static bool is_header(const struct flat_csv *csv)
+/* Shares `bytes` of text among the files. With 0, it only looks whether CSV files have a header. */
+static void read_files(const struct survey *survey, struct series *series,
+                       const struct flat_options *options, struct key_set set, uint64 bytes)
 {
-    int typed = 0;
-
-    for (int k = 0; k < csv->count; k++) {
-        const char *type = type_of_field(flat_csv_name(csv, &csv->fields[k]));
-
-        if (type != NULL && strcmp(type, "text") != 0) {
-            if (k == 0) {
-                return false;
-            }
-            typed++;
-        }
-    }
-    return typed * 2 < csv->count;
-}
-
-static void sample_records(struct series *series, struct flat_csv *csv)
-{
-    struct member_guess **columns = NULL;
-    struct flat_line record;
-    int count = 0;
-
-    flat_csv_open(csv, count_fields, NULL);
-    while (!has_sampled(csv->text) && flat_csv_next(csv, &record)) {
-        if (record.problem == NULL && columns == NULL) {
-            if (series->delimiter == '\0') {
-                series->delimiter = csv->delimiter;
-                series->has_header = is_header(csv);
-            }
-            columns = read_columns(series, csv);
-            count = csv->count;
-            if (series->has_header) {
-                continue;
-            }
-        }
-        for (int k = 0; record.problem == NULL && csv->count == count && k < count; k++) {
-            int size;
-            const char *value = flat_csv_value(csv, &csv->fields[k], &size);
-
-            if (columns[k] != NULL) {
-                columns[k]->type =
-                    join_types(FLAT_CSV, columns[k]->type, type_of_field(pnstrdup(value, size)));
-            }
-        }
-    }
-}
-
-/* Returns true if the text that has been read so far is not UTF-8. Its last line may be cut. */
-static bool is_legacy_text(const struct flat_text *text)
-{
-    int valid = pg_encoding_verifymbstr(PG_UTF8, text->data, text->end);
-
-    return text->encoding == PG_UTF8 && valid + 4 <= text->end && text->data[valid] != '\0';
-}
-
-/* Returns false if the files must be read again, in another encoding. */
-static bool sample_series(struct connection *connection, int prefix_size, struct series *series)
-{
-    struct flat_options options = { .format = series->extension->format,
-                                    .encoding = series->is_legacy_text ? PG_WIN1252 : PG_UTF8,
-                                    .quote = '"',
-                                    .escape = '"',
-                                    .null = "" };
-    struct table table = { .prefix_size = prefix_size, .flat = &options };
-    struct flat_pass pass = { .set = { .keys = series->keys,
-                                       .key_count = Min(series->file_count, SERIES_FILES) } };
-    struct flat_source *source = flat_source_new(&table, connection);
+    MemoryContext scratch =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw file", ALLOCSET_DEFAULT_SIZES);
+    struct table table = { .prefix_size = survey->prefix_size, .flat = options };
+    struct flat_source *source = flat_source_new(&table, survey->connection);
+    struct flat_pass pass = { .set = set };
+    const struct flat_file *file;
     struct flat_text text;
     struct flat_csv csv;
 
     flat_text_init(&text, source);
-    flat_csv_init(&csv, &options, &text);
+    flat_csv_init(&csv, options, &text);
     flat_source_start(source, &pass);
-    while (flat_source_next(source) != NULL) {
-        if (flat_text_open(&text, &options) != NULL) {
-            continue;
-        }
-        if (options.format != FLAT_CSV) {
-            sample_lines(series, &text);
-        } else if (!series->is_legacy_text && is_legacy_text(&text)) {
-            series->is_legacy_text = true;
-            series->columns.members = NIL;
-            return false;
+    for (int left = set.key_count; (file = flat_source_next(source)) != NULL; left--) {
+        MemoryContext old = MemoryContextSwitchTo(scratch);
+        const char *name = key_quote(file->key, file->key_size);
+        uint64 share = Max(bytes / left, 1);
+
+        if (flat_text_open(&text, options) != NULL) {
+            share = 0;
+        } else if (options->format != FLAT_CSV) {
+            sample_lines(series, &text, options->comment, name, share);
+        } else if (bytes == 0) {
+            import_csv_survey(&series->csv, &csv, name);
         } else {
-            sample_records(series, &csv);
+            import_csv_sample(&series->csv, &csv, name, share);
         }
+        bytes -= bytes > 0 ? Min(Min(share, flat_text_position(&text)), bytes - 1) : 0;
+        if (text.has_used_fallback && series->legacy_file == NULL) {
+            series->legacy_file = MemoryContextStrdup(series->context, name);
+        }
+        MemoryContextSwitchTo(old);
+        MemoryContextReset(scratch);
     }
-    return true;
+    flat_source_stop(source);
 }
 
-/* Samples the series in a memory context of its own, and keeps only the columns. */
-static void sample(struct connection *connection, int prefix_size, struct series *series)
+static void sample(const struct survey *survey, struct series *series)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw series", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(context);
-    List *members = NIL;
-    ListCell *cell;
+    struct flat_options *options = import_flat_options(survey->given, series->extension->format);
+    uint64 bytes = Max(SAMPLE_BYTES / list_length(survey->series), SERIES_BYTES_MIN);
+    uint64 count = FETCH_FACTOR * bytes * list_length(series->keys) / Max(series->fetched_bytes, 1);
 
-    if (!sample_series(connection, prefix_size, series)) {
-        sample_series(connection, prefix_size, series);
+    if (options->fallback_encoding == PG_SQL_ASCII && !has_option(survey->given, "encoding")) {
+        options->fallback_encoding = PG_WIN1252;
     }
+    if (has_option(survey->given, "header")) {
+        series->csv.first = options->header == HEADER_NONE ? SURELY_ROW : SURELY_HEADER;
+    } else if (options->format == FLAT_CSV) {
+        read_files(survey, series, options, choose_files(series, SERIES_FILES_MIN), 0);
+    }
+    count = Min(Max(count, SERIES_FILES_MIN), KEYS_LISTED);
+    read_files(survey, series, options, choose_files(series, (int)count), bytes);
     MemoryContextSwitchTo(old);
-    foreach (cell, series->columns.members) {
-        const struct member_guess *member = lfirst(cell);
-        struct member_guess *copy = palloc(sizeof *copy);
-
-        *copy = (struct member_guess){ pstrdup(member->name), member->type };
-        members = lappend(members, copy);
-    }
-    series->columns.members = members;
     MemoryContextDelete(context);
 }
 
 /* --- Tables */
 
-/* A log is JSON lines if at least nine in ten of its lines are objects. */
+/* A log is JSON lines if at least nine in ten of its lines, apart from comments, are objects. */
 static enum flat_format format_of(const struct series *series)
 {
     return series->extension->format == FLAT_LINES && series->objects > 0 &&
-                   series->objects * 10 >= series->lines * 9
+                   series->objects * 10 >= (series->lines - series->comments) * 9
                ? FLAT_JSONL
                : series->extension->format;
 }
 
-/* The names in a CSV header are matched without regard to case. */
-static struct member_guess *find_member(enum flat_format format, const List *members,
-                                        const char *name)
+static struct member_guess *find_member(const List *members, const char *name)
 {
     ListCell *cell;
 
     foreach (cell, members) {
-        const char *known = ((struct member_guess *)lfirst(cell))->name;
-
-        if ((format == FLAT_CSV ? pg_strcasecmp(known, name) : strcmp(known, name)) == 0) {
+        if (strcmp(((struct member_guess *)lfirst(cell))->name, name) == 0) {
             return lfirst(cell);
         }
     }
     return NULL;
 }
 
-/* Two series are alike if they share more than two thirds of their columns. */
+static int count_columns(const struct series *series)
+{
+    return list_length(format_of(series) == FLAT_CSV ? series->csv.columns : series->json.members);
+}
+
+/* Two series are alike if they share more than two thirds of their columns. Without a header, they
+ * must have the same number. */
 static bool are_alike(const struct series *a, const struct series *b)
 {
-    int most = Max(list_length(a->columns.members), list_length(b->columns.members)), shared = 0;
+    int most = Max(count_columns(a), count_columns(b)), shared = 0;
     ListCell *cell;
 
     if (format_of(a) != format_of(b) || format_of(a) == FLAT_LINES) {
         return format_of(a) == format_of(b);
     }
-    foreach (cell, a->columns.members) {
-        CHECK_FOR_INTERRUPTS();
-        shared += find_member(format_of(a), b->columns.members,
-                              ((struct member_guess *)lfirst(cell))->name) != NULL;
+    if (format_of(a) == FLAT_CSV) {
+        bool has_header = import_csv_has_header(&a->csv);
+
+        shared = import_csv_count_shared(&a->csv, &b->csv);
+        if (!has_header || !import_csv_has_header(&b->csv)) {
+            return has_header == import_csv_has_header(&b->csv) && shared == most;
+        }
     }
-    return a->has_header == b->has_header && a->is_legacy_text == b->is_legacy_text &&
-           (a->has_header || format_of(a) != FLAT_CSV ? shared * 3 > most * 2 : shared == most);
+    foreach (cell, a->json.members) {
+        CHECK_FOR_INTERRUPTS();
+        shared += find_member(b->json.members, ((struct member_guess *)lfirst(cell))->name) != NULL;
+    }
+    return shared * 3 > most * 2;
 }
 
-static struct flat_guess *guess_of(const struct series *series)
+/* Adds what the sample of another series shows. */
+static void merge(struct series *series, const struct series *other)
 {
-    struct flat_guess *guess = palloc0(sizeof *guess);
+    ListCell *cell;
 
-    guess->format = format_of(series);
-    guess->members = guess->format != FLAT_LINES ? series->columns.members : NIL;
-    guess->has_header = series->has_header;
-    guess->has_invalid_lines = guess->format == FLAT_JSONL && series->objects < series->lines;
-    guess->delimiter = series->delimiter;
-    guess->is_legacy_text = series->is_legacy_text;
-    return guess;
+    series->is_rotated |= other->is_rotated;
+    series->gzip_copy = series->gzip_copy != NULL ? series->gzip_copy : other->gzip_copy;
+    series->legacy_file = series->legacy_file != NULL ? series->legacy_file : other->legacy_file;
+    series->lines += other->lines;
+    series->objects += other->objects;
+    series->comments += other->comments;
+    import_csv_merge(&series->csv, &other->csv);
+    foreach (cell, other->json.members) {
+        struct member_guess *member = lfirst(cell);
+        struct member_guess *known = find_member(series->json.members, member->name);
+
+        if (known != NULL) {
+            known->type = sample_join_types(known->type, member->type);
+            if (known->strings == NULL) {
+                known->strings = member->strings;
+            } else if (member->strings != NULL) {
+                import_type_merge(known->strings, member->strings);
+            }
+        } else if (list_length(series->json.members) < COLUMNS_MAX) {
+            series->json.members = lappend(series->json.members, member);
+        }
+    }
 }
 
 /* A pattern cannot make the suffix of rotated files optional, so it takes any suffix, and `exclude`
- * removes those that do not end in a number. */
-static void set_pattern(struct flat_guess *guess, const char *stem, const char *suffix,
-                        bool is_rotated)
+ * removes those that end neither in a number nor in .gz. */
+static void set_pattern(struct flat_guess *guess, const struct series *series, const char *stem)
 {
-    guess->pattern = psprintf("%s%s%s", stem, suffix, is_rotated ? "*" : "");
-    guess->exclude = is_rotated ? psprintf(".* *~ *%s[.-]*[!0-9] *.bz2 *.lz4", suffix) : ".*";
+    const char *suffix = series->extension->suffix, *exclude = ".*";
+
+    if (series->is_rotated) {
+        exclude = psprintf(".* *~ *%s[.-]*[!0-9z] *%s*[!g]z *%s*[!.]gz *.tar.gz *.bz2 *.lz4%s",
+                           suffix, suffix, suffix, series->gzip_copy != NULL ? " *.gz" : "");
+    }
+    flat_guess_set(guess, "pattern",
+                   psprintf("%s%s%s", stem, suffix, series->is_rotated ? "*" : ""));
+    flat_guess_set(guess, "exclude", exclude);
+    if (series->gzip_copy != NULL) {
+        flat_guess_remark(guess, WARNING, "leaves out all compressed files",
+                          psprintf("File %s is beside its original, so its rows would count twice.",
+                                   series->gzip_copy),
+                          "To read them, remove *.gz from the table's option \"exclude\".");
+    }
 }
 
-static struct flat_guess *guess_of_series(const struct series *series)
+static void decide_json(struct flat_guess *guess, const struct series *series, List *given)
 {
-    struct flat_guess *guess = guess_of(series);
+    guess->members = series->json.members;
+    import_type_decide_strings(guess, import_flat_options(given, FLAT_JSONL));
+    if (series->objects + series->comments < series->lines) {
+        flat_guess_set(guess, "on_invalid", "skip");
+        flat_guess_remark(guess, NOTICE, "skips invalid lines",
+                          "Some lines of its files are not JSON objects.", NULL);
+    }
+    if (series->comments > 0) {
+        flat_guess_set(guess, "comment", "#");
+    }
+}
+
+/* Returns one table for the series in the list. `stem` is a pattern for the start of their names. */
+static struct flat_guess *guess_table(const struct survey *survey, const List *all,
+                                      const char *stem)
+{
+    struct series *series = linitial(all);
+    struct flat_guess *guess = palloc0(sizeof *guess);
+
+    guess->format = format_of(series);
+    for (int i = 1; i < list_length(all); i++) {
+        merge(series, list_nth(all, i));
+    }
+    set_pattern(guess, series, stem);
+    guess->options = list_concat(guess->options, options_for(survey->given, guess->format));
+    if (guess->format == FLAT_CSV) {
+        import_csv_decide(guess, &series->csv, import_flat_options(survey->given, FLAT_CSV));
+    } else if (guess->format == FLAT_JSONL) {
+        decide_json(guess, series, survey->given);
+    }
+    if (series->legacy_file != NULL && !has_option(guess->options, "fallback_encoding")) {
+        flat_guess_set(guess, "fallback_encoding", "WIN1252");
+        flat_guess_remark(guess, NOTICE, "reads text that is not UTF-8 as WIN1252",
+                          psprintf("File %s has such text.", series->legacy_file),
+                          "If that is wrong, import again with the option \"encoding\" or "
+                          "\"fallback_encoding\".");
+    }
+    return guess;
+}
+
+static struct flat_guess *guess_of_series(const struct survey *survey, struct series *series)
+{
+    struct flat_guess *guess;
     StringInfoData pattern;
 
     initStringInfo(&pattern);
@@ -470,43 +534,15 @@ static struct flat_guess *guess_of_series(const struct series *series)
         appendStringInfo(&pattern, "%s%c", strchr("*?[{!\\", *at) != NULL ? "\\" : "", *at);
     }
     appendStringInfoString(&pattern, series->is_numbered ? "[0-9]*" : "");
-    set_pattern(guess, pattern.data, series->extension->suffix, series->is_rotated);
-    guess->name = flat_csv_fold_name(series->stem);
+    guess = guess_table(survey, list_make1(series), pattern.data);
+    guess->name = flat_name_of_column(series->stem);
     guess->name = guess->name[0] != '\0' ? guess->name : NULL;
     return guess;
 }
 
-static struct flat_guess *guess_of_all(const List *all)
-{
-    const struct series *first = linitial(all);
-    struct flat_guess *guess = guess_of(first);
-    bool is_rotated = first->is_rotated;
-    ListCell *cell, *inner;
-
-    for_each_from(cell, all, 1)
-    {
-        const struct series *series = lfirst(cell);
-
-        is_rotated |= series->is_rotated;
-        guess->has_invalid_lines |= guess->format == FLAT_JSONL && series->objects < series->lines;
-        foreach (inner, guess->format != FLAT_LINES ? series->columns.members : NIL) {
-            struct member_guess *member = lfirst(inner);
-            struct member_guess *known = find_member(guess->format, guess->members, member->name);
-
-            if (known != NULL) {
-                known->type = join_types(guess->format, known->type, member->type);
-            } else if (list_length(guess->members) < COLUMNS_MAX) {
-                guess->members = lappend(guess->members, member);
-            }
-        }
-    }
-    set_pattern(guess, "*", first->extension->suffix, is_rotated);
-    return guess;
-}
-
 /* Returns the tables for the series of one extension. */
-static List *guess_extension(struct connection *connection, const struct survey *survey,
-                             const struct extension *extension, bool is_one_table)
+static List *guess_extension(const struct survey *survey, const struct extension *extension,
+                             bool is_one_table)
 {
     List *sampled = NIL, *tables = NIL;
     bool is_uniform = true;
@@ -519,20 +555,19 @@ static List *guess_extension(struct connection *connection, const struct survey 
             continue;
         }
         if (list_length(sampled) == SERIES_MAX) {
-            return list_make1(guess_of_all(sampled));
+            return list_make1(guess_table(survey, sampled, "*"));
         }
-        sample(connection, survey->prefix_size, series);
-        if (series->columns.members != NIL ||
-            (format_of(series) == FLAT_LINES && series->lines > 0)) {
+        sample(survey, series);
+        if (count_columns(series) > 0 || (format_of(series) == FLAT_LINES && series->lines > 0)) {
             sampled = lappend(sampled, series);
             is_uniform &= are_alike(linitial(sampled), series);
         }
     }
     if (sampled != NIL && (is_uniform || is_one_table)) {
-        return list_make1(guess_of_all(sampled));
+        return list_make1(guess_table(survey, sampled, "*"));
     }
     foreach (cell, sampled) {
-        tables = lappend(tables, guess_of_series(lfirst(cell)));
+        tables = lappend(tables, guess_of_series(survey, lfirst(cell)));
     }
     return tables;
 }
@@ -545,15 +580,17 @@ static int count_files(const struct survey *survey, const struct extension *exte
     foreach (cell, survey->series) {
         const struct series *series = lfirst(cell);
 
-        count += series->extension == extension ? series->file_count : 0;
+        count += series->extension == extension ? list_length(series->keys) : 0;
     }
     return count;
 }
 
 struct flat_guesses import_flat_guess(struct connection *connection, const char *prefix,
-                                      bool is_one_table)
+                                      bool is_one_table, List *given)
 {
-    struct survey survey = { .prefix_size = (int)strlen(prefix) };
+    struct survey survey = { .connection = connection,
+                             .given = given,
+                             .prefix_size = (int)strlen(prefix) };
     const struct extension *commonest = extensions;
 
     sample_walk(connection, prefix, false, visit_key, &survey);
@@ -563,17 +600,17 @@ struct flat_guesses import_flat_guess(struct connection *connection, const char 
     for (const struct extension *at = extensions; at < extensions + lengthof(extensions); at++) {
         commonest = count_files(&survey, at) > count_files(&survey, commonest) ? at : commonest;
     }
-    survey.result.tables = guess_extension(connection, &survey, commonest, is_one_table);
+    survey.result.tables = guess_extension(&survey, commonest, is_one_table);
     for (const struct extension *at = extensions; at < extensions + lengthof(extensions); at++) {
         ListCell *cell;
 
         if (at == commonest || is_one_table) {
             continue;
         }
-        foreach (cell, guess_extension(connection, &survey, at, false)) {
+        foreach (cell, guess_extension(&survey, at, false)) {
             struct flat_guess *guess = lfirst(cell);
 
-            guess->name = guess->name != NULL ? guess->name : flat_csv_fold_name(at->suffix);
+            guess->name = guess->name != NULL ? guess->name : flat_name_of_column(at->suffix);
             survey.result.tables = lappend(survey.result.tables, guess);
         }
     }

@@ -100,8 +100,7 @@ static bool type_is_number(const char *type)
 
 static bool type_is_string(const char *type)
 {
-    return strcmp(type, "uuid") == 0 || strcmp(type, "date") == 0 || strcmp(type, "text") == 0 ||
-           strncmp(type, "timestamp", 9) == 0;
+    return strcmp(type, "uuid") == 0 || strcmp(type, "date") == 0 || strcmp(type, "text") == 0;
 }
 
 const char *sample_join_types(const char *a, const char *b)
@@ -330,7 +329,8 @@ struct member_guess *sample_find_member(struct guess *guess, const char *name, i
     return member;
 }
 
-void sample_add_member(struct guess *guess, const char *name, int size, const char *type)
+struct member_guess *sample_add_member(struct guess *guess, const char *name, int size,
+                                       const char *type)
 {
     const char *problem;
     struct member_guess *member;
@@ -340,6 +340,7 @@ void sample_add_member(struct guess *guess, const char *name, int size, const ch
     if (member != NULL) {
         member->type = sample_join_types(member->type, type);
     }
+    return member;
 }
 
 static void visit_member(void *arg, const char *name, int name_size, const char *value, int size)

@@ -1,7 +1,7 @@
 /* import_sample.h: reads the first keys below a directory and guesses a table for them.
  *
- * import.c and import_flat.c call it. Results are allocated in the current memory context, and a failed
- * read raises an error. */
+ * The other import_ modules call it too. Results are allocated in the current memory context, and
+ * a failed read raises an error. */
 #ifndef PGEXT_IMPORT_SAMPLE_H
 #define PGEXT_IMPORT_SAMPLE_H
 
@@ -13,6 +13,7 @@ enum { KEY_COLUMNS_MAX = 8 };
 struct member_guess {
     char *name;       /* in the database's encoding */
     const char *type; /* NULL if only nulls were seen */
+    struct column_sample *strings; /* JSON lines: its string values (import_type.h); else NULL */
 };
 
 struct guess {
@@ -56,8 +57,10 @@ extern const char *sample_join_types(const char *a, const char *b);
 /* Returns the member with this name in UTF-8, and adds it if it is new. Returns NULL if no column
  * can have the name, or if there are too many. */
 extern struct member_guess *sample_find_member(struct guess *guess, const char *name, int size);
-/* Notes a value of this type for the member, whose name is escaped as in JSON. */
-extern void sample_add_member(struct guess *guess, const char *name, int size, const char *type);
+/* Notes a value of this type for the member, whose name is escaped as in JSON. Returns the member,
+ * or NULL as sample_find_member does. */
+extern struct member_guess *sample_add_member(struct guess *guess, const char *name, int size,
+                                              const char *type);
 /* Returns true for a file that describes a directory and is no row of it. */
 extern bool sample_is_note(const char *name, int size);
 /* If the name is that of a hidden file, an editor's backup or a temporary file, returns a pattern

@@ -10,6 +10,7 @@
  *
  * I1: member_decode reads whatever member_append writes as the same value. */
 #include "cairn_fdw.h"
+#include "flat_value.h"
 #include "member.h"
 #include "option.h"
 #include "segment.h"
@@ -283,6 +284,12 @@ static Datum decode(const struct table *table, struct column *column, const char
         return PointerGetDatum(cstring_to_text_with_len(text, size));
     }
     text = pnstrdup(text, size);
+    if (is_string && column->notation != NULL) {
+        text = flat_value_prepare(column->notation, text, problem);
+        if (text == NULL) {
+            return (Datum)0;
+        }
+    }
     if (is_integer && (json[0] == '-' || (json[0] >= '0' && json[0] <= '9'))) {
         return integer_datum(column, read_integer(text));
     }

@@ -51,6 +51,7 @@ struct column {
     int32 typmod;
     Oid collation;
     bool forces_null, forces_not_null; /* csv: COPY's options force_null and force_not_null */
+    struct flat_value *notation; /* file tables: set during a scan, for numbers and times */
     void *state; /* cached conversion functions (member.c) */
     bool has_default;     /* it is NOT NULL and has a default, which an absent member may read as */
     Const *absent;        /* that value, once it was needed (column_default.c) */

@@ -8,7 +8,7 @@ use lib 't/lib';
 use Encode qw(decode encode);
 use Test::More;
 use Cairn::Cluster qw(run_command wait_until);
-use Cairn::FileTables qw(answer define_table put_files);
+use Cairn::FileTables qw(answer define_table gzipped put_files);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
 
@@ -40,16 +40,17 @@ subtest 'files as people save them' => sub {
         utf16_plain => encode('UTF-16LE', $text),
         all_quoted  => qq{"id","full name","price"\n"1","Zo\xc3\xab","1.50"\n"2", "a ""b""" ,""\n},
         reordered   => qq{Price,note, Full-Name ,ID\n1.50,x,Zo\xc3\xab,1\n,y,a "b",2\n},
+        title       => "Report,,\n$clean",
         joined      => $clean =~ s/^2/\xef\xbb\xbfid,full name,price\n2/mr,
     );
     my %refused = (
         latin1   => [encode('ISO-8859-1', $text), qr/line 2 of file "saved\/latin1": it is not valid UTF-8/],
-        gzip     => ["\x1f\x8b\x08\0\0", qr/file "saved\/gzip": it is compressed with gzip/],
-        title    => ["Report,,\n$clean", qr/line 1 .*"Report,," names none of the table's columns/],
+        zstd     => ["\x28\xb5\x2f\xfd\0", qr/file "saved\/zstd": it is compressed with zstd/],
+        other    => ["Report,,\na,b,c\n", qr/line 1 .*"Report,," names none of the table's columns/],
         short    => ["${clean}3,x\n", qr/line 4 .*: it has 2 fields instead of 3/],
-        unclosed => [qq{${clean}3,"x,1\n4,y,2}, qr/line 4 .*: the quotes of field 2 are not closed/],
+        unclosed => [qq{${clean}3,"x,1\n4,y,2\n}, qr/ERROR: .*line 4 .*: the quotes of field 2 are not closed/],
         comma    => [qq{id;full name;price\n1;"a\nb";1\n2;c;1,5\n},
-            qr/numeric: "1,5"\nCONTEXT:  column "price" in line 4 of file "saved\/comma"/],
+            qr/numeric: "1,5"\nHINT: .*"decimal_separator".*\nCONTEXT:  column "price" in line 4 of file "saved\/comma"/],
     );
     put_files((map { ("saved/$_" => $same{$_}) } keys %same),
         map { ("saved/$_" => $refused{$_}[0]) } keys %refused);
@@ -124,10 +125,12 @@ subtest 'a log that is being appended to' => sub {
         my ($first, $last) = @{ $logs{$format} };
         my @sizes = $format eq 'csv' ? (1, 2, 3, 9, length $last) : 1 .. length($last) - 1;
         put_files(map { ("cut/$format/$_" => $first . substr $last, 0, $_) } @sizes);
-        define_table('cut', 'n int, day date', "prefix 'cut/$format/', format '$format', on_invalid 'error'");
+        define_table('cut', 'n int, day date', "prefix 'cut/$format/', format '$format'");
         my $count = @sizes;
         like(answer('SELECT count(*), max(n) FROM cut'),
             qr/^$count\|1\nWARNING: .* skipped $count unfinished last lines/, $format);
+        like(answer("BEGIN; ALTER FOREIGN TABLE cut OPTIONS (on_invalid 'error'); SELECT count(*) FROM cut"),
+            qr/^ERROR: .*line 2 of file "cut\/$format\/1".*\nHINT:  The record has no line end/, "$format, strict");
     }
     put_files('cut/jsonl/whole' => '{"n":7}');
     like(answer('SELECT max(n) FROM cut'), qr/^7\n/, 'a complete line needs no line end');
@@ -255,7 +258,7 @@ FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
 WHERE relnamespace = 'SCHEMA'::regnamespace AND attnum > 0 GROUP BY relname ORDER BY relname
 END
     like(answer("CREATE SCHEMA im; IMPORT FOREIGN SCHEMA im FROM SERVER cairn INTO im OPTIONS (files 'split')"),
-        qr/"im\/sales\/README".*"shop_people" reads its files as WIN1252/s, 'notices');
+        qr/"im\/sales\/README".*"shop_people" reads text that is not UTF-8 as WIN1252/s, 'notices');
     is(answer($columns =~ s/SCHEMA/im/r) . "\n", <<'END', 'columns');
 events: path_2 text, line bigint, at timestamp with time zone, path text
 noisy: path text, line bigint, n bigint
@@ -286,9 +289,9 @@ END
         "kernel.log\nkernel.log|1", 'by default the table of whole files keeps its name');
 
     put_files((map { ("rotated/$_" => "x\n") } qw(app.log app.log.1 db.log-20260102 db.log.pos)),
-        map { ("rotated/app.log.$_" => "\x1f\x8b\x08") } qw(2.gz 3.gz 4.gz 5.bz2));
+        map { ("rotated/app.log.$_" => gzipped("x\n")) } qw(2.gz 3.gz 4.xz 5.bz2));
     is(answer('IMPORT FOREIGN SCHEMA rotated FROM SERVER cairn INTO three; SELECT path FROM three.rotated_rows'),
-        "app.log\napp.log.1\ndb.log-20260102", 'rotated logs are included, unless they are compressed');
+        "app.log\napp.log.1\napp.log.2.gz\napp.log.3.gz\ndb.log-20260102", 'rotated logs are included');
 };
 
 # This comes last, because it leaves the cluster closed to anonymous clients.

@@ -10,9 +10,10 @@ use strict;
 use warnings;
 use Carp;
 use Exporter 'import';
+use IO::Compress::Gzip qw(gzip);
 use Cairn::Cluster qw(run_command);
 
-our @EXPORT_OK = qw(answer define_table put_files);
+our @EXPORT_OK = qw(answer define_table gzipped put_files);
 
 # Returns the rows, with ~ for NULL, followed by the warnings and the error.
 sub answer {
@@ -32,6 +33,12 @@ sub define_table {
     my ($name, $columns, $options) = @_;
     must_be_silent("SET client_min_messages = error; DROP FOREIGN TABLE IF EXISTS $name;"
             . "CREATE FOREIGN TABLE $name ($columns) SERVER cairn OPTIONS ($options)");
+}
+
+sub gzipped {
+    my ($text) = @_;
+    gzip(\$text, \my $bytes, Minimal => 1) or croak 'gzip failed';
+    return $bytes;
 }
 
 # Takes pairs of a key and its bytes. The keys must be new.
