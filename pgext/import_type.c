@@ -91,6 +91,7 @@ static struct readings read_number(const char *text)
     }
     if (is_one_of(text, words, lengthof(words))) {
         readings.styles = STYLE_ANY;
+        readings.kinds |= strstr(text, "infinity") != NULL ? KINDS_OF_TIME : 0;
     }
     return readings.styles != 0 ? readings : ONLY_TEXT;
 }

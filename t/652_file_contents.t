@@ -216,6 +216,7 @@ subtest 'IMPORT: notation' => sub {
         "date_order 'DMY', time_zone '-05', decimal_separator ',', null 'NA'"), '2026-04-03 15:00:00+00|1234 ~|~', 'options');
     like(imported({ 'a.jsonl' => qq({"d":"03\\/04\\/2026","n":"1,5"}\n{"d":"31/01/2026"}\n) }),
         qr/^2026-04-03\|1,5 2026-01-31\|~ NOTICE: .*'DMY'/, 'dates in JSON');
+    is(imported("day,n\n2026-01-02,1\ninfinity,Infinity\n", $TYPES), 'day:date n:numeric', 'infinity');
     like(imported("n\n1\n", undef, "date_order 'x'"), qr/^ERROR: invalid value for option "date_order"/, 'a wrong option');
 };
 
