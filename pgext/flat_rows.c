@@ -239,7 +239,7 @@ static void note_damage(struct flat_rows *rows)
     note_invalid(rows, NOTICE_DAMAGED, rows->text.failure);
 }
 
-static void note_doubt(struct flat_rows *rows, enum flat_notice notice, const char *text)
+static inline void note_doubt(struct flat_rows *rows, enum flat_notice notice, const char *text)
 {
     if (text != NULL && flat_notices_count(&rows->notices, notice)) {
         flat_notices_describe(&rows->notices, notice, describe_place(rows),
@@ -533,8 +533,7 @@ static bool is_blank_record(const struct flat_rows *rows)
     const struct flat_csv *csv = &rows->csv;
     const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
 
-    if ((csv->fields[0].size > 0 && rows->line.text[0] != ' ') ||
-        !flat_line_has_only(&rows->line, blank)) {
+    if (!flat_line_has_only(&rows->line, blank)) {
         return false;
     }
     if (csv->is_padded || csv->count != rows->layout.count_max) {
@@ -574,7 +573,7 @@ static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, con
     const struct flat_csv *csv = &rows->csv;
     bool is_valid_text;
 
-    if (is_blank_record(rows)) {
+    if ((csv->fields[0].size == 0 || rows->line.text[0] == ' ') && is_blank_record(rows)) {
         return LINE_IGNORED;
     }
     if (csv->count < layout->count_min || csv->count > layout->count_max) {

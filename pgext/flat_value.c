@@ -190,8 +190,14 @@ static bool is_ambiguous_date(const char *text)
 /* Returns true if a timestamp's text has neither an offset nor the name of a zone. */
 static bool is_local_time(const char *text)
 {
-    const char *at = strchr(text, ':');
+    size_t size = strlen(text);
+    const char *at;
 
+    /* The usual forms end in Z, +01 or +01:00. */
+    if (size > 6 && (text[size - 1] == 'Z' || text[size - 3] == '+' || text[size - 6] == '+')) {
+        return false;
+    }
+    at = strchr(text, ':');
     if (at == NULL) { /* a date, a word such as infinity, or 20260102T030405Z */
         at = strchr(text, 'T');
         return strpbrk(text, DIGITS) != NULL && strpbrk(text, "Z+") == NULL &&
@@ -200,7 +206,8 @@ static bool is_local_time(const char *text)
     while (is_digit(*at) || *at == ':' || *at == '.' || *at == ' ') {
         at++;
     }
-    return *at == '\0' || pg_strcasecmp(at, "am") == 0 || pg_strcasecmp(at, "pm") == 0;
+    return *at == '\0' ||
+           (*at != '-' && (pg_strcasecmp(at, "am") == 0 || pg_strcasecmp(at, "pm") == 0));
 }
 
 void flat_settings_swap(struct flat_settings *settings)
@@ -236,18 +243,22 @@ struct flat_value *flat_value_new(Oid type, const struct flat_options *options,
 
 const char *flat_value_prepare(struct flat_value *value, const char *text, const char **problem)
 {
+    const struct flat_options *options = value->options;
+
     value->text = text;
     value->row = value->doubts->row;
     if (value->is_number) {
         if (value->doubts->checks_points && may_have_thousands_point(text)) {
             value->doubts->number = text;
         }
-        return prepare_number(value->options, text, problem);
+        return options->decimal != '\0' || options->refuses_leading_zeros
+                   ? prepare_number(options, text, problem)
+                   : text;
     }
-    if (value->options->date_order < 0 && is_ambiguous_date(text)) {
+    if (options->date_order < 0 && is_ambiguous_date(text)) {
         value->doubts->date = text;
     }
-    if (value->has_zone && value->options->time_zone == NULL && is_local_time(text)) {
+    if (value->has_zone && options->time_zone == NULL && is_local_time(text)) {
         value->doubts->time = text;
     }
     return text;
