@@ -179,14 +179,18 @@ static bool equals(const char *a, const char *b)
 static int find_misplaced(const List *names, const List *expected,
                           bool (*fits)(const char *a, const char *b), int *other)
 {
-    for (int k = 0; k < list_length(names); k++) {
+    ListCell *name, *own, *cell;
+
+    forboth(name, names, own, expected)
+    {
         CHECK_FOR_INTERRUPTS();
-        if (fits(list_nth(names, k), list_nth(expected, k))) {
+        if (fits(lfirst(name), lfirst(own))) {
             continue;
         }
-        for (*other = 0; *other < list_length(expected); (*other)++) {
-            if (fits(list_nth(names, k), list_nth(expected, *other))) {
-                return k;
+        foreach (cell, expected) {
+            if (fits(lfirst(name), lfirst(cell))) {
+                *other = foreach_current_index(cell);
+                return list_cell_number(names, name);
             }
         }
     }

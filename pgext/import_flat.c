@@ -335,7 +335,7 @@ static void read_files(const struct survey *survey, struct series *series,
     for (int left = set.key_count; (file = flat_source_next(source)) != NULL; left--) {
         MemoryContext old = MemoryContextSwitchTo(scratch);
         const char *name = key_quote(file->key, file->key_size);
-        uint64 share = Max(bytes / left, 1);
+        uint64 share = Max(bytes / Max(left, 1), 1);
 
         if (flat_text_open(&text, options) != NULL) {
             share = 0;
