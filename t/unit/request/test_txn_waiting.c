@@ -292,7 +292,7 @@ static uint32_t first_hold_us(bool is_loading)
     }
     primary_call(&primary, &call, VERB_SNAPSHOT, (struct span){ 0 }, (struct span){ 0 });
     assert_non_null(primary.requests.snapshots->round);
-    uint32_t hold_us = primary.requests.snapshots->hold_us;
+    uint32_t hold_us = primary.requests.snapshots->slack_us;
     request_origin_gone(&call.origin);
     primary_fini(&primary);
     return hold_us;
