@@ -152,6 +152,7 @@ static void caller_step(struct env_task *task)
 {
     struct caller *caller = container_of(task, struct caller, step);
     uint64_t now = caller_now_us(caller);
+    caller->stepped_us = now;
     core_step(caller->core, now);
     uint64_t due = core_due_us(caller->core);
     if (due == UINT64_MAX) {

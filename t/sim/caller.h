@@ -13,6 +13,7 @@ struct caller {
     struct list links;
     struct env_task step;
     struct env_timer due;
+    uint64_t stepped_us; /* the last step, by caller_now_us */
     char only_address[48]; /* if not empty, connections to any other address fail */
 };
 

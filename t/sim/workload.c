@@ -1,7 +1,7 @@
 /* The driver of the workloads: see workload.h. Sessions and their calls, the phases of a run, what
  * holds for every call whatever its workload:
  *
- *   W1  a call is answered by its deadline and a little
+ *   W1  a call is answered by its deadline and a little, not counting stops of its client
  *   W2  no answer is one that nothing here explains (damage, malformed, …)
  *   W3  when all is well again (calm), calls succeed, and soon; writes may wait for a long flush
  *   W4  a scan's keys come in strict order, once each, within its limit
@@ -179,6 +179,19 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
                          kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
+}
+
+/* Timeouts do not run while a client is stopped. Its library cannot tell when the stop began, so it
+ * may also discount the time since its last step. */
+void workload_stop_client(struct workload *workload, struct caller *caller, uint64_t for_us)
+{
+    env_sim_pause(caller->env, workload->schedule->now_us + for_us);
+    for (uint32_t i = 0; i < workload->config.sessions; i++) {
+        struct session *session = &workload->sessions[i];
+        if (session->caller == caller) {
+            session->bound_us += for_us + caller_now_us(caller) - caller->stepped_us;
+        }
+    }
 }
 
 static void begin_call(struct session *session, uint64_t bound_us)

@@ -34,7 +34,7 @@ enum {
     TICKETS_MAX = 4096,
     SLOW_US = 30 * 1000,
     STUCK_US = 3 * 1000 * 1000,
-    PAUSE_US = 800 * 1000, /* within the delay that any call is allowed */
+    PAUSE_US = 800 * 1000,
     DRIFT_PPM = 90000,
 };
 
@@ -326,8 +326,7 @@ static void on_look(struct schedule_event *event)
         caller_rouse(keeper->caller);
     }
     if (!workload->calm_since_us && random_one_in(random, own->pause_one_in)) {
-        env_sim_pause(keeper->caller->env,
-                      workload->schedule->now_us + random_below(random, PAUSE_US));
+        workload_stop_client(workload, keeper->caller, random_below(random, PAUSE_US));
     }
     schedule_add(workload->schedule, event,
                  workload->schedule->now_us + random_delay(random, LOOK_US));

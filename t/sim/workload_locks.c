@@ -311,13 +311,7 @@ static void stop_client(struct session *session)
         return;
     }
     LOG_INFO(workload->logger, "client=%u is stopped for %lu ms", session->writer, for_us / 1000);
-    env_sim_pause(session->caller->env, true_us(session) + for_us);
-    for (uint32_t i = 0; i < workload->config.sessions; i++) {
-        struct session *other = &workload->sessions[i];
-        if (other->caller == session->caller) {
-            other->bound_us += for_us;
-        }
-    }
+    workload_stop_client(workload, session->caller, for_us);
 }
 
 static void locks_ask(struct session *session)

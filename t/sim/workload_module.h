@@ -109,6 +109,9 @@ void workload_tell_ack_all(struct workload *workload, uint32_t writer, struct sp
 /* "prefix/number", as text, into a buffer of `size` bytes, which it must fit: made for every key of every call. */
 void name_numbered(char *out, size_t size, const char *prefix, uint32_t number);
 
+/* Pauses a client's whole process, without telling it, and extends the deadlines of its calls. */
+void workload_stop_client(struct workload *workload, struct caller *caller, uint64_t for_us);
+
 void part_fail(struct part *part, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* --- Values: each tells who wrote it, as which number, and whether it is whole.
