@@ -60,6 +60,15 @@ static void note_return_below_ancestors(struct undo *undo, struct span key)
     }
 }
 
+/* Whether a returning file has entered or left a directory that has moved too. The inference of
+ * that directory's rename would then pair the wrong markers. */
+static bool is_stray(const struct undo *undo, const struct undo_record *file)
+{
+    const struct undo_record *outside = undo_find(undo, undo_parent(file->key));
+    const struct undo_record *inside = undo_find(undo, undo_parent(file->origin->key));
+    return outside && outside->origin ? outside->origin != inside : inside && !inside->has_current;
+}
+
 /* Whether an undo of this undo could bring the record back. */
 static bool is_reversible(const struct undo *undo, struct undo_record *record)
 {
@@ -70,8 +79,9 @@ static bool is_reversible(const struct undo *undo, struct undo_record *record)
         return record->write == UNDO_DELETE || (record->write == UNDO_PUT && is_exchanged(record));
     }
     const struct undo_record *parent = undo_find(undo, undo_parent(record->key));
-    record->is_traceable |= parent && parent->is_traceable;
-    return record->write == UNDO_DELETE && record->is_traceable && !record->origin->has_current;
+    record->is_traceable |= parent && parent->is_traceable && parent->write == UNDO_DELETE;
+    return record->write == UNDO_DELETE && record->is_traceable && !record->origin->has_current &&
+           !undo->plan.has_stray_file;
 }
 
 static void judge_outside(struct undo *undo, struct undo_record *record)
@@ -79,6 +89,7 @@ static void judge_outside(struct undo *undo, struct undo_record *record)
     if (record->write != UNDO_NOTHING && is_restored_at_origin(undo, record) &&
         is_reversible(undo, record)) {
         record->origin->is_returned_to = true;
+        undo->plan.has_stray_file |= !undo_is_marker(record) && is_stray(undo, record);
         note_return_below_ancestors(undo, record->key);
         return;
     }

@@ -119,6 +119,7 @@ struct undo_plan {
     struct undo_record **records;
     size_t count, capacity;
     bool has_searched_links;
+    bool has_stray_file; /* the renames of markers cannot be inferred from those of the files */
 };
 
 /* Streams a large value from `from` into `to`, or compares the two. */
