@@ -61,6 +61,10 @@ is(restored($kept), 'k/a=3', 'and the present');
 truncate "$kept/000004.keys", 10 or die "truncate: $!";
 like((attempt(qw(restore --merge), $kept))[2], qr/000004\.keys.*--at chooses an older backup/,
     'old data does not silently replace a damaged newer backup');
+like(join(' ', attempt(qw(restore --merge --at now), $kept, 'none/')), qr/\A0 0\n cairn: warning: skipping backup 4.*000004\.keys/,
+    'nor with a time');
+like(join(' ', attempt(qw(restore --merge --at 4), $kept)), qr/\A3 .*000004\.keys is damaged/, 'its number names the damage');
+is((attempt(qw(restore --merge --at 0), $backups))[0], 3, 'number 0 is not the newest backup');
 like((attempt('verify', $kept))[1], qr/take a new backup first/, 'and verify asks for a new one');
 
 SKIP: {

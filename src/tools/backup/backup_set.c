@@ -208,18 +208,22 @@ void backup_set_fini(struct backup_set *set)
     *set = (struct backup_set){ .lock = -1 };
 }
 
-const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set)
+const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set,
+                                                        int64_t until_us)
 {
+    const struct backup_layer *damaged = NULL;
     for (size_t i = set->count; i-- > 0;) {
         const struct backup_layer *layer = &set->layers[i];
         if (layer->err.code != 0) {
-            return layer;
-        }
-        if (layer->end.is_complete && !layer->end.is_past) {
-            break;
+            damaged = damaged ? damaged : layer;
+        } else if (layer->end.is_complete && !layer->end.is_past) {
+            if ((int64_t)layer->end.snapshot_us <= until_us) {
+                break;
+            }
+            damaged = NULL; /* it was taken after a backup that is already too late */
         }
     }
-    return NULL;
+    return damaged;
 }
 
 int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err)

@@ -45,8 +45,9 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
 int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err);
 void backup_set_fini(struct backup_set *set);
 
-/* Returns the last unreadable layer that may have newer data than all backups, or NULL. */
-const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set);
+/* Returns the last unreadable layer that may have the newest data up to a time, or NULL. */
+const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set,
+                                                        int64_t until_us);
 
 /* Finds the full layer that the layer at `last` builds on. Both are indexes into set->layers.
  * Returns ERR_CORRUPT if a layer in between is damaged or missing. */

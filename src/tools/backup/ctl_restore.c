@@ -11,6 +11,7 @@
  * (the lock numbers that protect keys, backup_fences.h), the keys (through transfer/ctl_load.h) and
  * the users. A restore is not atomic: after a failure the restored keys stay, and running it again
  * with --merge finishes it. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -91,16 +92,33 @@ static void explain_choice(const struct backup_set *set, size_t chosen)
     }
 }
 
+static int choose_by_number(const struct backup_set *set, uint64_t number, size_t *out)
+{
+    for (size_t i = 0; i < set->backup_count; i++) {
+        if (set->layers[set->backups[i]].number == number) {
+            *out = set->backups[i];
+            return 0;
+        }
+    }
+    for (size_t i = 0; i < set->count; i++) {
+        if (set->layers[i].number == number && set->layers[i].err.code != 0) {
+            ctl_warn("%s", set->layers[i].err.text);
+        }
+    }
+    return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup number %" PRIu64 "; --list shows them",
+                    set->directory, number);
+}
+
 /* Chooses the newest backup, or the one that --at names. Returns 0 or an exit code. */
 static int choose_backup(const struct ctl *ctl, const struct backup_set *set, size_t *out)
 {
-    const char *at = ctl_option(ctl, "at");
-    uint64_t number = 0;
+    const char *at = ctl_option(ctl, "at"), *warning = NULL;
+    uint64_t number;
     int64_t until = INT64_MAX;
-    const char *problem = NULL, *warning = NULL;
-    if (at && !units_parse_number(at, &number)) {
-        problem = iso_time_parse_when(at, &until, &warning);
+    if (at && units_parse_number(at, &number)) {
+        return choose_by_number(set, number, out);
     }
+    const char *problem = at ? iso_time_parse_when(at, &until, &warning) : NULL;
     if (problem) {
         return ctl_usage("--at: \"%s\" is neither a backup number (see --list) nor a time: %s", at,
                          problem);
@@ -108,13 +126,17 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
     if (warning) {
         ctl_warn("--at %s: %s", at, warning);
     }
-    const struct backup_layer *damaged = at ? NULL : backup_set_find_newer_damage(set);
-    if (damaged) { /* never fall back to an older backup silently */
+    /* Never fall back to an older backup silently. */
+    const struct backup_layer *damaged = backup_set_find_newer_damage(set, until);
+    if (damaged && !at) {
         return ctl_fail(damaged->err.code, "%s; --at chooses an older backup", damaged->err.text);
     }
+    if (damaged) {
+        ctl_warn("skipping backup %u, which may have the newest data for --at %s: %s",
+                 damaged->number, at, damaged->err.text);
+    }
     for (size_t i = set->backup_count; i-- > 0;) {
-        const struct backup_layer *layer = &set->layers[set->backups[i]];
-        if (number ? layer->number == number : (int64_t)layer->end.snapshot_us <= until) {
+        if ((int64_t)set->layers[set->backups[i]].end.snapshot_us <= until) {
             *out = set->backups[i];
             if (!at) {
                 explain_choice(set, *out);
@@ -123,10 +145,7 @@ static int choose_backup(const struct ctl *ctl, const struct backup_set *set, si
         }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup%s%s; --list shows them", set->directory,
-                    !at      ? ""
-                    : number ? " number "
-                             : " taken at or before ",
-                    at ? at : "");
+                    at ? " whose data is as old as " : "", at ? at : "");
 }
 
 /* --- restore */

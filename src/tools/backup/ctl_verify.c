@@ -142,7 +142,7 @@ static void print_damage(const char *directory, const json_t *good, const json_t
 /* Whether the newest data may be damaged, or the layer on which the next backup would build is. */
 static bool needs_new_backup(const struct backup_set *set, const bool *is_bad)
 {
-    return is_bad[set->count - 1] || backup_set_find_newer_damage(set) ||
+    return is_bad[set->count - 1] || backup_set_find_newer_damage(set, INT64_MAX) ||
            (set->backup_count > 0 && is_bad[set->backups[set->backup_count - 1]]);
 }
 
