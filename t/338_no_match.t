@@ -26,9 +26,11 @@ sub warns { my ($pattern, @args) = @_; like(warnings_of(@args), qr/\A(?!exit).*$
 sub is_quiet { is(warnings_of(@_), '', "@_ is quiet") }
 
 my $to_app = qr{did you mean "app/"\?};
-for my $prefix (qw(app/* app/% /app/ ./app/)) {
+for my $prefix (qw(app/* app/% /app/ ./app/ app//)) {
     warns($to_app, @$_, $prefix) for ['ls'], [qw(-o json scan)], [qw(del --prefix)], [ 'export', "$folder/export.jsonl" ];
 }
+warns(qr/did you mean ""/, qw(ls .));
+warns(qr{did you mean "app/1"}, qw(del app//1));
 warns($to_app, qw(history keep app/* --for 1h));
 warns($to_app, qw(snapshot create star app/*));
 warns(qr{did you mean "later/"}, qw(history keep later/** --for 1h));
@@ -41,14 +43,17 @@ warns(qr{did you mean "gone/"}, qw(diff gone start));
 is(contents('app/') =~ s/=.*//r, 'app/1', 'no warning made a command guess');
 
 is_quiet(@$_)
-    for [qw(ls none/)], [qw(ls /none/)], [qw(ls /etcd/)], [qw(ls star/*)], [qw(ls a%20b?c)], [qw(del none)], [qw(del --prefix none/)],
+    for [qw(ls none/)], [qw(ls /none/)], [qw(ls http://none/)], [qw(ls /etcd/)], [qw(ls star/*)], [qw(ls a%20b?c)], [qw(del none)], [qw(del --prefix none/)],
     [qw(log none)], [qw(log gone/k)], [qw(log app/1)], [qw(history keep none/ --for 1h)], [qw(history stop app/*)];
 
 my $watch = (run_command([ bin('cairn'), '--endpoints', $cluster->endpoints, qw(watch app/* --since invalid) ]))[2];
 like($watch, $to_app, 'watch is checked before it starts');
 
 warns(qr/did you mean "login:ann"/, qw(log app/ --by), $_) for qw(ann role:ann login:anne);
-warns(qr/latest is by "login:ann"/, qw(-o json undo app/ --to start --by uid:4711));
+warns(qr/latest is by "login:ann"\z/, qw(-o json undo app/ --to start --by uid:4711));
+as('1000', qw(put uid/k v));
+warns(qr/latest is by "login:1000"\z/, qw(undo uid/ --to start --by login:1001));
+warns(qr/did you mean "login:1000"/, qw(log uid/ --by 1000));
 is_quiet(qw(log app/ --by login:ann --since now));
 is_quiet(qw(log none/ --by login:bob));
 

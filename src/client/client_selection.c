@@ -148,11 +148,33 @@ static const char *skip_lead(const struct cairn_selection *selection, const char
         *reason = "it matches nothing, because it is appended to a prefix that it repeats";
         return text + base_size;
     }
-    while (text[0] == '/' || strncmp(text, "./", 2) == 0) {
+    while (text[0] == '/' || strncmp(text, "./", 2) == 0 || strcmp(text, ".") == 0) {
         text++;
     }
     *reason = "it matches nothing, because keys are not paths and a leading / or ./ counts";
     return text;
+}
+
+/* "$dir/" has two slashes if the variable ends in one. */
+static bool warn_of_slashes(struct cairn *cairn, const struct cairn_selection *selection,
+                            char out[CAIRN_WARNING_BYTES])
+{
+    char text[KEY_ROOM];
+    size_t size = 0;
+    if (!strstr(selection->text, "//") || find(cairn, selection) != ABSENT) {
+        return false;
+    }
+    for (const char *at = selection->text; *at; at++) {
+        CHECK(size < CAIRN_KEY_BYTES_MAX); /* `find` does not look for a longer text */
+        text[size] = *at;
+        size += at[0] != '/' || at[1] != '/';
+    }
+    text[size] = '\0';
+    struct cairn_selection meant = *selection;
+    meant.text = text;
+    return find(cairn, &meant) == PRESENT &&
+           warn(selection, "it matches nothing, because keys are not paths and every / counts",
+                text, out);
 }
 
 static bool warn_of_keys(struct cairn *cairn, const struct cairn_selection *selection,
@@ -200,12 +222,17 @@ static bool warn_of_keys(struct cairn *cairn, const struct cairn_selection *sele
                 strcmp(text, selection->text) != 0 ? text : NULL, out);
 }
 
-/* Whether `by` is a slip for this author: it has the wrong kind, no kind, or a typing error. */
+/* Whether `by` is a slip for this author: it has the wrong kind, no kind, or a typing error. A
+ * similar number is somebody else, because uids are given out in sequence. */
 static bool resembles(const char *by, const char *author)
 {
     const char *by_kind = strchr(by, ':'), *author_kind = strchr(author, ':');
-    struct nearest nearest = nearest_to(by_kind ? by_kind + 1 : by);
-    nearest_weigh(&nearest, author_kind ? author_kind + 1 : author);
+    const char *typed = by_kind ? by_kind + 1 : by, *name = author_kind ? author_kind + 1 : author;
+    if (typed[strspn(typed, "0123456789")] == '\0') {
+        return strcmp(typed, name) == 0;
+    }
+    struct nearest nearest = nearest_to(typed);
+    nearest_weigh(&nearest, name);
     return nearest.name != NULL;
 }
 
@@ -246,8 +273,11 @@ static bool warn_of_author(struct cairn *cairn, const struct cairn_selection *se
     } else {
         snprintf(out, CAIRN_WARNING_BYTES,
                  "author \"%s\": no change of these keys has this author, and the latest is by "
-                 "\"%s\"; write a user's name, or a claim with its kind, such as login:ann",
-                 by, other);
+                 "\"%s\"%s",
+                 by, other,
+                 strchr(selection->by, ':')
+                     ? ""
+                     : "; write a user's name, or a claim with its kind, such as login:ann");
     }
     return true;
 }
@@ -255,6 +285,6 @@ static bool warn_of_author(struct cairn *cairn, const struct cairn_selection *se
 bool cairn_selection_warning(struct cairn *cairn, const struct cairn_selection *selection,
                              char out[CAIRN_WARNING_BYTES])
 {
-    return warn_of_keys(cairn, selection, out) ||
+    return warn_of_keys(cairn, selection, out) || warn_of_slashes(cairn, selection, out) ||
            (cairn && selection->by && warn_of_author(cairn, selection, out));
 }
