@@ -56,6 +56,9 @@ subtest 'command line' => sub {
     my $later = strftime('%a %b %e %T %Y', gmtime $then + $east_s + 600);
     is((attempt(@restore, $_))[0], 0, "restore finds the backup at $_") for '0h0m', $later;
     is((attempt(@restore, $_))[0], 3, "but none at $_") for 'yesterday', '1h30m', $clock;
+    local $ENV{TZ} = 'CET-1CEST,M3.5.0,M10.5.0/3';
+    like(outcome(@restore, '2020-10-25 02:30'), qr/warning: --at .* occurred twice/, 'restore warns of a repeated local time');
+    unlike(outcome(@restore, $_), qr/warning: --at/, "but not of $_") for '2020-10-25 03:30', '2020-10-25 02:30+01:00';
 };
 
 subtest 'cairnd' => sub {

@@ -154,7 +154,7 @@ bool units_parse_ms(const char *text, uint64_t plain_ms, uint64_t *out)
 
 const char *units_ms_warning(const char *text, uint64_t plain_ms)
 {
-    enum { PLAIN_LARGE = 1000 };
+    enum { PLAIN_LARGE = 1000, HALF_HOUR_S = 1800 };
     struct quantity quantity;
     const char *unit = read_quantity(text, &quantity);
     if (unit && unit[0] == 'M' && *skip_blanks(unit + 1) == '\0') {
@@ -163,7 +163,10 @@ const char *units_ms_warning(const char *text, uint64_t plain_ms)
     if (!unit || unit[0] != '\0') {
         return NULL;
     }
-    if (plain_ms == 1 && quantity.whole > 0 && quantity.whole < PLAIN_LARGE) {
+    /* 3600 and 86400 are round numbers only as seconds. */
+    bool looks_like_seconds = quantity.whole < PLAIN_LARGE ||
+                              (quantity.whole % HALF_HOUR_S == 0 && quantity.whole % 1000 != 0);
+    if (plain_ms == 1 && quantity.whole > 0 && looks_like_seconds) {
         return "a number without a unit is in milliseconds here; add ms or s";
     }
     if (plain_ms == 1000 && quantity.whole >= PLAIN_LARGE) {

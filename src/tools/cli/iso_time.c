@@ -29,6 +29,9 @@ const char *iso_time_parse_when(const char *text, int64_t *time_us, const char *
     struct point point;
     *warning = NULL;
     if (iso_time_parse(text, time_us)) {
+        int64_t unused;
+        *warning =
+            date_parse(text, &date) ? zone_resolve(&date, cairn_local_zone, now_us, &unused) : NULL;
         return NULL;
     }
     if (date_parse(text, &date)) {

@@ -138,11 +138,24 @@ static void surprising_durations_get_a_warning(void **state)
         uint64_t plain_ms;
         const char *word; /* in the warning; NULL if there is none */
     } cases[] = {
-        { "1M", 0, "months" }, { "0.5 M ", 1000, "months" }, { "1m", 0, NULL },
-        { "1MIN", 0, NULL },   { "5MS", 0, NULL },           { "1H30M", 0, NULL },
-        { "1M30S", 0, NULL },  { "30", 1, "milliseconds" },  { "0", 1, NULL },
-        { "5000", 1, NULL },   { "30ms", 1, NULL },          { "5000", 1000, "in seconds" },
-        { "30", 1000, NULL },  { "86400", 0, NULL },
+        { "1M", 0, "months" },
+        { "0.5 M ", 1000, "months" },
+        { "1m", 0, NULL },
+        { "1MIN", 0, NULL },
+        { "5MS", 0, NULL },
+        { "1H30M", 0, NULL },
+        { "1M30S", 0, NULL },
+        { "30", 1, "milliseconds" },
+        { "0", 1, NULL },
+        { "5000", 1, NULL },
+        { "30ms", 1, NULL },
+        { "5000", 1000, "in seconds" },
+        { "30", 1000, NULL },
+        { "86400", 0, NULL },
+        { "3600", 1, "milliseconds" },
+        { "86400", 1, "milliseconds" },
+        { "1500", 1, NULL },
+        { "1800000", 1, NULL },
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         const char *warning = units_ms_warning(cases[i].text, cases[i].plain_ms);
