@@ -108,7 +108,7 @@ is(($other->cairn('restore', $backups, 'k/3', '--merge', '--at', $first->{number
 is(($other->cairn('get', 'k/3'))[1], 'value 3', 'are back');
 is(($other->cairn('get', 'new/1'))[1], 'x', 'others stay');
 cmp_ok((local_cairn('restore', '--list', $backups))[1] =~ tr/\n//, '>=', 5, 'the list needs no cluster');
-is((local_cairn('restore', $backups, '--at', 'yesterday'))[0], 2, 'no time');
+is((local_cairn('restore', $backups, '--at', 'last week'))[0], 2, 'no time');
 is((local_cairn('restore', $backups, '--at', '1999-12-31'))[0], 3, 'nothing is as old');
 ($exit, undef, $err) = $other->cairn('backup', $backups);
 is($exit, 1, 'another cluster is not mixed in');
