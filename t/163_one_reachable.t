@@ -108,6 +108,9 @@ subtest 'other commands' => sub {
     my $large = join '', map { pack 'N', $_ } 1 .. 3 << 20;
     cairn(qw(put large -), { input => $large });
     ok(cairn(qw(get large -o raw)) eq $large, 'a large value is read back');
+    my ($exit, $health) = run_command([ @cairn, 'health' ]);
+    like("$exit $health", qr/^1 degraded.*^\d+ of 16 partitions cannot be checked from here/ms, 'health says what it cannot see');
+    unlike($health, qr/no majority|recover/, 'and does not take that for an outage');
     cairn('backup', "$folder/backup");
     cairn('verify', "$folder/backup");
 };

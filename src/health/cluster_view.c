@@ -179,16 +179,52 @@ void cluster_settle(json_t *cluster)
     note_leaders(cluster, partitions, true);
 }
 
+bool cluster_are_all_reached(const json_t *cluster)
+{
+    size_t i;
+    json_t *node;
+    json_array_foreach(json_object_get(cluster, "nodes"), i, node)
+    {
+        const json_t *counters = json_object_get(node, "counters");
+        if (json_object_get(counters, "peers_unreachable") &&
+            cluster_number(counters, "peers_unreachable") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static size_t count_answering(const json_t *cluster, const json_t *partition)
+{
+    size_t i, count = 0;
+    json_t *replica;
+    json_array_foreach(json_object_get(partition, "replicas"), i, replica)
+    {
+        count += cluster_node(cluster, cluster_text(replica, "node")) != NULL;
+    }
+    return count;
+}
+
 bool cluster_has_majority(const json_t *cluster, const json_t *partition)
 {
-    size_t i, up = 0;
-    json_t *replica;
-    const json_t *replicas = json_object_get(partition, "replicas");
-    json_array_foreach(replicas, i, replica)
+    return count_answering(cluster, partition) * 2 >
+           json_array_size(json_object_get(partition, "replicas"));
+}
+
+static bool is_unseen(const json_t *cluster, const json_t *partition)
+{
+    return count_answering(cluster, partition) == 0 && cluster_are_all_reached(cluster);
+}
+
+size_t cluster_count_unseen(const json_t *cluster)
+{
+    size_t i, count = 0;
+    json_t *partition;
+    json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
     {
-        up += cluster_node(cluster, cluster_text(replica, "node")) != NULL;
+        count += i > 0 && is_unseen(cluster, partition);
     }
-    return up * 2 > json_array_size(replicas);
+    return count;
 }
 
 size_t cluster_count_orphans(const json_t *cluster, size_t *lost)
@@ -198,7 +234,8 @@ size_t cluster_count_orphans(const json_t *cluster, size_t *lost)
     *lost = 0;
     json_array_foreach(json_object_get(cluster, "partitions"), i, partition)
     {
-        if (i > 0 && !json_is_string(json_object_get(partition, "primary"))) {
+        if (i > 0 && !json_is_string(json_object_get(partition, "primary")) &&
+            !is_unseen(cluster, partition)) {
             count++;
             *lost += !cluster_has_majority(cluster, partition);
         }

@@ -21,7 +21,13 @@ void cluster_settle(json_t *cluster);
 const json_t *cluster_node(const json_t *cluster, const char *name);
 /* Whether a majority of the partition's replicas answered. */
 bool cluster_has_majority(const json_t *cluster, const json_t *partition);
-/* Counts partitions without a primary. *lost is how many of them also have no majority. */
+/* Whether some node has working links to all others, and so to those that did not answer. */
+bool cluster_are_all_reached(const json_t *cluster);
+/* Counts partitions whose state is unknown: their nodes run, but none of them answered. A client
+ * that reaches only one node, as through a forwarded port, has such partitions. */
+size_t cluster_count_unseen(const json_t *cluster);
+/* Counts the other partitions without a primary. *lost is how many of them also have no
+ * majority. */
 size_t cluster_count_orphans(const json_t *cluster, size_t *lost);
 /* Counts partitions that cannot commit, because their majority needs a replica that is far
  * behind. */

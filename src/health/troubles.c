@@ -103,19 +103,6 @@ static void add_links(json_t *troubles, const json_t *cluster)
     }
 }
 
-/* Whether some node has working links to all others, and so to those that did not answer us. */
-static bool does_one_reach_all(const json_t *cluster)
-{
-    for (size_t i = 0; i < member_count(cluster); i++) {
-        const json_t *counters = counters_of(cluster, member_name(cluster, i));
-        if (json_object_get(counters, "peers_unreachable") &&
-            cluster_number(counters, "peers_unreachable") == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* --- Partitions */
 
 /* Appends advice that names the members that did not answer. Returns false if all answered. */
@@ -161,6 +148,18 @@ static bool add_outages(json_t *troubles, const json_t *cluster)
     add_partitions(troubles, cluster, stalled, "wait for a replica that is behind: no writes",
                    ", or wait until the replica has caught up", "wait until it has caught up");
     return orphans + stalled > 0;
+}
+
+static void add_unseen(json_t *troubles, const json_t *cluster)
+{
+    size_t count = cluster_count_unseen(cluster);
+    if (count > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%zu of %zu partitions cannot be checked from here", count,
+                 json_array_size(json_object_get(cluster, "partitions")) - 1);
+        troubles_add(troubles, NULL, text,
+                     "run `cairn health` on a machine that reaches their nodes");
+    }
 }
 
 json_t *troubles_of_copies(const json_t *cluster)
@@ -231,7 +230,7 @@ static void add_absent(json_t *troubles, const json_t *cluster, const char *name
     if (is_replaced(cluster, name)) {
         troubles_add(troubles, name, "replaced",
                      "other nodes now hold its replicas; start it, or run `cairn node remove`");
-    } else if (does_one_reach_all(cluster)) {
+    } else if (cluster_are_all_reached(cluster)) {
         troubles_add(troubles, name, "unreachable",
                      "another node heard from it in the last seconds; if this lasts, check the "
                      "network from here, and its --advertise address");
@@ -496,6 +495,7 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     bool is_down = add_outages(troubles, cluster);
     is_down |= add_lost_directories(troubles, cluster);
     is_down |= add_full_primaries(troubles, cluster);
+    add_unseen(troubles, cluster);
     json_t *copies = troubles_of_copies(cluster);
     if (copies) {
         json_array_append_new(troubles, copies);
