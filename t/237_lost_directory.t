@@ -58,6 +58,8 @@ subtest 'one node' => sub {
     wait_until('the removal to be logged', sub { losses($node, 1) == $count + 2 });
     my ($exit, $out, $err) = $node->cairn('put', 'refused', 'x');
     like("$exit $err", qr/^1 .*lost its data directory/, 'the error names the cause');
+    like(HTTP::Tiny->new(proxy => undef, http_proxy => undef)->put("http://127.0.0.1:$port/v1/kv/refused", { content => 'x' })->{content},
+        qr/lost its data directory/, 'also over HTTP');
     isnt(($node->cairn('del', 'k/1'))[0], 0, 'deletes are refused too');
     ($exit, $out) = $node->cairn('health');
     like("$exit $out", qr/^5 .*data directory lost.*cairn backup/s, 'cairn health says what to do');

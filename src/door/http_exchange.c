@@ -403,6 +403,8 @@ const char *exchange_default_detail(int code)
     case ERR_STORE_FULL:
         return "a node's store has reached the size set by its --map-bytes; `cairn health` says "
                "whether keys, replaced values or fragmentation fill it";
+    case ERR_IO:
+        return "a node cannot use its disk, or has lost its data directory; see `cairn health`";
     default:
         return NULL;
     }

@@ -133,6 +133,31 @@ static void add_partitions(json_t *troubles, const json_t *cluster, size_t count
     buf_fini(&advice);
 }
 
+/* Whether too many of the partition's replicas have lost their data directories for it to commit.
+ * Absent replicas alone do not count; add_outages reports those. */
+static bool lacks_durable_majority(const json_t *cluster, const json_t *partition)
+{
+    const json_t *replicas = json_object_get(partition, "replicas");
+    size_t lost = 0, intact = 0;
+    for (size_t i = 0; i < json_array_size(replicas); i++) {
+        const char *name = cluster_text(json_array_get(replicas, i), "node");
+        bool is_lost = cluster_number(counters_of(cluster, name), "data_directory_lost") > 0;
+        lost += is_lost;
+        intact += !is_lost && cluster_node(cluster, name);
+    }
+    return lost > 0 && intact <= json_array_size(replicas) / 2;
+}
+
+static size_t count_without_durable_majority(const json_t *cluster)
+{
+    const json_t *partitions = json_object_get(cluster, "partitions");
+    size_t count = 0;
+    for (size_t i = 1; i < json_array_size(partitions); i++) {
+        count += lacks_durable_majority(cluster, json_array_get(partitions, i));
+    }
+    return count;
+}
+
 /* Returns whether any partition takes no writes. */
 static bool add_outages(json_t *troubles, const json_t *cluster)
 {
@@ -262,8 +287,9 @@ static void add_majority(json_t *troubles, const json_t *cluster, const char *na
         advise_absent(cluster, &text);
         troubles_add(troubles, name, "no majority", text_of(&text));
     } else if (cluster_number(counters_of(cluster, name), "groups_without_majority") > 0 &&
-               list_cut_links(cluster, name, 0, &text) == 0) {
-        /* A node of release 0.1.0 does not say which links are cut. */
+               list_cut_links(cluster, name, 0, &text) == 0 &&
+               count_without_durable_majority(cluster) == 0) {
+        /* Nothing else explains it. A node of release 0.1.0 does not say which links are cut. */
         troubles_add(troubles, name, "sees no primary",
                      "check the network between it and the other nodes; its log names them");
     }
@@ -461,29 +487,10 @@ static bool add_full_primaries(json_t *troubles, const json_t *cluster)
     return count > 0;
 }
 
-/* Whether too many of the partition's replicas have lost their data directories for it to commit.
- * Absent replicas alone do not count; add_outages reports those. */
-static bool lacks_durable_majority(const json_t *cluster, const json_t *partition)
-{
-    const json_t *replicas = json_object_get(partition, "replicas");
-    size_t lost = 0, intact = 0;
-    for (size_t i = 0; i < json_array_size(replicas); i++) {
-        const char *name = cluster_text(json_array_get(replicas, i), "node");
-        bool is_lost = cluster_number(counters_of(cluster, name), "data_directory_lost") > 0;
-        lost += is_lost;
-        intact += !is_lost && cluster_node(cluster, name);
-    }
-    return lost > 0 && intact <= json_array_size(replicas) / 2;
-}
-
 /* Returns whether any partition takes no writes because of lost data directories. */
 static bool add_lost_directories(json_t *troubles, const json_t *cluster)
 {
-    const json_t *partitions = json_object_get(cluster, "partitions");
-    size_t count = 0;
-    for (size_t i = 1; i < json_array_size(partitions); i++) {
-        count += lacks_durable_majority(cluster, json_array_get(partitions, i));
-    }
+    size_t count = count_without_durable_majority(cluster);
     add_partitions(troubles, cluster, count, "have too few intact data directories: no writes",
                    ", and stop no other node before `cairn backup` has finished",
                    "run `cairn backup` now, and stop no node before it has finished");

@@ -90,6 +90,11 @@ static void lost_data_directories_are_an_outage_without_an_intact_majority(void 
     check(LEADS, LOST, ABSENT,
           "down|-: 1 of 1 partitions have too few intact data directories: no writes"
           "|b: data directory lost|c: unreachable");
+    /* No primary can be elected, and the network is not to blame. */
+    check(FOLLOWS ",\"counters\":{\"groups_without_majority\":1}", LOST, ABSENT,
+          "down|-: 1 of 1 partitions have no primary: no reads, no writes"
+          "|-: 1 of 1 partitions have too few intact data directories: no writes"
+          "|b: data directory lost|c: unreachable");
 }
 
 static void replaced_values_are_named_only_where_space_is_short(void **state)
