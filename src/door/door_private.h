@@ -76,6 +76,7 @@ struct door {
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
     size_t held_bytes; /* headers, buffered request bodies and unsent response content */
+    size_t borrowed_bytes; /* by HTTP/2 streams that cost more than their clients sent (http2.c) */
     uint64_t now_us;   /* as of the last tick */
     char date[32];     /* see door_date */
     uint64_t date_s;   /* the time that `date` shows */

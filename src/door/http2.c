@@ -15,6 +15,11 @@
  * affects only its own stream, but a fatal error of nghttp2 closes the connection. Closing a stream
  * frees its struct stream and calls exchange_abandon.
  *
+ * A few bytes can open a stream, and HPACK repeats a field of several KiB for one byte. The streams
+ * and headers of a connection may therefore take only a small multiple of the bytes that it has
+ * sent. The excess is borrowed from a pool that all connections share. When the pool is empty, a
+ * stream that needs it is reset with REFUSED_STREAM, which tells the client that it may retry.
+ *
  * I1  A struct stream is nghttp2's user data for its stream until that stream closes. Its exchange
  *     may live longer.
  * I2  `out` does not change between env_conn_write and on_written.
@@ -41,6 +46,12 @@ enum {
      * defaults, 1,000 and 33 a second, are reached by ordinary clients with short deadlines. */
     CANCEL_BURST = 100 * 1000,
     CANCELS_PER_S = 10 * 1000,
+    STREAM_COST = 2 << 10, /* the memory of a stream without its header, with nghttp2's share */
+    FIELD_COST = 32,       /* of a field without its text, as in RFC 9113, 6.5.2 */
+    /* A connection's streams may cost OWN_COST, plus COST_PER_BYTE for each byte received. */
+    OWN_COST = 16 << 10,
+    COST_PER_BYTE = 4,
+    POOL_COST = 32 << 20,
 };
 
 /* Weak, because only nghttp2 1.57 and some backports have it. The others have no such limit. */
@@ -57,6 +68,9 @@ struct http2 {
     struct list cancelled; /* exchanges whose stream has closed while their handler runs */
     uint64_t idle_us; /* when the last stream closed */
     uint64_t body_us; /* when body data last arrived, for any stream */
+    uint64_t received_bytes;
+    size_t cost;     /* of its open streams */
+    size_t borrowed; /* the part of `cost` that counts in door->borrowed_bytes */
     bool is_writing;
 };
 
@@ -68,6 +82,7 @@ struct stream {
     size_t unconsumed;       /* body bytes for which the window has not been reopened */
     size_t dropped;          /* body bytes that arrived after the response */
     size_t sent;             /* content bytes passed to nghttp2 */
+    size_t cost;             /* its part of http->cost */
     struct env_task drained; /* notifies the handler that all content so far has been sent */
     enum door_wait wait;     /* as of the last tick */
     uint64_t since_us;       /* when that wait began, or last made progress */
@@ -278,8 +293,35 @@ static struct stream *stream_of(nghttp2_session *session, int32_t id)
     return nghttp2_session_get_stream_user_data(session, id);
 }
 
+/* Sets the cost of the connection's streams, and borrows or returns the difference. Returns false,
+ * and changes nothing, if the pool is too small. A lower cost always fits. */
+static bool set_cost(struct http2 *http, size_t cost)
+{
+    struct door *door = http->conn->door;
+    uint64_t own = OWN_COST + COST_PER_BYTE * http->received_bytes;
+    size_t borrowed = cost > own ? (size_t)(cost - own) : 0;
+    size_t total = door->borrowed_bytes - http->borrowed + borrowed;
+
+    if (total > POOL_COST) {
+        return false;
+    }
+    door->borrowed_bytes = total;
+    http->borrowed = borrowed;
+    http->cost = cost;
+    return true;
+}
+
+/* Returns a callback's result that resets the stream. No handler has seen its request. */
+static int refuse_stream(nghttp2_session *session, int32_t id)
+{
+    return nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM)
+               ? NGHTTP2_ERR_CALLBACK_FAILURE
+               : NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+}
+
 static void stream_free(struct stream *stream)
 {
+    CHECK(set_cost(stream->http, stream->http->cost - stream->cost));
     stream->http->idle_us = stream->http->conn->door->now_us;
     list_remove(&stream->link);
     list_remove(&stream->drained.link);
@@ -295,12 +337,17 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     if (frame->hd.type != NGHTTP2_HEADERS || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         return 0;
     }
+    if (!set_cost(http, http->cost + STREAM_COST)) {
+        return refuse_stream(session, frame->hd.stream_id);
+    }
     struct stream *stream = MEM_TRY_NEW(NULL, struct stream);
     struct exchange *exchange = stream ? exchange_new(http->conn->door, &carrier, stream) : NULL;
     if (!exchange) {
         mem_free(stream);
-        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE; /* resets the stream */
+        CHECK(set_cost(http, http->cost - STREAM_COST));
+        return refuse_stream(session, frame->hd.stream_id);
     }
+    stream->cost = STREAM_COST;
     exchange->is_http2 = true;
     exchange->raw = http->conn->raw;
     stream->http = http;
@@ -335,6 +382,12 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     if (!stream || stream->has_head || stream->is_header_too_large) { /* trailers are ignored */
         return 0;
     }
+    size_t cost = FIELD_COST + name_size + value_size;
+    if (!set_cost(stream->http, stream->http->cost + cost)) {
+        stream->is_reset = true;
+        return refuse_stream(session, stream->id);
+    }
+    stream->cost += cost;
     struct exchange *exchange = stream->exchange;
     if (span_equal(key, span_of_string(":method"))) {
         exchange_set_method(exchange, text);
@@ -514,6 +567,7 @@ static void http2_on_data(struct door_conn *conn, struct span data)
 {
     struct http2 *http = conn->state;
 
+    http->received_bytes += data.size;
     if (nghttp2_session_mem_recv(http->session, data.data, data.size) < 0) {
         door_conn_close(conn);
         return;

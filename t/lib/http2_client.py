@@ -9,7 +9,7 @@ import struct
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 END_STREAM, ACK, END_HEADERS = 1, 1, 4
-CANCEL = 8
+REFUSED_STREAM, CANCEL = 7, 8
 FRAME_BYTES, FIRST_WINDOW, MAX_WINDOW = 16384, 65535, 2**31 - 1
 TIMEOUT_S = 60
 
@@ -52,7 +52,7 @@ class Stream:
         self.number, self.window, self.ends = number, window, ends
         self.body, self.sent = memoryview(body), 0
         self.fields, self.header_frames, self.content = {}, 0, bytearray()
-        self.is_done = False
+        self.is_done, self.reset = False, None
 
     @property
     def status(self):
@@ -147,5 +147,7 @@ class Connection:
             stream.header_frames += 1
         elif kind == DATA:
             stream.content += payload
+        elif kind == RST_STREAM:
+            stream.reset = int.from_bytes(payload, "big")
         if kind == RST_STREAM or (kind in (HEADERS, DATA) and flags & END_STREAM):
             stream.is_done = True

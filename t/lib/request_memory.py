@@ -12,7 +12,7 @@ import struct
 import sys
 
 sys.dont_write_bytecode = True
-from http2_client import Connection, END_HEADERS, HEADERS, Stream, TIMEOUT_S, encode_string
+from http2_client import Connection, END_HEADERS, HEADERS, REFUSED_STREAM, Stream, TIMEOUT_S, encode_string
 
 MIB = 1 << 20
 HELLO, REQUEST = 1, 3
@@ -118,21 +118,27 @@ def call(link, method, message, ends=True):
     return link.request("POST", method, body, [("content-type", "application/grpc")], ends)
 
 
-def repeated_headers():
-    """Opens streams whose headers of 30 KiB take a few bytes each, until the node refuses one."""
+def repeated_headers(name, repeats):
+    """Opens 25,600 streams that take a few bytes each, and repeat a field of 3,000 bytes."""
     start = b"\x83\x86\x04" + encode_string("/v0/kv") + b"\x01" + encode_string("localhost")  # POST, http
     field = b"\x40" + encode_string("x") + encode_string("y" * 3000)  # is added to the HPACK table
-    links = []
-    while len(links) < 100 and not any(stream.status for link in links for stream in link.streams.values()):
-        links.append(link := Connection(port))
-        for number in range(1, 512, 2):
-            link.streams[number] = Stream(number, b"", False, 0)
-            link.send(HEADERS, END_HEADERS, number, start + field * (number == 1) + b"\xbe" * 9)
-        link.ping()
-        link.ping()  # the first reply may overtake the responses
-    check("headers count against the buffer limit", {s.status for link in links for s in link.streams.values()}, {0, 503})
-    probe = Connection(port)
-    check("and probes are still answered", probe.finish(probe.request("GET", "/healthz")).status, 200)
+    links = [Connection(port) for _ in range(100)]
+    with growth_below(name, 64):
+        for link in links:
+            for number in range(1, 512, 2):
+                link.streams[number] = Stream(number, b"", False, 0)
+                link.send(HEADERS, END_HEADERS, number, start + field * (number == 1) + b"\xbe" * repeats)
+            link.ping()
+            link.ping()  # the first reply may overtake the resets
+    check("the first connection keeps its streams", any(s.is_done for s in links[0].streams.values()), False)
+    check("the last one has streams refused", {s.reset for s in links[-1].streams.values()}, {None, REFUSED_STREAM})
+    other = Connection(port)
+    answer = other.finish(other.request("PUT", "/v1/kv/a", bytes(MIB), [("cookie", "c" * 8000), ("content-length", MIB)]))
+    check("another client's request reaches the cluster", answer.status, 401)
+    for link in links:
+        link.socket.shutdown(socket.SHUT_WR)
+        while link.socket.recv(MIB):
+            pass
 
 
 def http():
@@ -152,7 +158,8 @@ def http():
         link.wait(lambda: all(one.sent == len(one.body) for one in calls))
         link.ping()
     check("they are still open", any(one.is_done for one in calls), False)
-    repeated_headers()
+    repeated_headers("streams with headers of 30 KiB", 9)
+    repeated_headers("streams with small headers", 0)
 
 
 {"native": native, "http": http}[part]()
