@@ -164,7 +164,7 @@ static int load_node(struct ctl *ctl, const char *node, json_t **out)
 /* What concerns the cluster as a whole, a line each. */
 static void print_remarks(const json_t *status)
 {
-    size_t lost, without = cluster_count_orphans(status, &lost);
+    size_t lost, without = cluster_count_orphans(status, &lost) + cluster_count_unseen(status);
     size_t moving = cluster_count_moving(status);
     json_t *thin = troubles_of_copies(status);
     if (without) {

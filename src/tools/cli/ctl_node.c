@@ -93,7 +93,8 @@ static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
         size_t lost, moving = cluster_count_moving(status);
         long long held = count_replicas(status, name, &is_up);
         bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
-                               : moving == 0 && cluster_count_orphans(status, &lost) == 0;
+                               : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
+                                     cluster_count_unseen(status) == 0;
         long long left = is_up ? held : (long long)moving;
         if (!is_done) {
             report_blockers(status, name, &blockers);
