@@ -44,7 +44,7 @@ enum {
     LIMIT_QUERY_TEXT_BYTES = 256,
     /* Requests unanswered on one client connection; more: reading pauses. */
     LIMIT_CONN_REQUESTS = 4096,
-    /* Values of the requests unanswered on one client connection; more: reading pauses. */
+    /* Values and unpacked messages of the requests unanswered on one client connection; more: reading pauses. */
     LIMIT_CONN_REQUEST_BYTES = 64 << 20,
     /* Bytes waiting to be sent on one connection. From a quarter on clients are not read; a value or page beyond it is not sent, but
      * ERR_BUSY (its request was read before); Raft messages are dropped (Raft repeats). */

@@ -93,7 +93,7 @@ static void leave_origin(struct request *request)
 {
     list_remove(&request->origin_link);
     request->origin->count--;
-    request->origin->bytes -= request->value_bytes;
+    request->origin->bytes -= request->counted_bytes;
     request->origin = NULL;
 }
 
@@ -121,6 +121,9 @@ static void measure(struct requests *requests, const struct request *request)
 static void request_free(struct request *request)
 {
     struct requests *requests = request_owner(request);
+    if (request->is_freed) {
+        *request->is_freed = true;
+    }
     if (request->is_finished && request->verb != 0 && request->verb < LATENCY_VERBS) {
         measure(requests, request);
     }
@@ -359,14 +362,31 @@ static const struct request_verb *const verbs[] = {
 #undef VERB
 };
 
+/* An unpacked message can be many times larger than its frame, so it counts against the limit of
+ * its connection as the payload does. */
+static void count_arena(struct request *request)
+{
+    size_t used = request->arena.used_bytes;
+    if (request->origin && used > request->exempt_bytes) {
+        request->counted_bytes += used - request->exempt_bytes;
+        request->origin->bytes += used - request->exempt_bytes;
+    }
+}
+
 static void request_begin(struct request *request, const struct frame *frame)
 {
     const struct requests *requests = request_owner(request);
+    bool is_freed = false;
+    request->is_freed = &is_freed;
     request->handler = frame->verb < requests->verb_count ? requests->verbs[frame->verb] : NULL;
     if (request->handler && request->handler->start) {
         request->handler->start(request, frame);
     } else {
         request_fail(request, ERR_UNKNOWN_VERB, NULL);
+    }
+    if (!is_freed) {
+        request->is_freed = NULL;
+        count_arena(request);
     }
 }
 
@@ -417,8 +437,8 @@ static struct request *request_admit(struct requests *requests, struct request_o
     request->origin = origin;
     list_append(&origin->requests, &request->origin_link);
     origin->count++;
-    request->value_bytes = frame->payload.size;
-    origin->bytes += request->value_bytes;
+    request->counted_bytes = frame->payload.size;
+    origin->bytes += request->counted_bytes;
     request->id = frame->request_id;
     request->trace_id = frame->trace_id;
     request->verb = frame->verb;
@@ -501,7 +521,7 @@ void request_origin_gone(struct request_origin *origin)
         struct request *request = container_of(node, struct request, origin_link);
         request->origin = NULL;
         origin->count--;
-        origin->bytes -= request->value_bytes;
+        origin->bytes -= request->counted_bytes;
     }
 }
 

@@ -29,7 +29,7 @@ struct request_origin {
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
-    size_t count, bytes; /* unanswered requests, and the size of their values */
+    size_t count, bytes; /* unanswered requests, and the memory that they took on arrival */
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */
     void (*respond)(struct request_origin *origin, const struct frame *frame,

@@ -20,7 +20,7 @@ static void check_request(const struct request *request)
     CHECK(request->unfinished <= request->operation_count);                       /* Q2 */
     CHECK(request->operation_count == 0 || request->unfinished > 0 ||
           list_is_linked(&request->parked_link));                                   /* Q2 */
-    CHECK(!origin || (origin->count > 0 && origin->bytes >= request->value_bytes)); /* Q3 */
+    CHECK(!origin || (origin->count > 0 && origin->bytes >= request->counted_bytes)); /* Q3 */
     CHECK((origin != NULL) == list_is_linked(&request->origin_link));               /* Q3 */
 }
 

@@ -100,7 +100,9 @@ struct request {
     const struct request_verb *handler; /* NULL: none was found yet */
     struct request_origin *origin; /* NULL: gone */
     uint64_t id, trace_id;
-    size_t value_bytes; /* that came with it */
+    size_t counted_bytes; /* its part of origin->bytes */
+    size_t exempt_bytes;  /* of its arena, which origin->bytes leaves out; set by its verb */
+    bool *is_freed;       /* while its verb starts: where request_free reports; else NULL */
     uint16_t verb, flags;
     uint8_t hops;
     bool is_gathered; /* a get that came with others: its answer may leave with others */

@@ -44,6 +44,7 @@ enum {
     STALENESS_MAX_MS = 3000,        /* A1; longer than an election */
     PAGE_BYTES_FIRST = 1024,        /* initial size of a page */
     WAIT_MAX_US = 10 * 1000 * 1000, /* bounds the life of a vanished client's request */
+    PARTITION_BYTES = 128,          /* the most that a request needs for each partition */
     /* Raft shares the connection to a relay. No page is added while this much is queued on it. */
     RELAY_BACKLOG_BYTES = 8 << 20,
 };
@@ -486,6 +487,8 @@ static int read_question(struct watching *watching)
         return ERR_BAD_REQUEST;
     }
     watching->slot_count = request->host->groups->count;
+    /* Watches wait for seconds, so many ordinary ones must not pause their connection. */
+    request->exempt_bytes = watching->slot_count * PARTITION_BYTES;
     watching->watched = request_try_alloc(request, count * sizeof *watching->watched);
     watching->slots =
         request_try_alloc(request, (watching->slot_count + 1) * sizeof *watching->slots);

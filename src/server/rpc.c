@@ -2,7 +2,7 @@
  * node's answers back; hands connections of other nodes over to the node.
  *
  * A client's connection: CONNECTED → (HELLO) → GREETED → requests. Reading pauses while too many
- * requests, or too much of their values, are unanswered, or too many bytes wait to be sent; and
+ * requests, or too many of their bytes, are unanswered, or too many bytes wait to be sent; and
  * what was asked before gets no values beyond a limit (request_origin.room). So a client that only
  * asks costs bounded memory. */
 #include <stdio.h>

@@ -68,14 +68,30 @@ def frame(kind, verb, message, declared_payload=0):
     return head + struct.pack("<I", crc32c(head)) + message
 
 
+def receive(answers):
+    """Returns the status and the message of the next frame."""
+    status, message_size, payload_size = struct.unpack_from("<iII", answers.read(72), 12)
+    return status, answers.read(message_size + payload_size)[:message_size]
+
+
 def ask(*frames):
     """Sends the frames on a new connection, and returns the status of the last response."""
     with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as link, link.makefile("rb") as answers:
         for one in frames:
             link.sendall(one)
-            status, message_size, payload_size = struct.unpack_from("<iII", answers.read(72), 12)
-            answers.read(message_size + payload_size)
+            status, _ = receive(answers)
         return status
+
+
+def pending_watches(hello, count):
+    """Sends watches that wait for a second, and whose unknown fields unpack to about 1 MiB."""
+    verb = int(re.search(r"^VERB\(WATCH, (\d+)", read("src/tbl/verbs.def"), re.M)[1])
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as link, link.makefile("rb") as answers:
+        link.sendall(hello + frame(REQUEST, verb, b"\x0a\x02\x08\x01"))  # partition 1, from now on
+        _, (_, answer) = receive(answers), receive(answers)
+        place = answer[:2 + answer[1]]  # field 1 of both the response and the request
+        link.sendall(frame(REQUEST, verb, place + empty_fields(100, 60000)) * count)
+        check("every watch is answered", {receive(answers)[0] for _ in range(count)}, {0})
 
 
 def native():
@@ -89,6 +105,8 @@ def native():
         with growth_below(f"every verb with many fields number {number}", 16):
             for verb in verbs:
                 ask(hello, frame(REQUEST, verb, message))
+    with growth_below("250 pending requests on one connection", 128):
+        pending_watches(hello, 250)
     with contextlib.ExitStack() as links, growth_below("200 frames that only declare 8 MiB", 400, "VmData", "VmData"):
         for _ in range(200):
             link = links.enter_context(socket.create_connection(("127.0.0.1", port), TIMEOUT_S))

@@ -17,7 +17,10 @@ enum {
     VERB_SILENT = 2,
     VERB_WATCHING = 3,
     VERB_LED_ELSEWHERE = 4,
-    VERBS = 5,
+    VERB_GREEDY = 5,
+    VERBS = 6,
+    GREEDY_BYTES = 1 << 20,
+    EXEMPT_BYTES = 4096,
     GROUP = 3,
     LEADER = 77,
     LAST = 3,
@@ -116,8 +119,17 @@ static void send_elsewhere(struct request *request, const struct frame *frame)
 }
 
 static const struct request_verb led_elsewhere = { .start = send_elsewhere, .drop = count_drop };
+
+static void take_memory(struct request *request, const struct frame *frame)
+{
+    assert_non_null(request_try_alloc(request, GREEDY_BYTES));
+    request->exempt_bytes = EXEMPT_BYTES;
+}
+
+static const struct request_verb greedy = { .start = take_memory, .expire = expire };
 static const struct request_verb *const table[VERBS] = { [VERB_COUNTING] = &counting,
                                                          [VERB_SILENT] = &silent,
+                                                         [VERB_GREEDY] = &greedy,
                                                          [VERB_WATCHING] = &watching,
                                                          [VERB_LED_ELSEWHERE] = &led_elsewhere };
 
@@ -333,6 +345,18 @@ static void those_left_at_the_end_are_dropped(void **state)
     assert_int_equal(fixture->count, 0);
 }
 
+static void a_pending_request_counts_with_its_memory(void **state)
+{
+    struct fixture *fixture = *state;
+    ask(fixture, VERB_GREEDY, 1);
+    assert_int_equal(fixture->origin.bytes, GREEDY_BYTES - EXEMPT_BYTES);
+    ask(fixture, VERBS, 2); /* refused at once */
+    assert_int_equal(fixture->origin.bytes, GREEDY_BYTES - EXEMPT_BYTES);
+    now_us += DEADLINE_US;
+    requests_sweep(&fixture->requests, true);
+    assert_int_equal(fixture->origin.bytes, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -345,6 +369,7 @@ int main(void)
                                         teardown),
         cmocka_unit_test_setup_teardown(what_is_not_admitted_hears_why, setup, teardown),
         cmocka_unit_test_setup_teardown(who_does_not_lead_says_who_does, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_pending_request_counts_with_its_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(those_left_at_the_end_are_dropped, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
