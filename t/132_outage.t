@@ -22,7 +22,7 @@ sub without_primary { return grep { !defined $_->{primary} } @{ decode_json(($cl
 ok(eval { wait_until('primaries', sub { !without_primary() }, 20) }, 'every partition has a primary, group 0 included');
 is((run_command([bin('cairn'), '--endpoints', 'localhost:' . ($cluster->address(1) =~ /(\d+)$/)[0], 'put', 'a', '1']))[0], 0, 'a node is reached as localhost');
 
-like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of 5\d.* GiB, disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
+like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of [\d.]+ [GT]iB \(file \d.*\), disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
 
 $cluster->kill9(2);
 ($exit, $out) = $cluster->cairn('health');
