@@ -12,7 +12,7 @@ import struct
 import sys
 
 sys.dont_write_bytecode = True
-from http2_client import Connection, END_HEADERS, HEADERS, Stream, TIMEOUT_S, encode_string
+from http2_client import Connection, END_HEADERS, HEADERS, REFUSED_STREAM, Stream, TIMEOUT_S, encode_string
 
 MIB = 1 << 20
 HELLO, REQUEST = 1, 3
@@ -68,14 +68,30 @@ def frame(kind, verb, message, declared_payload=0):
     return head + struct.pack("<I", crc32c(head)) + message
 
 
+def receive(answers):
+    """Returns the status and the message of the next frame."""
+    status, message_size, payload_size = struct.unpack_from("<iII", answers.read(72), 12)
+    return status, answers.read(message_size + payload_size)[:message_size]
+
+
 def ask(*frames):
     """Sends the frames on a new connection, and returns the status of the last response."""
     with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as link, link.makefile("rb") as answers:
         for one in frames:
             link.sendall(one)
-            status, message_size, payload_size = struct.unpack_from("<iII", answers.read(72), 12)
-            answers.read(message_size + payload_size)
+            status, _ = receive(answers)
         return status
+
+
+def pending_watches(hello, count):
+    """Sends watches that wait for a second, and whose unknown fields unpack to about 1 MiB."""
+    verb = int(re.search(r"^VERB\(WATCH, (\d+)", read("src/tbl/verbs.def"), re.M)[1])
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as link, link.makefile("rb") as answers:
+        link.sendall(hello + frame(REQUEST, verb, b"\x0a\x02\x08\x01"))  # partition 1, from now on
+        _, (_, answer) = receive(answers), receive(answers)
+        place = answer[:2 + answer[1]]  # field 1 of both the response and the request
+        link.sendall(frame(REQUEST, verb, place + empty_fields(100, 60000)) * count)
+        check("every watch is answered", {receive(answers)[0] for _ in range(count)}, {0})
 
 
 def native():
@@ -89,6 +105,8 @@ def native():
         with growth_below(f"every verb with many fields number {number}", 16):
             for verb in verbs:
                 ask(hello, frame(REQUEST, verb, message))
+    with growth_below("250 pending requests on one connection", 128):
+        pending_watches(hello, 250)
     with contextlib.ExitStack() as links, growth_below("200 frames that only declare 8 MiB", 400, "VmData", "VmData"):
         for _ in range(200):
             link = links.enter_context(socket.create_connection(("127.0.0.1", port), TIMEOUT_S))
@@ -118,21 +136,27 @@ def call(link, method, message, ends=True):
     return link.request("POST", method, body, [("content-type", "application/grpc")], ends)
 
 
-def repeated_headers():
-    """Opens streams whose headers of 30 KiB take a few bytes each, until the node refuses one."""
+def repeated_headers(name, repeats):
+    """Opens 25,600 streams that take a few bytes each, and repeat a field of 3,000 bytes."""
     start = b"\x83\x86\x04" + encode_string("/v0/kv") + b"\x01" + encode_string("localhost")  # POST, http
     field = b"\x40" + encode_string("x") + encode_string("y" * 3000)  # is added to the HPACK table
-    links = []
-    while len(links) < 100 and not any(stream.status for link in links for stream in link.streams.values()):
-        links.append(link := Connection(port))
-        for number in range(1, 512, 2):
-            link.streams[number] = Stream(number, b"", False, 0)
-            link.send(HEADERS, END_HEADERS, number, start + field * (number == 1) + b"\xbe" * 9)
-        link.ping()
-        link.ping()  # the first reply may overtake the responses
-    check("headers count against the buffer limit", {s.status for link in links for s in link.streams.values()}, {0, 503})
-    probe = Connection(port)
-    check("and probes are still answered", probe.finish(probe.request("GET", "/healthz")).status, 200)
+    links = [Connection(port) for _ in range(100)]
+    with growth_below(name, 64):
+        for link in links:
+            for number in range(1, 512, 2):
+                link.streams[number] = Stream(number, b"", False, 0)
+                link.send(HEADERS, END_HEADERS, number, start + field * (number == 1) + b"\xbe" * repeats)
+            link.ping()
+            link.ping()  # the first reply may overtake the resets
+    check("the first connection keeps its streams", any(s.is_done for s in links[0].streams.values()), False)
+    check("the last one has streams refused", {s.reset for s in links[-1].streams.values()}, {None, REFUSED_STREAM})
+    other = Connection(port)
+    answer = other.finish(other.request("PUT", "/v1/kv/a", bytes(MIB), [("cookie", "c" * 8000), ("content-length", MIB)]))
+    check("another client's request reaches the cluster", answer.status, 401)
+    for link in links:
+        link.socket.shutdown(socket.SHUT_WR)
+        while link.socket.recv(MIB):
+            pass
 
 
 def http():
@@ -152,7 +176,8 @@ def http():
         link.wait(lambda: all(one.sent == len(one.body) for one in calls))
         link.ping()
     check("they are still open", any(one.is_done for one in calls), False)
-    repeated_headers()
+    repeated_headers("streams with headers of 30 KiB", 9)
+    repeated_headers("streams with small headers", 0)
 
 
 {"native": native, "http": http}[part]()
