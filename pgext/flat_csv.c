@@ -427,24 +427,35 @@ bool flat_csv_has_padding(const struct flat_csv *csv)
     return csv->count > 1 && csv->delimiter != ' ';
 }
 
-bool flat_csv_is_total(const struct flat_csv *csv)
+static bool is_total_word(const struct flat_field *field)
 {
-    static const char *const words[] = { "Total",       "TOTAL", "Totals", "Grand Total",
-                                         "Grand total", "Sum",   "Summe",  "Gesamt" };
-    const struct flat_text *text = csv->text;
+    static const char *const words[] = { "total", "totals", "subtotal",    "grand total",  "sum",
+                                         "summe", "gesamt", "gesamtsumme", "zwischensumme" };
+    int size = field->size - (field->text[field->size - 1] == ':');
 
-    for (int at = text->at; at < text->end; at++) {
-        if ((csv->classes[(uint8)text->data[at]] & (ENDS_FIELD | PADDING)) == 0) {
-            return false;
-        }
-    }
-    for (size_t i = 0; csv->count > 1 && i < lengthof(words); i++) {
-        if ((size_t)csv->fields[0].size == strlen(words[i]) &&
-            memcmp(csv->fields[0].text, words[i], csv->fields[0].size) == 0) {
+    for (size_t i = 0; i < lengthof(words); i++) {
+        if ((size_t)size == strlen(words[i]) && pg_strncasecmp(field->text, words[i], size) == 0) {
             return true;
         }
     }
     return false;
+}
+
+int flat_csv_total_label(const struct flat_csv *csv, const struct flat_line *record)
+{
+    const struct flat_field *field = csv->fields, *last = csv->fields + csv->count - 1;
+
+    while (field < last && field->size == 0) {
+        field++;
+    }
+    /* This runs for every row. A lower-case word is rather a value, such as a metric's name. */
+    if (field == last ||
+        (*field->text != 'T' && *field->text != 'S' && *field->text != 'G' &&
+         *field->text != 'Z') ||
+        !is_total_word(field)) {
+        return 0;
+    }
+    return (int)(skip_to(csv, field->text + field->size, ENDS_FIELD) + 1 - record->text);
 }
 
 bool flat_csv_looks_like_comment(const struct flat_line *record)

@@ -62,8 +62,9 @@ extern const char **flat_csv_names(const struct flat_csv *csv);
 extern int flat_csv_count_filled(const struct flat_csv *csv);
 /* Returns true if a space follows each delimiter of the last record. */
 extern bool flat_csv_has_padding(const struct flat_csv *csv);
-/* Returns true if the last record ends the buffered text, and starts with a word such as Total. */
-extern bool flat_csv_is_total(const struct flat_csv *csv);
+/* `record` is the last one read. If its first field with text is a word such as Total, and is not its
+ * last field, returns the size of its text up to and including the next delimiter. Otherwise 0. */
+extern int flat_csv_total_label(const struct flat_csv *csv, const struct flat_line *record);
 /* Returns true if the record starts as comments usually do. */
 extern bool flat_csv_looks_like_comment(const struct flat_line *record);
 

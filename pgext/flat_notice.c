@@ -24,8 +24,7 @@ static const struct {
     [NOTICE_COPY] = { "read", "file", "files", " that may be a copy of another",
                       "If its rows should not count, leave it out with the option \"pattern\" or "
                       "\"exclude\"." },
-    [NOTICE_TOTAL] = { "read", "last line", "last lines", " that may be a total of the others",
-                       "To skip such a line, set the option \"comment\" to its first word." },
+    [NOTICE_TOTAL] = { "read", "line", "lines", " that may be a total of other lines", NULL },
     [NOTICE_POINT] = { "read", "line", "lines", " with a point that may separate thousands",
                        "Set the table's option \"decimal_separator\" to ',' if it does, and to '.' "
                        "if it is a decimal point." },
@@ -48,7 +47,7 @@ void flat_notices_describe(struct flat_notices *notices, enum flat_notice notice
 {
     notices->firsts[notice] =
         MemoryContextStrdup(notices->context, psprintf("%s: %s", place, problem));
-    notices->hints[notice] = hint;
+    notices->hints[notice] = hint != NULL ? MemoryContextStrdup(notices->context, hint) : NULL;
 }
 
 void flat_notices_warn(struct flat_notices *notices, const char *table_name)

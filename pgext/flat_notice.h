@@ -40,7 +40,7 @@ static inline bool flat_notices_count(struct flat_notices *notices, enum flat_no
     return notices->counts[notice]++ == 0;
 }
 
-/* Copies `place` and `problem`. `hint` is a constant, or NULL. */
+/* Copies the texts. `hint` may be NULL. */
 extern void flat_notices_describe(struct flat_notices *notices, enum flat_notice notice,
                                   const char *place, const char *problem, const char *hint);
 /* Sends the warnings, and resets the counts. */

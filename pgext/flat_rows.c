@@ -688,6 +688,21 @@ static enum verdict decode_with_settings(struct flat_rows *rows, TupleTableSlot 
     return verdict;
 }
 
+/* The hint includes the delimiter, because comment 'Total' would also skip TotalEnergies. */
+static void check_for_total(struct flat_rows *rows)
+{
+    const struct flat_line *line = &rows->line;
+    int size = flat_csv_total_label(&rows->csv, line);
+
+    if (size > 0 && flat_notices_count(&rows->notices, NOTICE_TOTAL)) {
+        flat_notices_describe(
+            &rows->notices, NOTICE_TOTAL, describe_place(rows),
+            key_quote(line->text, Min(line->size, 100)),
+            psprintf("To skip such lines, set the table's option \"comment\" to %s.",
+                     quote_literal_cstr(pnstrdup(line->text, size))));
+    }
+}
+
 /* Fills the slot from the current line. Returns false if the line is not a row. */
 static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
 {
@@ -715,9 +730,8 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
     if (verdict != LINE_VALID && (verdict != LINE_INVALID || skips)) {
         return false;
     }
-    if (rows->text.is_complete && table->flat->format == FLAT_CSV && verdict == LINE_VALID &&
-        flat_csv_is_total(&rows->csv)) {
-        note(rows, NOTICE_TOTAL, key_quote(rows->line.text, Min(rows->line.size, 100)));
+    if (table->flat->format == FLAT_CSV && verdict == LINE_VALID) {
+        check_for_total(rows);
     }
     note_doubt(rows, NOTICE_POINT, rows->doubts.number);
     note_doubt(rows, NOTICE_DATE_ORDER, rows->doubts.date);

@@ -241,4 +241,14 @@ subtest 'IMPORT: headers and titles' => sub {
     is(imported("name\nSmith, J\nAnn\nBo\n", $TYPES), 'name:text', 'a comma in a single column');
 };
 
+subtest 'totals' => sub {
+    my ($columns, $sum) = ('id text, item text, n int', 'SELECT sum(n) FROM x');
+    for my $total ('Total,,3', ',Total,3', '"TOTAL:","",3', '"", "Subtotal" ,3') {
+        my $file = "id,item,n\nTotalEnergies,a,1\nTotal Wine,b,2\n$total\nPrinted today,,\n";
+        my ($comment) = declared($file, $columns, $CSV, $sum) =~ /^6 WARNING: .* 1 line that may be a total.*"comment" to (.*)\.$/;
+        is(declared($file, $columns, "$CSV, comment " . ($comment // 'none'), $sum), 3, "the hint skips only $total");
+    }
+    is(declared("id,item,n\nsum,a,1\nb,Total,2\n", $columns, $CSV, $sum), 3, 'ordinary values');
+};
+
 done_testing;
