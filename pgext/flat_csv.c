@@ -417,6 +417,11 @@ int flat_csv_count_filled(const struct flat_csv *csv)
     return count;
 }
 
+bool flat_csv_has_trailing_delimiter(const struct flat_csv *csv, int count)
+{
+    return csv->count == count + 1 && csv->fields[count].size == 0 && !csv->fields[count].is_quoted;
+}
+
 bool flat_csv_has_padding(const struct flat_csv *csv)
 {
     for (int k = 1; k < csv->count; k++) {

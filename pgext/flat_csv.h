@@ -60,6 +60,8 @@ extern char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *
 extern const char **flat_csv_names(const struct flat_csv *csv);
 /* Returns the number of the last record's fields that have more than spaces. */
 extern int flat_csv_count_filled(const struct flat_csv *csv);
+/* Returns true if the last record has `count` fields and then a delimiter. */
+extern bool flat_csv_has_trailing_delimiter(const struct flat_csv *csv, int count);
 /* Returns true if a space follows each delimiter of the last record. */
 extern bool flat_csv_has_padding(const struct flat_csv *csv);
 /* `record` is the last one read. If its first field with text is a word such as Total, and is not its

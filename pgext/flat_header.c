@@ -49,7 +49,9 @@ static int score_delimiter(void *arg, const struct flat_csv *csv)
 {
     const struct table *table = arg;
     int *fields = palloc(sizeof *fields * (table->column_count + 1));
-    int score = map_by_position(table, fields) == csv->count;
+    int count = map_by_position(table, fields);
+    int score = count == csv->count || (table->flat->has_trailing_delimiter &&
+                                        flat_csv_has_trailing_delimiter(csv, count));
 
     return uses_names(table) ? score + 2 * map_by_name(table, csv, fields) : score;
 }

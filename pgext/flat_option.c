@@ -249,6 +249,8 @@ static void parse_csv_option(DefElem *option, struct flat_options *flat)
         flat->header = parse_header(option);
     } else if (strcmp(option->defname, "delimiter") == 0) {
         flat->delimiter = parse_character(option);
+    } else if (strcmp(option->defname, "trailing_delimiter") == 0) {
+        flat->has_trailing_delimiter = defGetBoolean(option);
     } else if (strcmp(option->defname, "quote") == 0) {
         flat->quote = parse_character(option);
     } else if (strcmp(option->defname, "escape") == 0) {
@@ -265,7 +267,10 @@ static const struct option_group {
     const char *formats;
     void (*parse)(DefElem *option, struct flat_options *flat);
 } option_groups[] = {
-    { { "header", "delimiter", "quote", "escape", "null" }, FLAT_CSV, "'csv'", parse_csv_option },
+    { { "header", "delimiter", "quote", "escape", "null", "trailing_delimiter" },
+      FLAT_CSV,
+      "'csv'",
+      parse_csv_option },
     { { "decimal_separator", "leading_zeros", "date_order", "time_zone" },
       FLAT_JSONL,
       "'csv' or 'jsonl'",

@@ -37,7 +37,8 @@ struct flat_options {
     pg_tz *time_zone; /* NULL for the session's */
     /* CSV only. */
     enum flat_header header;
-    char delimiter; /* 0 to detect it in each file */
+    char delimiter;              /* 0 to detect it in each file */
+    bool has_trailing_delimiter; /* a record may have one more field, if that is empty */
     char quote, escape;
     const char *null; /* UTF-8 */
     int null_size;

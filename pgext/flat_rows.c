@@ -570,11 +570,20 @@ static bool is_last_field_cut(struct flat_rows *rows, TupleTableSlot *slot, bool
 static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
 {
     const struct flat_layout *layout = &rows->layout;
-    const struct flat_csv *csv = &rows->csv;
+    struct flat_csv *csv = &rows->csv;
     bool is_valid_text;
 
     if ((csv->fields[0].size == 0 || rows->line.text[0] == ' ') && is_blank_record(rows)) {
         return LINE_IGNORED;
+    }
+    /* This needs an option, because a stray delimiter before an empty last field looks the same. */
+    if (flat_csv_has_trailing_delimiter(csv, layout->count_max)) {
+        if (csv->options->has_trailing_delimiter) {
+            csv->count--;
+        } else {
+            rows->hint = "If each record ends with a delimiter, set the table's option "
+                         "\"trailing_delimiter\" to 'true'. Otherwise correct the file.";
+        }
     }
     if (csv->count < layout->count_min || csv->count > layout->count_max) {
         *problem = psprintf("it has %d field%s instead of %d", csv->count,

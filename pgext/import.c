@@ -330,9 +330,9 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
 struct import {
     const ImportForeignSchemaStmt *statement;
     struct connection *connection;
-    char tables; /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
-    char files;  /* the option `files`: 's' for split, 'w' for whole, or 0 for both */
-    List *file_options;   /* DefElem *: the statement's options for file tables */
+    char tables;        /* the option `tables`: 'o' for one, 'e' for each, or 0 if it is not set */
+    char files;         /* the option `files`: 's' for split, 'w' for whole, or 0 for both */
+    List *file_options; /* DefElem *: the statement's options for file tables */
     bool has_directories; /* each subdirectory has tables of its own */
     List *names;          /* char *: the table names that are taken */
     List *commands;
@@ -374,9 +374,9 @@ static bool define_flat_tables(struct import *import, const char *prefix, const 
 
     foreach (cell, guesses.tables) {
         const struct flat_guess *guess = lfirst(cell);
-        const char *name =
-            guess->name == NULL && is_name_free ? directory
-                                                : take_name(import, directory, guess->name);
+        const char *name = guess->name == NULL && is_name_free
+                               ? directory
+                               : take_name(import, directory, guess->name);
 
         is_name_free &= name != directory;
         add_command(import,
@@ -446,7 +446,8 @@ static void read_options(struct import *import)
                  errmsg("invalid option \"%s\"", option->defname),
                  errhint("Valid options in this context are: tables, files, header, "
                          "delimiter, quote, escape, null, encoding, fallback_encoding, skip_lines, "
-                         "comment, decimal_separator, leading_zeros, date_order, time_zone")));
+                         "comment, decimal_separator, leading_zeros, date_order, time_zone, "
+                         "trailing_delimiter")));
         }
     }
     (void)import_flat_options(import->file_options, FLAT_CSV);

@@ -384,6 +384,24 @@ static void note_title(struct csv_sample *sample, const struct head *head, const
     }
 }
 
+/* One such row is not enough: a stray delimiter before an empty last field looks the same. */
+static void note_trailing_delimiter(struct csv_sample *sample, const struct head *head,
+                                    const char *file)
+{
+    const struct record *header = &head->records[head->start];
+
+    if (sample->trailing_example != NULL || head->count - head->start < 3) {
+        return;
+    }
+    for (const struct record *row = header + 1; row < head->records + head->count; row++) {
+        if (row->count != header->count + 1 ||
+            row->line.text[row->line.size - 1] != head->delimiter) {
+            return;
+        }
+    }
+    sample->trailing_example = example_of(sample, file, &header[1].line);
+}
+
 static const char **list_names(const List *columns)
 {
     const char **names = palloc(sizeof *names * list_length(columns));
@@ -442,7 +460,8 @@ static void add_record(struct column_sample **columns, const struct flat_csv *cs
 
 /* `csv` has just read the first record. */
 static void add_records(struct column_sample **columns, struct flat_csv *csv,
-                        const struct flat_line *header, const char *file, uint64 bytes)
+                        const struct flat_line *header, bool has_trailing_delimiter,
+                        const char *file, uint64 bytes)
 {
     MemoryContext scratch =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw record", ALLOCSET_DEFAULT_SIZES);
@@ -455,6 +474,10 @@ static void add_records(struct column_sample **columns, struct flat_csv *csv,
         bool is_header_again = header->text != NULL && record.size == header->size &&
                                memcmp(record.text, header->text, record.size) == 0;
 
+        if (record.problem == NULL && has_trailing_delimiter &&
+            flat_csv_has_trailing_delimiter(csv, count_max)) {
+            csv->count--;
+        }
         if (record.problem == NULL && !is_header_again && csv->count >= count_min &&
             csv->count <= count_max) {
             add_record(columns, csv, (struct place){ file, record.number });
@@ -490,6 +513,7 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
     }
     names = flat_csv_names(csv);
     if (has_header) {
+        note_trailing_delimiter(sample, head, file);
         csv->is_padded = flat_csv_has_padding(csv);
         first.text = memcpy(palloc(first.size), first.text, first.size);
     } else {
@@ -499,7 +523,9 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
         flat_text_unread(csv->text, &first);
         first.text = NULL;
     }
-    add_records(find_columns(sample, names, csv->count), csv, &first, file, bytes);
+    add_records(find_columns(sample, names, csv->count), csv, &first,
+                csv->options->has_trailing_delimiter || sample->trailing_example != NULL, file,
+                bytes);
 }
 
 /* --- Tables */
@@ -528,6 +554,9 @@ void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other)
     sample->has_other_than_comments |= other->has_other_than_comments;
     if (sample->title_example == NULL) {
         sample->title_example = other->title_example;
+    }
+    if (sample->trailing_example == NULL) {
+        sample->trailing_example = other->trailing_example;
     }
 }
 
@@ -572,6 +601,13 @@ void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample
     }
     if (sample->title_example != NULL) {
         decide_title(guess, sample, has_header && given->header != HEADER_SKIPPED);
+    }
+    if (sample->trailing_example != NULL) {
+        flat_guess_set(guess, "trailing_delimiter", "true");
+        flat_guess_remark(
+            guess, NOTICE, "ignores the delimiter at the end of each record",
+            psprintf("The header has one field less, and %s.", sample->trailing_example),
+            "If a value has an unquoted delimiter instead, correct the file.");
     }
     import_type_decide(guess, sample->columns, given, sample->delimiter);
 }

@@ -16,9 +16,10 @@ struct csv_sample {
     MemoryContext context; /* of all that follows; the caller sets it, and zeroes the rest */
     enum first_record first;
     const char *first_example;
-    List *first_names; /* char *: the first record of the first file */
-    char delimiter;    /* of the first file */
-    List *columns;     /* struct column_sample * */
+    List *first_names;            /* char *: the first record of the first file */
+    char delimiter;               /* of the first file */
+    List *columns;                /* struct column_sample * */
+    const char *trailing_example; /* of a file whose rows end with a delimiter, unlike its header */
     /* The lines above the first record. */
     int file_count, title_lines;
     bool has_other_title_sizes, has_other_than_comments;

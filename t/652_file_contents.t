@@ -251,4 +251,14 @@ subtest 'totals' => sub {
     is(declared("id,item,n\nsum,a,1\nb,Total,2\n", $columns, $CSV, $sum), 3, 'ordinary values');
 };
 
+subtest 'a delimiter at the end of each row' => sub {
+    my ($file, $columns) = ("item,n,note\nnut,1,,\nbolt,2,x,\n", 'item text, n int, note text');
+    like(declared($file, $columns, $CSV), qr/^ERROR: .*4 fields instead of 3 HINT: .*"trailing_delimiter"/, 'needs the option');
+    is(declared($file, $columns, "$CSV, trailing_delimiter 'true'"), 'nut|1|~ bolt|2|x', 'with it');
+    is(declared("1;a;\n2;\n", 'n int, s text', "format 'csv', trailing_delimiter 'true'"), '1|a 2|~', 'without a header');
+    like(declared("n,s\n1,a,b\n", 'n int, s text', "$CSV, trailing_delimiter 'true'"), qr/^ERROR/, 'no value is dropped');
+    like(imported($file, 'SELECT sum(n) FROM x'), qr/^3 NOTICE: .*ignores the delimiter/, 'IMPORT sets it');
+    like(imported("id,name,note\n1,Bo, Jr.,\n2,Cy,\n"), qr/^ERROR: .*4 fields/, 'but not for a stray comma');
+};
+
 done_testing;
