@@ -37,6 +37,15 @@ struct head {
 
 /* --- The delimiter */
 
+/* Returns true for a comment, and for a line such as `Account:;123` of a bank's export. */
+static bool is_remark(const struct record *record)
+{
+    size_t size = record->count > 0 ? strlen(record->values[0]) : 0;
+
+    return flat_csv_looks_like_comment(&record->line) ||
+           (size > 2 && record->values[0][size - 1] == ':');
+}
+
 static void read_records(struct head *head, const struct flat_csv *csv)
 {
     struct flat_text text;
@@ -53,8 +62,6 @@ static void read_records(struct head *head, const struct flat_csv *csv)
             break;
         }
         *record = (struct record){ .line = line };
-        record->is_comment = comments == head->count++ && flat_csv_looks_like_comment(&line);
-        comments += record->is_comment;
         if (line.problem == NULL) {
             record->count = ahead.count;
             record->filled = flat_csv_count_filled(&ahead);
@@ -63,6 +70,8 @@ static void read_records(struct head *head, const struct flat_csv *csv)
         for (int k = 0; k < record->count; k++) {
             record->values[k] = flat_csv_name(&ahead, &ahead.fields[k]);
         }
+        record->is_comment = comments == head->count++ && is_remark(record);
+        comments += record->is_comment;
     }
     for (int i = 0; comments == head->count && i < comments; i++) {
         head->records[i].is_comment = false; /* they are values, such as colors */
@@ -471,8 +480,10 @@ static void add_records(struct column_sample **columns, struct flat_csv *csv,
 
     /* At least one record is read, even below a long header. */
     while (flat_csv_next(csv, &record)) {
-        bool is_header_again = header->text != NULL && record.size == header->size &&
-                               memcmp(record.text, header->text, record.size) == 0;
+        int size = record.size;
+        const char *text = record.text != NULL ? text_skip_mark(record.text, &size) : "";
+        bool is_header_again =
+            header->text != NULL && size == header->size && memcmp(text, header->text, size) == 0;
 
         if (record.problem == NULL && has_trailing_delimiter &&
             flat_csv_has_trailing_delimiter(csv, count_max)) {

@@ -261,4 +261,11 @@ subtest 'a delimiter at the end of each row' => sub {
     like(imported("id,name,note\n1,Bo, Jr.,\n2,Cy,\n"), qr/^ERROR: .*4 fields/, 'but not for a stray comma');
 };
 
+subtest 'exports of banks and spreadsheets' => sub {
+    like(imported("Konto:;DE12;\nVon:;01.01.2026;\nBis:;31.01.2026;\n\nTag;Name;Betrag;\n31.01.2026;Lohn;2.500,00;\n",
+        'SELECT tag, betrag FROM x'), qr/^2026-01-31\|2500.00 NOTICE/, 'more labelled lines than rows');
+    is(imported("Name:,Age:\nAnn,30\nBo,40\n", 'SELECT sum(age) FROM x'), 70, 'a header with colons');
+    is(imported("\xef\xbb\xbfitem,n\nnut,1\n" x 2, 'SELECT sum(n) FROM x'), 2, 'concatenated files with byte order marks');
+};
+
 done_testing;
