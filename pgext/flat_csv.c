@@ -318,14 +318,17 @@ static char detect_delimiter(struct flat_csv *csv,
     struct flat_text *text = csv->text;
     struct flat_line line;
     int best = -1;
-    char delimiter = usual[options->quote == usual[0]];
+    /* A comma in a file with one column may be a decimal comma. */
+    const char fallback = usual[options->quote == usual[0] ||
+                                (options->decimal == ',' && options->quote != usual[1])];
+    char delimiter = fallback;
 
     for (const char *candidate = usual; *candidate != '\0'; candidate++) {
         flat_csv_set_delimiter(csv, *candidate);
         if (*candidate != options->quote && read_record(csv, &line)) {
             /* A delimiter that does not occur can only be the default. */
-            bool is_possible = line.problem == NULL && (csv->count > 1 || candidate == usual);
-            int points = is_possible ? 2 * score(arg, csv) + (csv->count > 1) : 0;
+            bool is_possible = line.problem == NULL && (csv->count > 1 || *candidate == fallback);
+            int points = is_possible ? 2 * score(arg, csv) + (csv->count > 1) : -1;
 
             if (points > best) {
                 best = points;

@@ -522,6 +522,7 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
     if (sample->delimiter == '\0') {
         sample->delimiter = csv->delimiter;
     }
+    sample->has_other_delimiters |= csv->delimiter != sample->delimiter;
     names = flat_csv_names(csv);
     if (has_header) {
         note_trailing_delimiter(sample, head, file);
@@ -562,6 +563,8 @@ void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other)
     }
     sample->has_other_title_sizes |=
         other->has_other_title_sizes || other->title_lines != sample->title_lines;
+    sample->has_other_delimiters |=
+        other->has_other_delimiters || other->delimiter != sample->delimiter;
     sample->has_other_than_comments |= other->has_other_than_comments;
     if (sample->title_example == NULL) {
         sample->title_example = other->title_example;
@@ -620,5 +623,6 @@ void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample
             psprintf("The header has one field less, and %s.", sample->trailing_example),
             "If a value has an unquoted delimiter instead, correct the file.");
     }
-    import_type_decide(guess, sample->columns, given, sample->delimiter);
+    import_type_decide(guess, sample->columns, given,
+                       (char)(sample->has_other_delimiters ? '\0' : sample->delimiter));
 }

@@ -20,6 +20,7 @@ struct csv_sample {
     char delimiter;               /* of the first file */
     List *columns;                /* struct column_sample * */
     const char *trailing_example; /* of a file whose rows end with a delimiter, unlike its header */
+    bool has_other_delimiters;
     /* The lines above the first record. */
     int file_count, title_lines;
     bool has_other_title_sizes, has_other_than_comments;

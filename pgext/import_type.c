@@ -455,6 +455,14 @@ void import_type_decide(struct flat_guess *guess, const List *columns,
     ListCell *cell;
 
     choose_style(guess, &numbers, columns);
+    if (delimiter == '\0' && !numbers.is_given && numbers.style != STYLE_UNSET) {
+        flat_guess_remark(guess, WARNING,
+                          "has one decimal separator for files with different delimiters",
+                          numbers.style == STYLE_COMMA ? "In every file, 1.500 is read as 1500."
+                                                       : "In every file, 1,500 is read as 1500.",
+                          "If the files differ in their notation, define a table for each kind "
+                          "with the option \"pattern\".");
+    }
     choose_style(guess, &times, columns);
     foreach (cell, columns) {
         const struct column_sample *column = lfirst(cell);
@@ -468,7 +476,7 @@ void import_type_decide(struct flat_guess *guess, const List *columns,
         Assert(name != NULL); /* import_csv.c has checked it */
         kinds = decide_column(guess, (kinds_of(column) & KIND_NUMERIC) != 0 ? &numbers : &times,
                               column, name);
-        if (kinds == KIND_NUMERIC && delimiter == ';') {
+        if (kinds == KIND_NUMERIC && (delimiter == ';' || delimiter == '\0')) {
             check_points(guess, &numbers, column, name);
         }
         has_integers |= (kinds & KIND_BIGINT) != 0;

@@ -268,4 +268,13 @@ subtest 'exports of banks and spreadsheets' => sub {
     is(imported("\xef\xbb\xbfitem,n\nnut,1\n" x 2, 'SELECT sum(n) FROM x'), 2, 'concatenated files with byte order marks');
 };
 
+subtest 'decimal commas and delimiters' => sub {
+    my $comma = q{decimal_separator ','};
+    is(declared("betrag\n1,5\n2,25\n", 'betrag numeric', "$CSV, $comma"), '1.5 2.25', 'one column');
+    is(declared("1,5\n2\n", 'n numeric', "format 'csv', $comma"), '1.5 2', 'without a header');
+    is(declared(qq{1,"2,5"\n}, 'a int, b numeric', "format 'csv', $comma"), '1|2.5', 'a comma can still be the delimiter');
+    like(imported({ '1.csv' => "item;n\nnut;1,5\n", '2.csv' => "item,n\nbolt,1.500\n" }),
+        qr/WARNING: .*different delimiters DETAIL: In every file, 1.500 is read as 1500/, 'files from two countries');
+};
+
 done_testing;
