@@ -724,7 +724,7 @@ static void explain_modify(ModifyTableState *mtstate, ResultRelInfo *target, Lis
     struct modify_state *state = target->ri_FdwState;
 
     ExplainPropertyText("Cairn Writes", "buffered until commit", es);
-    if (es->analyze && state != NULL) {
+    if (es->analyze && state != NULL && !repeat_has_committed(state->estate)) {
         ExplainPropertyUInteger("Buffered Keys", NULL,
                                 write_buffer_count(write_buffer_get(state->connection)), es);
         ExplainPropertyUInteger("Buffered Bytes", NULL,

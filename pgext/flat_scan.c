@@ -200,7 +200,7 @@ static void explain(ForeignScanState *node, ExplainState *es)
                                list_length(es->rtable) > 1 || es->verbose, false),
             es);
     }
-    if (es->analyze && scan->source != NULL) {
+    if (es->analyze && scan->source != NULL && !repeat_ran_elsewhere(node->ss.ps.state)) {
         const struct flat_counts *counts = flat_source_counts(scan->source);
 
         if (plan->fdw_recheck_quals != NIL) {

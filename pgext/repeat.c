@@ -47,11 +47,12 @@
 
 /* The transaction's first statement that uses Cairn. */
 static struct {
-    EState *running;    /* NULL after the statement has ended */
-    bool is_used;       /* a statement has used Cairn */
-    bool is_alone;      /* no other statement has */
-    bool is_candidate;  /* it is the client's own statement, and can meet a conflict */
-    bool has_effects;   /* it may change more than the rows of one Cairn table */
+    EState *running;   /* NULL after the statement has ended */
+    bool is_used;      /* a statement has used Cairn */
+    bool is_alone;     /* no other statement has */
+    bool is_candidate; /* it is the client's own statement, and can meet a conflict */
+    bool has_effects;  /* it may change more than the rows of one Cairn table */
+    bool has_committed;
     bool commits_first; /* see repeat_commits_first */
 } statement;
 
@@ -121,6 +122,16 @@ void repeat_note_modify(EState *estate, bool has_effects)
 bool repeat_commits_first(const EState *estate)
 {
     return statement.commits_first && statement.running == estate;
+}
+
+bool repeat_has_committed(const EState *estate)
+{
+    return statement.has_committed && statement.running == estate;
+}
+
+bool repeat_ran_elsewhere(const EState *estate)
+{
+    return repeat_has_committed(estate) && statement.has_effects;
 }
 
 void repeat_transaction_end(void)
@@ -321,6 +332,7 @@ static void run_and_commit(COMPAT_RUN_PARAMETERS)
         note_run(&repeat, query);
         attempt_until_committed(&repeat, commit(&repeat));
     }
+    statement.has_committed = true;
     query->dest = receiver;
     if (repeat.rows != NULL) {
         send_rows(&repeat, receiver);

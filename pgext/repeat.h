@@ -21,4 +21,10 @@ extern void repeat_transaction_end(void);
  * row count only afterwards. */
 extern bool repeat_commits_first(const EState *estate);
 
+/* For EXPLAIN output, which auto_explain asks for after the statement. The first returns true if the
+ * statement has committed, so that its write buffer is gone. The second returns true if it ran in
+ * other executors, so that this one's scans have counted nothing. */
+extern bool repeat_has_committed(const EState *estate);
+extern bool repeat_ran_elsewhere(const EState *estate);
+
 #endif

@@ -10,6 +10,7 @@
 #include "fdw_plan.h"
 #include "key_set.h"
 #include "pushdown.h"
+#include "repeat.h"
 #include "segment.h"
 
 #include "commands/explain.h"
@@ -86,6 +87,7 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
     bool is_fixed = !has_exec_param((Node *)plan->fdw_exprs, NULL);
     bool is_known = state->is_started && (is_fixed || state->runs == 1);
+    bool has_counts = es->analyze && !repeat_ran_elsewhere(node->ss.ps.state);
 
     if (!is_known && is_fixed) {
         scan_evaluate(node);
@@ -113,12 +115,12 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
         for (int i = 0; i < state->scan_count; i++) {
             node_query_add_counts(&counts, state->scans[i]);
         }
-        node_query_explain(state->node_query, es->analyze ? &counts : NULL, es);
+        node_query_explain(state->node_query, has_counts ? &counts : NULL, es);
     }
     if (state->limit_hint > 0 && state->strategy > STRATEGY_MULTI) {
         ExplainPropertyInteger("Page Size", NULL, state->limit_hint, es);
     }
-    if (es->analyze && state->connection != NULL) {
+    if (has_counts && state->connection != NULL) {
         ExplainPropertyUInteger("Round Trips", NULL, state->round_trips, es);
         ExplainPropertyUInteger("Keys Read", NULL, state->keys_read, es);
         if (state->own_rows > 0) {

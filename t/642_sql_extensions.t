@@ -45,6 +45,7 @@ SQL
     is($out, "1|5|t\n", 'pg_stat_statements has one call with its rows and time') or diag $log;
     is(scalar(() = $log =~ /Query Text: \Q$update\E/g), 1, 'auto_explain logs the slow statement once');
     like($log, qr/Foreign Scan on c .*actual time=\S+ rows=5\b/, 'with the rows that it read');
+    unlike($log, qr/(Keys Read|Round Trips|Buffered Keys): 0/, 'and without counters that did not see it run');
   SKIP: {
         skip 'pgaudit is not installed', 1 unless $has_pgaudit;
         is(join(' ', $log =~ /AUDIT: SESSION,\d+,\d+,WRITE,UPDATE,.*,(\d+)$/mg), '5', 'pgaudit logs it once, with its rows');
