@@ -665,8 +665,8 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
             ereport(ERROR,
                     (errcode(ERRCODE_FDW_INVALID_COLUMN_NAME),
                      errmsg("could not determine the role of column \"%s\" of foreign table "
-                            "\"%s\"",
-                            column->name, table->name),
+                            "\"%s\"", column->name,
+                            table->name),
                      errhint("Name it key, value, version, modified_at, expires_at, size or type, "
                              "give it the option \"role\", or give the "
                              "table the option format 'json'.")));
