@@ -7,6 +7,7 @@
  *
  * I1: No line is left out without a remark, except a header for which there is evidence. */
 #include "import_csv.h"
+#include "document.h"
 #include "flat_name.h"
 #include "import_sample.h"
 #include "import_type.h"
@@ -37,6 +38,15 @@ struct head {
 
 /* --- The delimiter */
 
+/* Returns true for a comment, and for a line such as `Account:;123` of a bank's export. */
+static bool is_remark(const struct record *record)
+{
+    size_t size = record->count > 0 ? strlen(record->values[0]) : 0;
+
+    return flat_csv_looks_like_comment(&record->line) ||
+           (size > 2 && record->values[0][size - 1] == ':');
+}
+
 static void read_records(struct head *head, const struct flat_csv *csv)
 {
     struct flat_text text;
@@ -53,8 +63,6 @@ static void read_records(struct head *head, const struct flat_csv *csv)
             break;
         }
         *record = (struct record){ .line = line };
-        record->is_comment = comments == head->count++ && flat_csv_looks_like_comment(&line);
-        comments += record->is_comment;
         if (line.problem == NULL) {
             record->count = ahead.count;
             record->filled = flat_csv_count_filled(&ahead);
@@ -63,6 +71,8 @@ static void read_records(struct head *head, const struct flat_csv *csv)
         for (int k = 0; k < record->count; k++) {
             record->values[k] = flat_csv_name(&ahead, &ahead.fields[k]);
         }
+        record->is_comment = comments == head->count++ && is_remark(record);
+        comments += record->is_comment;
     }
     for (int i = 0; comments == head->count && i < comments; i++) {
         head->records[i].is_comment = false; /* they are values, such as colors */
@@ -384,6 +394,24 @@ static void note_title(struct csv_sample *sample, const struct head *head, const
     }
 }
 
+/* One such row is not enough: a stray delimiter before an empty last field looks the same. */
+static void note_trailing_delimiter(struct csv_sample *sample, const struct head *head,
+                                    const char *file)
+{
+    const struct record *header = &head->records[head->start];
+
+    if (sample->trailing_example != NULL || head->count - head->start < 3) {
+        return;
+    }
+    for (const struct record *row = header + 1; row < head->records + head->count; row++) {
+        if (row->count != header->count + 1 ||
+            row->line.text[row->line.size - 1] != head->delimiter) {
+            return;
+        }
+    }
+    sample->trailing_example = example_of(sample, file, &header[1].line);
+}
+
 static const char **list_names(const List *columns)
 {
     const char **names = palloc(sizeof *names * list_length(columns));
@@ -442,7 +470,8 @@ static void add_record(struct column_sample **columns, const struct flat_csv *cs
 
 /* `csv` has just read the first record. */
 static void add_records(struct column_sample **columns, struct flat_csv *csv,
-                        const struct flat_line *header, const char *file, uint64 bytes)
+                        const struct flat_line *header, bool has_trailing_delimiter,
+                        const char *file, uint64 bytes)
 {
     MemoryContext scratch =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw record", ALLOCSET_DEFAULT_SIZES);
@@ -452,9 +481,15 @@ static void add_records(struct column_sample **columns, struct flat_csv *csv,
 
     /* At least one record is read, even below a long header. */
     while (flat_csv_next(csv, &record)) {
-        bool is_header_again = header->text != NULL && record.size == header->size &&
-                               memcmp(record.text, header->text, record.size) == 0;
+        int size = record.size;
+        const char *text = record.text != NULL ? text_skip_mark(record.text, &size) : "";
+        bool is_header_again =
+            header->text != NULL && size == header->size && memcmp(text, header->text, size) == 0;
 
+        if (record.problem == NULL && has_trailing_delimiter &&
+            flat_csv_has_trailing_delimiter(csv, count_max)) {
+            csv->count--;
+        }
         if (record.problem == NULL && !is_header_again && csv->count >= count_min &&
             csv->count <= count_max) {
             add_record(columns, csv, (struct place){ file, record.number });
@@ -488,8 +523,10 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
     if (sample->delimiter == '\0') {
         sample->delimiter = csv->delimiter;
     }
+    sample->has_other_delimiters |= csv->delimiter != sample->delimiter;
     names = flat_csv_names(csv);
     if (has_header) {
+        note_trailing_delimiter(sample, head, file);
         csv->is_padded = flat_csv_has_padding(csv);
         first.text = memcpy(palloc(first.size), first.text, first.size);
     } else {
@@ -499,7 +536,9 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
         flat_text_unread(csv->text, &first);
         first.text = NULL;
     }
-    add_records(find_columns(sample, names, csv->count), csv, &first, file, bytes);
+    add_records(find_columns(sample, names, csv->count), csv, &first,
+                csv->options->has_trailing_delimiter || sample->trailing_example != NULL, file,
+                bytes);
 }
 
 /* --- Tables */
@@ -525,9 +564,14 @@ void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other)
     }
     sample->has_other_title_sizes |=
         other->has_other_title_sizes || other->title_lines != sample->title_lines;
+    sample->has_other_delimiters |=
+        other->has_other_delimiters || other->delimiter != sample->delimiter;
     sample->has_other_than_comments |= other->has_other_than_comments;
     if (sample->title_example == NULL) {
         sample->title_example = other->title_example;
+    }
+    if (sample->trailing_example == NULL) {
+        sample->trailing_example = other->trailing_example;
     }
 }
 
@@ -573,5 +617,13 @@ void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample
     if (sample->title_example != NULL) {
         decide_title(guess, sample, has_header && given->header != HEADER_SKIPPED);
     }
-    import_type_decide(guess, sample->columns, given, sample->delimiter);
+    if (sample->trailing_example != NULL) {
+        flat_guess_set(guess, "trailing_delimiter", "true");
+        flat_guess_remark(
+            guess, NOTICE, "ignores the delimiter at the end of each record",
+            psprintf("The header has one field less, and %s.", sample->trailing_example),
+            "If a value has an unquoted delimiter instead, correct the file.");
+    }
+    import_type_decide(guess, sample->columns, given,
+                       (char)(sample->has_other_delimiters ? '\0' : sample->delimiter));
 }

@@ -80,6 +80,7 @@ static const struct option_name option_names[] = {
     { "leading_zeros", ForeignTableRelationId },
     { "date_order", ForeignTableRelationId },
     { "time_zone", ForeignTableRelationId },
+    { "trailing_delimiter", ForeignTableRelationId },
     { "role", AttributeRelationId },
     { "key", AttributeRelationId },
     { "field", AttributeRelationId },

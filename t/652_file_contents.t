@@ -241,4 +241,40 @@ subtest 'IMPORT: headers and titles' => sub {
     is(imported("name\nSmith, J\nAnn\nBo\n", $TYPES), 'name:text', 'a comma in a single column');
 };
 
+subtest 'totals' => sub {
+    my ($columns, $sum) = ('id text, item text, n int', 'SELECT sum(n) FROM x');
+    for my $total ('Total,,3', ',Total,3', '"TOTAL:","",3', '"", "Subtotal" ,3') {
+        my $file = "id,item,n\nTotalEnergies,a,1\nTotal Wine,b,2\n$total\nPrinted today,,\n";
+        my ($comment) = declared($file, $columns, $CSV, $sum) =~ /^6 WARNING: .* 1 line that may be a total.*"comment" to (.*)\.$/;
+        is(declared($file, $columns, "$CSV, comment " . ($comment // 'none'), $sum), 3, "the hint skips only $total");
+    }
+    is(declared("id,item,n\nsum,a,1\nb,Total,2\n", $columns, $CSV, $sum), 3, 'ordinary values');
+};
+
+subtest 'a delimiter at the end of each row' => sub {
+    my ($file, $columns) = ("item,n,note\nnut,1,,\nbolt,2,x,\n", 'item text, n int, note text');
+    like(declared($file, $columns, $CSV), qr/^ERROR: .*4 fields instead of 3 HINT: .*"trailing_delimiter"/, 'needs the option');
+    is(declared($file, $columns, "$CSV, trailing_delimiter 'true'"), 'nut|1|~ bolt|2|x', 'with it');
+    is(declared("1;a;\n2;\n", 'n int, s text', "format 'csv', trailing_delimiter 'true'"), '1|a 2|~', 'without a header');
+    like(declared("n,s\n1,a,b\n", 'n int, s text', "$CSV, trailing_delimiter 'true'"), qr/^ERROR/, 'no value is dropped');
+    like(imported($file, 'SELECT sum(n) FROM x'), qr/^3 NOTICE: .*ignores the delimiter/, 'IMPORT sets it');
+    like(imported("id,name,note\n1,Bo, Jr.,\n2,Cy,\n"), qr/^ERROR: .*4 fields/, 'but not for a stray comma');
+};
+
+subtest 'exports of banks and spreadsheets' => sub {
+    like(imported("Konto:;DE12;\nVon:;01.01.2026;\nBis:;31.01.2026;\n\nTag;Name;Betrag;\n31.01.2026;Lohn;2.500,00;\n",
+        'SELECT tag, betrag FROM x'), qr/^2026-01-31\|2500.00 NOTICE/, 'more labelled lines than rows');
+    is(imported("Name:,Age:\nAnn,30\nBo,40\n", 'SELECT sum(age) FROM x'), 70, 'a header with colons');
+    is(imported("\xef\xbb\xbfitem,n\nnut,1\n" x 2, 'SELECT sum(n) FROM x'), 2, 'concatenated files with byte order marks');
+};
+
+subtest 'decimal commas and delimiters' => sub {
+    my $comma = q{decimal_separator ','};
+    is(declared("betrag\n1,5\n2,25\n", 'betrag numeric', "$CSV, $comma"), '1.5 2.25', 'one column');
+    is(declared("1,5\n2\n", 'n numeric', "format 'csv', $comma"), '1.5 2', 'without a header');
+    is(declared(qq{1,"2,5"\n}, 'a int, b numeric', "format 'csv', $comma"), '1|2.5', 'a comma can still be the delimiter');
+    like(imported({ '1.csv' => "item;n\nnut;1,5\n", '2.csv' => "item,n\nbolt,1.500\n" }),
+        qr/WARNING: .*different delimiters DETAIL: In every file, 1.500 is read as 1500/, 'files from two countries');
+};
+
 done_testing;
