@@ -24,7 +24,8 @@
  * cairn_timeout_ms has passed, and then calls cairn_step.
  *
  * A request's timeout does not run while the program leaves the handle alone, for example between
- * two reads of a large value or while the process is stopped. Locks and leases still expire.
+ * two reads of a large value or while the process is stopped. The library cannot tell when such
+ * a pause began, so it discounts the time since its last step. Locks and leases still expire.
  *
  * ERRORS AND RETRIES
  *
