@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that a cluster's nodes come and go while it serves, by the very commands that docs/operations/membership.md and recovery.md print:
+# Shows that a cluster's nodes come and go while it serves (t/906_three_machines.t runs the manual's own commands):
 # three nodes become four and five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies,
 # one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.
@@ -12,32 +12,12 @@ use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::History;
 use Cairn::Timing qw(timing_ok);
 
-# The commands that one section of the operations manual prints.
-sub commands_of {
-    my ($page, $heading) = @_;
-    my ($section) = do { local (@ARGV, $/) = "docs/operations/$page.md"; <> } =~ /^## \Q$heading\E\n(.*?)^## /ms
-      or die "$page.md has no section '$heading'";
-    return $section =~ /^    (cairn.*)$/mg;
-}
-
-my @promised = (
-    (map { commands_of('membership', $_) } 'Add a node', 'Drain or remove a node', 'Replace a lost machine'),
-    commands_of('recovery', 'A data directory is lost'),
-);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 
-# The next command that the page prints, with this cluster's addresses and folders.
-sub follow {
-    my ($expected) = @_;
-    my $line = shift @promised // '';
-    like($line, $expected, "the page says: $line");
-    if ($line =~ /^cairnd --name n(\d+) --data \S+ --listen \S+ --join \S+$/) {
-        $cluster->join_node($1);
-        return;
-    }
-    my (undef, @words) = split / /, $line;
+sub node_command {
+    my @words = ('node', @_);
     my ($exit, $out, $err) = $cluster->cairn('--timeout', '60s', @words, { timeout => 120 });
-    is($exit, 0, 'which succeeds') or diag $out, $err;
+    is($exit, 0, "cairn @words") or diag $out, $err;
 }
 
 # The nodes of every partition that holds keys.
@@ -78,17 +58,17 @@ my $history = Cairn::History->start($cluster, 'planned');
 $history->wait_progress(200);
 
 # --- Three, five, four
-follow(qr/^cairnd .*--name n4 .*--join/);
+$cluster->join_node(4);
 wait_filled(4);
 wait_spread(3, qw(n1 n2 n3 n4));
-follow(qr/^cairn node drain n4/);
+node_command(qw(drain n4));
 wait_spread(3, qw(n1 n2 n3));
-follow(qr/^cairn node drain --undo n4/);
+node_command(qw(drain --undo n4));
 wait_spread(3, qw(n1 n2 n3 n4));
 $cluster->join_node(5);
 wait_filled(5);
 wait_spread(3, qw(n1 n2 n3 n4 n5));
-follow(qr/^cairn node remove n4/);
+node_command(qw(remove n4));
 is($cluster->reap(4), 1, 'a node that was removed ends');
 like($cluster->log_text(4), qr/n4 is not in the cluster 'cairn' any more/, 'and says why');
 is(($cluster->cairn('node', 'remove', 'n1'))[0], 0, 'one of the first three goes, too');
@@ -113,7 +93,7 @@ wait_spread(3, qw(n2 n3 n5 n6));
 $history = Cairn::History->start($cluster, 'lost');
 $history->wait_progress(100);
 $cluster->kill9(2);
-follow(qr/^cairn node remove n2/);
+node_command(qw(remove n2));
 wait_spread(3, qw(n3 n5 n6));
 is(count_keys(), 500, 'all keys are there');
 
@@ -125,8 +105,8 @@ is($cluster->reap(3), 1, 'who takes the name of a node that is down is refused')
 like((split /\n/, $cluster->log_text(3))[-1], qr/which is down.*If that is lost, run `cairn node remove n3`/, 'and told what to do');
 remove_tree($cluster->folder(3));
 unlink $cluster->folder . '/n3.log';    # which says "filled" of its former life
-follow(qr/^cairn node remove n3/);
-follow(qr/^cairnd .*--name n3 .*--join/);
+node_command(qw(remove n3));
+$cluster->join_node(3);
 wait_filled(3);
 wait_spread(3, qw(n3 n5 n6));
 $history->wait_progress(100);
@@ -134,5 +114,4 @@ $history->stop;
 is($history->verdict, '', 'the history is linearizable');
 $cluster->kill9(5);
 is(count_keys(), 500, 'all keys are there, without a third node, too');
-is(scalar @promised, 0, 'the page has no other commands');
 done_testing;
