@@ -77,6 +77,7 @@ static inline void primary_init(struct primary *primary)
     world_pass(world, SECOND_US);
     assert_true(replica_is_primary(world->replica));
     primary->replicas[GROUP] = world->replica;
+    primary->links.env = &primary->env;
     requests_init(&primary->requests, &(struct request_host){ .env = &primary->env,
                                                               .logger = &world->logger,
                                                               .groups = &primary->groups,
