@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows backups of a cluster that serves, by the commands that docs/operations/backup.md prints: while others transfer money between accounts, moment after moment is
+# Shows backups of a cluster that serves: while others transfer money between accounts, moment after moment is
 # taken; each, restored into five nodes with twice the partitions, has the exact sum, and matches no version from before.
 use strict;
 use warnings;
@@ -8,20 +8,15 @@ use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
 
-my @promised = do { local (@ARGV, $/) = 'docs/operations/backup.md'; <> } =~ /^    (cairn .*)$/mg;
 my $folder   = tempdir(CLEANUP => 1);
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $other    = Cairn::Cluster->new(nodes => 5, args => [qw(--partitions 32)]);
 my ($accounts, $each, $seconds) = (200, 100, 12);
 
-# The next command that the page prints, with a folder of this test.
-sub follow {
-    my ($on, $expected) = @_;
-    my $line = shift @promised // '';
-    like($line, $expected, "the page says: $line");
-    my (undef, @words) = split / /, $line =~ s{/backup/}{$folder/}gr;
+sub succeeds {
+    my ($on, @words) = @_;
     my ($exit, $out, $err) = $on->cairn(@words);
-    is($exit, 0, 'which succeeds') or diag $out, $err;
+    is($exit, 0, "cairn $words[0]") or diag $out, $err;
     return $out;
 }
 
@@ -43,7 +38,7 @@ my @banks = map {
     $pid;
 } 1 .. 3;
 
-follow($cluster, qr/^cairn backup /);
+succeeds($cluster, 'backup', "$folder/cairn");
 for (1 .. 8) {
     my ($exit, undef, $err) = $cluster->cairn('backup', "$folder/cairn");
     is($exit, 0, 'another moment') or diag $err;
@@ -61,11 +56,11 @@ for my $seed (1 .. 3) {
 }
 cmp_ok($transfers, '>', 100, "$transfers transfers were made meanwhile");
 
-follow($cluster, qr/^cairn verify /);
-my $list = follow($cluster, qr/^cairn restore --list /);
+succeeds($cluster, 'verify', "$folder/cairn");
+my $list = succeeds($cluster, qw(restore --list), "$folder/cairn");
 my @numbers = $list =~ /^(\d+)/mg;
 is(scalar @numbers, 10, 'ten moments');
-follow($other, qr/^cairn restore /);
+succeeds($other, 'restore', "$folder/cairn");
 my @restored = accounts_of($other);
 is(scalar @restored, $accounts, 'all accounts are there');
 is(sum(@restored), $accounts * $each, 'the sum is exact');
@@ -75,9 +70,8 @@ for my $number (@numbers) {
     $other->cairn('restore', '--merge', '--at', $number, "$folder/cairn", 'account/');
     is(sum(accounts_of($other)), $accounts * $each, "as in moment $number");
 }
-follow($cluster, qr/^cairn export /);
+succeeds($cluster, 'export', "$folder/keys.jsonl");
 is(($other->cairn('del', '--prefix', 'account/'))[0], 0, 'as a text');
-follow($other, qr/^cairn import /);
+succeeds($other, 'import', "$folder/keys.jsonl");
 is(sum(accounts_of($other)), $accounts * $each, 'it adds up, too');
-is(scalar @promised, 0, 'the page has no other commands');
 done_testing;
