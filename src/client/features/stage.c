@@ -44,6 +44,7 @@ struct stage {
     struct core *core;
     void (*moved)(void *arg);
     void *arg;
+    uint32_t timeout_ms;    /* of each request */
     uint64_t number, asked; /* asked: id of the request for the topology */
     struct part *parts;     /* one per partition; NULL until the topology is known */
     size_t part_count;
@@ -74,15 +75,18 @@ static void on_topology(void *arg, int status, const struct frame *frame)
     stage->moved(stage->arg);
 }
 
-int stage_new(struct core *core, void (*moved)(void *arg), void *arg, struct stage **out)
+int stage_new(struct core *core, uint64_t timeout_us, void (*moved)(void *arg), void *arg,
+              struct stage **out)
 {
     struct stage *stage = MEM_TRY_NEW(core->gate, struct stage);
     if (!stage) {
         return ERR_NO_MEMORY;
     }
     *stage = (struct stage){ .core = core, .moved = moved, .arg = arg, .number = ++core->staged };
-    int status =
-        core_want_topology(core, on_topology, stage, core->timeout_ms, core->now_us, &stage->asked);
+    uint32_t timeout_ms = (uint32_t)(timeout_us / 1000);
+    stage->timeout_ms = timeout_ms > core->timeout_ms ? timeout_ms : core->timeout_ms;
+    int status = core_want_topology(core, on_topology, stage, stage->timeout_ms, core->now_us,
+                                    &stage->asked);
     if (status) {
         mem_free(stage);
         return status;
@@ -169,7 +173,7 @@ static int cut(struct stage *stage, struct part *part)
     struct core_question question = { .verb = CORE_STAGE,
                                       .key = first.key,
                                       .value = buf_span(&value),
-                                      .timeout_ms = core->timeout_ms };
+                                      .timeout_ms = stage->timeout_ms };
     struct flying *flying = &stage->flying[place];
     int status = call_submit_question(core, &question, on_staged, flying, &flying->id);
     buf_fini(&value);

@@ -21,8 +21,10 @@
 struct stage;
 
 /* Creates a stage. Returns 0 or ERR_NO_MEMORY. `moved` is called from core_step whenever the status
- * may have changed. It may free the stage. */
-int stage_new(struct core *core, void (*moved)(void *arg), void *arg, struct stage **out);
+ * may have changed. It may free the stage. Each of its requests may take `timeout_us` or the
+ * handle's timeout, whichever is longer. */
+int stage_new(struct core *core, uint64_t timeout_us, void (*moved)(void *arg), void *arg,
+              struct stage **out);
 /* Abandons the pieces in flight and frees the stage. Accepts NULL. */
 void stage_free(struct stage *stage);
 

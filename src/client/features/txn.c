@@ -278,7 +278,7 @@ static void resend(struct core_txn *txn)
     buf_clear(&txn->named);
     txn->rest = sent_batch(txn);
     txn->timeout_us = left_ms(txn) * 1000ull; /* fill_stage restarts the timeout */
-    int status = stage_new(txn->core, fill_stage, txn, &txn->stage);
+    int status = stage_new(txn->core, txn->timeout_us, fill_stage, txn, &txn->stage);
     if (status != 0) {
         finish(txn, status);
     }
@@ -820,7 +820,7 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
         (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
     if (is_large) {
         txn->rest = buf_span(&txn->batch);
-        status = stage_new(core, fill_stage, txn, &txn->stage);
+        status = stage_new(core, txn->timeout_us, fill_stage, txn, &txn->stage);
     } else {
         struct core_question question = { .verb = CORE_TXN,
                                           .key = txn->home,
@@ -870,7 +870,7 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
 {
     struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    int status = txn ? stage_new(core, fill_stage, txn, &txn->stage) : ERR_NO_MEMORY;
+    int status = txn ? stage_new(core, 0, fill_stage, txn, &txn->stage) : ERR_NO_MEMORY;
     if (status) {
         core_set_error(core, status, NULL);
         mem_free(txn);
