@@ -148,7 +148,7 @@ SKIP: {
     is(lost($full, 'c', \@second, 10000), 600, 'what was deleted is gone');
 
     # What deletes freed inside the store's file may be written again: until that is full, too, status shows no trouble.
-    wait_until('cairn status to tell of the full disk', sub { fill($full, 'e', 10000, 60); ($full->cairn('status'))[1] =~ /^n1 .* disk full$/m });
+    wait_until('cairn status to tell of the full disk', sub { fill($full, 'e', 10000, 60); ($full->cairn('status'))[1] =~ /^n1 .* disk full(?:, |$)/m });
     pass('the daemon lives, and cairn status says that the disk is full');
 
     # It starts there too.

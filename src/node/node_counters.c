@@ -25,7 +25,8 @@ void node_count_refusals(struct node *node, struct counters *out)
     out->flush_awaited = store == ERR_BUSY || node->is_refusing;
     out->store_full = store == ERR_STORE_FULL;
     out->disk_full = store == ERR_DISK_FULL || log == ERR_DISK_FULL ||
-                     disk_reserve_refuses(node->reserve, REFUSED_BYTES);
+                     disk_reserve_refuses(node->reserve, REFUSED_BYTES) ||
+                     replica_admit_adjacent(&node->host, REFUSED_BYTES) == ERR_DISK_FULL;
     out->store_fragmented = replica_admit_adjacent(&node->host, CHUNK_BYTES) != 0 &&
                             store_admit(node->store, CHUNK_BYTES) != ERR_STORE_FULL &&
                             !disk_reserve_refuses(node->reserve, CHUNK_BYTES);
