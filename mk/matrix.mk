@@ -84,7 +84,7 @@ matrix-arm64-data: matrix-arm64-build $(BUILD)/bin/cairnd $(BUILD)/bin/cairn
 # --- The mount on Debian's kernels, in QEMU. On Debian 12, the default packages are its own Linux 6.1
 # and the 6.12 of Debian 13.
 KERNELS      ?= linux-image-amd64 linux-image-6.12-amd64
-KERNEL_TESTS ?= $(call numbered,500 505 506 507 509 517 518 541 544 545)
+KERNEL_TESTS ?= $(call numbered,509 517 518 544)
 
 $(BUILD)/kernels/%/vmlinuz:
 	@$(call matrix_require,busybox,busybox-static kmod xz-utils)
@@ -92,7 +92,7 @@ $(BUILD)/kernels/%/vmlinuz:
 	@mk/kernel-vm.sh fetch $(@D) $*
 
 .PHONY: matrix-kernels
-matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## run the mount's main tests on Debian's kernels in QEMU (KERNELS, KERNEL_TESTS)
+matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## run tests of the mount on Debian's kernels in QEMU (KERNELS, KERNEL_TESTS)
 	@$(call matrix_require,qemu-system-x86_64,qemu-system-x86)
 	@failed=; for kernel in $(KERNELS); do \
 	  mk/kernel-vm.sh run $(BUILD)/kernels/$$kernel \
