@@ -6,7 +6,7 @@
 #include "dump_loss.h"
 #include "estimate.h"
 #include "fdw_commit.h"
-#include "flat_table.h"
+#include "file_table.h"
 #include "key_lock.h"
 #include "node_plan.h"
 #include "reading.h"

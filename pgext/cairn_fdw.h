@@ -38,8 +38,8 @@
  *   conflict.c      ON CONFLICT (key): what an inserted row meets
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique
- *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c and import_flat.c guess the columns
- *   flat_table.c    file tables (CSV, JSON lines, lines); README.md lists the other flat_ files
+ *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c and import_files.c guess the columns
+ *   file_table.c    file tables (CSV, JSON lines, lines); README.md lists the other flat_ files
  *   dump_loss.c     warns of what pg_dump leaves out
  *   copy_freeze.c   accepts COPY … FREEZE
  *   lookahead.c     joins that look keys up by hundreds
@@ -47,7 +47,7 @@
  *   reading.c       what a statement or a transaction reads is of one moment
  *   sharing.c       whether a statement may share the snapshot of its function's caller
  *   serial.c        the reads of a SERIALIZABLE transaction, which COMMIT checks
- *   replay.c        scans that run for each row of another table read once
+ *   rescan_cache.c        scans that run for each row of another table read once
  *   scan_state.h    a running scan: fdw_scan.c, fdw_direct.c, scan_explain.c
  *   fdw_plan.c, fdw_scan.c, fdw_modify.c   the planner's and executor's callbacks
  *

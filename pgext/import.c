@@ -10,7 +10,7 @@
  *
  * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
- * import_flat.c guesses the tables for a directory of CSV files or logs, and import_sample.c the
+ * import_files.c guesses the tables for a directory of CSV files or logs, and import_sample.c the
  * table for any other. If a guess is wrong, the user can alter the table or define it by hand. A
  * NOTICE reports whatever the import leaves out.
  *
@@ -19,8 +19,8 @@
  * raises an error if a scan fails, an option is invalid, or the directory has no keys. */
 #include "cairn_fdw.h"
 #include "connection.h"
-#include "flat_name.h"
-#include "import_flat.h"
+#include "header_name.h"
+#include "import_files.h"
 #include "import_sample.h"
 #include "segment.h"
 #include "text.h"

@@ -8,7 +8,7 @@
  * I1: No line is left out without a remark, except a header for which there is evidence. */
 #include "import_csv.h"
 #include "document.h"
-#include "flat_name.h"
+#include "header_name.h"
 #include "import_sample.h"
 #include "import_type.h"
 #include "text.h"

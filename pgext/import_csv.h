@@ -1,14 +1,14 @@
 /* import_csv.h: guesses where the rows of CSV files begin, and whether they have a header.
  *
- * import_flat.c reads a series of files twice. It calls import_csv_survey for the first few, and
+ * import_files.c reads a series of files twice. It calls import_csv_survey for the first few, and
  * then import_csv_sample for all. Both take a file that has just been opened, and may leave garbage
  * in the current memory context. */
 #ifndef PGEXT_IMPORT_CSV_H
 #define PGEXT_IMPORT_CSV_H
 
 #include "cairn_fdw.h"
-#include "flat_csv.h"
-#include "import_flat.h"
+#include "file_csv.h"
+#include "import_files.h"
 
 enum first_record { FIRST_UNKNOWN, MAYBE_ROW, MAYBE_HEADER, SURELY_ROW, SURELY_HEADER };
 

@@ -7,7 +7,7 @@
  * I1: A column whose values could be read in two ways stays text, and the user is told. The one
  *     exception is 1.234, which is read as COPY reads it. */
 #include "import_type.h"
-#include "flat_value.h"
+#include "file_value.h"
 #include "import_sample.h"
 #include "segment.h"
 #include "text.h"

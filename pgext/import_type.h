@@ -1,12 +1,12 @@
 /* import_type.h: guesses the types of CSV columns, and the notation of their numbers and dates.
  *
- * import_csv.c calls import_type_add for each sampled value. import_flat.c merges the columns of
+ * import_csv.c calls import_type_add for each sampled value. import_files.c merges the columns of
  * series that become one table, and then calls import_type_decide. */
 #ifndef PGEXT_IMPORT_TYPE_H
 #define PGEXT_IMPORT_TYPE_H
 
 #include "cairn_fdw.h"
-#include "import_flat.h"
+#include "import_files.h"
 
 /* The types that accept a value. Text accepts any, and has no bit. */
 enum {

@@ -10,7 +10,7 @@
  *
  * I1: member_decode reads whatever member_append writes as the same value. */
 #include "cairn_fdw.h"
-#include "flat_value.h"
+#include "file_value.h"
 #include "member.h"
 #include "option.h"
 #include "segment.h"

@@ -7,7 +7,7 @@
 #include "option.h"
 #include "as_of.h"
 #include "dump_loss.h"
-#include "flat_option.h"
+#include "file_option.h"
 #include "segment.h"
 #include "text.h"
 

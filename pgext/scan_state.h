@@ -134,7 +134,7 @@ extern void ahead_forget(struct scan_state *state);
 /* Returns the request that reads one key for this scan. */
 extern struct cairn_request scan_request(struct scan_state *state, const struct key_item *item);
 
-/* In replay.c. Call on a rescan. Returns true if the cached rows will be replayed, so that the scan
+/* In rescan_cache.c. Call on a rescan. Returns true if the cached rows will be replayed, so that the scan
  * must not restart. */
 extern bool replay_rescan(ForeignScanState *node);
 /* Adds a row of the current run to the cache. An empty slot marks the end of the rows. */

@@ -1,5 +1,5 @@
 /* The functions of cairn.h for the log of changes and for differences. They wrap
- * features/change_log.c and features/change_diff.c, and add the waiting. */
+ * features/journal_read.c and features/journal_diff.c, and add the waiting. */
 #include "client/client_private.h"
 
 struct cairn_log {

@@ -2,11 +2,11 @@
  * connection, with its credentials and the user that they identify.
  *
  * Permissions are checked on the node that receives a client's request: first the user, then each
- * key, or the bounds of a scan (request_judge.c). Requests between nodes are not checked again.
+ * key, or the bounds of a scan (request_authorize.c). Requests between nodes are not checked again.
  *
  * A cluster without users checks nothing, at the cost of one comparison per key (access.is_on).
  *
- * node/node_users.c installs each new list of users with access_take, and request_judge.c calls
+ * node/node_users.c installs each new list of users with access_take, and request_authorize.c calls
  * access_identify for each client request. The connection owns its principal. principal->user
  * points into the current list, so a request that has waited must identify its user again. A node
  * that knows of users but lacks the list answers ERR_UNAVAILABLE; it never lets a request through

@@ -184,7 +184,7 @@ void requests_notify_watchers(struct requests *requests);
 /* Sends waiting watchers their new positions, which stay valid across a restart. Call when a flush
  * begins. */
 void requests_advance_watchers(struct requests *requests);
-/* Sends pending recalls to the holders of cache leases (verb_promise.c). Call before outgoing
+/* Sends pending recalls to the holders of cache leases (verb_cache_lease.c). Call before outgoing
  * frames are sent, because writers wait for the holders' replies. */
 void requests_notify_holders(struct requests *requests);
 /* Frees the request structs that are kept for reuse. */

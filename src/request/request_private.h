@@ -182,7 +182,7 @@ static inline bool request_is_elsewhere(int status)
     return status == ERR_NOT_PRIMARY || status == ERR_UNAVAILABLE || status == ERR_WRONG_PARTITION || status == ERR_SHUTDOWN;
 }
 
-/* --- request_judge.c: what clients may do; see request/access.h. 0, or the refusal, which is in the log then. */
+/* --- request_authorize.c: what clients may do; see request/access.h. 0, or the refusal, which is in the log then. */
 
 int request_refuse_asker(struct request *request, const char **text);
 int request_refuse_read(struct request *request, struct span key);

@@ -5,7 +5,7 @@
  *
  *   HOLD  Every node pauses commits in the partitions of which it is the primary. Once all
  *         committed entries are applied, it "pins" them, that is, it records their state
- *         (verb_pin.c).
+ *         (verb_snapshot_step.c).
  *   KEEP  When all partitions are pinned, commits resume. Each node confirms with a majority that
  *         it was the primary of its pinned partitions throughout.
  *

@@ -1,4 +1,4 @@
-/* State of read snapshots (snapshot.h) that is private to verb_pin.c and verb_snapshot.c. */
+/* State of read snapshots (snapshot.h) that is private to verb_snapshot_step.c and verb_snapshot.c. */
 #ifndef REQUEST_SNAPSHOT_PRIVATE_H
 #define REQUEST_SNAPSHOT_PRIVATE_H
 
@@ -47,7 +47,7 @@ static inline struct snapshots *snapshots_of(const struct request *request)
     return request_owner(request)->snapshots;
 }
 
-/* --- verb_pin.c */
+/* --- verb_snapshot_step.c */
 
 void snapshot_hold_init(struct snapshots *snapshots);
 /* Resumes commits and discards the pins. */

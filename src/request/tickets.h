@@ -2,7 +2,7 @@
  * of a file, such as its linked inode or its extended attributes. tickets.c describes the design. A
  * cluster without users neither issues nor needs tickets.
  *
- * The verbs for keys and transactions call tickets_take when a request arrives. request_judge.c
+ * The verbs for keys and transactions call tickets_take when a request arrives. request_authorize.c
  * then asks tickets_may_read and tickets_allow_write about keys that no grant covers, and answers
  * get their tickets from tickets_issue. A missing or invalid ticket is no error in itself; the
  * access that needed it fails with ERR_DENIED. The node stores no tickets: what a request has

@@ -5,7 +5,7 @@
  *   verb_history_resolve.c  turns points into commit times, and watches the clocks for that
  *   verb_history_catalog.c  the catalog of rules and named snapshots, and its changes
  *   verb_history_admin.c    the coordinator: writes the catalog, pushes it, and creates snapshots
- *   verb_history_survey.c   sends one step to all nodes and collects the answers
+ *   verb_history_fanout.c   sends one step to all nodes and collects the answers
  *   verb_history_step.c     a node's part in such a step
  *   verb_history_trim.c     each primary trims its own partition's history
  *
@@ -38,7 +38,7 @@ static inline ProtobufCBinaryData field_of_span(struct span span)
     return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
 }
 
-/* --- verb_history_survey.c */
+/* --- verb_history_fanout.c */
 
 /* One attempt to perform a step in every partition. Its owner embeds it, zeroed. */
 struct survey {

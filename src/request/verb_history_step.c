@@ -1,4 +1,4 @@
-/* The verb history_step: a node's part in a survey (verb_history_survey.c). The node performs the
+/* The verb history_step: a node's part in a survey (verb_history_fanout.c). The node performs the
  * step in each partition whose primary it has, and answers with the groups in which it succeeded.
  * It retries nothing; the sender repeats the survey.
  *

@@ -8,7 +8,7 @@
  * Deleting keys clears no bits. The index is therefore rebuilt after many false positives. When it
  * is crowded, it is rebuilt with a larger table, up to INDEX_BYTES_MAX.
  *
- * request/verb_look.c calls store_directories_want and store_find_directory, and reports false
+ * request/verb_lookup.c calls store_directories_want and store_find_directory, and reports false
  * positives with store_had_none_below. The node's timer calls store_directories_step to advance the
  * walk. The store owns the index. If memory is short or a replica cannot be read, the replica stays
  * unknown and lookups still search it. */

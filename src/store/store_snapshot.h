@@ -8,7 +8,7 @@
  * with ERR_SNAPSHOT_LOST, and the write goes ahead. Its part for one replica is lost when that
  * replica is closed or installs a replica snapshot.
  *
- * request/verb_pin.c calls store_snapshot_open and store_snapshot_begin, and owns the snapshot
+ * request/verb_snapshot_step.c calls store_snapshot_open and store_snapshot_begin, and owns the snapshot
  * until store_snapshot_close, which a lost snapshot needs too. Gets and scans read it with
  * store_snapshot_get and store_snapshot_cursor. */
 #ifndef STORE_STORE_SNAPSHOT_H

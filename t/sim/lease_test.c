@@ -1,5 +1,5 @@
 /* What cache leases cost, on three simulated nodes without faults. Times are virtual, so the bounds
- * hold on any machine. workload_kept.c checks that cached data is never stale. */
+ * hold on any machine. workload_cache.c checks that cached data is never stale. */
 #include "sim/lease_test.h"
 
 #include <stdio.h>

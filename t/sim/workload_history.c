@@ -5,7 +5,7 @@
  *
  *   workload_history_write.c    writes; the ledger against what clients were told; real-time order
  *   workload_history_read.c     gets and scans
- *   workload_history_log.c      logs and differences
+ *   workload_history_journal.c      logs and differences
  *   workload_history_policy.c   rules, named snapshots and purges, and what they guarantee
  *   workload_history_undo.c     undo
  *

@@ -123,7 +123,7 @@ void past_ask_get(struct session *session, struct ledger_key *key, uint64_t time
 void past_ask_scan(struct session *session, struct span prefix, uint64_t time);
 void past_judge_reads(struct past *past);
 
-/* --- workload_history_log.c */
+/* --- workload_history_journal.c */
 
 void past_ask_log(struct session *session);
 void past_ask_diff(struct session *session);

@@ -2,7 +2,7 @@
  * explains the rules. An undo runs these steps in order:
  *
  *   open a read snapshot   the *current* state of all records comes from it
- *   undo_log.c             read the log: which records changed, and who changed them afterwards
+ *   undo_journal.c             read the log: which records changed, and who changed them afterwards
  *   undo_read.c            read their old and current metadata, and compare their values
  *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys

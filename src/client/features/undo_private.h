@@ -268,7 +268,7 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
 
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
-int undo_read_log(struct undo *undo);      /* undo_log.c */
+int undo_read_log(struct undo *undo);      /* undo_journal.c */
 int undo_read_records(struct undo *undo);  /* undo_read.c */
 int undo_compare(struct undo *undo);       /* undo_read.c */
 int undo_judge(struct undo *undo);         /* undo_plan.c */

@@ -6,7 +6,7 @@
  *
  * - the record has the version that it had then, or
  * - a record that refers to it has the version that it had then, or
- * - its complete log shows no creation since then (undo_log.c).
+ * - its complete log shows no creation since then (undo_journal.c).
  *
  * An equal file id is no proof. The creator chooses the id, and past links show the old one. */
 #include "client/features/undo_private.h"

@@ -4,7 +4,7 @@
 #include "primary_fixture.h"
 
 #include "proto/peer.pb-c.h"
-#include "request/log_position.h"
+#include "request/journal_position.h"
 #include "store/command_txn.h"
 
 enum { SESSION = 9, MESSAGE_BYTES = 64, READERS = 5 };
