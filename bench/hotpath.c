@@ -23,8 +23,8 @@
 #include "client/core.h"
 #include "node/node.h"
 #include "server/server.h"
-#include "sim/caller.h"
-#include "sim/env_sim.h"
+#include "sim/env/caller.h"
+#include "sim/env/env_sim.h"
 
 enum {
     NODES = 3,

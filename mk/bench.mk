@@ -60,7 +60,7 @@ bench-long: release $(BENCH_PROGRAMS) ## compare ten million keys with one milli
 HOTPATH := $(BUILD)/bench/hotpath
 $(BUILD)/obj/bench/hotpath.o: ALL_CPPFLAGS += -It
 
-HOTPATH_SOURCES := bench/hotpath.c $(wildcard t/sim/disk*.c) $(patsubst %,t/sim/%.c,caller env_sim network schedule)
+HOTPATH_SOURCES := bench/hotpath.c $(wildcard t/sim/env/*.c)
 $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"

@@ -12,7 +12,7 @@ $(BUILD)/embedded/services.h: $(SERVICES:%=proto/%.proto) proto/client.proto
 	@protoc --proto_path=proto --include_imports --descriptor_set_out=$(@D)/services $(SERVICES:%=proto/%.proto)
 	@$(call embed,$(@D)/services)
 
-$(BUILD)/embedded/openapi.json.h: src/door/openapi.json
+$(BUILD)/embedded/openapi.json.h: src/door/rest/openapi.json
 	@mkdir -p $(@D)
 	@$(call embed,$<)
 
@@ -21,8 +21,8 @@ $(BUILD)/embedded/%.h: src/door/page/%
 	@$(call embed,$<)
 
 $(BUILD)/obj/src/door/%.o: | $(EMBEDDED)
-$(BUILD)/obj/src/door/grpc_reflection.o: $(BUILD)/embedded/services.h
-$(BUILD)/obj/src/door/rest_api.o: $(BUILD)/embedded/openapi.json.h
+$(BUILD)/obj/src/door/grpc/grpc_reflection.o: $(BUILD)/embedded/services.h
+$(BUILD)/obj/src/door/rest/rest_api.o: $(BUILD)/embedded/openapi.json.h
 $(BUILD)/obj/src/door/page.o: $(PAGE_FILES:%=$(BUILD)/embedded/%.h)
 tidy: | $(EMBEDDED)
 
@@ -34,8 +34,8 @@ $(BUILD)/obj/t/lib/http_input.o $(BUILD)/obj/t/lib/fake_env.o $(BUILD)/obj/t/uni
 
 fuzz_http: $(EMBEDDED)
 fuzz_http: ALL_CPPFLAGS += -It/lib
-fuzz_http: FUZZ_SOURCES = $(wildcard src/base/*.c src/door/*.c src/health/*.c) $(PROTO_C) t/lib/http_input.c t/lib/fake_env.c t/lib/fake_cairn.c t/lib/fake_history.c \
-                          src/client/client_query.c $(QUERY_SOURCES)
+fuzz_http: FUZZ_SOURCES = $(wildcard src/base/*.c src/door/*.c src/door/*/*.c src/health/*.c) $(PROTO_C) t/lib/http_input.c t/lib/fake_env.c t/lib/fake_cairn.c t/lib/fake_history.c \
+                          src/client/scan/client_query.c $(QUERY_SOURCES)
 fuzz_http: FUZZ_LIBS += $(HTTP_LIBS) -lcrypto
 fuzz_http: FUZZ_SAMPLES = t/fuzz/http
 

@@ -39,16 +39,55 @@ CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h trouble.h
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h
 # allows that header only; those are the includes that go against the general direction.
-SIBLINGS_client/transport := features/ticket_cache.h
-SIBLINGS_client/features  :=
+SIBLINGS_store/expiry     :=
+SIBLINGS_store/files      := txn/store_range.h
+SIBLINGS_store/history    :=
+SIBLINGS_store/large      := history/history_entry.h
+SIBLINGS_store/scan       :=
+SIBLINGS_store/snapshot   := txn
+SIBLINGS_store/txn        := files
+
+SIBLINGS_request/cache    :=
+SIBLINGS_request/expiry   :=
+SIBLINGS_request/files    :=
+SIBLINGS_request/history  := files
+SIBLINGS_request/large    := txn
+SIBLINGS_request/scan     := history/past_read.h
+SIBLINGS_request/snapshot :=
+SIBLINGS_request/txn      := files
+
 SIBLINGS_node/membership  :=
 SIBLINGS_node/monitor     :=
 SIBLINGS_node/repair      :=
-SIBLINGS_tools/cli        := dev/dev.h dev/dev_process.h transfer/table.h transfer/xattrs.h
-SIBLINGS_tools/transfer   := cli
-SIBLINGS_tools/backup     := cli transfer
+
+SIBLINGS_client/cache     :=
+SIBLINGS_client/files     :=
+SIBLINGS_client/history   := files large lock transport/wall_clock.h
+SIBLINGS_client/large     := files
+SIBLINGS_client/lock      :=
+SIBLINGS_client/scan      := files large
+SIBLINGS_client/snapshot  :=
+SIBLINGS_client/transport := files/ticket_cache.h
+SIBLINGS_client/txn       := files
+SIBLINGS_client/watch     :=
+
+SIBLINGS_door/http        :=
+SIBLINGS_door/api         := http
+SIBLINGS_door/grpc        := api http
+SIBLINGS_door/rest        := api http
+
+SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h transfer/xattrs.h
+SIBLINGS_tools/backup     := cli history transfer watch
 SIBLINGS_tools/bench      := cli
-SIBLINGS_tools/dev        := cli
+SIBLINGS_tools/cluster    := cli dev/dev_process.h
+SIBLINGS_tools/dev        := cli security sql
+SIBLINGS_tools/history    := cli
+SIBLINGS_tools/keys       := cli history transfer
+SIBLINGS_tools/lock       := cli
+SIBLINGS_tools/security   := cli
+SIBLINGS_tools/sql        := cli
+SIBLINGS_tools/transfer   := cli history watch
+SIBLINGS_tools/watch      := cli
 
 LAYERS := base proto env wire cluster query raft log store replica peer request node server client fsformat health door daemon tools
 

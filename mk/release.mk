@@ -21,7 +21,7 @@ $(BUILD)/obj/t/%.o $(BUILD)/obj/bench/%.o: STAGE_CFLAGS =
 
 RELEASE      := $(BUILD)/release
 TRAINING     := $(RELEASE)/learn
-RELEASE_SOURCES := $(shell find Makefile mk/release.mk mk/toolchain.mk src proto fuse pgext -type f) $(HOTPATH_SOURCES) $(wildcard t/sim/*.h)
+RELEASE_SOURCES := $(shell find Makefile mk/release.mk mk/toolchain.mk src proto fuse pgext -type f) $(HOTPATH_SOURCES) $(wildcard t/sim/env/*.h)
 
 # ar and nm need gcc's plugin to read objects that were compiled with -flto.
 LTO_PLUGIN    = --plugin $(shell $(CC) -print-file-name=liblto_plugin.so)

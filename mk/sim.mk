@@ -1,5 +1,6 @@
 # The simulator: whole clusters in one process (t/sim/README.md).
-SIM_OBJECTS := $(patsubst %.c,$(BUILD)/obj/%.o,$(filter-out t/sim/linear_main.c,$(wildcard t/sim/*.c)))
+SIM_SOURCES := $(filter-out t/sim/mount/% %/linear_main.c,$(wildcard t/sim/*.c t/sim/*/*.c))
+SIM_OBJECTS := $(SIM_SOURCES:%.c=$(BUILD)/obj/%.o)
 $(BUILD)/obj/t/sim/%.o: ALL_CPPFLAGS += -It
 
 SIM_BINARY := $(BUILD)/t/sim
@@ -54,9 +55,9 @@ CAMPAIGN_SEEDS = $(if $(SEEDS),$(SEEDS),10000)
 campaign: $(SIM_WHOLE) ## run 10,000 long simulations, about an hour on two cores (SEEDS=10000 FIRST=1000000)
 	@$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(if $(FIRST),$(FIRST),1000000) --trouble 50 --least 60 $(SIM_FLAGS)
 
-# The same checker for histories of real processes (t/sim/linear_main.c says how).
+# The same checker for histories of real processes (t/sim/checkers/linear_main.c says how).
 LINEAR_BINARY := $(BUILD)/t/linear
-$(LINEAR_BINARY): $(BUILD)/obj/t/sim/linear_main.o $(BUILD)/obj/t/sim/linear.o $(call links,base)
+$(LINEAR_BINARY): $(BUILD)/obj/t/sim/checkers/linear_main.o $(BUILD)/obj/t/sim/checkers/linear.o $(call links,base)
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)

@@ -1,8 +1,8 @@
 # The linters: clang-tidy (.clang-tidy) for C and shellcheck for shell. Files that LINTED_SINCE already
-# had are exempt, so the git history is needed. A file counts as old if its layer (src/LAYER, fuse, pgext)
-# had a file of that name, in whichever subdirectory, or if git sees it as a renamed old file.
+# had are exempt, so the git history is needed. A file counts as old if its layer (src/LAYER, fuse, pgext,
+# t/sim) had a file of that name, in whichever subdirectory, or if git sees it as a renamed old file.
 LINTED_SINCE := 98c23db
-layer_and_name = $(if $(filter src/% fuse/% pgext/%,$(1)),$(firstword $(subst /, ,$(1:src/%=%))):$(notdir $(1)),$(1))
+layer_and_name = $(if $(filter src/% fuse/% pgext/% t/sim/%,$(filter-out t/sim/mount/%,$(1))),$(firstword $(subst /, ,$(1:src/%=%))):$(notdir $(1)),$(1))
 OLD_NAMES   = $(foreach file,$(shell git ls-tree -r --name-only $(LINTED_SINCE)),$(call layer_and_name,$(file)))
 ADDED_FILES = $(shell git diff --name-only --diff-filter=A -M30% -l0 $(LINTED_SINCE) HEAD)
 not_among = $(foreach file,$(1),$(if $(filter $(call layer_and_name,$(file)),$(2)),,$(file)))

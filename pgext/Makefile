@@ -25,7 +25,7 @@ endif
 # exist or work here. Only its include directories are used, and after the system's: they supply the
 # headers that PostgreSQL's own need (ICU), but must not hide those of the libraries that we link.
 PG_INCLUDES := $(shell $(PG_CONFIG) --includedir) $(patsubst -I%,%,$(filter -I/%,$(shell $(PG_CONFIG) --cppflags)))
-OWN_CPPFLAGS := -D_GNU_SOURCE -iquote ../src -iquote . -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
+OWN_CPPFLAGS := -D_GNU_SOURCE -iquote ../src -iquote .. -isystem $(PG_SERVER_HEADERS) $(addprefix -idirafter ,$(PG_INCLUDES) $(OBJ))
 OWN_CPPFLAGS += $(shell $(PKG_CONFIG) --cflags zlib)
 # Minor releases added this, so compat.h cannot tell it from the version number.
 OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/nodes/parsenodes.h && \
@@ -35,7 +35,7 @@ OWN_CFLAGS := -std=gnu11 -O2 -g -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshado
               -Wformat-security $(if $(WERROR),-Werror)
 COMPILE := $(CC) $(OWN_CPPFLAGS) $(CPPFLAGS) $(OWN_CFLAGS) $(CFLAGS)
 
-SOURCES := $(wildcard *.c)
+SOURCES := $(filter-out preload/%,$(wildcard *.c */*.c))
 SCRIPTS := $(wildcard ../sql/cairn_fdw--*.sql)
 OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 
@@ -81,4 +81,4 @@ $(OUT)/cairn_fdw--%.sql: ../sql/cairn_fdw--%.sql
 	@mkdir -p $(@D)
 	@cp $< $@
 
--include $(wildcard $(OBJ)/*.d)
+-include $(wildcard $(OBJ)/*.d $(OBJ)/*/*.d)

@@ -1,16 +1,16 @@
 /* cairn_fdw.c: the entry points of the extension. See README.md for what the wrapper promises and
  * cairn_fdw.h for its parts. */
-#include "cairn_fdw.h"
-#include "as_of.h"
-#include "connection.h"
-#include "dump_loss.h"
-#include "estimate.h"
-#include "fdw_commit.h"
-#include "file_table.h"
-#include "key_lock.h"
-#include "node_plan.h"
-#include "reading.h"
-#include "repeat.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/history/as_of.h"
+#include "pgext/connection.h"
+#include "pgext/row/dump_loss.h"
+#include "pgext/plan/estimate.h"
+#include "pgext/txn/fdw_commit.h"
+#include "pgext/files/file_table.h"
+#include "pgext/lock/key_lock.h"
+#include "pgext/plan/node_plan.h"
+#include "pgext/txn/reading.h"
+#include "pgext/txn/repeat.h"
 
 #include "utils/guc.h"
 

@@ -70,7 +70,7 @@
 #include "utils/rel.h"
 
 #include "client/cairn.h"
-#include "compat.h"
+#include "pgext/compat.h"
 
 /* Initializers of the modules. Each registers its hooks or fills in its FDW callbacks. */
 extern void lookahead_init(void);

@@ -10,11 +10,11 @@
  * A handle reconnects by itself. It is closed when its server is altered or dropped, and if the server
  * says so after each transaction; not while scans or unsent writes depend on it, but then at the
  * transaction's end. */
-#include "cairn_fdw.h"
-#include "connection.h"
-#include "option.h"
-#include "segment.h"
-#include "write_buffer.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
+#include "pgext/option.h"
+#include "pgext/row/segment.h"
+#include "pgext/write/write_buffer.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"

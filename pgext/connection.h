@@ -12,8 +12,8 @@
 #ifndef PGEXT_CONNECTION_H
 #define PGEXT_CONNECTION_H
 
-#include "cairn_fdw.h"
-#include "option.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/option.h"
 
 struct write_buffer;
 

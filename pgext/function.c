@@ -5,9 +5,9 @@
  * send no request, and a connection that is in use is never closed. cairn_fdw_status contacts the
  * cluster, and raises an error if the user lacks USAGE on the server. The connections belong to
  * connection.c. */
-#include "cairn_fdw.h"
-#include "function.h"
-#include "fdw_modify.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/function.h"
+#include "pgext/write/fdw_modify.h"
 
 #include "access/relation.h"
 #include "catalog/pg_class.h"

@@ -2,8 +2,8 @@
 #ifndef PGEXT_FUNCTION_H
 #define PGEXT_FUNCTION_H
 
-#include "cairn_fdw.h"
-#include "connection.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
 
 /* Opens a Cairn table with AccessShareLock. Raises an error unless the user may SELECT from it. */
 extern Relation function_open_table(Oid relid);

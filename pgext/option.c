@@ -3,13 +3,13 @@
  * The validator refuses unknown options with the list of those that are valid for the object, and
  * the nearest one. What only the columns together can tell (a key is missing, a type does not fit)
  * is checked when the table is first used: a validator does not see a table's columns. */
-#include "cairn_fdw.h"
-#include "option.h"
-#include "as_of.h"
-#include "dump_loss.h"
-#include "file_option.h"
-#include "segment.h"
-#include "text.h"
+#include "pgext/cairn_fdw.h"
+#include "pgext/option.h"
+#include "pgext/history/as_of.h"
+#include "pgext/row/dump_loss.h"
+#include "pgext/files/file_option.h"
+#include "pgext/row/segment.h"
+#include "pgext/row/text.h"
 
 #include "access/htup_details.h"
 #include "access/reloptions.h"

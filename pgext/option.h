@@ -8,7 +8,7 @@
 #ifndef PGEXT_OPTION_H
 #define PGEXT_OPTION_H
 
-#include "cairn_fdw.h"
+#include "pgext/cairn_fdw.h"
 
 /* The largest number of entries in one page of a scan. */
 enum { FETCH_SIZE_MAX = 4096 };

@@ -10,7 +10,7 @@
  * other four seconds is still conditional on the file's version.
  *
  * A user who may only read the file replaces the table by a transaction that names the old table
- * and the sessions that have ended, so that a node can check the change (request/lock_change.h).
+ * and the sessions that have ended, so that a node can check the change (request/files/lock_change.h).
  * All these records are directory markers with a value, which SQL and listings leave out.
  *
  * Invariants:

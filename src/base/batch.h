@@ -22,14 +22,14 @@
  * key may be written twice.
  *
  * From LEVEL_0_2, a conditional delete may have ATTRIBUTE_FLAGS. That is a further condition: the
- * record must refer to the same list of extended attributes as these flags (request/tickets.c).
+ * record must refer to the same list of extended attributes as these flags (request/files/tickets.c).
  *
  * From LEVEL_0_2, a BATCH_RANGE item is a condition on a key range. Its key is not a user's key
  * (batch_range.h). Older nodes refuse the kind as malformed. The same holds for forwarding notes
  * (batch_note.h), BATCH_IF_ID, ancestors and ATTRIBUTE_IDENTITY.
  *
  * A *fence* is a number that grows with each holder of a lock. The client packs items with
- * batch_item_pack (client/features/txn.c); the node that receives them and every replica read them
+ * batch_item_pack (client/txn/txn.c); the node that receives them and every replica read them
  * with batch_next. Nothing here allocates: an unpacked item points into the batch, which must
  * outlive it. A node refuses the whole transaction with ERR_BAD_REQUEST if an item is malformed or
  * has a wrong checksum. */

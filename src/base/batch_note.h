@@ -1,5 +1,5 @@
 /* Forwarding notes in a batch (batch.h), from LEVEL_0_2 on. A note says that the file or directory
- * with some id has moved from one key to another. store/store_notes.c keeps the notes.
+ * with some id has moved from one key to another. store/files/store_notes.c keeps the notes.
  *
  * BATCH_FILE_NOTE goes to the partition of its key, which is the file's old key. Its value is:
  *   offset size field
@@ -22,7 +22,7 @@
  *               new prefix; the notes that they once left there are removed
  *
  * The note of a file locks nothing, because its transaction writes both keys. The note of a
- * directory locks both prefixes (store/store_notes.h). Unpacked spans point into the item. */
+ * directory locks both prefixes (store/files/store_notes.h). Unpacked spans point into the item. */
 #ifndef BASE_BATCH_NOTE_H
 #define BASE_BATCH_NOTE_H
 

@@ -3,7 +3,7 @@
  * A range condition requires that the keys in [from, to) and their versions are those that the
  * client has read. Keys are spread by hash, so the condition has one item for every partition. The
  * item summarizes the keys that the client saw there, and the partition computes the same summary
- * when it checks the item (store/store_range.c).
+ * when it checks the item (store/txn/store_range.c).
  *
  * The summary has a digest of all keys and versions. The highest version would not be enough: a
  * transaction that belongs to a read snapshot can be written after the snapshot was taken, so the

@@ -1,5 +1,5 @@
 /* Internal keys: the records that belong to a file but are not stored under its name, and the
- * tickets that give access to them. request/tickets.c explains the mechanism.
+ * tickets that give access to them. request/files/tickets.c explains the mechanism.
  *
  *   .cairn-links/NUMBER          the linked inode ("content") of hard links (16 hex digits)
  *   .cairn-links/NUMBER.names    its link count
@@ -23,7 +23,7 @@
  *       18    8 signature
  *
  * A ticket is a node's signed statement of a user's permissions on one internal record. Nodes
- * (request/tickets.c) and clients (client/features/ticket_cache.c) classify keys with
+ * (request/files/tickets.c) and clients (client/files/ticket_cache.c) classify keys with
  * internal_key_parse, and must agree on these forms. The functions allocate nothing; a key that
  * they build is stored in the caller's buffer. */
 #ifndef BASE_INTERNAL_KEY_H

@@ -1,5 +1,5 @@
 /* The records behind hard links. A hard link (a "name" in identifiers) is a record that refers to a
- * linked inode (a "content"), which holds the file's data. client/features/names.c maintains these
+ * linked inode (a "content"), which holds the file's data. client/files/names.c maintains these
  * records, and docs/internals/architecture.md describes the design.
  *
  *   .cairn-links/NUMBER          the linked inode: the file's value and attributes

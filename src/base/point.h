@@ -3,7 +3,7 @@
  * There are two steps. The client translates what the user wrote into the forms that nodes read
  * (point_translate), because only it knows the user's time zone, and because 0.2.0 nodes know no
  * other forms. The coordinator of history parses those (point_parse) and turns them into a commit
- * time (request/verb_history_resolve.c). */
+ * time (request/history/verb_history_resolve.c). */
 #ifndef BASE_POINT_H
 #define BASE_POINT_H
 

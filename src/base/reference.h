@@ -22,9 +22,9 @@
  * The tail makes small appends cheap. It is written with the reference, and becomes a chunk when it
  * has grown.
  *
- * A chunk belongs to one reference at a time. store/store_large.c describes how it is freed.
+ * A chunk belongs to one reference at a time. store/large/store_large.c describes how it is freed.
  *
- * The client builds references (client/features/content.c). Nodes and clients validate one with
+ * The client builds references (client/large/content.c). Nodes and clients validate one with
  * reference_unpack before they read its pieces, because reference_piece does not check its index.
  * Nothing here allocates. */
 #ifndef BASE_REFERENCE_H

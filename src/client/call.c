@@ -24,8 +24,8 @@
 
 #include "base/level.h"
 #include "client/core_private.h"
-#include "client/features/cache.h"
-#include "client/features/ticket_cache.h"
+#include "client/cache/cache.h"
+#include "client/files/ticket_cache.h"
 
 static void operation_timer_fired(struct core *core, struct timer *timer);
 static void operation_expire(struct core *core, struct operation *operation);

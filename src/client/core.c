@@ -21,9 +21,9 @@
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
-#include "client/features/cache.h"
-#include "client/features/undo.h"
-#include "client/features/ticket_cache.h"
+#include "client/cache/cache.h"
+#include "client/history/undo.h"
+#include "client/files/ticket_cache.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
 {

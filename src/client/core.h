@@ -183,7 +183,7 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
 /* Gives a scan that was just opened, reads values and has no limit, a packed program.
  * Returns 0, ERR_USAGE or ERR_NO_MEMORY. */
 int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_query_order order);
-/* Returns NULL for a scan without a query. See features/scan_query.h. */
+/* Returns NULL for a scan without a query. See scan/scan_query.h. */
 struct scan_query *core_scan_query(const struct core_scan *scan);
 /* 1 and *entry, 0 at the end, ERR_BUSY when a page is missing, or why the scan failed. */
 int core_scan_try(struct core_scan *scan, struct cairn_entry *entry);

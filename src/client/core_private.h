@@ -1,4 +1,4 @@
-/* What the files of the client's heart share; nobody else includes it but the simulated clients (t/sim/caller.c).
+/* What the files of the client's heart share; nobody else includes it but the simulated clients (t/sim/env/caller.c).
  *
  *   core.c     open, close, step, timers, the session, errors for people
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer

@@ -1,5 +1,5 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
- * internal records by the grants on the file's name (client/features/ticket_cache.c).
+ * internal records by the grants on the file's name (client/files/ticket_cache.c).
  * base/internal_key.h defines the terms. file_access_separate_links is a setting instead of a hint.
  * Not part of the public interface.
  *

@@ -9,8 +9,8 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
-#include "door/grpc.h"
-#include "door/http_text.h"
+#include "door/grpc/grpc.h"
+#include "door/http/http_text.h"
 #include "env/env_uv.h"
 
 enum {

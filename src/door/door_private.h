@@ -21,7 +21,7 @@
 #include "base/mem.h"
 #include "client/cairn.h"
 #include "door/door.h"
-#include "door/http_exchange.h"
+#include "door/http/http_exchange.h"
 #include "env/env.h"
 
 enum {

@@ -2,7 +2,7 @@
 #include "door/guard.h"
 
 #include "door/door_private.h"
-#include "door/http_text.h"
+#include "door/http/http_text.h"
 
 /* Returns the host part of "HOST:PORT", "HOST", "[V6]:PORT" or "[V6]". */
 static struct span host_of(struct span authority)

@@ -13,7 +13,7 @@
 #ifndef DOOR_GUARD_H
 #define DOOR_GUARD_H
 
-#include "door/http_exchange.h"
+#include "door/http/http_exchange.h"
 
 /* Sent with every response. They stop a browser from guessing the content type, and stop other
  * sites from loading a response as an image or a script. */

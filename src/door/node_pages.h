@@ -8,7 +8,7 @@
 #ifndef DOOR_NODE_PAGES_H
 #define DOOR_NODE_PAGES_H
 
-#include "door/http_exchange.h"
+#include "door/http/http_exchange.h"
 
 /* Returns NULL if the node is alive and, with wants_ready, can serve requests. Otherwise returns
  * the reason as a static string. */

@@ -8,7 +8,7 @@
 #ifndef DOOR_PAGE_H
 #define DOOR_PAGE_H
 
-#include "door/http_exchange.h"
+#include "door/http/http_exchange.h"
 
 extern const struct exchange_handler page_html, page_css, page_js, page_history_js, page_cluster;
 

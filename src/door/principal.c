@@ -21,7 +21,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "door/door_private.h"
-#include "door/http_text.h"
+#include "door/http/http_text.h"
 #include "door/node_report.h"
 
 enum {

@@ -7,12 +7,12 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
-#include "door/grpc.h"
+#include "door/grpc/grpc.h"
 #include "door/guard.h"
-#include "door/http_text.h"
+#include "door/http/http_text.h"
 #include "door/node_pages.h"
 #include "door/page.h"
-#include "door/rest.h"
+#include "door/rest/rest.h"
 
 struct route {
     const char *path;

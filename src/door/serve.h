@@ -8,7 +8,7 @@
 #ifndef DOOR_SERVE_H
 #define DOOR_SERVE_H
 
-#include "door/http_exchange.h"
+#include "door/http/http_exchange.h"
 
 /* Call when the header is complete. Chooses the handler or sends an error. `length` is the
  * Content-Length, or 0 if there is no body or its length is unknown. */

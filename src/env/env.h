@@ -1,6 +1,6 @@
 /* The one door to the outside world: clock, random, timers, threads, files, network.
  *
- * Two implementations: env_uv.c (production: libuv) and t/sim/env_sim.c (virtual time, faults by seed). All other code
+ * Two implementations: env_uv.c (production: libuv) and t/sim/env/env_sim.c (virtual time, faults by seed). All other code
  * under src/ but the client's sockets reaches the world only through this header.
  *
  * One env serves one node. All calls and callbacks happen on the env's loop thread, except the file calls, which block

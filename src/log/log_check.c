@@ -3,7 +3,7 @@
  * log_batch.c calls log_check at the end of a turn (one iteration of the event loop), after it has
  * started to write a batch of records. replica_check.c calls log_check_group, which compares one
  * group's part of the log with that group's Raft state. The simulator checks what the disk holds
- * (t/sim/checker_state.h).
+ * (t/sim/checkers/checker_state.h).
  *
  * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
  * in base/check.h). */

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "base/reference.h"
-#include "store/store_history.h"
+#include "store/history/store_history.h"
 #include "wire/tls.h"
 #include "wire/tls_env.h"
 

@@ -1,7 +1,7 @@
 /* Run-time checks of the Raft core's invariants, which raft.c lists and numbers.
  * replica/replica_check.c calls raft_check at the end of a replica's turn, its work in one
  * iteration of the event loop. The checks read only that replica's state. The simulator checks the
- * invariants that involve other replicas or history (t/sim/checker.h): I2, I7, I8, I11 to I13 and
+ * invariants that involve other replicas or history (t/sim/checkers/checker.h): I2, I7, I8, I11 to I13 and
  * I15 to I22.
  *
  * A violation aborts the process. Release builds skip the checks (CHECK_TURN in base/check.h). */

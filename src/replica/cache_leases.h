@@ -8,7 +8,7 @@
  * H1 Recalls are issued when an entry enters the local log, before the replica can count it as
  *    durable (replica_durable). An acknowledgement is never withdrawn.
  * H2 A client that acquires a lease is notified when all entries that were already in the logs are
- *    committed or replaced (request/verb_cache_lease.c). Only those entries caused no recall.
+ *    committed or replaced (request/cache/verb_cache_lease.c). Only those entries caused no recall.
  * H3 A recall is *settled* when this node knows that its entries are committed or replaced. Until
  *    then the holder must not cache its names, because it might read the old values.
  * H4 If there is no memory or room for a recall, the node stops renewing the holder's lease, and
@@ -18,7 +18,7 @@
  *
  * The node embeds one struct cache_leases, which owns the holders and recalls. cache_leases.c keeps
  * the holders and the index of their leases. lease_gate.c turns entries into recalls.
- * request/verb_cache_lease.c serves the clients. node/lease_grace.h handles restarts. */
+ * request/cache/verb_cache_lease.c serves the clients. node/lease_grace.h handles restarts. */
 #ifndef REPLICA_CACHE_LEASES_H
 #define REPLICA_CACHE_LEASES_H
 

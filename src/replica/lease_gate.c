@@ -5,7 +5,7 @@
  * are visited. */
 #include "replica/cache_leases.h"
 #include "replica/staged_prefixes.h"
-#include "store/expiry_table.h"
+#include "store/expiry/expiry_table.h"
 
 enum { RESPONSE_BYTES = 64 << 10 }; /* soft limit of the recalls in one response */
 
@@ -300,7 +300,7 @@ static void search_prefix(struct search *search, struct span prefix)
 }
 
 /* A transaction's writes become visible only when it is settled. But its keys cannot be read from
- * the prepare on (store/store_txn.c), so they are recalled at the prepare. */
+ * the prepare on (store/txn/store_txn.c), so they are recalled at the prepare. */
 static bool search_part(struct search *search, struct span value)
 {
     struct txn_part part;

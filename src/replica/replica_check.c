@@ -1,7 +1,7 @@
 /* Run-time checks of the invariants of a replica (replica.c) and of the log budget (log_budget.c).
  * replica_turn calls replica_check when the replica has done its work for one iteration of the
  * event loop. That includes the checks of its Raft core and of its part of the log and the store.
- * The simulator checks the invariants that span several replicas or turns (t/sim/checker.h).
+ * The simulator checks the invariants that span several replicas or turns (t/sim/checkers/checker.h).
  *
  * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
  * in base/check.h). */

@@ -11,7 +11,7 @@
 #include <stddef.h>
 
 #include "base/hlc.h"
-#include "store/store_history.h"
+#include "store/history/store_history.h"
 
 enum { PROPOSE_ENTRIES_MAX = 1024 }; /* per turn; the rest waits for the next */
 enum { DATE_SLACK_US = 50 * 1000 };  /* see ttl_start_us; well below EXPIRY_MARGIN_US */

@@ -1,5 +1,5 @@
 /* Remembers in which directories a staged transaction writes. The entry that prepares such a
- * transaction does not list its keys (store/command_txn.h), so its cache recalls must come from the
+ * transaction does not list its keys (store/txn/command_txn.h), so its cache recalls must come from the
  * entries that staged them. Each replica keeps a short list of summaries in memory. If one is
  * missing or lacks a piece, as after a restart, the caller recalls everything. */
 #ifndef REPLICA_STAGED_PREFIXES_H
@@ -7,7 +7,7 @@
 
 #include "base/limits.h"
 #include "base/list.h"
-#include "store/command_txn.h"
+#include "store/txn/command_txn.h"
 
 enum { STAGED_PREFIXES_MAX = 8, STAGED_SUMMARIES_MAX = 4 };
 

@@ -9,7 +9,7 @@
  * for reuse. */
 #include "base/check.h"
 #include "base/hlc.h"
-#include "request/count_memo.h"
+#include "request/scan/count_memo.h"
 #include "request/request_private.h"
 #include "wire/gets_page.h"
 

@@ -7,7 +7,7 @@
  * request; a denial is also counted and logged. The text of a denial and the bounds from
  * request_narrow are stored in the request's memory. */
 #include "request/request_private.h"
-#include "request/tickets.h"
+#include "request/files/tickets.h"
 
 static void log_denial(struct request *request, const char *what, struct span key, int status)
 {

@@ -9,7 +9,7 @@
 #include "base/internal_key.h"
 #include "proto/client.pb-c.h"
 #include "request/request.h"
-#include "request/snapshot.h"
+#include "request/snapshot/snapshot.h"
 #include "store/command.h"
 #include "wire/get_message.h"
 #include "wire/message.h"

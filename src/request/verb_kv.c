@@ -17,7 +17,7 @@
  * that slept between finds out there. Who had not, and who is staler than allowed, goes the
  * linearizable way instead.
  *
- * Keys that a transaction has locked (store/txn_table.h) are waited for: a write before it is proposed, and again if it met the lock only when
+ * Keys that a transaction has locked (store/txn/txn_table.h) are waited for: a write before it is proposed, and again if it met the lock only when
  * it was applied; a read, whichever way it came by its leave, before the store is read. It need not wait for a transaction that was prepared
  * after its leave was asked for: what the store holds is what it held then.
  *
@@ -31,9 +31,9 @@
 #include <stdio.h>
 
 #include "base/check.h"
-#include "request/past_read.h"
+#include "request/history/past_read.h"
 #include "request/verb_kv_private.h"
-#include "store/store_range.h"
+#include "store/txn/store_range.h"
 
 static const char ended_text[] =
     "the key has expired, and removing it requires a majority of its replicas";

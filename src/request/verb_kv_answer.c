@@ -1,10 +1,10 @@
 /* Requests on keys when nothing is open any more: what may be read is read, who read alone is judged, then all is answered at once
  * (verb_kv.c). */
 #include "base/name.h"
-#include "request/past_read.h"
-#include "request/tickets.h"
+#include "request/history/past_read.h"
+#include "request/files/tickets.h"
 #include "request/verb_kv_private.h"
-#include "store/store_history.h"
+#include "store/history/store_history.h"
 
 /* --- Reading */
 

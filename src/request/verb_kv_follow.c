@@ -1,10 +1,10 @@
-/* Reads forwarding notes (store/store_notes.h). Such a read is a linearizable get in the space
+/* Reads forwarding notes (store/files/store_notes.h). Such a read is a linearizable get in the space
  * NOTES, so verb_kv.c routes it and lets it wait for locks. Its value is made here; base/file_id.h
  * has the format. */
 #include "base/file_id.h"
-#include "request/tickets.h"
+#include "request/files/tickets.h"
 #include "request/verb_kv_private.h"
-#include "store/store_notes.h"
+#include "store/files/store_notes.h"
 
 int kv_follow_read(struct operation *operation, struct store_replica *store, struct err *err)
 {

@@ -3,8 +3,8 @@
 
 #include "base/file_id.h"
 #include "base/name.h"
-#include "request/past_read.h"
-#include "request/tickets.h"
+#include "request/history/past_read.h"
+#include "request/files/tickets.h"
 #include "base/units.h"
 #include "request/verb_kv_private.h"
 

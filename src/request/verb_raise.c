@@ -11,7 +11,7 @@
  * ERR_UNAVAILABLE, and the client may repeat the request. */
 #include "base/level.h"
 #include "proto/client.pb-c.h"
-#include "request/verb_txn_private.h"
+#include "request/txn/verb_txn_private.h"
 
 /* Versions must fit SQL's signed 64-bit integers, with room for the log indexes that are added to
  * this number. */

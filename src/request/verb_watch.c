@@ -11,7 +11,7 @@
  * The node keeps nothing of a watcher between two requests. The work for one answer is bounded, so
  * a watcher that is far behind asks repeatedly, and may get answers that only advance its places.
  *
- * The client is client/features/watcher.c. request.c calls the handlers in verb_watch, and the node
+ * The client is client/watch/watcher.c. request.c calls the handlers in verb_watch, and the node
  * wakes waiting requests with requests_notify_watchers and requests_advance_watchers. A struct
  * watching is freed with its request. Each partition gets its own *verdict*: WELL (the answer
  * covers it), ELSEWHERE (ask another replica) or TOO_OLD (this replica cannot continue from that

@@ -10,8 +10,8 @@
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
-#include "store/store_history.h"
-#include "store/store_notes.h"
+#include "store/history/store_history.h"
+#include "store/files/store_notes.h"
 #include "store/store_private.h"
 
 /* With more operations unflushed, the number of keys is estimated rather than looked up. */

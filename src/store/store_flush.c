@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "base/logger.h"
-#include "store/history_entry.h"
+#include "store/history/history_entry.h"
 
 enum {
     /* Entries of a dropped generation that are freed in one go: some 0.3 ms. */

@@ -93,13 +93,13 @@
 
 #include "base/limits.h"
 #include "store/changes.h"
-#include "store/expiry_table.h"
-#include "store/directory_index.h"
+#include "store/expiry/expiry_table.h"
+#include "store/files/directory_index.h"
 #include "store/overlay.h"
 #include "store/session.h"
 #include "store/store.h"
-#include "store/store_snapshot.h"
-#include "store/txn_table.h"
+#include "store/snapshot/store_snapshot.h"
+#include "store/txn/txn_table.h"
 
 enum {
     META_KEY_BYTES = 13,

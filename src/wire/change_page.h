@@ -13,7 +13,7 @@
  *
  * The node appends changes with change_page_add (request/verb_watch.c), after reserving
  * change_page_entry_size bytes. The client reads them with change_page_next
- * (client/features/watcher.c); keys and values then point into the page. If that function returns
+ * (client/watch/watcher.c); keys and values then point into the page. If that function returns
  * false while bytes remain, the page is malformed. A *group* is the Raft group of the key's
  * partition. */
 #ifndef WIRE_CHANGE_PAGE_H

@@ -17,7 +17,7 @@
  *   U      non-empty UTF-8 without zero bytes
  *   A      any non-empty bytes
  *
- * Clients and nodes check a shape with key_shape_is_valid, and request/count_page.c tests each key
+ * Clients and nodes check a shape with key_shape_is_valid, and request/scan/count_page.c tests each key
  * with key_has_shape. A key must never match wrongly, because the client does not see the keys that
  * were counted. Neither function allocates. */
 #ifndef WIRE_KEY_SHAPE_H

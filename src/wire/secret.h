@@ -2,7 +2,7 @@
  * stored.
  *
  * `cairn user` and the daemon create tokens with secret_text from random bytes that they supply.
- * server/rpc.c hashes the token that a client presents, to look up its user, and request/tickets.c
+ * server/rpc.c hashes the token that a client presents, to look up its user, and request/files/tickets.c
  * uses the same hash to sign tickets. Both functions write to the caller's buffer and cannot
  * fail. */
 #ifndef WIRE_SECRET_H

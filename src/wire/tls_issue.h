@@ -2,7 +2,7 @@
  * certificates. Input and output are PEM texts; a caller that writes them to files must set safe
  * permissions.
  *
- * tools/cli/certificate.c calls tls_issue, the only function. It keeps no state and borrows its
+ * tools/security/certificate.c calls tls_issue, the only function. It keeps no state and borrows its
  * inputs. The caller owns the output buffers, to which nothing is appended on failure. */
 #ifndef WIRE_TLS_ISSUE_H
 #define WIRE_TLS_ISSUE_H

@@ -8,7 +8,7 @@ import json
 import grpc
 import service_pb2
 
-with open("src/door/openapi.json") as file:
+with open("src/door/rest/openapi.json") as file:
     DESCRIPTION = json.load(file)
 
 

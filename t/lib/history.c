@@ -1,5 +1,5 @@
 /* Clients whose history can be judged: several handles, each with one operation at a time on a few
- * keys they share, and every operation written down as t/sim/linear_main.c reads it
+ * keys they share, and every operation written down as t/sim/checkers/linear_main.c reads it
  * (build/t/linear).
  *
  *   history ENDPOINTS PREFIX CLIENTS KEYS TIMEOUT_MS SEED FILE

@@ -17,7 +17,7 @@
 
 #include "client/cairn.h"
 #include "client/client_private.h"
-#include "client/features/journal_merge.h"
+#include "client/history/journal_merge.h"
 
 enum { MIB = 1 << 20, TEXT_BYTES = 4096, PENDING = 1, ACCOUNTS = 12, TRANSFER_KEYS = 3 };
 #define SECOND (1000000ull << 12) /* as a difference of commit times */

@@ -29,7 +29,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sim/report.h"
-#include "sim/world.h"
+#include "sim/world/world.h"
 
 enum { RUN_SECONDS_MAX = 600, KEEP_BYTES = 1 << 28, HEAP_BYTES = 1 << 27, JOBS_MAX = 64 };
 

@@ -13,7 +13,7 @@
 #include "base/hlc.h"
 #include "base/level.h"
 #include "client/core_private.h"
-#include "client/features/ticket_cache.h"
+#include "client/files/ticket_cache.h"
 #include "wire/attributes_message.h"
 #include "wire/gets_page.h"
 

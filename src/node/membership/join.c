@@ -24,7 +24,7 @@
 #include "base/check.h"
 #include "node/membership/join_probe.h"
 #include "node/node_private.h"
-#include "request/snapshot.h"
+#include "request/snapshot/snapshot.h"
 
 enum {
     REQUESTS_MAX = 8,

@@ -16,7 +16,7 @@
  *
  * Former replicas. A replica that its group has removed no longer takes part in Raft. But it may
  * hold read snapshots that no other replica has. It stays as a *former* replica while clients use
- * them (request/snapshot.h), unless its space is needed. If a new replica of the same group is
+ * them (request/snapshot/snapshot.h), unless its space is needed. If a new replica of the same group is
  * placed here, it waits at most 10 s for the former one, because the group may lack a member
  * meanwhile. The replica is then *retired*: the log and the store drop it in one step. A crash
  * before that leaves a replica that the topology does not name, as if it had not been removed yet.
@@ -30,7 +30,7 @@
  * and so does a topology that no longer lists it. */
 #include "base/check.h"
 #include "node/node_private.h"
-#include "request/snapshot.h"
+#include "request/snapshot/snapshot.h"
 
 enum { BLOCKED_US_MAX = 10 * 1000 * 1000 };
 

@@ -32,7 +32,7 @@
 #include "base/check.h"
 #include "cluster/plan.h"
 #include "node/node_private.h"
-#include "store/store_history.h"
+#include "store/history/store_history.h"
 
 enum {
     LISTED_MAX = 8, /* the report lists at most this many partitions */

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "client/features/names.h"
+#include "client/files/names.h"
 #include "fsformat/xattr_list.h"
 
 static void add(struct backup_contents *contents, uint64_t number, uint64_t at, size_t layer)

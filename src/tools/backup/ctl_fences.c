@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "client/features/names.h"
+#include "client/files/names.h"
 #include "client/versions.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 
 enum { BATCH_KEYS = 1024, RETRY_S = 60, PAUSE_US = 200 * 1000 };
 

@@ -7,7 +7,7 @@
 #include "tools/backup/backup_links.h"
 #include "tools/backup/backup_verify.h"
 #include "tools/cli/ctl.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_progress.h"
 
 int verify_open(struct backup_set *set, const char *directory)

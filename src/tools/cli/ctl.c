@@ -8,7 +8,7 @@
 #include "base/internal_key.h"
 #include "base/units.h"
 #include "base/version.h"
-#include "tools/cli/ctl_past.h"
+#include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_warnings.h"
 
 #include <limits.h>

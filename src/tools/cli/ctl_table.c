@@ -13,7 +13,7 @@
 
 #include "tools/cli/ctl.h"
 #include "tools/dev/dev.h"
-#include "tools/cli/inspect.h"
+#include "tools/cluster/inspect.h"
 
 static int ctl_dev(struct ctl *ctl)
 {

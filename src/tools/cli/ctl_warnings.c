@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/nearest.h"
-#include "client/client_query.h"
-#include "tools/cli/ctl_past.h"
+#include "client/scan/client_query.h"
+#include "tools/history/ctl_past.h"
 
 enum {
     SAMPLE_RECORDS = 100,       /* in which the members of a filter are looked for */

@@ -32,7 +32,7 @@
 #include "base/mem.h"
 #include "pg_dirs.h"
 #include "tools/dev/dev_process.h"
-#include "tools/cli/libpq.h"
+#include "tools/sql/libpq.h"
 
 enum { PG_START_MS = 60000, PG_STOP_MS = 20000 };
 

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "tools/cli/certificate.h"
+#include "tools/security/certificate.h"
 #include "tools/dev/dev_private.h"
 
 enum { DEV_TLS_DAYS = 3650 };

@@ -20,11 +20,11 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "client/features/names.h"
+#include "client/files/names.h"
 #include "tools/cli/ctl.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
-#include "tools/cli/ctl_past.h"
+#include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/transfer/local_file.h"
 #include "tools/transfer/table.h"

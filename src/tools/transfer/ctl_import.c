@@ -13,7 +13,7 @@
 
 #include "base/hash.h"
 #include "tools/cli/ctl.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_load.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/transfer/table.h"

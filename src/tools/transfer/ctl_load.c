@@ -19,7 +19,7 @@
 #include <unistd.h>
 
 #include "base/name.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
 
 enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };

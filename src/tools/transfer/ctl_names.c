@@ -1,11 +1,11 @@
-/* See ctl_names.h. base/name.h describes the records. client/features/names.c creates and removes
+/* See ctl_names.h. base/name.h describes the records. client/files/names.c creates and removes
  * single hard links. */
 #include "tools/transfer/ctl_names.h"
 
 #include <stdlib.h>
 
 #include "base/err.h"
-#include "client/features/names.h"
+#include "client/files/names.h"
 #include "tools/transfer/xattrs.h"
 
 /* A linked inode whose link count changes. */

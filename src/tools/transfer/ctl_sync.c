@@ -17,7 +17,7 @@
 #include "cluster/rights.h"
 #include "base/mem.h"
 #include "tools/cli/ctl.h"
-#include "tools/cli/ctl_follow.h"
+#include "tools/watch/ctl_follow.h"
 #include "tools/transfer/mirror.h"
 
 enum {

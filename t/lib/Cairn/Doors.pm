@@ -1,7 +1,7 @@
 package Cairn::Doors;
 
 # Clients that read and write a few keys through the mount, SQL and the command line. They record
-# their operations in the format of t/sim/linear_main.c, so these can be checked as one history
+# their operations in the format of t/sim/checkers/linear_main.c, so these can be checked as one history
 # together with those of t/lib/history.c, which uses the client library.
 #
 #   my $doors = Cairn::Doors->start(folder => $cluster->folder, prefix => 'all/', keys => 2,

@@ -10,10 +10,10 @@ use File::Find qw(find);
 # The only files that may include a library's header.
 my %OWNER = (
     'uv.h'              => qr{^src/env/env_uv\w*\.[ch]$},
-    'lmdb.h'            => qr{^src/store/store\w*\.[ch]$},
-    'nghttp2/nghttp2.h' => qr{^src/door/http2\w*\.c$},
-    'http_parser.h'     => qr{^src/door/http1_head\.c$},
-    'llhttp.h'          => qr{^src/door/http1_head\.c$},
+    'lmdb.h'            => qr{^src/store/(?:\w+/)?store\w*\.[ch]$},
+    'nghttp2/nghttp2.h' => qr{^src/door/http/http2\w*\.c$},
+    'http_parser.h'     => qr{^src/door/http/http1_head\.c$},
+    'llhttp.h'          => qr{^src/door/http/http1_head\.c$},
     'openssl/ssl.h'     => qr{^src/wire/tls\.c$},
 );
 
@@ -166,7 +166,7 @@ our %RULES = (
     'JSON from HTTP clients goes through rest_json_parse' => sub {
         my ($tree) = @_;
         return map {"$_ calls json_load"} grep { grep {/\bjson_load/} $tree->lines($_) }
-            $tree->sources(qr{^src/door/(?!(?:rest_json|grpc_node|page)\.c$)});
+            $tree->sources(qr{^src/door/(?!(?:rest/rest_json|grpc/grpc_node|page)\.c$)});
     },
 
     'file names are unique' => sub {

@@ -6,7 +6,7 @@
 #include <ucontext.h>
 
 #include "base/list.h"
-#include "sim/schedule.h"
+#include "sim/env/schedule.h"
 
 struct fiber {
     struct schedule *schedule;

@@ -5,7 +5,7 @@
 #ifndef SIM_MOUNT_MACHINE_H
 #define SIM_MOUNT_MACHINE_H
 
-#include "sim/caller.h"
+#include "sim/env/caller.h"
 #include "sim/mount/vfs.h"
 
 struct machine_daemon;

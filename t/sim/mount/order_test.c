@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "sim/mount/order.h"
-#include "sim/random.h"
+#include "sim/env/random.h"
 
 enum { HISTORIES = 20000, OPS = 7 };
 

@@ -3,7 +3,7 @@
 #define SIM_MOUNT_RUN_H
 
 #include "sim/mount/machine.h"
-#include "sim/world_private.h"
+#include "sim/world/world_private.h"
 
 enum { RUN_MACHINES_MAX = 3, RUN_ACTORS_MAX = 12, RUN_PATH_BYTES = 64 };
 

@@ -14,7 +14,7 @@
 #include <sys/types.h>
 
 #include "base/logger.h"
-#include "sim/env_sim.h"
+#include "sim/env/env_sim.h"
 #include "sim/mount/fiber.h"
 
 enum {

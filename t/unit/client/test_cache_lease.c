@@ -1,11 +1,11 @@
-/* Tests what a client may cache, and for how long (client/features/cache.c, lease_holder.c). Three
- * fake nodes grant leases, send recalls and fall silent as each test directs. t/sim/lease_test.c
- * has scenarios with real nodes, and t/sim/workload_cache.c random schedules. */
+/* Tests what a client may cache, and for how long (client/cache/cache.c, lease_holder.c). Three
+ * fake nodes grant leases, send recalls and fall silent as each test directs. t/sim/scenarios/lease_test.c
+ * has scenarios with real nodes, and t/sim/workloads/workload_cache.c random schedules. */
 #include "fake_cluster.h"
 
 #include "base/cache_lease.h"
 #include "base/level.h"
-#include "client/features/cache.h"
+#include "client/cache/cache.h"
 
 enum { EITHER_BELOW = CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW };
 

@@ -4,7 +4,7 @@
 #include "fake_cluster.h"
 
 #include "base/level.h"
-#include "client/features/content.h"
+#include "client/large/content.h"
 #include "client/core_private.h"
 
 enum { CELL = 100, TAIL = 30, SIZE = 3 * CELL + TAIL };

@@ -3,7 +3,7 @@
  * story. */
 #include "fake_cluster.h"
 
-#include "client/features/range.h"
+#include "client/txn/range.h"
 
 /* --- Routing */
 

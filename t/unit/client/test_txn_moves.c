@@ -5,8 +5,8 @@
 #include "base/batch_note.h"
 #include "base/file_id.h"
 #include "base/level.h"
-#include "client/features/range.h"
-#include "client/features/txn_moves.h"
+#include "client/txn/range.h"
+#include "client/txn/txn_moves.h"
 
 static int collect(void *batch, const struct batch_item *item)
 {

@@ -1,5 +1,5 @@
 /* Tests a watch against three fake nodes with scripted responses. The simulator covers random
- * schedules (t/sim/watchers.c). */
+ * schedules (t/sim/workloads/watchers.c). */
 #include "fake_cluster.h"
 
 #include "wire/change_page.h"

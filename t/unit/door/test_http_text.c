@@ -1,5 +1,5 @@
 /* Tests the text formats used in HTTP: valid input, invalid input and the edge cases. */
-#include "door/http_text.h"
+#include "door/http/http_text.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -10,7 +10,7 @@
 
 #include "base/mem.h"
 #include "replica/cache_leases.h"
-#include "store/command_txn.h"
+#include "store/txn/command_txn.h"
 
 struct fixture {
     struct env env;

@@ -1,6 +1,6 @@
 /* Tests the cache of key counts. A count is reused only for the same query, replica and replica
  * state. */
-#include "request/count_memo.h"
+#include "request/scan/count_memo.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

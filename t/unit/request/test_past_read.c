@@ -1,11 +1,11 @@
-/* Tests when a primary answers a read of the past (request/past_read.h), which author it gives a
+/* Tests when a primary answers a read of the past (request/history/past_read.h), which author it gives a
  * write, and that positions in the journal are sealed. No rule exists here, so a read that has
  * stopped waiting is answered with ERR_NO_HISTORY. */
 #include "primary_fixture.h"
 
 #include "proto/peer.pb-c.h"
-#include "request/journal_position.h"
-#include "store/command_txn.h"
+#include "request/history/journal_position.h"
+#include "store/txn/command_txn.h"
 
 enum { SESSION = 9, MESSAGE_BYTES = 64, READERS = 5 };
 

@@ -3,7 +3,7 @@
  * primary, so every round ends without a snapshot. */
 #include "primary_fixture.h"
 
-#include "request/snapshot_private.h"
+#include "request/snapshot/snapshot_private.h"
 
 static void a_former_coordinator_routes_its_requests_again(void **state)
 {

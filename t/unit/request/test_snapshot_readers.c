@@ -9,7 +9,7 @@
 
 #include "proto/peer.pb-c.h"
 #include "request/request_private.h"
-#include "request/snapshot.h"
+#include "request/snapshot/snapshot.h"
 
 enum { GROUP = 1, NODE = 7, HOLDER = 8, SECOND_US = 1000 * 1000 };
 

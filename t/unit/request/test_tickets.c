@@ -1,7 +1,7 @@
 /* Shows that a user reaches a file's internal records only with a valid ticket, and cannot store a
  * reference to a record without one. alice may read and write a/. bob may read and write b/, and
  * read a/. carol has the same grants as alice. */
-#include "request/tickets.h"
+#include "request/files/tickets.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

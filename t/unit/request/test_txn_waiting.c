@@ -1,4 +1,4 @@
-/* Tests how "patient" prepares (request/verb_txn.c) wait for locks. None is starved, a staged one
+/* Tests how "patient" prepares (request/txn/verb_txn.c) wait for locks. None is starved, a staged one
  * waits like any other, and a repeated one does not wait for its own locks. Each character of
  * `keys` is one key.
  *
@@ -8,8 +8,8 @@
 
 #include "base/batch_range.h"
 #include "proto/peer.pb-c.h"
-#include "request/snapshot_private.h"
-#include "store/txn_cost.h"
+#include "request/snapshot/snapshot_private.h"
+#include "store/txn/txn_cost.h"
 
 enum { SESSION = 9, STAGED_NUMBER = 1000, MESSAGE_BYTES = 32 };
 

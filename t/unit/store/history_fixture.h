@@ -3,8 +3,8 @@
 #define T_UNIT_STORE_HISTORY_FIXTURE_H
 
 #include "base/batch_note.h"
-#include "store/store_history.h"
-#include "store/txn_table.h"
+#include "store/history/store_history.h"
+#include "store/txn/txn_table.h"
 
 #include "store_fixture.h"
 

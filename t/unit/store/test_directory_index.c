@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "base/hash.h"
-#include "store/directory_index.h"
+#include "store/files/directory_index.h"
 
 enum { GROUPS = 130, WORDS = 3, KEYS = 3000 };
 

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "store/expiry_table.h"
+#include "store/expiry/expiry_table.h"
 
 enum { LASTING = 50, ALL = 3000 };
 

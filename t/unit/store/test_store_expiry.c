@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include "base/level.h"
-#include "store/expiry_table.h"
-#include "store/store_snapshot.h"
+#include "store/expiry/expiry_table.h"
+#include "store/snapshot/store_snapshot.h"
 
 #include "store_fixture.h"
 

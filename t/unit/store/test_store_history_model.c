@@ -402,7 +402,7 @@ static void purge(struct model *model, struct key *key)
     }
 }
 
-/* Does what request/verb_large.c does. */
+/* Does what request/large/verb_large.c does. */
 static void free_chunks(struct model *model)
 {
     struct store_replica *replica = model->plain.replica;

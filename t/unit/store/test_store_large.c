@@ -10,7 +10,7 @@
 
 #include "base/level.h"
 #include "base/reference.h"
-#include "store/txn_table.h"
+#include "store/txn/txn_table.h"
 
 #include "store_fixture.h"
 

@@ -12,8 +12,8 @@
 #include "base/level.h"
 #include "base/name.h"
 #include "base/reference.h"
-#include "store/command_txn.h"
-#include "store/txn_table.h"
+#include "store/txn/command_txn.h"
+#include "store/txn/txn_table.h"
 
 #include "store_fixture.h"
 

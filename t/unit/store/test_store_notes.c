@@ -11,8 +11,8 @@
 #include "base/batch_note.h"
 #include "base/file_id.h"
 #include "base/level.h"
-#include "store/command_txn.h"
-#include "store/store_notes.h"
+#include "store/txn/command_txn.h"
+#include "store/files/store_notes.h"
 
 #include "store_fixture.h"
 

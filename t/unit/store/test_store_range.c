@@ -7,9 +7,9 @@
 
 #include <cmocka.h>
 
-#include "store/store_range.h"
-#include "store/store_snapshot.h"
-#include "store/txn_table.h"
+#include "store/txn/store_range.h"
+#include "store/snapshot/store_snapshot.h"
+#include "store/txn/txn_table.h"
 
 #include "store_fixture.h"
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "store/store_snapshot.h"
+#include "store/snapshot/store_snapshot.h"
 
 #include "store_fixture.h"
 

@@ -10,9 +10,9 @@
 
 #include "base/batch.h"
 #include "base/level.h"
-#include "store/command_txn.h"
-#include "store/store_snapshot.h"
-#include "store/txn_table.h"
+#include "store/txn/command_txn.h"
+#include "store/snapshot/store_snapshot.h"
+#include "store/txn/txn_table.h"
 
 #include "store_fixture.h"
 

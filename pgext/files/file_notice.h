@@ -1,0 +1,49 @@
+/* file_notice.h: collects what a scan of a file table must warn of.
+ *
+ * A statement gets one warning of each kind, with a count and the first case. */
+#ifndef PGEXT_FLAT_NOTICE_H
+#define PGEXT_FLAT_NOTICE_H
+
+#include "pgext/cairn_fdw.h"
+
+enum flat_notice {
+    NOTICE_NULL,
+    NOTICE_SKIPPED_LINE,
+    NOTICE_SKIPPED_FILE,
+    NOTICE_DAMAGED,
+    NOTICE_UNFINISHED,
+    NOTICE_MISSING,
+    NOTICE_GUESSED,
+    NOTICE_REORDERED,
+    NOTICE_ABOVE_HEADER,
+    NOTICE_COPY,
+    NOTICE_TOTAL,
+    NOTICE_POINT,
+    NOTICE_DATE_ORDER,
+    NOTICE_TIME_ZONE,
+    NOTICE_COUNT
+};
+
+struct flat_notices {
+    MemoryContext context;
+    uint64 counts[NOTICE_COUNT];
+    char *firsts[NOTICE_COUNT];
+    const char *hints[NOTICE_COUNT]; /* NULL for the kind's own */
+};
+
+/* The current memory context must last until flat_notices_warn. */
+extern void flat_notices_init(struct flat_notices *notices);
+
+/* Counts a case. Returns true if it is the first, which the caller must then describe. */
+static inline bool flat_notices_count(struct flat_notices *notices, enum flat_notice notice)
+{
+    return notices->counts[notice]++ == 0;
+}
+
+/* Copies the texts. `hint` may be NULL. */
+extern void flat_notices_describe(struct flat_notices *notices, enum flat_notice notice,
+                                  const char *place, const char *problem, const char *hint);
+/* Sends the warnings, and resets the counts. */
+extern void flat_notices_warn(struct flat_notices *notices, const char *table_name);
+
+#endif

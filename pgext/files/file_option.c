@@ -1,0 +1,496 @@
+/* file_option.c: parses the options of a file table, and matches paths against its pattern.
+ *
+ * A pattern works as in .gitignore. Without a slash it matches a file's name at any depth. With one
+ * it matches the whole path, and a segment of two asterisks matches any number of directories.
+ * As in a shell, no wildcard matches the dot at the start of a hidden name. */
+#include "pgext/files/file_option.h"
+#include "pgext/row/row.h"
+#include "pgext/row/text.h"
+
+#include <fnmatch.h>
+
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+static const char *const format_names[] = {
+    [FLAT_CSV] = "csv",
+    [FLAT_JSONL] = "jsonl",
+    [FLAT_LINES] = "lines",
+};
+
+static int find_format(const char *name)
+{
+    for (int i = 0; i < (int)lengthof(format_names); i++) {
+        if (strcmp(format_names[i], name) == 0) {
+            return i;
+        }
+    }
+    return -1;
+}
+
+bool flat_format_exists(const char *name)
+{
+    return find_format(name) >= 0;
+}
+
+const char *flat_format_name(enum flat_format format)
+{
+    return format_names[format];
+}
+
+static void refuse_value(DefElem *option, const char *hint) pg_attribute_noreturn();
+
+static void refuse_value(DefElem *option, const char *hint)
+{
+    ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                    errmsg("invalid value for option \"%s\": \"%s\"", option->defname,
+                           defGetString(option)),
+                    errhint("%s", hint)));
+}
+
+static char *parse_text(DefElem *option)
+{
+    const char *value = defGetString(option);
+    int size;
+
+    value = text_to_cluster(value, (int)strlen(value), &size);
+    return pnstrdup(value, size);
+}
+
+static char parse_character(DefElem *option)
+{
+    const char *value = defGetString(option);
+
+    if (strlen(value) != 1 || IS_HIGHBIT_SET(value[0]) || value[0] == '\n' || value[0] == '\r') {
+        refuse_value(option, "Specify one ASCII character that is not a line break. Write a tab "
+                             "as E'\\t'.");
+    }
+    return value[0];
+}
+
+static enum flat_header parse_header(DefElem *option)
+{
+    const char *value = defGetString(option);
+    bool has_header;
+
+    if (pg_strcasecmp(value, "match") == 0) {
+        return HEADER_MATCH;
+    }
+    if (pg_strcasecmp(value, "skip") == 0) {
+        return HEADER_SKIPPED;
+    }
+    if (!parse_bool(value, &has_header)) {
+        refuse_value(option, "Valid values are \"true\", \"false\", \"match\" and \"skip\".");
+    }
+    return has_header ? HEADER_NAMES : HEADER_NONE;
+}
+
+static int parse_encoding(DefElem *option)
+{
+    const char *value = defGetString(option);
+    int encoding = pg_char_to_encoding(value);
+
+    if (pg_strncasecmp(value, "utf16", 5) == 0 || pg_strncasecmp(value, "utf-16", 6) == 0) {
+        const char *order = strchr(value, '6') + 1;
+
+        if (order[0] == '\0' || pg_strcasecmp(order, "le") == 0) {
+            return ENCODING_UTF16LE;
+        }
+        if (pg_strcasecmp(order, "be") == 0) {
+            return ENCODING_UTF16BE;
+        }
+    }
+    if (encoding < 0) {
+        refuse_value(option, "Specify an encoding of PostgreSQL, such as 'LATIN1' or 'WIN1252', or "
+                             "'UTF16LE' or 'UTF16BE'.");
+    }
+    return encoding == PG_SQL_ASCII ? PG_UTF8 : encoding;
+}
+
+static List *split_path(char *path)
+{
+    List *segments = NIL;
+
+    for (char *segment; (segment = strsep(&path, "/")) != NULL;) {
+        segments = lappend(segments, segment);
+    }
+    return segments;
+}
+
+static List *parse_pattern(DefElem *option)
+{
+    char *pattern = parse_text(option);
+
+    if (pattern[0] == '\0' || pattern[strlen(pattern) - 1] == '/') {
+        refuse_value(option, "Specify a pattern for files, such as '*.csv' or 'web*/app.log'.");
+    }
+    /* These forms mean something in a shell or in .gitignore, and would silently match nothing. */
+    if (pattern[0] == '!') {
+        refuse_value(option, "Leave files out with the option \"exclude\", or write \\! for the "
+                             "character itself.");
+    }
+    if (fnmatch("*{*,*}*", pattern, 0) == 0 && strstr(pattern, "\\{") == NULL) {
+        refuse_value(option, "Alternatives in braces are not supported. Use a wider pattern with "
+                             "the option \"exclude\", or write \\{ for the character itself.");
+    }
+    pattern += strncmp(pattern, "./", 2) == 0;
+    return strchr(pattern, '/') == NULL ? list_make2("**", pattern)
+                                        : split_path(pattern + (pattern[0] == '/'));
+}
+
+static int parse_fallback_encoding(DefElem *option)
+{
+    int encoding = pg_char_to_encoding(defGetString(option));
+
+    if (encoding <= PG_SQL_ASCII || pg_encoding_max_length(encoding) != 1) {
+        refuse_value(option, "Specify a single-byte encoding, such as 'WIN1252' or 'LATIN2'.");
+    }
+    return encoding;
+}
+
+static int parse_line_count(DefElem *option)
+{
+    int count;
+
+    if (!parse_int(defGetString(option), &count, 0, NULL) || count < 0) {
+        refuse_value(option, "Specify the number of lines to skip at the start of each file.");
+    }
+    return count;
+}
+
+static const char *parse_comment(DefElem *option)
+{
+    const char *comment = parse_text(option);
+
+    if (comment[0] == '\0' || strpbrk(comment, "\r\n") != NULL) {
+        refuse_value(option, "Specify the text that comment lines start with, such as '#'.");
+    }
+    return comment;
+}
+
+/* Returns the index of the option's value among the choices, which end with NULL. */
+static int parse_choice(DefElem *option, const char *const *choices, const char *hint)
+{
+    for (int i = 0; choices[i] != NULL; i++) {
+        if (pg_strcasecmp(defGetString(option), choices[i]) == 0) {
+            return i;
+        }
+    }
+    refuse_value(option, hint);
+}
+
+/* PostgreSQL would read '+02:00' and 'UTC+2' as POSIX does: as two hours west of Greenwich. Here the
+ * first has the meaning that it has in a timestamp, and the second is refused. */
+static pg_tz *parse_time_zone(DefElem *option)
+{
+    const char *name = defGetString(option);
+    pg_tz *zone = NULL;
+
+    if (fnmatch("[+-][01][0-9]", name, 0) == 0 ||
+        fnmatch("[+-][01][0-9]:[0-5][0-9]", name, 0) == 0) {
+        long minutes =
+            strtol(name + 1, NULL, 10) * 60 + (name[3] == ':' ? strtol(name + 4, NULL, 10) : 0);
+
+        zone = pg_tzset_offset((name[0] == '+' ? -60 : 60) * minutes);
+    } else if (strchr(name, '/') != NULL || strpbrk(name, "0123456789") == NULL) {
+        zone = pg_tzset(name);
+    }
+    if (zone == NULL || !pg_tz_acceptable(zone)) {
+        refuse_value(option, "Specify a name such as 'UTC' or 'Europe/Berlin', or an offset such "
+                             "as '+02:00'.");
+    }
+    return zone;
+}
+
+static void parse_notation(DefElem *option, struct flat_options *flat)
+{
+    static const char *const decimals[] = { ".", ",", NULL };
+    static const char *const zeros[] = { "ignore", "invalid", NULL };
+    static const char *const orders[] = {
+        [DATEORDER_YMD] = "YMD", [DATEORDER_DMY] = "DMY", [DATEORDER_MDY] = "MDY", NULL
+    };
+
+    if (strcmp(option->defname, "decimal_separator") == 0) {
+        flat->decimal = *decimals[parse_choice(option, decimals, "Specify '.' or ','.")];
+    } else if (strcmp(option->defname, "leading_zeros") == 0) {
+        flat->refuses_leading_zeros =
+            parse_choice(option, zeros, "Valid values are \"ignore\" and \"invalid\".") == 1;
+    } else if (strcmp(option->defname, "date_order") == 0) {
+        flat->date_order =
+            parse_choice(option, orders, "Valid values are \"DMY\", \"MDY\" and \"YMD\".");
+    } else {
+        flat->time_zone = parse_time_zone(option);
+    }
+}
+
+static void parse_file_option(DefElem *option, struct flat_options *flat)
+{
+    if (strcmp(option->defname, "pattern") == 0) {
+        flat->pattern = parse_pattern(option);
+    } else if (strcmp(option->defname, "include_hidden") == 0) {
+        flat->includes_hidden = defGetBoolean(option);
+    } else if (strcmp(option->defname, "encoding") == 0) {
+        flat->encoding = parse_encoding(option);
+    } else if (strcmp(option->defname, "fallback_encoding") == 0) {
+        flat->fallback_encoding = parse_fallback_encoding(option);
+    } else if (strcmp(option->defname, "skip_lines") == 0) {
+        flat->skip_lines = parse_line_count(option);
+    } else {
+        flat->comment = parse_comment(option);
+    }
+}
+
+static void parse_csv_option(DefElem *option, struct flat_options *flat)
+{
+    if (strcmp(option->defname, "header") == 0) {
+        flat->header = parse_header(option);
+    } else if (strcmp(option->defname, "delimiter") == 0) {
+        flat->delimiter = parse_character(option);
+    } else if (strcmp(option->defname, "trailing_delimiter") == 0) {
+        flat->has_trailing_delimiter = defGetBoolean(option);
+    } else if (strcmp(option->defname, "quote") == 0) {
+        flat->quote = parse_character(option);
+    } else if (strcmp(option->defname, "escape") == 0) {
+        flat->escape = parse_character(option);
+    } else {
+        flat->null = parse_text(option);
+        flat->null_size = (int)strlen(flat->null);
+    }
+}
+
+static const struct option_group {
+    const char *names[7]; /* ends with NULL */
+    int last_format;      /* the options apply to the formats up to this one */
+    const char *formats;
+    void (*parse)(DefElem *option, struct flat_options *flat);
+} option_groups[] = {
+    { { "header", "delimiter", "quote", "escape", "null", "trailing_delimiter" },
+      FLAT_CSV,
+      "'csv'",
+      parse_csv_option },
+    { { "decimal_separator", "leading_zeros", "date_order", "time_zone" },
+      FLAT_JSONL,
+      "'csv' or 'jsonl'",
+      parse_notation },
+    { { "pattern", "include_hidden", "encoding", "fallback_encoding", "skip_lines", "comment" },
+      FLAT_LINES,
+      "'csv', 'jsonl' or 'lines'",
+      parse_file_option },
+};
+
+static const struct option_group *find_group(const char *name)
+{
+    for (size_t i = 0; i < lengthof(option_groups); i++) {
+        for (const char *const *known = option_groups[i].names; *known != NULL; known++) {
+            if (strcmp(*known, name) == 0) {
+                return &option_groups[i];
+            }
+        }
+    }
+    return NULL;
+}
+
+bool flat_option_applies(const char *name, enum flat_format format)
+{
+    const struct option_group *group = find_group(name);
+
+    return group != NULL && (int)format <= group->last_format;
+}
+
+static void check_csv(const struct flat_options *flat)
+{
+    const char special[] = { '\r', '\n', flat->quote, flat->delimiter, '\0' };
+
+    if (flat->delimiter == flat->quote) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("options \"delimiter\" and \"quote\" must be different")));
+    }
+    if (strpbrk(flat->null, special) != NULL) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("option \"null\" must not contain the delimiter, the quote or a "
+                               "line break")));
+    }
+}
+
+static void refuse_option(const DefElem *option, const char *formats)
+{
+    ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_OPTION_NAME),
+                    errmsg("option \"%s\" requires format %s", option->defname, formats)));
+}
+
+struct flat_options *flat_options_parse(List *options)
+{
+    struct flat_options flat = { .encoding = PG_UTF8, .quote = '"', .null = "", .date_order = -1 };
+    int format = -1;
+    ListCell *cell;
+
+    foreach (cell, options) {
+        if (strcmp(lfirst_node(DefElem, cell)->defname, "format") == 0) {
+            format = find_format(defGetString(lfirst(cell)));
+        }
+    }
+    foreach (cell, options) {
+        DefElem *option = lfirst_node(DefElem, cell);
+        const struct option_group *group = find_group(option->defname);
+
+        if (group != NULL && (format < 0 || format > group->last_format)) {
+            refuse_option(option, group->formats);
+        } else if (group != NULL) {
+            group->parse(option, &flat);
+        } else if (format >= 0 && strcmp(option->defname, "updatable") == 0 &&
+                   defGetBoolean(option)) {
+            refuse_option(option, "'raw' or 'json'");
+        }
+    }
+    if (format < 0) {
+        return NULL;
+    }
+    flat.format = format;
+    if (flat.escape == '\0') {
+        flat.escape = flat.quote;
+    }
+    check_csv(&flat);
+    return memcpy(palloc(sizeof flat), &flat, sizeof flat);
+}
+
+/* In CSV and JSON, a column named path or line may well be a field, so only tables with format
+ * 'lines' recognize columns by their names. */
+void flat_describe_role(const struct table *table, struct column *column, bool has_role)
+{
+    enum flat_format format = table->flat->format;
+    bool is_integer = column->type == INT4OID || column->type == INT8OID;
+    enum column_role role;
+
+    if (!has_role && format == FLAT_LINES) {
+        column->role = strcmp(column->name, "path") == 0                 ? ROLE_KEY
+                       : strcmp(column->name, "line") == 0 && is_integer ? ROLE_LINE
+                                                                         : ROLE_VALUE;
+    }
+    role = column->role;
+    if (role == ROLE_TYPE || role == ROLE_EXPIRES_AT ||
+        (role == ROLE_VALUE && format != FLAT_LINES) ||
+        (role == ROLE_FIELD && format == FLAT_LINES) ||
+        (role == ROLE_DOCUMENT && format != FLAT_JSONL)) {
+        ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+                        errmsg("the role of column \"%s\" is not allowed with format '%s' of "
+                               "foreign table \"%s\"",
+                               column->name, flat_format_name(format), table->name),
+                        errhint("Valid roles are path, line, size, version, modified_at and %s.",
+                                format == FLAT_LINES ? "value"
+                                : format == FLAT_CSV ? "field"
+                                                     : "field or document")));
+    }
+    if (role == ROLE_VALUE && table->value_attnum != 0) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+                 errmsg("columns \"%s\" and \"%s\" of foreign table \"%s\" both hold the "
+                        "text of the line",
+                        table_column(table, table->value_attnum)->name, column->name, table->name),
+                 errhint("Give one of them a role, such as 'path' or 'line'.")));
+    }
+}
+
+/* Returns the attnum of the only column with the role, or 0. */
+static AttrNumber find_role(const struct table *table, enum column_role role, const char *name)
+{
+    AttrNumber found = 0;
+
+    for (int attnum = 1; attnum <= table->column_count; attnum++) {
+        if (table->columns[attnum - 1].role != role) {
+            continue;
+        }
+        if (found != 0) {
+            ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
+                            errmsg("foreign table \"%s\" has two %s columns", table->name, name)));
+        }
+        found = (AttrNumber)attnum;
+    }
+    return found;
+}
+
+void flat_describe_path(struct table *table)
+{
+    AttrNumber attnum = find_role(table, ROLE_KEY, "path");
+
+    (void)find_role(table, ROLE_LINE, "line");
+    if (attnum == 0) {
+        attnum = (AttrNumber)(table->column_count + 1);
+        *table_column(table, attnum) = (struct column){
+            .role = ROLE_KEY, .name = "path", .type = BYTEAOID, .declared = BYTEAOID
+        };
+    }
+    table->key_count = 1;
+    table->key_attnums = palloc(sizeof *table->key_attnums);
+    table->key_attnums[0] = attnum;
+}
+
+/* Backtracks only to the last double asterisk, so the cost is at most the product of the lengths. */
+static bool segments_match(const List *pattern, const List *path, bool includes_hidden)
+{
+    const int flags = includes_hidden ? 0 : FNM_PERIOD;
+    int at = 0, retry_at = -1, retry_name = 0;
+
+    for (int name = 0; name < list_length(path);) {
+        const char *segment = at < list_length(pattern) ? list_nth(pattern, at) : NULL;
+
+        if (segment != NULL && strcmp(segment, "**") == 0) {
+            retry_at = ++at;
+            retry_name = name;
+        } else if (segment != NULL && fnmatch(segment, list_nth(path, name), flags) == 0) {
+            at++;
+            name++;
+        } else if (retry_at >= 0 && fnmatch("*", list_nth(path, retry_name), flags) == 0) {
+            at = retry_at;
+            name = ++retry_name;
+        } else {
+            return false;
+        }
+    }
+    return at == list_length(pattern);
+}
+
+bool flat_has_file(const struct table *table, const char *key, int size)
+{
+    static const char internal[] = ".cairn-";
+    const int internal_size = sizeof internal - 1;
+    const struct flat_options *flat = table->flat;
+    char *path;
+
+    if (size == 0 || key[size - 1] == '/' || row_is_excluded(table, key, size) ||
+        (table->prefix_size < internal_size && size > internal_size &&
+         memcmp(key, internal, internal_size) == 0)) {
+        return false;
+    }
+    path = pnstrdup(key + table->prefix_size, size - table->prefix_size);
+    if (flat->pattern == NIL) {
+        return flat->includes_hidden || (path[0] != '.' && strstr(path, "/.") == NULL);
+    }
+    return segments_match(flat->pattern, split_path(path), flat->includes_hidden);
+}
+
+bool flat_name_is_gzip(const char *name, int size)
+{
+    return size > 3 && memcmp(name + size - 3, ".gz", 3) == 0;
+}
+
+char *flat_pattern_prefix(const struct table *table)
+{
+    StringInfoData prefix;
+    ListCell *cell;
+
+    initStringInfo(&prefix);
+    foreach (cell, table->flat->pattern) {
+        const char *segment = lfirst(cell);
+        int size = (int)strcspn(segment, "*?[\\");
+
+        appendStringInfoString(&prefix, foreach_current_index(cell) > 0 ? "/" : "");
+        appendBinaryStringInfo(&prefix, segment, size);
+        if (segment[size] != '\0') {
+            break;
+        }
+    }
+    return prefix.data;
+}

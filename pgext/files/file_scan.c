@@ -1,0 +1,222 @@
+/* file_scan.c: the executor's callbacks for a file table, and its EXPLAIN output.
+ *
+ * A scan reads from the statement's snapshot, like any other (reading.h). Each run evaluates the
+ * arguments, and then makes one pass over the files that they select. */
+#include "pgext/history/as_of.h"
+#include "pgext/files/file_table.h"
+#include "pgext/files/file_option.h"
+#include "pgext/files/file_rows.h"
+#include "pgext/scan/key_filter.h"
+#include "pgext/write/read_set.h"
+#include "pgext/txn/reading.h"
+#include "pgext/txn/repeat.h"
+#include "pgext/row/segment.h"
+
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "utils/lsyscache.h"
+#include "utils/ruleutils.h"
+
+/* The number of keys or ranges that EXPLAIN shows. */
+enum { EXPLAINED = 3 };
+
+struct flat_scan {
+    struct table *table;
+    List *arguments; /* ExprState * */
+    MemoryContext run_context;
+    /* These three are NULL if the scan reads nothing: for a plain EXPLAIN, and for pg_dump. */
+    const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
+    struct reading *reading;
+    struct flat_source *source;
+    struct flat_rows *rows;
+    TupleTableSlot *file_slot; /* for the file filter */
+    ExprContext *file_context;
+    bool is_started;
+    uint64 files_removed;
+};
+
+static void begin(ForeignScanState *node, int eflags)
+{
+    ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
+    EState *estate = node->ss.ps.state;
+    TupleDesc desc = RelationGetDescr(node->ss.ss_currentRelation);
+    struct flat_scan *scan = node->fdw_state = palloc0(sizeof *scan);
+    Oid user_id = compat_scan_user(estate, plan);
+    struct connection *connection;
+
+    scan->table = table_describe(node->ss.ss_currentRelation);
+    scan->arguments = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
+    scan->run_context =
+        AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw run", ALLOCSET_DEFAULT_SIZES);
+    if (eflags & EXEC_FLAG_EXPLAIN_ONLY) {
+        return;
+    }
+    if (scan->table->is_dumped) {
+        ereport(WARNING, (errmsg("the dump of foreign table \"%s\" has no rows", scan->table->name),
+                          errdetail("The table is read-only, so they could not be restored."),
+                          errhint("Use \"cairn backup\" to back up its files.")));
+        return;
+    }
+    reading_check_parallel(scan->table);
+    connection =
+        connection_get(scan->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
+    scan->past = as_of_open(connection, scan->table, estate, user_id);
+    if (scan->past == NULL) {
+        scan->reading = reading_join(connection, statement_estate(estate), false);
+    }
+    repeat_note_use(estate);
+    scan->source = flat_source_new(scan->table, connection);
+    scan->rows =
+        flat_rows_new(scan->table, scan->source, desc, list_nth(plan->fdw_private, FLAT_WANTED));
+    scan->file_slot = ExecInitExtraTupleSlot(estate, desc, node->ss.ss_ScanTupleSlot->tts_ops);
+    scan->file_context = CreateExprContext(estate);
+}
+
+static struct key_set evaluate_keys(ForeignScanState *node)
+{
+    const ForeignScan *plan = (const ForeignScan *)node->ss.ps.plan;
+    struct flat_scan *scan = node->fdw_state;
+    struct key_argument *arguments;
+    struct key_set set;
+    MemoryContext old;
+    ListCell *cell;
+
+    MemoryContextReset(scan->run_context);
+    old = MemoryContextSwitchTo(scan->run_context);
+    arguments = palloc0(sizeof *arguments * list_length(scan->arguments));
+    foreach (cell, scan->arguments) {
+        int i = foreach_current_index(cell);
+
+        arguments[i].kind = list_nth_int(list_nth(plan->fdw_private, FLAT_KINDS), i);
+        arguments[i].branch = list_nth_int(list_nth(plan->fdw_private, FLAT_BRANCHES), i);
+        arguments[i].type = getBaseType(exprType(list_nth(plan->fdw_exprs, i)));
+        arguments[i].value =
+            ExecEvalExpr(lfirst(cell), node->ss.ps.ps_ExprContext, &arguments[i].is_null);
+    }
+    set = flat_key_set(scan->table, arguments, list_length(scan->arguments));
+    MemoryContextSwitchTo(old);
+    return set;
+}
+
+/* Evaluates the file filter. A path that is not valid text is NULL for it. */
+static bool accepts_file(void *arg, const struct flat_file *file)
+{
+    ForeignScanState *node = arg;
+    struct flat_scan *scan = node->fdw_state;
+    TupleTableSlot *slot = scan->file_slot;
+    bool passes;
+
+    flat_file_columns(scan->table, file, slot->tts_values, slot->tts_isnull);
+    scan->file_context->ecxt_scantuple = ExecStoreVirtualTuple(slot);
+    passes = ExecQualAndReset(node->fdw_recheck_quals, scan->file_context);
+    ExecClearTuple(slot);
+    scan->files_removed += !passes;
+    return passes;
+}
+
+static TupleTableSlot *iterate(ForeignScanState *node)
+{
+    struct flat_scan *scan = node->fdw_state;
+    TupleTableSlot *slot = node->ss.ss_ScanTupleSlot;
+
+    if (scan->rows == NULL) {
+        return ExecClearTuple(slot);
+    }
+    if (!scan->is_started) {
+        struct flat_pass pass = { .set = evaluate_keys(node),
+                                  .curcid = node->ss.ps.state->es_snapshot->curcid,
+                                  .accepts = node->fdw_recheck_quals != NULL ? accepts_file : NULL,
+                                  .arg = node };
+
+        pass.is_past = scan->past != NULL;
+        pass.snapshot = pass.is_past ? scan->past : reading_snapshot(scan->reading);
+        flat_rows_start(scan->rows, &pass);
+        scan->is_started = true;
+    }
+    flat_rows_next(scan->rows, slot);
+    return slot;
+}
+
+static void rescan(ForeignScanState *node)
+{
+    struct flat_scan *scan = node->fdw_state;
+
+    if (scan->source != NULL) {
+        flat_source_stop(scan->source);
+    }
+    scan->is_started = false;
+}
+
+static void end(ForeignScanState *node)
+{
+    struct flat_scan *scan = node->fdw_state;
+
+    if (scan->source != NULL) {
+        flat_source_stop(scan->source);
+        flat_rows_warn(scan->rows);
+    }
+}
+
+static void explain_keys(const struct key_set *set, ExplainState *es)
+{
+    int count = Max(set->key_count, set->range_count);
+    StringInfoData text;
+
+    initStringInfo(&text);
+    for (int i = 0; i < Min(count, EXPLAINED); i++) {
+        appendStringInfoString(&text, i > 0 ? ", " : "");
+        if (set->range_count == 0) {
+            appendStringInfoString(&text, key_quote(set->keys[i].bytes, set->keys[i].size));
+        } else {
+            const struct key_range *range = &set->ranges[i];
+
+            appendStringInfo(&text, "[%s, %s)", key_quote(range->from.data, range->from.len),
+                             range->to.len > 0 ? key_quote(range->to.data, range->to.len) : "");
+        }
+    }
+    appendStringInfoString(&text, count > EXPLAINED ? ", ..." : count == 0 ? "none" : "");
+    ExplainPropertyText(set->range_count == 0 ? "Keys" : "Key Range", text.data, es);
+}
+
+static void explain(ForeignScanState *node, ExplainState *es)
+{
+    ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
+    const struct flat_scan *scan = node->fdw_state;
+
+    ExplainPropertyText("File Format", flat_format_name(scan->table->flat->format), es);
+    as_of_explain(scan->table, es);
+    if (depends_on_plan((Node *)plan->fdw_exprs)) {
+        ExplainPropertyText("Keys", "set by parameters", es);
+    } else {
+        struct key_set set = evaluate_keys(node);
+
+        explain_keys(&set, es);
+    }
+    if (plan->fdw_recheck_quals != NIL) {
+        ExplainPropertyText(
+            "File Filter",
+            deparse_expression((Node *)make_ands_explicit(plan->fdw_recheck_quals),
+                               set_deparse_context_plan(es->deparse_cxt, (Plan *)plan, NIL),
+                               list_length(es->rtable) > 1 || es->verbose, false),
+            es);
+    }
+    if (es->analyze && scan->source != NULL && !repeat_ran_elsewhere(node->ss.ps.state)) {
+        const struct flat_counts *counts = flat_source_counts(scan->source);
+
+        if (plan->fdw_recheck_quals != NIL) {
+            ExplainPropertyUInteger("Files Removed by Filter", NULL, scan->files_removed, es);
+        }
+        ExplainPropertyUInteger("Files Read", NULL, counts->files, es);
+        ExplainPropertyUInteger("Bytes Read", NULL, counts->bytes, es);
+        ExplainPropertyUInteger("Round Trips", NULL, counts->round_trips, es);
+    }
+}
+
+void flat_scan_init(FdwRoutine *routine)
+{
+    routine->BeginForeignScan = begin;
+    routine->IterateForeignScan = iterate;
+    routine->ReScanForeignScan = rescan;
+    routine->EndForeignScan = end;
+    routine->ExplainForeignScan = explain;
+}

@@ -1,0 +1,296 @@
+/* file_value.c: reads numbers, dates and times in the notation that a file table's options name.
+ *
+ * Without options, a value means what it means to COPY. But COPY takes the order of 03/04/2026 and
+ * the zone of a local time from the session, so two readers of one file can get different rows.
+ * Such values are reported as *doubts*, of which the statement warns. So is 1.234 in a file with
+ * semicolons, because such files mostly come from countries where it is more than a thousand. */
+#include "pgext/files/file_value.h"
+#include "pgext/row/segment.h"
+#include "pgext/row/text.h"
+
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+
+static const char DIGITS[] = "0123456789";
+
+static bool is_digit(char c)
+{
+    return c >= '0' && c <= '9';
+}
+
+/* --- Numbers */
+
+/* Returns the size of the thousands separator at the start of the text, or 0. */
+static int separator_size(const char *text, char decimal)
+{
+    /* A no-break space, a narrow one, a thin space and a typographic apostrophe. */
+    static const char *const wide[] = { "\xc2\xa0", "\xe2\x80\xaf", "\xe2\x80\x89",
+                                        "\xe2\x80\x99" };
+
+    for (size_t i = 0; IS_HIGHBIT_SET(*text) && i < lengthof(wide); i++) {
+        if (strncmp(text, wide[i], strlen(wide[i])) == 0) {
+            return (int)strlen(wide[i]);
+        }
+    }
+    return *text == (decimal == ',' ? '.' : ',') || *text == ' ' || *text == '\'';
+}
+
+/* Returns the end of the digits before the decimal separator, or NULL if their groups are wrong.
+ * The last group has three digits. Those before it may have two, as in India. */
+static const char *read_whole(const char *text, char decimal, struct flat_number *number)
+{
+    size_t group = strspn(text, DIGITS);
+    const char *at = text + group;
+    int size;
+
+    number->has_leading_zero = text[0] == '0' && group > 1;
+    while ((size = separator_size(at, decimal)) > 0 && is_digit(at[size])) {
+        bool is_first = number->separator_count++ == 0;
+
+        if (is_first ? group == 0 || text[0] == '0' : *at != number->separator) {
+            return NULL;
+        }
+        if (group > 3 || (!is_first && group != 3 && (group != 2 || *at != ','))) {
+            return NULL;
+        }
+        number->separator = *at;
+        group = strspn(at + size, DIGITS);
+        at += size + group;
+    }
+    return number->separator_count == 0 || group == 3 ? at : NULL;
+}
+
+bool flat_number_read(const char *text, char decimal, struct flat_number *number, char *out)
+{
+    static const char minus_sign[] = "\xe2\x88\x92";
+    const char *sign = text + strspn(text, " ");
+    int sign_size = strncmp(sign, minus_sign, 3) == 0 ? 3 : *sign == '-' || *sign == '+';
+    const char *whole = sign + sign_size, *whole_end, *at;
+
+    *number = (struct flat_number){ .has_plus = *sign == '+' };
+    at = whole_end = read_whole(whole, decimal, number);
+    if (at != NULL && at[0] == decimal && is_digit(at[1])) {
+        number->has_fraction = true;
+        at += 1 + strspn(at + 1, DIGITS);
+    }
+    if (at == NULL || at == whole) {
+        return false;
+    }
+    if (*at == 'e' || *at == 'E') {
+        const char *digits = at + 1 + (at[1] == '-' || at[1] == '+');
+
+        number->exponent_digits = (int)strspn(digits, DIGITS);
+        at = number->exponent_digits > 0 ? digits + number->exponent_digits : at;
+    }
+    if (at[strspn(at, " ")] != '\0') {
+        return false;
+    }
+    if (out != NULL) {
+        *out = '-';
+        out += sign_size > 0 && !number->has_plus;
+        for (const char *from = whole; from < at; from++) {
+            if (from >= whole_end || is_digit(*from)) {
+                *out++ = (char)(*from == decimal ? '.' : *from);
+            }
+        }
+        *out = '\0';
+    }
+    return true;
+}
+
+static bool has_leading_zero(const char *text)
+{
+    text += strspn(text, " +-");
+    return text[0] == '0' && is_digit(text[1]);
+}
+
+static bool may_have_thousands_point(const char *text)
+{
+    const char *point = strchr(text, '.');
+    struct flat_number number;
+
+    return point != NULL && strspn(point + 1, DIGITS) == 3 &&
+           flat_number_read(text, ',', &number, NULL);
+}
+
+static const char *prepare_number(const struct flat_options *options, const char *text,
+                                  const char **problem)
+{
+    struct flat_number number;
+    char *out;
+    int size;
+
+    if (options->refuses_leading_zeros && has_leading_zero(text)) {
+        *problem = psprintf("the number \"%.*s\" would lose its leading zero",
+                            (int)strspn(text, " +-0123456789.,"), text);
+        return NULL;
+    }
+    if (options->decimal == '\0' || strpbrk(text, DIGITS) == NULL) { /* such as NaN */
+        return text;
+    }
+    text = text_to_cluster(text, (int)strlen(text), &size);
+    out = palloc(size + 1);
+    if (!flat_number_read(text, options->decimal, &number, out)) {
+        *problem = psprintf("%s is not a number with the decimal separator \"%c\"",
+                            key_quote(text, Min(size, 100)), options->decimal);
+        return NULL;
+    }
+    return out;
+}
+
+/* --- Dates and times */
+
+const char *flat_date_read(const char *text, int parts[3], int digits[3])
+{
+    char separator = text[strspn(text, DIGITS)];
+
+    if (separator != '/' && separator != '.' && separator != '-' && separator != ' ') {
+        return NULL;
+    }
+    for (int i = 0; i < 3; i++) {
+        if (i > 0 && *text++ != separator) {
+            return NULL;
+        }
+        digits[i] = (int)strspn(text, DIGITS);
+        if (digits[i] == 0 || digits[i] > 4) {
+            return NULL;
+        }
+        parts[i] = (int)strtol(text, NULL, 10);
+        text += digits[i];
+    }
+    return text;
+}
+
+static bool has_long_year(const char *text)
+{
+    for (; (text = strpbrk(text, DIGITS)) != NULL; text += strspn(text, DIGITS)) {
+        if (strspn(text, DIGITS) >= 4) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true if another DateStyle would read the text as another date. */
+static bool is_ambiguous_date(const char *text)
+{
+    int parts[3], digits[3];
+
+    text = is_digit(text[0]) ? text : strpbrk(text, DIGITS);
+    if (text == NULL || (is_digit(text[1]) && is_digit(text[2]))) { /* the year comes first */
+        return false;
+    }
+    if (flat_date_read(text, parts, digits) == NULL) { /* the month has a name, as in 15-Jan-26 */
+        return DateOrder == DATEORDER_YMD && !has_long_year(text);
+    }
+    return parts[1] <= 12 &&
+           (digits[2] > 2 ? parts[0] <= 12 && parts[0] != parts[1] : parts[0] <= 31);
+}
+
+/* Returns true if a timestamp's text has neither an offset nor the name of a zone. */
+static bool is_local_time(const char *text)
+{
+    size_t size = strlen(text);
+    const char *at;
+
+    /* The usual forms end in Z, +01 or +01:00. */
+    if (size > 6 && (text[size - 1] == 'Z' || text[size - 3] == '+' || text[size - 6] == '+')) {
+        return false;
+    }
+    at = strchr(text, ':');
+    if (at == NULL) { /* a date, a word such as infinity, or 20260102T030405Z */
+        at = strchr(text, 'T');
+        return strpbrk(text, DIGITS) != NULL && strpbrk(text, "Z+") == NULL &&
+               (at == NULL || strchr(at, '-') == NULL);
+    }
+    while (is_digit(*at) || *at == ':' || *at == '.' || *at == ' ') {
+        at++;
+    }
+    return *at == '\0' ||
+           (*at != '-' && (pg_strcasecmp(at, "am") == 0 || pg_strcasecmp(at, "pm") == 0));
+}
+
+void flat_settings_swap(struct flat_settings *settings)
+{
+    struct flat_settings wanted = *settings;
+
+    if (wanted.date_order >= 0) {
+        settings->date_order = DateOrder;
+        DateOrder = wanted.date_order;
+    }
+    if (wanted.time_zone != NULL) {
+        settings->time_zone = session_timezone;
+        session_timezone = wanted.time_zone;
+    }
+}
+
+/* --- Columns */
+
+struct flat_value *flat_value_new(Oid type, const struct flat_options *options,
+                                  struct flat_doubts *doubts)
+{
+    struct flat_value value = { .options = options,
+                                .doubts = doubts,
+                                .is_number = segment_type_is_integer(type) || type == NUMERICOID ||
+                                             type == FLOAT4OID || type == FLOAT8OID,
+                                .has_zone = type == TIMESTAMPTZOID };
+
+    if (!value.is_number && !value.has_zone && type != DATEOID && type != TIMESTAMPOID) {
+        return NULL;
+    }
+    return memcpy(palloc(sizeof value), &value, sizeof value);
+}
+
+const char *flat_value_prepare(struct flat_value *value, const char *text, const char **problem)
+{
+    const struct flat_options *options = value->options;
+
+    value->text = text;
+    value->row = value->doubts->row;
+    if (value->is_number) {
+        if (value->doubts->checks_points && may_have_thousands_point(text)) {
+            value->doubts->number = text;
+        }
+        return options->decimal != '\0' || options->refuses_leading_zeros
+                   ? prepare_number(options, text, problem)
+                   : text;
+    }
+    if (options->date_order < 0 && is_ambiguous_date(text)) {
+        value->doubts->date = text;
+    }
+    if (value->has_zone && options->time_zone == NULL && is_local_time(text)) {
+        value->doubts->time = text;
+    }
+    return text;
+}
+
+const char *flat_value_hint(const struct flat_value *value)
+{
+    const char *text = value->text;
+    struct flat_number number;
+    int parts[3], digits[3];
+
+    if (text == NULL || value->row != value->doubts->row) {
+        return NULL;
+    }
+    if (!value->is_number) {
+        return flat_date_read(text + strspn(text, " "), parts, digits) != NULL && digits[0] <= 2
+                   ? "Set the table's option \"date_order\" to 'DMY', 'MDY' or 'YMD', as the file "
+                     "has it."
+                   : NULL;
+    }
+    if (value->options->refuses_leading_zeros && has_leading_zero(text)) {
+        return "If the column holds codes, change its type to text. Otherwise drop the table's "
+               "option \"leading_zeros\".";
+    }
+    for (const char *decimal = ".,"; *decimal != '\0'; decimal++) {
+        if (*decimal != value->options->decimal &&
+            flat_number_read(text, *decimal, &number, NULL) &&
+            (number.separator_count > 0 ||
+             (number.has_fraction && (*decimal == ',' || value->options->decimal == ',')))) {
+            return "Set the table's option \"decimal_separator\": ',' reads 1.234,5 and '.' reads "
+                   "1,234.5.";
+        }
+    }
+    return NULL;
+}

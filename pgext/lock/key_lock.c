@@ -1,0 +1,296 @@
+/* key_lock.c: locks on keys, as advisory locks of PostgreSQL.
+ *
+ * The lock manager supplies waiting, deadlock detection, lock_timeout and pg_locks. A lock's tag is
+ * a 64-bit hash of the cluster's endpoints and the key. It names no table and no database, because
+ * several of them can show the same key. Two keys with the same hash only wait needlessly.
+ *
+ * The server's lock table is small and shared, so a transaction keeps at most
+ * max_locks_per_transaction of these locks. For further keys it waits until the lock is free, and
+ * does not keep it. A *contended* key is one that this session has recently waited for or had a
+ * conflict on. Those have a small allowance of their own, so that one busy row cannot make a large
+ * UPDATE fail again and again.
+ *
+ * A *ticket* lets a transaction keep max_locks_per_transaction more. It is itself an advisory lock,
+ * which bounds the tickets in the server without shared memory of our own. All tickets together
+ * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
+ * takes none, so that they remain for job queues and for transactions of many small statements.
+ *
+ * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
+ *     its end.
+ * I2: A lock belongs to the resource owner of its subtransaction, which releases it at a rollback
+ *     or, after Cairn's commit, at the end of the transaction. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/lock/key_lock.h"
+
+#include "access/xact.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "storage/lock.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
+
+enum {
+    TAG_CLASS = 25441, /* pg_locks.objsubid; the functions pg_advisory_* use 1 and 2 */
+    TICKET_CLASS = 25442,
+    BACKENDS_PER_TICKET = 4,
+    CONTENDED_MAX = 32,
+    HELD_FIRST = 16,
+};
+
+struct held_lock {
+    uint64 id;
+    uint64 uses; /* acquisitions that have not been released */
+    LockClauseStrength strength;
+    int level;       /* subtransaction nesting level */
+    bool is_upgrade; /* an earlier entry has the same id, so this one takes no room in the table */
+};
+
+static struct {
+    struct held_lock *locks; /* in TopMemoryContext */
+    int count, capacity;
+    int key_count; /* entries that are no upgrades */
+    int ticket_count, ticket_next; /* a transaction tries each ticket once */
+} held;
+
+/* The hashes of the contended keys. The newest replaces the oldest. */
+static struct {
+    uint64 hashes[CONTENDED_MAX];
+    int next;
+} contended;
+
+static uint64 hash_key(const char *key, int size)
+{
+    return hash_bytes_extended((const unsigned char *)key, size, 0);
+}
+
+static uint64 id_of(const struct key_lock *lock)
+{
+    return hash_key(lock->key, lock->key_size) ^ lock->connection->endpoints_hash;
+}
+
+static LOCKTAG tag_of(uint64 id)
+{
+    LOCKTAG tag;
+
+    SET_LOCKTAG_ADVISORY(tag, InvalidOid, (uint32)(id >> 32), (uint32)id, TAG_CLASS);
+    return tag;
+}
+
+/* The modes that PostgreSQL uses for its own tuple locks (heapam.c). */
+static LOCKMODE mode_of(LockClauseStrength strength)
+{
+    static const LOCKMODE modes[] = {
+        [LCS_FORKEYSHARE] = AccessShareLock,
+        [LCS_FORSHARE] = RowShareLock,
+        [LCS_FORNOKEYUPDATE] = ExclusiveLock,
+        [LCS_FORUPDATE] = AccessExclusiveLock,
+    };
+
+    Assert(strength != LCS_NONE);
+    return modes[strength];
+}
+
+/* --- Contended keys */
+
+static bool is_contended(uint64 hash)
+{
+    for (int i = 0; i < CONTENDED_MAX; i++) {
+        if (contended.hashes[i] == hash) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void key_lock_note_conflict(const char *key, int size)
+{
+    uint64 hash = hash_key(key, size);
+
+    if (!is_contended(hash)) {
+        contended.hashes[contended.next] = hash;
+        contended.next = (contended.next + 1) % CONTENDED_MAX;
+    }
+}
+
+/* --- The limit */
+
+/* Returns false if no ticket is available. A ticket is kept until the transaction ends. */
+static bool take_ticket(void)
+{
+    ResourceOwner owner = CurrentResourceOwner;
+    int total = MaxBackends / BACKENDS_PER_TICKET;
+    bool is_taken = false;
+
+    CurrentResourceOwner = TopTransactionResourceOwner; /* an abort resets it */
+    while (!is_taken && held.ticket_next < total && held.ticket_count < total / 2) {
+        LOCKTAG tag;
+
+        SET_LOCKTAG_ADVISORY(tag, InvalidOid, 0, held.ticket_next++, TICKET_CLASS);
+        is_taken = LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL;
+    }
+    CurrentResourceOwner = owner;
+    held.ticket_count += is_taken;
+    return is_taken;
+}
+
+/* Returns true if the transaction may keep this lock. It takes a ticket if it needs one. */
+static bool make_room(const struct key_lock *lock, uint64 id)
+{
+    int64 limit = (int64)max_locks_per_xact * (1 + held.ticket_count);
+
+    return held.key_count < limit ||
+           (held.key_count < limit + CONTENDED_MAX &&
+            is_contended(id ^ lock->connection->endpoints_hash)) ||
+           (lock->rows_written < (uint64)max_locks_per_xact && take_ticket());
+}
+
+/* --- The lock manager */
+
+static bool manager_acquire(uint64 id, LockClauseStrength strength, bool waits)
+{
+    ResourceOwner owner = CurrentResourceOwner;
+    LOCKTAG tag = tag_of(id);
+    LockAcquireResult result;
+
+    CurrentResourceOwner = CurTransactionResourceOwner; /* I2; an abort resets it */
+    result = LockAcquire(&tag, mode_of(strength), false, !waits);
+    CurrentResourceOwner = owner;
+    return result != LOCKACQUIRE_NOT_AVAIL;
+}
+
+static void manager_release(uint64 id, LockClauseStrength strength)
+{
+    ResourceOwner owner = CurrentResourceOwner;
+    LOCKTAG tag = tag_of(id);
+
+    CurrentResourceOwner = CurTransactionResourceOwner;
+    LockRelease(&tag, mode_of(strength), false);
+    CurrentResourceOwner = owner;
+}
+
+static void describe_wait(void *arg)
+{
+    const struct key_lock *lock = arg;
+
+    /* Like PostgreSQL, this names no key: the user may lack the right to read it. */
+    errcontext("while locking a row of foreign table \"%s\"", lock->table->name);
+}
+
+static void wait_for(const struct key_lock *lock, uint64 id)
+{
+    ErrorContextCallback context = { .previous = error_context_stack,
+                                     .callback = describe_wait,
+                                     .arg = (void *)lock };
+
+    error_context_stack = &context;
+    manager_acquire(id, lock->strength, true);
+    error_context_stack = context.previous;
+}
+
+/* --- Acquiring and releasing */
+
+/* Returns the strongest entry with this id, which is the newest, or NULL. */
+static struct held_lock *find_held(uint64 id)
+{
+    for (int i = held.count - 1; i >= 0; i--) {
+        if (held.locks[i].id == id) {
+            return &held.locks[i];
+        }
+    }
+    return NULL;
+}
+
+/* Makes room before a lock is acquired, so that recording it cannot fail (I1). */
+static void reserve_held(void)
+{
+    int capacity = Max(held.capacity * 2, HELD_FIRST);
+
+    if (held.count == held.capacity) {
+        held.locks = held.locks == NULL
+                         ? MemoryContextAlloc(TopMemoryContext, sizeof *held.locks * capacity)
+                         : repalloc(held.locks, sizeof *held.locks * capacity);
+        held.capacity = capacity;
+    }
+}
+
+enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
+{
+    uint64 id = id_of(lock);
+    struct held_lock *own = find_held(id);
+    bool is_upgrade = own != NULL, was_free;
+
+    if (own != NULL && own->strength >= lock->strength) {
+        own->uses++;
+        return KEY_LOCK_KEPT;
+    }
+    reserve_held();
+    was_free = manager_acquire(id, lock->strength, false);
+    if (!was_free) {
+        if (policy == LockWaitSkip) {
+            return KEY_LOCK_BUSY;
+        }
+        if (policy == LockWaitError) {
+            ereport(ERROR,
+                    (errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+                     errmsg("could not obtain lock on row in relation \"%s\"", lock->table->name)));
+        }
+        key_lock_note_conflict(lock->key, lock->key_size);
+        wait_for(lock, id);
+    }
+    if (!is_upgrade && !make_room(lock, id)) {
+        manager_release(id, lock->strength);
+        return was_free ? KEY_LOCK_WAS_FREE : KEY_LOCK_BECAME_FREE;
+    }
+    held.locks[held.count++] = (struct held_lock){ .id = id,
+                                                   .uses = 1,
+                                                   .strength = lock->strength,
+                                                   .level = GetCurrentTransactionNestLevel(),
+                                                   .is_upgrade = is_upgrade };
+    held.key_count += !is_upgrade;
+    return KEY_LOCK_KEPT;
+}
+
+void key_lock_release(const struct key_lock *lock)
+{
+    struct held_lock *own = find_held(id_of(lock));
+
+    /* A cursor can get here in another subtransaction than the one that owns the lock. */
+    if (own == NULL || own->strength != lock->strength ||
+        own->level != GetCurrentTransactionNestLevel() || --own->uses > 0) {
+        return;
+    }
+    manager_release(own->id, own->strength);
+    held.key_count -= !own->is_upgrade;
+    held.count--;
+    memmove(own, own + 1, sizeof *own * (held.locks + held.count - own));
+}
+
+/* --- Following the resource owners */
+
+static void on_subtransaction(SubXactEvent event, SubTransactionId id, SubTransactionId parent,
+                              void *arg)
+{
+    int level = GetCurrentTransactionNestLevel();
+
+    for (int i = held.count - 1; i >= 0 && held.locks[i].level >= level; i--) {
+        if (event == SUBXACT_EVENT_COMMIT_SUB) {
+            held.locks[i].level = level - 1;
+        } else if (event == SUBXACT_EVENT_ABORT_SUB) {
+            held.key_count -= !held.locks[i].is_upgrade;
+            held.count--;
+        }
+    }
+}
+
+static void on_transaction(XactEvent event, void *arg)
+{
+    if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE) {
+        held.count = held.key_count = held.ticket_count = held.ticket_next = 0;
+    }
+}
+
+void key_lock_init(void)
+{
+    RegisterXactCallback(on_transaction, NULL);
+    RegisterSubXactCallback(on_subtransaction, NULL);
+}

@@ -1,0 +1,45 @@
+/* key_lock.h: locks on keys, in PostgreSQL's lock manager.
+ *
+ * These locks order the sessions of one PostgreSQL server, in all its databases. They are not what
+ * keeps data correct: the version conditions at COMMIT do that, also against writers that take no
+ * lock. A lock lasts until the transaction ends or its subtransaction is rolled back. */
+#ifndef PGEXT_KEY_LOCK_H
+#define PGEXT_KEY_LOCK_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
+#include "pgext/option.h"
+
+#include "nodes/lockoptions.h"
+
+/* A lock to acquire. The strengths conflict as they do for rows of local tables. */
+struct key_lock {
+    const struct connection *connection;
+    const struct table *table; /* for messages */
+    const char *key;
+    int key_size;
+    LockClauseStrength strength;
+    uint64 rows_written; /* by the statement so far; many make it a bulk write */
+};
+
+enum key_lock_result {
+    KEY_LOCK_BUSY, /* another session has it; only with LockWaitSkip */
+    KEY_LOCK_KEPT,
+    /* The transaction has too many locks to keep this one. It was free, or became free. */
+    KEY_LOCK_WAS_FREE,
+    KEY_LOCK_BECAME_FREE,
+};
+
+/* Acquires the lock. Raises lock_not_available (55P03) for LockWaitError and for lock_timeout, and
+ * deadlock_detected (40P01). */
+extern enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy);
+/* Undoes one key_lock_acquire that returned KEY_LOCK_KEPT, for a row that turned out not to need
+ * it. The lock stays if it has been acquired more often. */
+extern void key_lock_release(const struct key_lock *lock);
+/* Records that another client has changed the key. This session will keep a lock on it even in a
+ * transaction that has too many. */
+extern void key_lock_note_conflict(const char *key, int size);
+/* Registers the transaction callbacks. */
+extern void key_lock_init(void);
+
+#endif

@@ -1,0 +1,301 @@
+/* row_lock.c: locks rows for UPDATE, DELETE and SELECT … FOR UPDATE, and reads them again.
+ *
+ * A scan reads a row before the plan knows that it wants it. The row can change until its lock is
+ * granted, so it is read again after that:
+ *
+ *   scan ──▶ joins, WHERE ──▶ lock ──▶ read again ──same version──▶ proceed
+ *                                         ├──gone──▶ skip the row
+ *                                         └──changed──▶ recheck the plan on the new version
+ *
+ * Above READ COMMITTED the last two raise SQLSTATE 40001. A scan of one key avoids the second read
+ * by locking the key first. It does not wait for that *early* lock, because PostgreSQL waits only
+ * for rows that exist and satisfy the statement's conditions.
+ *
+ * I1: COMMIT checks the version of every row that was written or returned by a locking clause. A
+ *     lock that was not kept, or an outdated second read, can therefore only cause a conflict.
+ * I2: Nothing checks a row that is skipped. So a lease read may confirm a version or supply a newer
+ *     one, but only a linearizable read may report that the row is gone. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/lock/row_lock.h"
+#include "pgext/lock/key_lock.h"
+#include "pgext/scan/lookups.h"
+#include "pgext/scan/scan_state.h"
+
+#include "access/xact.h"
+#include "executor/executor.h"
+#include "optimizer/clauses.h"
+#include "optimizer/optimizer.h"
+#include "utils/memutils.h"
+
+/* Up to this size, the value of a single row is fetched together with its version. */
+enum { EAGER_VALUE_BYTES = 16 << 10 };
+/* After a changed row, so many of the next rows are read again even if their locks are not kept. */
+enum { REREADS_AFTER_CHANGE = 1024 };
+
+static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
+{
+    return (struct key_lock){ .connection = scan->connection,
+                              .table = scan->table,
+                              .key = key,
+                              .key_size = size,
+                              .strength = scan->lock_strength,
+                              .rows_written = scan->is_modified ? scan->rows_locked : 0 };
+}
+
+/* --- Early locks */
+
+void row_lock_early(struct scan_state *scan, const struct key_item *item)
+{
+    struct key_lock lock = lock_of(scan, item->bytes, item->size);
+    enum key_lock_result result;
+
+    if (scan->lock_strength == LCS_NONE) {
+        return;
+    }
+    result = key_lock_acquire(&lock, LockWaitSkip);
+    scan->early.key = result != KEY_LOCK_BUSY ? item : NULL;
+    scan->early.is_kept = result == KEY_LOCK_KEPT;
+}
+
+void row_lock_early_end(struct scan_state *scan)
+{
+    if (scan->early.is_kept) {
+        struct key_lock lock = lock_of(scan, scan->early.key->bytes, scan->early.key->size);
+
+        key_lock_release(&lock);
+    }
+    scan->early = (struct early_lock){ 0 };
+}
+
+/* --- Locking */
+
+static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy policy)
+{
+    struct key_lock lock = lock_of(row->scan, row->key, row->key_size);
+    enum key_lock_result result = key_lock_acquire(&lock, policy);
+
+    row->is_locked = result != KEY_LOCK_BUSY;
+    row->is_lock_kept = result == KEY_LOCK_KEPT;
+    row->scan->rows_locked += row->is_locked;
+    if (row->is_locked && row->state == READ_UNVERIFIED &&
+        (row->version == 0 || (row->scan->early.row == row && result != KEY_LOCK_BECAME_FREE))) {
+        row->state = READ_CURRENT;
+    }
+    return result;
+}
+
+static void give_up_lock(struct read_row *row)
+{
+    struct key_lock lock = lock_of(row->scan, row->key, row->key_size);
+
+    if (row->is_lock_kept) {
+        key_lock_release(&lock);
+    }
+    row->is_locked = row->is_lock_kept = false;
+}
+
+bool row_lock_try(struct read_row *row)
+{
+    return row->is_locked || row->state == READ_GONE ||
+           take_lock(row, LockWaitSkip) != KEY_LOCK_BUSY;
+}
+
+bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
+{
+    if (!row->is_locked && row->state != READ_GONE) {
+        enum key_lock_result result = take_lock(row, policy);
+
+        if (result == KEY_LOCK_BUSY) {
+            return false;
+        }
+        /* Without the lock, a second read guarantees nothing, and costs a round trip per row. It
+         * pays only if a transaction that committed since the scan may have changed more rows. */
+        if (result == KEY_LOCK_WAS_FREE && row->state == READ_UNVERIFIED &&
+            row->scan->rows_locked > row->scan->rereads_until) {
+            row->state = READ_CURRENT;
+        }
+    }
+    if (row->state == READ_UNVERIFIED) {
+        row_lock_verify(&row, 1);
+    }
+    return row->state != READ_GONE;
+}
+
+/* --- Reading again */
+
+void row_lock_refuse_change(bool is_deleted)
+{
+    ereport(ERROR, (errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+                    is_deleted ? errmsg("could not serialize access due to concurrent delete")
+                               : errmsg("could not serialize access due to concurrent update")));
+}
+
+static struct lookups *read_again(struct read_row **rows, int count, bool with_values,
+                                  enum cairn_consistency consistency)
+{
+    struct lookups *lookups = lookups_new(count);
+
+    for (int i = 0; i < count; i++) {
+        lookups->requests[lookups->count++] =
+            (struct cairn_request){ .verb = with_values ? CAIRN_GET : CAIRN_GET_META,
+                                    .key = rows[i]->key,
+                                    .key_size = rows[i]->key_size,
+                                    .consistency = consistency };
+    }
+    lookups_run(lookups, rows[0]->scan->connection);
+    rows[0]->scan->round_trips++;
+    return lookups;
+}
+
+/* FOR KEY SHARE lets other transactions update the row, so it only has to exist. */
+static bool is_unchanged(const struct read_row *row, const struct lookups *lookups, int index)
+{
+    return lookups_found_row(lookups, index) &&
+           (lookups->results[index].meta.version == row->version ||
+            row->scan->lock_strength == LCS_FORKEYSHARE);
+}
+
+/* Sets the row's state from result number `index`. */
+static void settle(struct read_row *row, const struct lookups *lookups, int index)
+{
+    bool is_row = lookups_found_row(lookups, index);
+
+    if (is_unchanged(row, lookups, index)) {
+        row->state = READ_CURRENT;
+        return;
+    }
+    row->scan->rereads_until = row->scan->rows_locked + REREADS_AFTER_CHANGE;
+    if (IsolationUsesXactSnapshot()) {
+        /* For a locking clause, PostgreSQL reports a deleted row as updated. */
+        row_lock_refuse_change(!is_row && row->scan->is_modified);
+    } else if (is_row) {
+        struct stored_row newer = lookups_row(lookups, index);
+
+        read_set_replace(row, &newer);
+        row->state = READ_CHANGED;
+    } else {
+        give_up_lock(row);
+        row->state = READ_GONE;
+    }
+}
+
+void row_lock_verify(struct read_row **rows, int count)
+{
+    MemoryContext context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw read again", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(context);
+    bool needs_values = rows[0]->scan->needs_value;
+    bool has_values = needs_values && count == 1 && rows[0]->value_size <= EAGER_VALUE_BYTES;
+    struct lookups *lookups = read_again(rows, count, has_values, CAIRN_LEASE);
+    struct read_row **doubtful = palloc(sizeof(struct read_row *) * count);
+    int doubtful_count = 0;
+
+    for (int i = 0; i < count; i++) {
+        bool is_newer =
+            lookups_found_row(lookups, i) && lookups->results[i].meta.version > rows[i]->version;
+
+        if (is_unchanged(rows[i], lookups, i) ||
+            (is_newer && has_values == needs_values && rows[i]->is_lock_kept)) {
+            settle(rows[i], lookups, i);
+            continue;
+        }
+        if (is_newer && !rows[i]->is_lock_kept) { /* a busy row: try to keep its lock after all */
+            key_lock_note_conflict(rows[i]->key, rows[i]->key_size);
+            if (take_lock(rows[i], LockWaitSkip) == KEY_LOCK_BUSY && count > 1) {
+                continue; /* row_lock_acquire will wait for it */
+            }
+        }
+        doubtful[doubtful_count++] = rows[i];
+    }
+    if (doubtful_count > 0) {
+        lookups = read_again(doubtful, doubtful_count, needs_values, CAIRN_LINEARIZABLE);
+    }
+    for (int i = 0; i < doubtful_count; i++) {
+        settle(doubtful[i], lookups, i);
+    }
+    MemoryContextSwitchTo(old);
+    MemoryContextDelete(context);
+}
+
+/* --- SELECT … FOR UPDATE */
+
+static RowMarkType mark_type(RangeTblEntry *rte, LockClauseStrength strength)
+{
+    switch (strength) {
+    case LCS_NONE:
+        return ROW_MARK_COPY;
+    case LCS_FORKEYSHARE:
+        return ROW_MARK_KEYSHARE;
+    case LCS_FORSHARE:
+        return ROW_MARK_SHARE;
+    case LCS_FORNOKEYUPDATE:
+        return ROW_MARK_NOKEYEXCLUSIVE;
+    default:
+        return ROW_MARK_EXCLUSIVE;
+    }
+}
+
+/* Returns true if this command or a later one has written the row. LockRows ignores such rows of
+ * local tables. */
+static bool is_superseded(const struct read_row *row)
+{
+    struct write_buffer *buffer = row->scan->connection->buffer;
+    const struct write_key *own =
+        buffer != NULL ? write_buffer_find(buffer, row->key, row->key_size) : NULL;
+
+    return own != NULL && own->newest != NULL && own->newest->cid >= row->scan->curcid;
+}
+
+/* Returns true if the recheck is certain to reject the row in the slot. PostgreSQL does not report
+ * the result of a recheck, and COMMIT should not have to check a row that was never returned. */
+static bool fails_scan_conditions(const struct scan_state *scan, TupleTableSlot *slot)
+{
+    PlanState *node = scan->plan_state;
+    Node *conditions = (Node *)node->plan->qual;
+    ExprContext *context;
+    bool passes;
+
+    if (depends_on_plan(conditions) || contain_subplans(conditions) ||
+        contain_volatile_functions(conditions)) {
+        return false;
+    }
+    context = CreateExprContext(scan->estate);
+    context->ecxt_scantuple = slot;
+    passes = ExecQual(node->qual, context);
+    FreeExprContext(context, true);
+    return !passes;
+}
+
+/* The RefetchForeignRow callback. An empty slot makes LockRows skip the row. */
+static void lock_row(EState *estate, ExecRowMark *mark, Datum datum, TupleTableSlot *slot,
+                     bool *updated)
+{
+    ItemPointer handle = (ItemPointer)DatumGetPointer(datum);
+    struct read_row *row = read_set_get(estate, handle);
+
+    ExecClearTuple(slot);
+    if (is_superseded(row) || !row_lock_acquire(row, mark->waitPolicy)) {
+        return;
+    }
+    *updated = row->state == READ_CHANGED;
+    if (!read_set_store(row, handle, slot) ||
+        (*updated && fails_scan_conditions(row->scan, slot))) {
+        ExecClearTuple(slot);
+        /* A queue's worker passes many finished jobs. They must not use up its locks. */
+        if (mark->waitPolicy == LockWaitSkip) {
+            give_up_lock(row);
+            row->state = READ_GONE;
+        }
+        return;
+    }
+    if (row->version != 0) {
+        write_buffer_lock(row->scan->connection, row->key, row->key_size,
+                          mark->strength == LCS_FORKEYSHARE ? VERSION_ANY : row->version);
+    }
+}
+
+void row_lock_init(FdwRoutine *routine)
+{
+    routine->GetForeignRowMarkType = mark_type;
+    routine->RefetchForeignRow = lock_row;
+}

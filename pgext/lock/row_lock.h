@@ -1,0 +1,35 @@
+/* row_lock.h: locks the rows that a scan has read, and finds out whether they have changed since.
+ *
+ * The callers are the step below ModifyTable (lock_step.c), direct modifications (fdw_direct.c) and
+ * PostgreSQL's LockRows node. The strength of a lock is the one in the plan of the row's scan. */
+#ifndef PGEXT_ROW_LOCK_H
+#define PGEXT_ROW_LOCK_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/scan/key_set.h"
+#include "pgext/write/read_set.h"
+
+/* Locks the row and sets row->state, reading the row again if necessary. Returns false if the row
+ * is gone, or is locked by another session and the policy is LockWaitSkip. Above READ COMMITTED, a
+ * row that has changed raises serialization_failure (40001). */
+extern bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy);
+
+/* These two save row_lock_acquire its round trip. row_lock_try locks the row if that needs no wait,
+ * and returns true then. row_lock_verify reads such rows again, together. They must be unverified
+ * and come from one scan. */
+extern bool row_lock_try(struct read_row *row);
+extern void row_lock_verify(struct read_row **rows, int count);
+
+/* For a scan that is about to read the latest version of one key: locks it if that needs no wait,
+ * so that the row need not be read again. The scan must call row_lock_early_end before it reads on,
+ * and when it ends. The lock then stays only if the plan has acquired it for the row meanwhile. */
+extern void row_lock_early(struct scan_state *scan, const struct key_item *item);
+extern void row_lock_early_end(struct scan_state *scan);
+
+/* Raises serialization_failure (40001) for a row that has changed since the snapshot. */
+extern void row_lock_refuse_change(bool is_deleted) pg_attribute_noreturn();
+
+/* In lock_step.c. Makes an UPDATE or DELETE lock and recheck each row before it is modified. */
+extern void lock_step_install(ModifyTableState *modify);
+
+#endif

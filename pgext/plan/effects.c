@@ -1,0 +1,102 @@
+/* effects.c: classifies what the functions that a statement calls may do. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/plan/effects.h"
+
+#include "access/htup_details.h"
+#include "access/transam.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
+#include "nodes/nodeFuncs.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+static bool is_written_in_c(Oid function_id)
+{
+    HeapTuple tuple = SearchSysCache1(PROCOID, ObjectIdGetDatum(function_id));
+    Oid language;
+
+    if (!HeapTupleIsValid(tuple)) {
+        elog(ERROR, "cache lookup failed for function %u", function_id);
+    }
+    language = ((Form_pg_proc)GETSTRUCT(tuple))->prolang;
+    ReleaseSysCache(tuple);
+    return language == INTERNALlanguageId || language == ClanguageId;
+}
+
+static bool note_function(Oid function_id, void *arg)
+{
+    enum effects *effects = arg;
+    char volatility = func_volatile(function_id);
+
+    if (volatility == PROVOLATILE_VOLATILE) {
+        *effects = is_written_in_c(function_id) ? EFFECTS_LOCAL : EFFECTS_QUERIES;
+    } else if (volatility == PROVOLATILE_STABLE && function_id >= FirstNormalObjectId) {
+        *effects = EFFECTS_LOCAL; /* it may call a volatile function */
+    }
+    return *effects == EFFECTS_QUERIES;
+}
+
+/* Stops, and returns true, as soon as the result is EFFECTS_QUERIES. */
+static bool note_functions(Node *node, void *effects)
+{
+    if (node == NULL) {
+        return false;
+    }
+    if (IsA(node, Query)) {
+        return query_tree_walker((Query *)node, note_functions, effects, 0);
+    }
+    return check_functions_in_node(node, note_function, effects) ||
+           expression_tree_walker(node, note_functions, effects);
+}
+
+enum effects effects_of_statement(PlannerInfo *root)
+{
+    enum effects effects = EFFECTS_NONE;
+    ListCell *cell;
+
+    /* The subqueries that have been planned are no longer part of the query's tree. */
+    foreach (cell, root->glob->subroots) {
+        if (lfirst(cell) != NULL &&
+            note_functions((Node *)lfirst_node(PlannerInfo, cell)->parse, &effects)) {
+            return effects;
+        }
+    }
+    while (root != NULL && !note_functions((Node *)root->parse, &effects)) {
+        root = root->parent_root;
+    }
+    return effects;
+}
+
+static bool function_varies(Oid function_id, void *arg)
+{
+    return function_id != F_NOW && function_id != F_TRANSACTION_TIMESTAMP &&
+           (function_id >= FirstNormalObjectId ||
+            func_volatile(function_id) != PROVOLATILE_IMMUTABLE);
+}
+
+static bool varies(Node *node, void *arg)
+{
+    if (node == NULL) {
+        return false;
+    }
+    switch (nodeTag(node)) {
+    case T_Param:
+        return ((Param *)node)->paramkind != PARAM_EXTERN;
+    case T_SQLValueFunction:
+        return ((SQLValueFunction *)node)->op != SVFOP_CURRENT_TIMESTAMP;
+    case T_SubPlan:
+    case T_NextValueExpr:
+    case T_CoerceToDomain:
+    case T_XmlExpr:
+        return true;
+    default:
+        return check_functions_in_node(node, function_varies, NULL) ||
+               expression_tree_walker(node, varies, NULL);
+    }
+}
+
+bool effects_is_fixed(Node *expression)
+{
+    return !varies(expression, NULL);
+}

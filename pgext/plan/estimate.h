@@ -1,0 +1,17 @@
+/* estimate.h: row count estimates for the planner, and ANALYZE.
+ *
+ * fdw_plan.c calls estimate_keys, and uses the table's statistics or a default if there is no
+ * estimate. An unreachable cluster therefore does not make planning fail, but it does make ANALYZE
+ * fail. estimate_init installs the ANALYZE callback. Estimates are cached in the backend's memory;
+ * estimate.c describes the sampling. */
+#ifndef PGEXT_ESTIMATE_H
+#define PGEXT_ESTIMATE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/scan/key_set.h"
+
+/* Estimates the number of keys in the range. Returns false if the cluster gives no estimate. */
+extern bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, double *out);
+extern void estimate_init(FdwRoutine *routine);
+
+#endif

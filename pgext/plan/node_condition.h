@@ -1,0 +1,51 @@
+/* node_condition.h: translates PostgreSQL's expressions into the fields and steps of a typed query
+ * (cairn.h).
+ *
+ * The planner and the executor run the same translation. The planner only learns whether it
+ * succeeds. The executor also evaluates the arguments, and may then fail where the planner did not,
+ * for example on a numeric NaN. A function that fails leaves the steps as they were. */
+#ifndef PGEXT_NODE_CONDITION_H
+#define PGEXT_NODE_CONDITION_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/option.h"
+
+struct translation {
+    const struct table *table;
+    Index varno;       /* of the table's columns in the expressions */
+    PlanState *parent; /* NULL in the planner */
+    struct cairn_field fields[CAIRN_QUERY_FIELDS_MAX];
+    struct cairn_step steps[CAIRN_QUERY_STEPS_MAX];
+    int field_count, step_count, constant_count;
+    Size text_bytes;
+};
+
+/* Begins a translation with a field for each column that the scan decodes, given the attnums of the
+ * wanted ones. Returns NULL if the nodes could not tell whether such a column is valid, or if no
+ * column comes from the value. */
+extern struct translation *translation_new(const struct table *table, Index varno, List *wanted,
+                                           PlanState *parent);
+
+/* What the nodes must be able to do with an expression. */
+enum field_use {
+    USE_NULLNESS,
+    USE_EQUALITY,
+    USE_ORDER,
+    /* These two also return a value that stands for all that are equal to it. */
+    USE_GROUP,
+    USE_EXTREME,
+};
+
+/* Returns the number of the expression's field, or -1. */
+extern int translate_field(struct translation *translation, Node *expression, enum field_use use,
+                           Oid collation);
+/* Adds the clause, with AND if there are steps already. */
+extern bool translate_clause(struct translation *translation, Node *clause);
+
+/* Returns true if the expression has the same value throughout the statement. */
+extern bool expression_is_fixed(Node *expression);
+extern Datum expression_evaluate(Node *expression, PlanState *parent, bool *isnull);
+/* Converts a value that the nodes have returned for an expression of this type. It is not null. */
+extern Datum datum_from_node(const struct cairn_datum *datum, Oid type);
+
+#endif

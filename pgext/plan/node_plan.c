@@ -1,0 +1,325 @@
+/* node_plan.c: plans the work of the nodes; see node_plan.h.
+ *
+ * I1: A row that the nodes drop would have had no effect in the executor, not even an error. So a
+ *     clause is pushed only if all clauses before it are pushed or harmless, and the first N rows
+ *     only if the target list is harmless.
+ * I2: Under row security, a clause that is not leakproof never overtakes a clause that stays in the
+ *     executor. The number of rows sent, which EXPLAIN shows, would tell which hidden rows match. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/plan/node_plan.h"
+#include "pgext/scan/node_aggregate.h"
+#include "pgext/plan/node_condition.h"
+
+#include "access/sysattr.h"
+#include "nodes/makefuncs.h"
+#include "optimizer/clauses.h"
+#include "optimizer/optimizer.h"
+#include "optimizer/planner.h"
+#include "optimizer/prep.h"
+#include "optimizer/tlist.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/typcache.h"
+
+bool node_pushdown_is_on = true;
+
+void node_plan_init(void)
+{
+    DefineCustomBoolVariable(
+        "cairn.pushdown", "Lets Cairn's nodes filter, aggregate and rank rows by their members.",
+        NULL, &node_pushdown_is_on, true, PGC_USERSET, GUC_EXPLAIN, NULL, NULL, NULL);
+}
+
+/* Matches `column LIKE 'pattern'`, which fails only on a trailing backslash or a nondeterministic
+ * collation. */
+static bool is_plain_like(Node *node)
+{
+    const OpExpr *op = (const OpExpr *)node;
+    Oid function = IsA(node, OpExpr) ? get_opcode(op->opno) : InvalidOid;
+    const Const *pattern;
+
+    if (function != F_TEXTLIKE && function != F_TEXTNLIKE && function != F_TEXTICLIKE) {
+        return false;
+    }
+    pattern = lsecond(op->args);
+    return IsA(strip_implicit_coercions(linitial(op->args)), Var) && IsA(pattern, Const) &&
+           !pattern->constisnull && OidIsValid(op->inputcollid) &&
+           get_collation_isdeterministic(op->inputcollid) &&
+           strchr(TextDatumGetCString(pattern->constvalue), '\\') == NULL;
+}
+
+/* Returns true if no row can make the expression fail or have a side effect. */
+static bool is_harmless(Node *node)
+{
+    return is_plain_like(node) || (!contain_leaked_vars(node) && !contain_volatile_functions(node));
+}
+
+static List *choose_clauses(const PlannerInfo *root, struct translation *translation, List *clauses)
+{
+    List *chosen = NIL;
+    ListCell *cell;
+
+    foreach (cell, clauses) {
+        bool overtakes = list_length(chosen) < foreach_current_index(cell);
+
+        if (overtakes && root->qual_security_level > 0 && contain_leaked_vars(lfirst(cell))) {
+            break; /* I2 */
+        }
+        if (translate_clause(translation, lfirst(cell))) {
+            chosen = lappend(chosen, lfirst(cell));
+        } else if (!is_harmless(lfirst(cell))) {
+            break;
+        }
+    }
+    return chosen;
+}
+
+/* The items of enum node_private. */
+struct choice {
+    Index varno;
+    List *clauses, *sorts, *limits, *checked, *outputs;
+    bool projects, gathers, has_ties;
+};
+
+static List *make_private(const struct choice *choice)
+{
+    List *private =
+        list_concat(list_make4(makeInteger((int)choice->varno), choice->clauses,
+                               makeInteger(choice->projects), makeInteger(choice->gathers)),
+                    list_make5(choice->sorts, choice->limits, makeInteger(choice->has_ties),
+                               choice->checked, choice->outputs));
+
+    private = copyObject(private);
+    fix_opfuncids(list_nth(private, NODE_CLAUSES));
+    fix_opfuncids(list_nth(private, NODE_LIMITS));
+    fix_opfuncids(list_nth(private, NODE_OUTPUTS));
+    return private;
+}
+
+static List *used_columns(const struct table *table, Index varno, List *expressions)
+{
+    Bitmapset *used = NULL;
+    List *wanted = NIL;
+
+    pull_varattnos((Node *)expressions, varno, &used);
+    for (int attnum = 1; attnum <= table->column_count; attnum++) {
+        if (bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, used)) {
+            wanted = lappend_int(wanted, attnum);
+        }
+    }
+    return wanted;
+}
+
+/* --- Rows */
+
+/* Conditions on the key alone are mostly served by the scan's ranges already. */
+static bool tests_value(const struct table *table, Index varno, List *clauses)
+{
+    ListCell *cell;
+
+    foreach (cell, used_columns(table, varno, clauses)) {
+        if (column_is_of_value(table_column(table, lfirst_int(cell)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true if the scan's rows go straight into a Sort and a Limit. */
+static bool is_below_limit(PlannerInfo *root, const RelOptInfo *rel, const Path *path)
+{
+    const Query *query = root->parse;
+
+    return query->commandType == CMD_SELECT && query->limitCount != NULL &&
+           root->sort_pathkeys != NIL && path->pathkeys == NIL && root->rowMarks == NIL &&
+           rel->reloptkind == RELOPT_BASEREL &&
+           bms_membership(root->all_baserels) == BMS_SINGLETON && !query->hasAggs &&
+           query->groupClause == NIL && query->groupingSets == NIL && !root->hasHavingQual &&
+           query->distinctClause == NIL && !query->hasWindowFuncs && !query->hasTargetSRFs &&
+           expression_is_fixed(query->limitCount) && expression_is_fixed(query->limitOffset);
+}
+
+/* Returns the leading columns of ORDER BY that the nodes can sort by, as in NODE_SORTS. Sets
+ * *checked as in NODE_CHECKED. */
+static List *choose_sorts(PlannerInfo *root, struct translation *translation, List **checked)
+{
+    List *sorts = NIL;
+    ListCell *cell;
+
+    foreach (cell, get_tlist_exprs(root->processed_tlist, true)) {
+        if (is_harmless(lfirst(cell))) {
+            continue;
+        }
+        if (translate_field(translation, lfirst(cell), USE_NULLNESS, InvalidOid) < 0) {
+            return NIL;
+        }
+        *checked = lappend(*checked, lfirst(cell));
+    }
+    foreach (cell, root->parse->sortClause) {
+        SortGroupClause *clause = lfirst(cell);
+        Node *expression = get_sortgroupclause_expr(clause, root->processed_tlist);
+        TypeCacheEntry *type =
+            lookup_type_cache(exprType(expression), TYPECACHE_LT_OPR | TYPECACHE_GT_OPR);
+
+        if ((clause->sortop != type->lt_opr && clause->sortop != type->gt_opr) ||
+            list_length(sorts) == CAIRN_QUERY_COLUMNS_MAX ||
+            translate_field(translation, expression, USE_ORDER, exprCollation(expression)) < 0) {
+            break;
+        }
+        sorts = lappend(sorts, list_make3(expression, makeInteger(clause->sortop == type->gt_opr),
+                                          makeInteger(clause->nulls_first)));
+    }
+    return sorts;
+}
+
+/* Returns how many of the table's members the scan leaves out, or 0 if it needs whole values. */
+static int count_unwanted(const struct translation *translation, List *wanted)
+{
+    const struct table *table = translation->table;
+    int unwanted = 0;
+
+    for (int i = 0; i < table->column_count; i++) {
+        enum column_role role = table->columns[i].role;
+
+        if (!list_member_int(wanted, i + 1)) {
+            unwanted += role == ROLE_FIELD || role == ROLE_DOCUMENT;
+        } else if (role == ROLE_SIZE || role == ROLE_DOCUMENT || role == ROLE_VALUE) {
+            return 0;
+        }
+    }
+    return table->skips_values ? 0 : unwanted;
+}
+
+List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *table,
+                     const Path *path, List *wanted, List *clauses, bool needs_handle)
+{
+    const Query *query = root->parse;
+    struct translation *translation =
+        node_pushdown_is_on ? translation_new(table, rel->relid, wanted, NULL) : NULL;
+    bool reads_all = root->tuple_fraction <= 0 && path->param_info == NULL;
+    struct choice choice = { .varno = rel->relid };
+    int unwanted, members;
+
+    if (translation == NULL) {
+        return NIL;
+    }
+    members = translation->field_count;
+    unwanted = needs_handle ? 0 : count_unwanted(translation, wanted);
+    choice.clauses = choose_clauses(root, translation, clauses);
+    if (list_length(choice.clauses) == list_length(clauses) && table->excluded == NIL &&
+        is_below_limit(root, rel, path)) {
+        choice.sorts = choose_sorts(root, translation, &choice.checked);
+    }
+    if (choice.sorts != NIL) {
+        choice.limits = query->limitOffset != NULL
+                            ? list_make2(query->limitCount, query->limitOffset)
+                            : list_make1(query->limitCount);
+        choice.has_ties = list_length(choice.sorts) < list_length(query->sortClause) ||
+                          query->limitOption == LIMIT_OPTION_WITH_TIES;
+    } else if (!tests_value(table, rel->relid, choice.clauses)) {
+        if (unwanted <= members || !reads_all) {
+            return NIL; /* trimming alone pays only if it drops most members of many rows */
+        }
+        choice.clauses = NIL;
+    }
+    choice.projects = unwanted > 0 && choice.sorts == NIL;
+    choice.gathers = choice.sorts != NIL || (choice.clauses != NIL && reads_all);
+    return make_private(&choice);
+}
+
+/* --- Aggregates */
+
+/* Returns the scan's target, or NULL if the query needs a column outside of groups and aggregates. */
+static PathTarget *partial_target(PlannerInfo *root, const RelOptInfo *output, Node *having)
+{
+    PathTarget *target = create_empty_pathtarget();
+    List *others;
+    ListCell *cell;
+
+    foreach (cell, root->parse->groupClause) {
+        SortGroupClause *clause = lfirst(cell);
+        Node *expression = get_sortgroupclause_expr(clause, root->processed_tlist);
+
+        if (list_member(target->exprs, expression) || !clause->hashable ||
+            clause->eqop != lookup_type_cache(exprType(expression), TYPECACHE_EQ_OPR)->eq_opr) {
+            return NULL;
+        }
+        add_column_to_pathtarget(target, (Expr *)expression, clause->tleSortGroupRef);
+    }
+    others = lappend(list_difference(output->reltarget->exprs, target->exprs), having);
+    foreach (cell,
+             pull_var_clause((Node *)others, PVC_INCLUDE_AGGREGATES | PVC_RECURSE_WINDOWFUNCS |
+                                                 PVC_INCLUDE_PLACEHOLDERS)) {
+        Aggref *aggregate = copyObject(lfirst(cell));
+
+        if (IsA(aggregate, Aggref)) {
+            mark_partial_aggref(aggregate, AGGSPLIT_INITIAL_SERIAL);
+            add_new_column_to_pathtarget(target, (Expr *)aggregate);
+        } else if (!list_member(target->exprs, aggregate)) {
+            return NULL;
+        }
+    }
+    return set_pathtarget_cost_width(root, target);
+}
+
+/* Returns true if PostgreSQL can answer min and max from the first row of a scan. The nodes would
+ * read all rows, and so report invalid ones that this plan never reaches. */
+static bool needs_one_row(const RelOptInfo *output)
+{
+    ListCell *cell;
+
+    foreach (cell, output->pathlist) {
+        if (IsA(lfirst(cell), MinMaxAggPath)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output,
+                          const struct table *table, List *clauses, Node *having,
+                          struct node_aggregation *out)
+{
+    int group_count = list_length(root->parse->groupClause);
+    struct translation *translation;
+    struct node_columns columns;
+    List *outputs;
+
+    if (!node_pushdown_is_on || root->parse->groupingSets != NIL || table->excluded != NIL ||
+        root->hasPseudoConstantQuals || root->hasNonPartialAggs || root->hasNonSerialAggs ||
+        needs_one_row(output) || (out->target = partial_target(root, output, having)) == NULL) {
+        return false;
+    }
+    outputs = out->target->exprs;
+    out->wanted = used_columns(table, input->relid, list_concat_copy(outputs, clauses));
+    translation = translation_new(table, input->relid, out->wanted, NULL);
+    if (translation == NULL || outputs == NIL ||
+        !node_columns_translate(translation, outputs, &columns) ||
+        list_length(choose_clauses(root, translation, clauses)) < list_length(clauses)) {
+        return false;
+    }
+    out->private = make_private(&(struct choice){
+        .varno = input->relid, .clauses = clauses, .outputs = outputs, .gathers = true });
+    out->groups = group_count == 0
+                      ? 1
+                      : estimate_num_groups(root, list_truncate(list_copy(outputs), group_count),
+                                            input->rows, NULL, NULL);
+    return true;
+}
+
+Path *node_plan_finalize(PlannerInfo *root, RelOptInfo *output, Path *scan, Node *having)
+{
+    List *groups = compat_group_clause(root);
+    /* If all grouping columns are constant, there are no groups without rows, unlike with AGG_PLAIN. */
+    AggStrategy strategy = groups != NIL                     ? AGG_HASHED
+                           : root->parse->groupClause != NIL ? AGG_SORTED
+                                                             : AGG_PLAIN;
+    AggClauseCosts costs = { 0 };
+
+    get_agg_clause_costs(root, AGGSPLIT_FINAL_DESERIAL, &costs);
+    return (Path *)create_agg_path(root, output, scan, output->reltarget, strategy,
+                                   AGGSPLIT_FINAL_DESERIAL, groups, (List *)having, &costs,
+                                   scan->rows);
+}

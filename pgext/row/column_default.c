@@ -1,0 +1,77 @@
+/* column_default.c: evaluates columns' DEFAULT and GENERATED expressions.
+ *
+ * After ADD COLUMN … NOT NULL DEFAULT 7, the old rows of a local table show 7, because PostgreSQL
+ * records that value in the catalog. It records nothing for a foreign table, whose old rows simply
+ * lack the member. An absent member normally is NULL. A NOT NULL column cannot be NULL, so there it
+ * reads as the column's default. The default must be constant, or a row would change between
+ * reads. */
+#include "pgext/row/column_default.h"
+
+#include "executor/executor.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "rewrite/rewriteHandler.h"
+#include "utils/datum.h"
+#include "utils/memutils.h"
+
+/* Returns the planned default expression, or NULL if the column has none. */
+static Node *plan_default(Relation relation, AttrNumber attnum)
+{
+    Node *expression = build_column_default(relation, attnum);
+
+    return expression != NULL ? (Node *)expression_planner((Expr *)expression) : NULL;
+}
+
+static Const *evaluate(Node *expression)
+{
+    return castNode(Const, evaluate_expr((Expr *)expression, exprType(expression),
+                                         exprTypmod(expression), exprCollation(expression)));
+}
+
+Datum column_default_absent(const struct table *table, struct column *column, bool *isnull)
+{
+    if (column->absent == NULL) {
+        MemoryContext old = MemoryContextSwitchTo(GetMemoryChunkContext(table->columns));
+        Relation relation = RelationIdGetRelation(table->relid);
+        Node *expression = plan_default(relation, (AttrNumber)(column - table->columns + 1));
+
+        RelationClose(relation);
+        if (expression != NULL && !contain_mutable_functions(expression)) {
+            column->absent = evaluate(expression);
+        } else {
+            column->absent = makeNode(Const);
+            column->absent->constisnull = true;
+        }
+        MemoryContextSwitchTo(old);
+    }
+    *isnull = column->absent->constisnull;
+    return column->absent->constvalue;
+}
+
+bool column_default_matches(Relation relation, AttrNumber attnum, Datum value)
+{
+    Node *expression = plan_default(relation, attnum);
+    const Const *constant;
+
+    if (expression == NULL || contain_volatile_functions(expression)) {
+        return expression != NULL;
+    }
+    constant = evaluate(expression);
+    return !constant->constisnull &&
+           datum_image_eq(constant->constvalue, value, constant->constbyval, constant->constlen);
+}
+
+Datum column_default_generate(EState *estate, Relation relation, struct column *column,
+                              AttrNumber attnum, TupleTableSlot *slot, bool *isnull)
+{
+    ExprContext *context = GetPerTupleExprContext(estate);
+
+    if (column->generator == NULL) {
+        MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
+
+        column->generator = ExecPrepareExpr((Expr *)build_column_default(relation, attnum), estate);
+        MemoryContextSwitchTo(old);
+    }
+    context->ecxt_scantuple = slot;
+    return ExecEvalExprSwitchContext(column->generator, context, isnull);
+}

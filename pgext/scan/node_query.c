@@ -1,0 +1,231 @@
+/* node_query.c: builds and explains the query of a scan; see node_query.h.
+ *
+ * I1: The nodes aggregate or rank only if they evaluate every clause. If an argument turns out to be
+ *     beyond them, they only filter, by the clauses before that one. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/scan/node_query.h"
+#include "pgext/plan/node_plan.h"
+
+#include "nodes/makefuncs.h"
+#include "rewrite/rewriteManip.h"
+#include "utils/ruleutils.h"
+
+static void *item(const struct node_query *query, enum node_private at)
+{
+    return list_nth(query->private, at);
+}
+
+static int number(const struct node_query *query, enum node_private at)
+{
+    return intVal(item(query, at));
+}
+
+struct node_query *node_query_new(ForeignScanState *node, const struct table *table, List *private,
+                                  List *wanted)
+{
+    struct node_query *query;
+
+    if (private == NIL) {
+        return NULL;
+    }
+    query = palloc0(sizeof *query);
+    query->node = node;
+    query->table = table;
+    query->private = private;
+    query->wanted = wanted;
+    if (item(query, NODE_OUTPUTS) != NIL) {
+        query->aggregator =
+            node_aggregator_new(node, item(query, NODE_OUTPUTS), item(query, NODE_CLAUSES));
+    }
+    return query;
+}
+
+/* Returns LIMIT plus OFFSET, or 0 if the nodes cannot keep so many rows. */
+static uint32 evaluate_top(const struct node_query *query)
+{
+    int64 top = 0;
+    ListCell *cell;
+
+    foreach (cell, (List *)item(query, NODE_LIMITS)) {
+        bool isnull;
+        Datum value = expression_evaluate(lfirst(cell), &query->node->ss.ps, &isnull);
+
+        if (isnull ? foreach_current_index(cell) == 0
+                   : DatumGetInt64(value) < 0 || DatumGetInt64(value) > CAIRN_QUERY_TOP_MAX) {
+            return 0;
+        }
+        top += isnull ? 0 : DatumGetInt64(value);
+    }
+    return top <= CAIRN_QUERY_TOP_MAX ? (uint32)top : 0;
+}
+
+static bool add_top(struct node_query *query, struct translation *translation)
+{
+    struct cairn_query *reduction = &query->reduction;
+    ListCell *cell;
+
+    foreach (cell, (List *)item(query, NODE_CHECKED)) {
+        if (translate_field(translation, lfirst(cell), USE_NULLNESS, InvalidOid) < 0) {
+            return false;
+        }
+    }
+    foreach (cell, (List *)item(query, NODE_SORTS)) {
+        List *sort = lfirst(cell);
+        int field =
+            translate_field(translation, linitial(sort), USE_ORDER, exprCollation(linitial(sort)));
+
+        if (field < 0) {
+            return false;
+        }
+        query->sorts[reduction->sort_count++] =
+            (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
+    }
+    reduction->sort_by = query->sorts;
+    reduction->with_ties = number(query, NODE_TIES) != 0;
+    reduction->top = evaluate_top(query);
+    return reduction->top > 0;
+}
+
+static bool add_aggregates(struct node_query *query, struct translation *translation)
+{
+    if (!node_columns_translate(translation, item(query, NODE_OUTPUTS), &query->columns)) {
+        return false;
+    }
+    query->reduction.group_by = query->columns.group_by;
+    query->reduction.group_count = query->columns.group_count;
+    query->reduction.aggregates = query->columns.aggregates;
+    query->reduction.aggregate_count = query->columns.aggregate_count;
+    return true;
+}
+
+static void build(struct node_query *query)
+{
+    struct translation *translation = translation_new(query->table, number(query, NODE_VARNO),
+                                                      query->wanted, &query->node->ss.ps);
+    bool is_complete = true;
+    ListCell *cell;
+
+    if (translation == NULL || !table_key_shape(query->table, query->shape)) {
+        return;
+    }
+    foreach (cell, (List *)item(query, NODE_CLAUSES)) {
+        is_complete = is_complete && translate_clause(translation, lfirst(cell));
+    }
+    query->filter = (struct cairn_query){
+        .order = number(query, NODE_GATHERS) ? CAIRN_GATHERED : CAIRN_IN_ORDER,
+        .fields = translation->fields,
+        .field_count = translation->field_count,
+        .steps = translation->steps,
+        .step_count = translation->step_count,
+        .project = number(query, NODE_PROJECTS) != 0,
+        .shape = query->shape,
+        .shape_from = query->table->prefix_size,
+    };
+    query->has_filter = query->filter.step_count > 0 || query->filter.project;
+    query->reduction = query->filter;
+    query->has_reduction =
+        is_complete &&
+        (query->aggregator != NULL ? add_aggregates(query, translation)
+                                   : item(query, NODE_SORTS) != NIL && add_top(query, translation));
+    query->reduction.field_count = translation->field_count;
+}
+
+const struct cairn_query *node_query_get(struct node_query *query, bool may_reduce)
+{
+    if (query == NULL || !node_pushdown_is_on) {
+        return NULL;
+    }
+    if (!query->is_built) {
+        MemoryContext old = MemoryContextSwitchTo(GetMemoryChunkContext(query));
+
+        build(query);
+        query->is_built = true;
+        MemoryContextSwitchTo(old);
+    }
+    return query->has_reduction && may_reduce ? &query->reduction
+           : query->has_filter                ? &query->filter
+                                              : NULL;
+}
+
+void node_query_add_counts(struct cairn_query_counts *counts, const struct cairn_scan *scan)
+{
+    struct cairn_query_counts more = cairn_scan_query_counts(scan);
+
+    counts->examined += more.examined;
+    counts->sent += more.sent;
+    counts->groups += more.groups;
+}
+
+/* --- EXPLAIN */
+
+static char *describe(const struct node_query *query, Node *expression)
+{
+    Node *copy = copyObject(expression);
+
+    ChangeVarNodes(copy, number(query, NODE_VARNO), 1, 0);
+    if (IsA(copy, Aggref)) {
+        ((Aggref *)copy)->aggsplit = AGGSPLIT_SIMPLE; /* omits the word PARTIAL */
+    }
+    return deparse_expression(copy, deparse_context_for(query->table->name, query->table->relid),
+                              false, false);
+}
+
+static void explain_list(const char *label, List *texts, ExplainState *es)
+{
+    if (texts != NIL) {
+        ExplainPropertyList(label, texts, es);
+    }
+}
+
+static void explain_top(const struct node_query *query, ExplainState *es)
+{
+    List *texts = NIL;
+    ListCell *cell;
+
+    foreach (cell, (List *)item(query, NODE_SORTS)) {
+        List *sort = lfirst(cell);
+        bool is_descending = intVal(lsecond(sort)), has_nulls_first = intVal(lthird(sort));
+
+        texts = lappend(texts, psprintf("%s%s%s", describe(query, linitial(sort)),
+                                        is_descending ? " DESC" : "",
+                                        is_descending == has_nulls_first ? ""
+                                        : has_nulls_first                ? " NULLS FIRST"
+                                                                         : " NULLS LAST"));
+    }
+    explain_list("Node Top Rows By", texts, es);
+}
+
+void node_query_explain(const struct node_query *query, const struct cairn_query_counts *counts,
+                        ExplainState *es)
+{
+    List *clauses = item(query, NODE_CLAUSES), *members = NIL, *groups = NIL, *aggregates = NIL;
+    ListCell *cell;
+
+    if (query->aggregator != NULL) { /* PostgreSQL names no table for such a scan */
+        ExplainPropertyText("Foreign Table", query->table->name, es);
+    }
+    if (clauses != NIL) {
+        ExplainPropertyText("Node Filter", describe(query, (Node *)make_ands_explicit(clauses)),
+                            es);
+    }
+    foreach (cell, number(query, NODE_PROJECTS) ? query->wanted : NIL) {
+        const struct column *column = table_column(query->table, lfirst_int(cell));
+
+        if (column->role == ROLE_FIELD) {
+            members = lappend(members, pstrdup(column->field));
+        }
+    }
+    foreach (cell, (List *)item(query, NODE_OUTPUTS)) {
+        List **list = IsA(lfirst(cell), Aggref) ? &aggregates : &groups;
+
+        *list = lappend(*list, describe(query, lfirst(cell)));
+    }
+    explain_list("Node Members", members, es);
+    explain_list("Node Group Key", groups, es);
+    explain_list("Node Aggregates", aggregates, es);
+    explain_top(query, es);
+    if (counts != NULL) {
+        ExplainPropertyUInteger("Node Rows Examined", NULL, counts->examined, es);
+        ExplainPropertyUInteger("Node Rows Sent", NULL, counts->sent, es);
+    }
+}

@@ -1,0 +1,130 @@
+/* scan_explain.c: EXPLAIN output for a scan: its strategy, its keys or ranges and, with ANALYZE,
+ * its round trips and the number of keys read.
+ *
+ * scan_explain is the EXPLAIN callback of both fdw_scan.c and fdw_direct.c. It sends no request,
+ * because a plain EXPLAIN has no connection. For a scan that has not run, it evaluates the
+ * arguments itself, which can raise their errors. Keys that depend on other plan nodes are shown
+ * only if the scan ran exactly once. */
+#include "pgext/scan/scan_state.h"
+#include "pgext/history/as_of.h"
+#include "pgext/plan/fdw_plan.h"
+#include "pgext/scan/key_set.h"
+#include "pgext/plan/pushdown.h"
+#include "pgext/txn/repeat.h"
+#include "pgext/row/segment.h"
+
+#include "commands/explain.h"
+#include "nodes/makefuncs.h"
+#include "nodes/nodeFuncs.h"
+#include "utils/ruleutils.h"
+
+static bool has_exec_param(Node *node, void *context)
+{
+    if (node == NULL) {
+        return false;
+    }
+    if (IsA(node, Param) && ((Param *)node)->paramkind == PARAM_EXEC) {
+        return true;
+    }
+    return expression_tree_walker(node, has_exec_param, context);
+}
+
+static void explain_filter(ForeignScanState *node, ExplainState *es)
+{
+    ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
+    bool use_prefix = list_length(es->rtable) > 1 || es->verbose;
+    List *context;
+
+    if (plan->fdw_recheck_quals != NIL) {
+        context = set_deparse_context_plan(es->deparse_cxt, (Plan *)plan, NIL);
+        ExplainPropertyText("Remote Filter",
+                            deparse_expression((Node *)make_ands_explicit(plan->fdw_recheck_quals),
+                                               context, use_prefix, false),
+                            es);
+    }
+}
+
+/* The number of keys or ranges shown. Any others appear as "...". */
+enum { EXPLAINED = 3 };
+
+static void explain_keys(struct scan_state *state, ExplainState *es, bool is_known)
+{
+    const struct key_set *set = &state->set;
+    bool is_by_key = is_known && set->key_count > 0 && state->strategy != STRATEGY_POINT;
+    int count = is_known ? Max(set->key_count, set->range_count) : 0;
+    StringInfoData text;
+
+    initStringInfo(&text);
+    appendStringInfoString(&text, strategy_name(is_by_key ? STRATEGY_MULTI : state->strategy));
+    if (is_by_key || set->range_count > 1 || (is_known && state->strategy == STRATEGY_MULTI)) {
+        appendStringInfo(&text, " (%d)", count);
+    }
+    ExplainPropertyText("Cairn Strategy", text.data, es);
+    resetStringInfo(&text);
+    for (int i = 0; i < Min(count, EXPLAINED); i++) {
+        appendStringInfoString(&text, i > 0 ? ", " : "");
+        if (set->range_count == 0) {
+            appendStringInfoString(&text, key_quote(set->keys[i].bytes, set->keys[i].size));
+        } else {
+            const struct key_range *range = &set->ranges[i];
+
+            appendStringInfo(&text, "%s[%s, %s)", range->is_sparse ? "irregular keys in " : "",
+                             key_quote(range->from.data, range->from.len),
+                             range->to.len > 0 ? key_quote(range->to.data, range->to.len) : "");
+        }
+    }
+    appendStringInfoString(&text, count > EXPLAINED ? ", ..." : "");
+    ExplainPropertyText(state->strategy <= STRATEGY_MULTI || is_by_key ? "Keys" : "Key Range",
+                        !is_known    ? "set by parameters"
+                        : count == 0 ? "none"
+                                     : text.data,
+                        es);
+}
+
+void scan_explain(ForeignScanState *node, ExplainState *es)
+{
+    struct scan_state *state = node->fdw_state;
+    ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
+    bool is_fixed = !has_exec_param((Node *)plan->fdw_exprs, NULL);
+    bool is_known = state->is_started && (is_fixed || state->runs == 1);
+    bool has_counts = es->analyze && !repeat_ran_elsewhere(node->ss.ps.state);
+
+    if (!is_known && is_fixed) {
+        scan_evaluate(node);
+        is_known = true;
+    }
+    if (state->totals != NIL) {
+        bool has_rows = list_member_int(state->totals, TOTAL_ROWS),
+             has_sizes = !has_rows || list_length(state->totals) > 1;
+
+        ExplainPropertyText("Aggregate",
+                            !has_sizes ? "count(*)"
+                            : has_rows ? "count(*), sum(size)"
+                                       : "sum(size)",
+                            es);
+    }
+    as_of_explain(state->table, es);
+    explain_keys(state, es, is_known);
+    if (state->is_reverse) {
+        ExplainPropertyText("Key Order", "descending", es);
+    }
+    explain_filter(node, es);
+    if (state->node_query != NULL) {
+        struct cairn_query_counts counts = state->node_query->counts;
+
+        for (int i = 0; i < state->scan_count; i++) {
+            node_query_add_counts(&counts, state->scans[i]);
+        }
+        node_query_explain(state->node_query, has_counts ? &counts : NULL, es);
+    }
+    if (state->limit_hint > 0 && state->strategy > STRATEGY_MULTI) {
+        ExplainPropertyInteger("Page Size", NULL, state->limit_hint, es);
+    }
+    if (has_counts && state->connection != NULL) {
+        ExplainPropertyUInteger("Round Trips", NULL, state->round_trips, es);
+        ExplainPropertyUInteger("Keys Read", NULL, state->keys_read, es);
+        if (state->own_rows > 0) {
+            ExplainPropertyUInteger("Own Writes Read", NULL, state->own_rows, es);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+/* commit_order.c: makes Cairn's commit the last step that can fail with an error that clients retry.
+ *
+ * Cairn's commit cannot be undone, and PostgreSQL has no callback at its own point of no return.
+ * The steps of a commit are therefore ordered like this:
+ *
+ *   1. deferred triggers, and cursors WITH HOLD   PostgreSQL runs them before any callback
+ *   2. the check of SERIALIZABLE                  called early, by commit_order_begin
+ *   3. Cairn's commit
+ *   4. the commits of other wrappers              postgres_fdw cannot undo its commit either
+ *   5. NOTIFY, ON COMMIT actions, the commit record
+ *
+ * Cairn precedes the other wrappers because its commit fails routinely, with every conflict.
+ *
+ * I1: After step 3, a cancel or a timeout does not abort the transaction.
+ * I2: After step 3, any error has SQLSTATE 40003, so that no client repeats the transaction. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/txn/commit_order.h"
+#include "pgext/txn/fdw_commit.h"
+
+#include "access/xact.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "storage/predicate.h"
+#include "storage/proc.h"
+#include "tcop/utility.h"
+#include "utils/timeout.h"
+#include "utils/timestamp.h"
+
+/* The state of the current transaction. */
+static struct {
+    bool is_first_registered; /* commit_first is among the transaction callbacks */
+    bool is_begun, is_applied;
+    bool is_cancel_held;
+    bool is_cancel_postponed;
+    ErrorContextCallback context;
+} order;
+
+static ExecutorEnd_hook_type next_end;
+static ProcessUtility_hook_type next_utility;
+
+/* --- Before other wrappers */
+
+static void commit_first(XactEvent event, void *arg)
+{
+    if (event == XACT_EVENT_PRE_COMMIT) {
+        commit_writes();
+    }
+}
+
+static void note_use(struct connection *connection, void *arg)
+{
+    *(bool *)arg |= connection->buffer != NULL || connection->reads != NULL;
+}
+
+/* PostgreSQL calls the newest callback first, and postgres_fdw registers its own at its first use.
+ * So ours is registered again after each statement. fdw_commit.c has a permanent one as well, which
+ * sends what other callbacks write. */
+static void move_to_front(void)
+{
+    bool is_used = false;
+
+    connection_each(note_use, &is_used);
+    if (!is_used) {
+        return;
+    }
+    if (order.is_first_registered) {
+        UnregisterXactCallback(commit_first, NULL);
+    }
+    RegisterXactCallback(commit_first, NULL);
+    order.is_first_registered = true;
+}
+
+static void executor_end(QueryDesc *query)
+{
+    if (next_end != NULL) {
+        next_end(query);
+    } else {
+        standard_ExecutorEnd(query);
+    }
+    move_to_front();
+}
+
+static void process_utility(PlannedStmt *plan, const char *text, bool is_tree_read_only,
+                            ProcessUtilityContext context, ParamListInfo params,
+                            QueryEnvironment *environment, DestReceiver *dest,
+                            QueryCompletion *completion)
+{
+    (next_utility != NULL ? next_utility : standard_ProcessUtility)(
+        plan, text, is_tree_read_only, context, params, environment, dest, completion);
+    move_to_front();
+}
+
+void commit_order_init(void)
+{
+    next_end = ExecutorEnd_hook;
+    ExecutorEnd_hook = executor_end;
+    next_utility = ProcessUtility_hook;
+    ProcessUtility_hook = process_utility;
+}
+
+/* --- Before Cairn's commit */
+
+/* Returns true for the COMMIT of a procedure, whose statement continues afterwards. */
+static bool is_in_procedure(void)
+{
+    return SPI_inside_nonatomic_context();
+}
+
+/* PostgreSQL stops a statement's timer before its commit, which here is part of the work. COMMIT of
+ * a transaction block has commit_timeout alone, as it has no limit for local tables. */
+static void restart_timer(void)
+{
+    long spent_ms;
+
+    if (StatementTimeout <= 0 || IsTransactionBlock() || is_in_procedure()) {
+        return;
+    }
+    spent_ms =
+        TimestampDifferenceMilliseconds(GetCurrentStatementStartTimestamp(), GetCurrentTimestamp());
+    enable_timeout_after(STATEMENT_TIMEOUT, (int)Max(StatementTimeout - spent_ms, 1));
+}
+
+void commit_order_begin(void)
+{
+    /* This is the check that PREPARE TRANSACTION makes. Once it has passed, PostgreSQL resolves
+     * conflicts by aborting the other transaction. A rollback remains possible. */
+    PreCommit_CheckForSerializationFailure();
+    restart_timer();
+    order.is_begun = true;
+}
+
+/* --- After it */
+
+static void rewrite_error(void *arg)
+{
+    int code = geterrcode(), category = ERRCODE_TO_CATEGORY(code);
+
+    /* A cancel gets here only between two servers, and its detail says what was applied. */
+    if (category == ERRCODE_SUCCESSFUL_COMPLETION || category == ERRCODE_WARNING ||
+        code == ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN || code == ERRCODE_QUERY_CANCELED) {
+        return;
+    }
+    errcode(ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN);
+    errhint("The transaction was partially applied. Do not retry it as a whole.");
+    errcontext("failed with SQLSTATE %s after writes to Cairn had been committed",
+               unpack_sql_state(code));
+}
+
+/* The callback outlives this function. Any enclosing PG_TRY removes it from the stack when it ends,
+ * which is why each commit_order_finish installs it again. */
+static void install_rewrite(void)
+{
+    for (ErrorContextCallback *each = error_context_stack; each != NULL; each = each->previous) {
+        if (each == &order.context) {
+            return;
+        }
+    }
+    order.context =
+        (ErrorContextCallback){ .previous = error_context_stack, .callback = rewrite_error };
+    error_context_stack = &order.context;
+}
+
+void commit_order_note_applied(void)
+{
+    order.is_applied = true;
+    install_rewrite();
+}
+
+void commit_order_postpone_cancel(struct connection *connection)
+{
+    order.is_cancel_postponed |= connection->pending != NULL;
+    connection->pending = NULL;
+}
+
+void commit_order_finish(void)
+{
+    if (order.is_begun && !is_in_procedure() && get_timeout_active(STATEMENT_TIMEOUT)) {
+        disable_timeout(STATEMENT_TIMEOUT, false);
+    }
+    if (!order.is_applied) {
+        return;
+    }
+    install_rewrite();
+    if (!order.is_cancel_held) {
+        order.is_cancel_held = true;
+        HOLD_CANCEL_INTERRUPTS();
+    }
+}
+
+void commit_order_transaction_end(void)
+{
+    if (error_context_stack == &order.context) {
+        error_context_stack = order.context.previous;
+    }
+    if (order.is_first_registered) {
+        UnregisterXactCallback(commit_first, NULL); /* it has been called for this event */
+    }
+    if (order.is_cancel_held && QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
+        RESUME_CANCEL_INTERRUPTS();
+    }
+    /* A cancel that came too late for the commit still ends the rest of a procedure. */
+    if (order.is_cancel_postponed && is_in_procedure()) {
+        QueryCancelPending = InterruptPending = true;
+    } else if (order.is_cancel_held && !is_in_procedure()) {
+        QueryCancelPending = false;
+    }
+    memset(&order, 0, sizeof order);
+}

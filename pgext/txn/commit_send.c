@@ -1,0 +1,303 @@
+/* commit_send.c: sends writes as individual requests. This is used for a commit with only one
+ * write, and for writes that the cluster cannot take as one transaction.
+ *
+ * With several writes, all conditions are checked first, so that conflicts and duplicates are found
+ * before anything is written. Then each write is sent with its own condition. A concurrent change
+ * between the two steps, or a cluster failure, can leave the commit partly applied. That is
+ * reported as SQLSTATE 40003.
+ *
+ * fdw_commit.c calls check_conditions for the first step and send_writes for the second. Both work
+ * in chunks, which are batches of up to 8,192 requests. A chunk has its own memory context, which
+ * also frees the client library's results when an error is raised. */
+#include "pgext/txn/commit.h"
+#include "pgext/txn/commit_order.h"
+#include "pgext/connection.h"
+#include "pgext/row/segment.h"
+#include "pgext/write/write_buffer.h"
+
+#include "utils/memutils.h"
+
+enum { CHUNK_WRITES = 8192, CHUNK_BYTES = 8 << 20 };
+
+/* A batch of requests in progress. Its results hold memory of the client library, which the memory
+ * context's callback frees. */
+struct chunk {
+    struct cairn_request *requests;
+    struct cairn_result *results;
+    struct write_key **keys;
+    size_t count, bytes;
+    MemoryContext values; /* values read back from the temporary file */
+    MemoryContextCallback callback;
+};
+
+static void chunk_clear(void *arg)
+{
+    struct chunk *chunk = arg;
+
+    for (size_t i = 0; i < chunk->count; i++) {
+        cairn_result_free(&chunk->results[i]);
+    }
+    chunk->count = 0;
+    chunk->bytes = 0;
+}
+
+static void chunk_next(struct chunk *chunk)
+{
+    chunk_clear(chunk);
+    MemoryContextReset(chunk->values);
+}
+
+/* Allocates a chunk in a new memory context, with room for no more than `writes` requests. Most
+ * commits write one key, and zeroing a full-size chunk would cost more than that write. */
+static struct chunk *chunk_new(size_t writes, MemoryContext *context)
+{
+    size_t capacity = Min(writes, CHUNK_WRITES);
+    struct chunk *chunk;
+    MemoryContext old;
+
+    *context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw commit", ALLOCSET_DEFAULT_SIZES);
+    old = MemoryContextSwitchTo(*context);
+    chunk = palloc0(sizeof *chunk);
+    chunk->requests = palloc0(sizeof *chunk->requests * capacity);
+    chunk->results = palloc0(sizeof *chunk->results * capacity);
+    chunk->keys = palloc0(sizeof *chunk->keys * capacity);
+    chunk->callback = (MemoryContextCallback){ .func = chunk_clear, .arg = chunk };
+    chunk->values = AllocSetContextCreate(*context, "cairn_fdw values", ALLOCSET_DEFAULT_SIZES);
+    MemoryContextRegisterResetCallback(*context, &chunk->callback);
+    MemoryContextSwitchTo(old);
+    return chunk;
+}
+
+static void chunk_add(struct connection *connection, struct chunk *chunk, struct write_key *key)
+{
+    struct cairn_request *request = &chunk->requests[chunk->count];
+    MemoryContext old = MemoryContextSwitchTo(chunk->values);
+
+    chunk->keys[chunk->count++] = key;
+    *request = commit_request(connection, key);
+    chunk->bytes += request->key_size + request->value_size;
+    MemoryContextSwitchTo(old);
+}
+
+static void add_lookup(const struct connection *connection, struct chunk *chunk,
+                       struct write_key *key)
+{
+    chunk->keys[chunk->count] = key;
+    chunk->requests[chunk->count++] =
+        (struct cairn_request){ .verb = CAIRN_GET_META,
+                                .key = key->bytes,
+                                .key_size = key->size,
+                                .timeout_ms = connection->options.commit_timeout_ms };
+}
+
+static void check_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit)
+{
+    connection_call_many(connection, chunk->requests, chunk->count, chunk->results, false);
+    for (size_t i = 0; i < chunk->count && commit->conflict == NULL; i++) {
+        const struct write *oldest = write_oldest(chunk->keys[i]);
+        const struct cairn_result *result = &chunk->results[i];
+        uint64 actual = result->status == 0 ? result->meta.version : 0;
+
+        if (commit_wants_absence(chunk->keys[i]) && actual != 0) {
+            refuse_duplicate(chunk->keys[i]);
+        }
+        if (oldest->condition != CAIRN_ALWAYS && oldest->condition != CAIRN_IF_PRESENT &&
+            actual != oldest->version) {
+            commit->conflict = describe_conflict(chunk->keys[i]->bytes, chunk->keys[i]->size,
+                                                 oldest->version, actual);
+            commit->changed = chunk->keys[i];
+        }
+    }
+    chunk_next(chunk);
+}
+
+static void check_locks(struct connection *connection, size_t count, struct commit *commit)
+{
+    MemoryContext context;
+    struct chunk *chunk = chunk_new(count, &context);
+    struct row_lock *next = write_buffer_locks(connection->buffer);
+
+    while (next != NULL && commit->conflict == NULL) {
+        struct row_lock *first = next;
+        size_t at = 0;
+
+        for (; next != NULL && chunk->count < Min(count, CHUNK_WRITES); next = next->below) {
+            chunk->requests[chunk->count++] =
+                (struct cairn_request){ .verb = CAIRN_GET_META,
+                                        .key = next->key,
+                                        .key_size = next->size,
+                                        .timeout_ms = connection->options.commit_timeout_ms };
+        }
+        connection_call_many(connection, chunk->requests, chunk->count, chunk->results, false);
+        for (struct row_lock *lock = first; lock != next && commit->conflict == NULL;
+             lock = lock->below) {
+            const struct cairn_result *result = &chunk->results[at++];
+            uint64 actual = result->status == 0 ? result->meta.version : 0;
+
+            if (lock->version == VERSION_ANY ? actual == 0 : actual != lock->version) {
+                commit->conflict = describe_conflict(lock->key, lock->size, lock->version, actual);
+            }
+        }
+        chunk_clear(chunk);
+    }
+    MemoryContextDelete(context);
+}
+
+void check_conditions(struct connection *connection, size_t locks, struct commit *commit)
+{
+    MemoryContext context;
+    struct chunk *chunk;
+
+    chunk = chunk_new(commit->total, &context);
+    for (struct write_key *key = write_buffer_first(connection->buffer);
+         key != NULL && commit->conflict == NULL; key = key->next[0]) {
+        if (commit_sends(key) && write_oldest(key)->condition != CAIRN_ALWAYS) {
+            add_lookup(connection, chunk, key);
+            if (chunk->count == CHUNK_WRITES) {
+                check_chunk(connection, chunk, commit);
+            }
+        }
+    }
+    if (chunk->count > 0 && commit->conflict == NULL) {
+        check_chunk(connection, chunk, commit);
+    }
+    MemoryContextDelete(context);
+    if (locks > 0 && commit->conflict == NULL) {
+        check_locks(connection, locks, commit);
+    }
+}
+
+void check_vanished_inserts(struct connection *connection, void *arg)
+{
+    struct write_buffer *buffer = connection->buffer;
+    MemoryContext context;
+    struct chunk *chunk;
+
+    if (buffer == NULL || !write_buffer_has_vanished_inserts(buffer)) {
+        return;
+    }
+    chunk = chunk_new(write_buffer_count(buffer), &context);
+    for (struct write_key *key = write_buffer_first(buffer); key != NULL; key = key->next[0]) {
+        if (key->newest != NULL && !commit_sends(key) && write_oldest(key)->is_unchecked) {
+            add_lookup(connection, chunk, key);
+        }
+        if (chunk->count == CHUNK_WRITES || (chunk->count > 0 && key->next[0] == NULL)) {
+            check_chunk(connection, chunk, arg);
+        }
+    }
+    MemoryContextDelete(context);
+}
+
+static bool send_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit);
+
+void send_writes(struct connection *connection, struct commit *commit)
+{
+    MemoryContext context;
+    struct chunk *chunk;
+    bool is_good = true;
+
+    chunk = chunk_new(commit->total, &context);
+    for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL && is_good;
+         key = key->next[0]) {
+        if (!commit_sends(key)) {
+            continue;
+        }
+        chunk_add(connection, chunk, key);
+        if (chunk->count == CHUNK_WRITES || chunk->bytes >= CHUNK_BYTES) {
+            is_good = send_chunk(connection, chunk, commit);
+        }
+    }
+    if (chunk->count > 0 && is_good) {
+        send_chunk(connection, chunk, commit);
+    }
+    MemoryContextDelete(context);
+}
+
+/* Returns true for a blind write, which did not read its row first. A missing row is no failure
+ * then. */
+static bool is_blind(const struct cairn_request *request)
+{
+    return request->verb == CAIRN_DELETE ? request->condition == CAIRN_ALWAYS
+                                         : request->condition == CAIRN_IF_PRESENT;
+}
+
+/* Counts the chunk's results and returns the failure to report. An unknown outcome takes precedence
+ * over a failed condition. */
+static struct failure count_results(const struct chunk *chunk, int call_status,
+                                    struct commit *commit)
+{
+    struct failure failure = { .status = call_status, .key = chunk->keys[0] };
+    bool is_found = false;
+
+    for (size_t i = 0; i < chunk->count; i++) {
+        const struct cairn_result *result = &chunk->results[i];
+        int status = result->status;
+
+        if (is_blind(&chunk->requests[i]) &&
+            (status == CAIRN_NOT_FOUND ||
+             (status == 0 && !result->existed && chunk->requests[i].verb == CAIRN_DELETE))) {
+            commit->missed++;
+            status = 0;
+        }
+        commit->applied += status == 0;
+        commit->unknown += status == CAIRN_UNKNOWN_OUTCOME || status == CAIRN_CANCELLED;
+        if (status != 0 && (!is_found || (failure.status == CAIRN_CONDITION_FAILED &&
+                                          status == CAIRN_UNKNOWN_OUTCOME))) {
+            is_found = true;
+            failure = (struct failure){ .status = status,
+                                        .key = chunk->keys[i],
+                                        .actual = result->meta.version };
+        }
+    }
+    if (!is_found && commit->applied == commit->total) {
+        failure.status = 0; /* every write was applied, so the call's status is irrelevant */
+    }
+    failure_classify(&failure);
+    return failure;
+}
+
+/* Sends a chunk. Returns false if a row has changed and nothing was applied; commit->conflict is
+ * set then. Raises an error for all other failures. */
+static bool send_chunk(struct connection *connection, struct chunk *chunk, struct commit *commit)
+{
+    bool is_large = chunk->count == 1 && write_is_large(chunk->keys[0]->newest);
+    int call_status =
+        is_large
+            ? connection_put_large(connection, &chunk->requests[0], &chunk->results[0])
+            : connection_call_many(connection, chunk->requests, chunk->count, chunk->results, true);
+    struct failure failure = count_results(chunk, call_status, commit);
+    char *detail = NULL;
+
+    if (failure.status == 0 && commit->applied == commit->total) {
+        commit_order_postpone_cancel(connection);
+    }
+    if (commit->total > 1) {
+        detail = psprintf("%zu of %zu writes were applied and cannot be rolled back; %zu more may "
+                          "have been applied.",
+                          commit->applied, commit->total, commit->unknown);
+    } else if (commit->unknown > 0) {
+        detail = psprintf("The write to key %s may have been applied.",
+                          key_quote(failure.key->bytes, failure.key->size));
+    }
+    connection->writes += chunk->count;
+    if (failure.status == 0) {
+        connection_rethrow(connection, detail);
+        chunk_next(chunk);
+        return true;
+    }
+    if (connection->pending == NULL) { /* otherwise the client's cancel is reported */
+        if (commit->total > 1 && commit->applied + commit->unknown > 0) {
+            refuse_part(connection, &failure, commit, detail);
+        }
+        if (failure.is_duplicate) {
+            refuse_duplicate(failure.key);
+        }
+        if (failure.is_conflict) {
+            commit->conflict = describe_failure(&failure);
+            commit->changed = failure.key;
+            return false;
+        }
+    }
+    connection_raise(connection, failure.status, detail);
+}

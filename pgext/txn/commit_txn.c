@@ -1,0 +1,245 @@
+/* commit_txn.c: sends a server's writes as one Cairn transaction.
+ *
+ *   transact ──reply──▶ success, conflict or error: all or nothing was applied
+ *      ▲ └──no reply, or a cancel──▶ query the outcome ──committed──▶ success
+ *      │                                 │ └─no reply──▶ error 08007 with the transaction id
+ *      └──not committed, time remains────┘
+ *
+ * Querying the outcome of an undecided transaction aborts it. So a client that cancels gets an
+ * accurate result: either nothing was applied, or everything was and the cancel came too late.
+ *
+ * fdw_commit.c calls commit_transact once for each foreign server. If the cluster has no
+ * transactions or this one is too large, nothing is applied and the caller falls back to
+ * commit_send.c. The requests are built from the write buffer in a memory context that lasts for
+ * the call. */
+#include "pgext/txn/commit.h"
+#include "pgext/txn/commit_order.h"
+#include "pgext/connection.h"
+#include "pgext/txn/serial.h"
+#include "pgext/write/write_buffer.h"
+
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+enum {
+    CANCELLED_WAIT_MS = 1000, /* how long to wait for the outcome after a cancel */
+    STEP_BYTES = 8 << 20,     /* commit_timeout is granted once per this many bytes */
+};
+
+/* Returns 0 if the transaction was committed, or CAIRN_UNKNOWN_OUTCOME. Any other status means that
+ * it was not committed and never will be. */
+static int query_outcome(struct connection *connection, const char *id, TimestampTz until)
+{
+    int status = CAIRN_UNKNOWN_OUTCOME;
+
+    if (id[0] == '\0') {
+        return CAIRN_ABORTED; /* never sent */
+    }
+    do {
+        status = connection_txn_outcome(connection, id, until);
+    } while (cairn_error(status)->is_retryable && status != CAIRN_ABORTED &&
+             GetCurrentTimestamp() < until);
+    return status == 0 || status == CAIRN_ABORTED || status == CAIRN_EXISTS ||
+                   status == CAIRN_NOT_FOUND || status == CAIRN_CONDITION_FAILED
+               ? status
+               : CAIRN_UNKNOWN_OUTCOME;
+}
+
+/* Makes one attempt, as a single request or as a bulk load. */
+static int transact_once(struct connection *connection, struct cairn_transaction *transaction,
+                         const struct range_conditions *ranges, struct cairn_outcome *outcome)
+{
+    return load_is_used(connection->buffer)
+               ? load_commit(connection, transaction->checks, transaction->check_count, ranges,
+                             (int)transaction->timeout_ms, outcome)
+               : connection_transact(connection, transaction, ranges, outcome);
+}
+
+/* Retries the transaction until its outcome is known or the timeout expires. */
+static int transact(struct connection *connection, struct cairn_transaction *transaction,
+                    const struct range_conditions *ranges, struct cairn_outcome *outcome)
+{
+    int64 steps = (int64)(write_buffer_bytes(connection->buffer) / STEP_BYTES) + 1;
+    int timeout_ms = (int)Min(connection->options.commit_timeout_ms * steps, INT_MAX / 2);
+    TimestampTz start = GetCurrentTimestamp();
+    TimestampTz end = TimestampTzPlusMilliseconds(start, timeout_ms);
+    int status;
+
+    for (;;) {
+        transaction->timeout_ms =
+            (uint32_t)Max(TimestampDifferenceMilliseconds(GetCurrentTimestamp(), end), 1);
+        status = transact_once(connection, transaction, ranges, outcome);
+        if (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL) {
+            return status;
+        }
+        status = query_outcome(connection, outcome->id,
+                               TimestampTzPlusMilliseconds(
+                                   GetCurrentTimestamp(),
+                                   connection->pending != NULL ? CANCELLED_WAIT_MS : timeout_ms));
+        if (status == 0 || status == CAIRN_UNKNOWN_OUTCOME || connection->pending != NULL ||
+            GetCurrentTimestamp() >= end) {
+            return status == 0 || status == CAIRN_UNKNOWN_OUTCOME ? status : CAIRN_ABORTED;
+        }
+    }
+}
+
+/* Handles a failed transaction: sets commit->conflict or raises an error. */
+static void report_failure(struct connection *connection, struct failure *failure, const char *id,
+                           struct commit *commit)
+{
+    bool is_unknown = failure->status == CAIRN_UNKNOWN_OUTCOME;
+    char *detail = NULL;
+
+    if (is_unknown) {
+        detail = psprintf("The transaction was applied either completely or not at all. To find "
+                          "out which, run \"cairn txn --outcome %s\" within ten minutes.",
+                          id);
+    }
+    if (commit->applied > 0) { /* on another server */
+        detail = psprintf("%zu of %zu writes were applied and cannot be rolled "
+                          "back.",
+                          commit->applied, commit->total);
+        if (connection->pending == NULL) {
+            refuse_part(connection, failure, commit, detail);
+        }
+    }
+    connection_rethrow(connection, detail);
+    if (failure->is_duplicate) {
+        refuse_duplicate(failure->key);
+    }
+    if (failure->is_conflict) {
+        commit->conflict = describe_failure(failure);
+        commit->changed = failure->key;
+    } else if (failure->status == CAIRN_ABORTED) {
+        commit->conflict = MemoryContextStrdup(
+            TopTransactionContext, "Every attempt conflicted with other transactions on the same "
+                                   "keys.");
+    } else {
+        connection_raise(connection, failure->status, detail);
+    }
+}
+
+/* Lists the writes of a transaction that is sent as a single request. */
+static void list_writes(struct connection *connection, struct cairn_transaction *transaction,
+                        size_t count, MemoryContext context)
+{
+    struct cairn_request *writes = MemoryContextAllocHuge(context, sizeof *writes * (count + 1));
+
+    for (struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
+         key = key->next[0]) {
+        if (!commit_sends(key) || move_is_left_by_large(key)) {
+            continue;
+        }
+        writes[transaction->write_count++] = commit_request(connection, key);
+        if (write_is_moved(key->newest) && move_is_left_by_large(key->newest->origin)) {
+            writes[transaction->write_count++] = commit_request(connection, key->newest->origin);
+        }
+    }
+    transaction->writes = writes;
+    move_list(connection, transaction, context);
+}
+
+static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
+                        size_t count, MemoryContext context)
+{
+    struct cairn_check *checks = MemoryContextAllocHuge(context, sizeof *checks * (count + 1));
+
+    for (struct row_lock *lock = write_buffer_locks(connection->buffer); lock != NULL;
+         lock = lock->below) {
+        if (commit_checks(connection->buffer, lock)) {
+            checks[transaction->check_count++] =
+                (struct cairn_check){ .key = lock->key,
+                                      .key_size = lock->size,
+                                      .condition = lock->version == VERSION_ANY ? CAIRN_IF_PRESENT
+                                                   : lock->version != 0         ? CAIRN_IF_VERSION
+                                                                                : CAIRN_IF_ABSENT,
+                                      .version = lock->version };
+        }
+    }
+    transaction->checks = checks;
+}
+
+/* Finds the write or check with index `failed`. A single request numbers its checks before its
+ * writes; a bulk load numbers them after. The ranges come last. */
+static void find_failed(struct write_buffer *buffer, const struct cairn_transaction *transaction,
+                        size_t failed, struct failure *failure)
+{
+    bool is_load = transaction->writes == NULL;
+    size_t first = is_load ? load_size(buffer) : 0, at = failed - first;
+
+    if (failed >= first && at < transaction->check_count) {
+        failure->lock = &transaction->checks[at];
+        failure->is_conflict = true;
+        return;
+    }
+    if (failed >= first + transaction->check_count + transaction->write_count) {
+        failure->is_conflict = true;
+        return;
+    }
+    if (is_load) {
+        failure->key = load_find(buffer, failed);
+    } else {
+        at = failed - transaction->check_count;
+        failure->key = write_buffer_find(buffer, transaction->writes[at].key,
+                                         (int)transaction->writes[at].key_size);
+    }
+    failure_classify(failure);
+}
+
+int commit_transact(struct connection *connection, size_t count, size_t locks,
+                    const struct range_conditions *ranges, struct commit *commit)
+{
+    MemoryContext context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw commit", ALLOCSET_DEFAULT_SIZES);
+    struct cairn_transaction transaction = { 0 };
+    struct failure failure = { .actual = VERSION_UNKNOWN };
+    struct cairn_outcome outcome;
+
+    if (locks > 0) {
+        list_checks(connection, &transaction, locks, context);
+    }
+    if (!load_is_used(connection->buffer)) {
+        list_writes(connection, &transaction, count, context);
+    }
+    failure.status = transact(connection, &transaction, ranges, &outcome);
+    if (failure.status == CAIRN_LINKED && transaction.writes == NULL &&
+        !load_is_used(connection->buffer)) { /* a single request can resolve hard links */
+        list_writes(connection, &transaction, count, context);
+        failure.status = transact(connection, &transaction, ranges, &outcome);
+    }
+    if (failure.status == 0 && count == 0) {
+        connection_rethrow(connection, NULL); /* it is not too late for a cancel */
+    } else if (failure.status == 0) {
+        commit_order_postpone_cancel(connection);
+        connection->writes += count;
+        commit->applied += count;
+    } else if (connection->pending != NULL ||
+               (failure.status != CAIRN_UNSUPPORTED && failure.status != CAIRN_LIMIT)) {
+        if (failure.status == CAIRN_EXISTS || failure.status == CAIRN_CONDITION_FAILED ||
+            failure.status == CAIRN_NOT_FOUND) {
+            find_failed(connection->buffer, &transaction, outcome.failed, &failure);
+        }
+        report_failure(connection, &failure, outcome.id, commit);
+        failure.status = 0;
+    } else if (ranges->count > 0) {
+        serial_refuse_ranges(connection, failure.status);
+    }
+    MemoryContextDelete(context);
+    return failure.status;
+}
+
+void commit_check_ranges(struct connection *connection, const struct range_conditions *ranges,
+                         struct commit *commit)
+{
+    struct cairn_transaction transaction = { .timeout_ms = connection->options.commit_timeout_ms };
+    struct cairn_outcome outcome;
+    int status = connection_transact(connection, &transaction, ranges, &outcome);
+
+    connection_rethrow(connection, NULL);
+    if (status == CAIRN_CONDITION_FAILED || status == CAIRN_ABORTED) {
+        commit->conflict = describe_failure(&(struct failure){ .is_conflict = true });
+    } else if (status != 0) {
+        /* It had no writes, so an unknown outcome is a plain failure. */
+        serial_refuse_ranges(connection, status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status);
+    }
+}

@@ -1,0 +1,30 @@
+/* reading.h: chooses the read snapshot for a statement, according to the isolation level.
+ *
+ * A read snapshot shows all keys of the cluster as of one point in time. fdw_scan.c calls
+ * reading_join when a scan begins, and reading_snapshot before it reads. All scans that run under
+ * one PostgreSQL snapshot on one connection share the read snapshot, and must not close it. If the
+ * cluster has no snapshots, READ COMMITTED reads the latest data and the higher levels raise an
+ * error. */
+#ifndef PGEXT_READING_H
+#define PGEXT_READING_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
+
+struct reading;
+
+/* Installs the executor hooks and the callbacks that release snapshots. */
+extern void reading_init(void);
+/* Registers a scan that is about to begin. `is_single` says that the scan reads one key, once.
+ * Returns the statement's read state, which lives as long as the statement. */
+extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
+/* Raises feature_not_supported (0A000) in a parallel worker that must not read the table. */
+extern void reading_check_parallel(const struct table *table);
+/* Returns the snapshot to read from, or NULL to read the latest data. Raises feature_not_supported
+ * (0A000) if the cluster cannot provide the isolation level. */
+extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
+/* Returns true if the next read will see every write that has been committed by now, because no
+ * snapshot has been taken for it yet. */
+extern bool reading_sees_latest(const struct reading *reading);
+
+#endif

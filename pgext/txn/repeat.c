@@ -1,0 +1,428 @@
+/* repeat.c: retries an autocommit statement whose commit conflicted with another client's write.
+ *
+ * Row locks order the sessions of one PostgreSQL server. A writer that takes none, such as a mount,
+ * is noticed only when the commit finds that a row has changed. If the statement is the whole
+ * transaction, the client has seen nothing yet. So executor_run commits the writes itself, holds
+ * the result back until that has succeeded, and otherwise undoes the statement and runs it again:
+ *
+ *   subtransaction ─▶ statement ─▶ deferred triggers ─▶ Cairn's commit ─▶ release ─▶ result
+ *         ▲                                                  │ conflict
+ *         └───────────────────── roll back ◀─────────────────┘
+ *
+ * The rollback undoes what triggers and functions did to local tables and through postgres_fdw.
+ * Each attempt has an executor of its own, because an executor cannot outlive its subtransaction.
+ * Most statements change nothing except their rows. Their first attempt needs no subtransaction,
+ * and uses the executor that PostgreSQL has started. attempt_view.c describes what other extensions
+ * see of the attempts.
+ *
+ * A statement that writes many rows could meet a new conflict in every attempt. So recompute.c first
+ * tries to replace only the writes of the rows that have changed.
+ *
+ * I1: The isolation level is READ COMMITTED. The higher levels must report a serialization failure.
+ * I2: The executor never runs during COMMIT, when other wrappers may have ended their remote
+ *     transactions already. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/txn/repeat.h"
+#include "pgext/txn/attempt_view.h"
+#include "pgext/connection.h"
+#include "pgext/txn/fdw_commit.h"
+#include "pgext/write/read_set.h"
+#include "pgext/txn/recompute.h"
+#include "pgext/write/write_buffer.h"
+
+#include "access/xact.h"
+#include "commands/trigger.h"
+#include "executor/executor.h"
+#include "executor/tstoreReceiver.h"
+#include "miscadmin.h"
+#include "tcop/pquery.h"
+#include "tcop/tcopprot.h"
+#include "tcop/utility.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/portal.h"
+#include "utils/resowner.h"
+#include "utils/snapmgr.h"
+#include "utils/tuplestore.h"
+
+/* The transaction's first statement that uses Cairn. */
+static struct {
+    EState *running;   /* NULL after the statement has ended */
+    bool is_used;      /* a statement has used Cairn */
+    bool is_alone;     /* no other statement has */
+    bool is_candidate; /* it is the client's own statement, and can meet a conflict */
+    bool has_effects;  /* it may change more than the rows of one Cairn table */
+    bool has_committed;
+    bool commits_first; /* see repeat_commits_first */
+} statement;
+
+/* An autocommit statement, over all its attempts. */
+struct repeat {
+    QueryDesc *query;      /* as PostgreSQL started it */
+    Tuplestorestate *rows; /* the result, held back until the commit; NULL if there is none */
+    DestReceiver *receiver;
+    uint64 processed;
+    struct commit_attempts commits;
+};
+
+static ExecutorRun_hook_type next_run;
+static ExecutorFinish_hook_type next_finish;
+static ProcessUtility_hook_type next_utility;
+
+/* The client's portal, while the innermost utility command is its EXECUTE; otherwise NULL. */
+static Portal execute_portal;
+
+/* --- Tracking the transaction's statements */
+
+static void note_gone(void *arg)
+{
+    if (statement.running == arg) {
+        statement.running = NULL;
+    }
+}
+
+void repeat_note_command(void)
+{
+    statement.is_used = true;
+    statement.is_alone = false;
+    recompute_forget();
+}
+
+void repeat_note_use(EState *estate)
+{
+    MemoryContextCallback *callback;
+
+    if (statement.running == statement_estate(estate)) {
+        return;
+    }
+    if (statement.is_used) {
+        repeat_note_command();
+        return;
+    }
+    statement.is_used = statement.is_alone = true;
+    statement.running = estate;
+    callback = MemoryContextAllocZero(estate->es_query_cxt, sizeof *callback);
+    *callback = (MemoryContextCallback){ .func = note_gone, .arg = estate };
+    MemoryContextRegisterResetCallback(estate->es_query_cxt, callback);
+}
+
+void repeat_note_modify(EState *estate, bool has_effects)
+{
+    PlannedStmt *plan = estate->es_plannedstmt;
+
+    repeat_note_use(estate);
+    if (statement.running == estate) {
+        statement.is_candidate = !IsolationUsesXactSnapshot() && ActivePortal != NULL &&
+                                 list_member_ptr(ActivePortal->stmts, plan);
+        statement.has_effects =
+            has_effects || plan->subplans != NIL || list_length(plan->resultRelations) != 1;
+    }
+}
+
+bool repeat_commits_first(const EState *estate)
+{
+    return statement.commits_first && statement.running == estate;
+}
+
+bool repeat_has_committed(const EState *estate)
+{
+    return statement.has_committed && statement.running == estate;
+}
+
+bool repeat_ran_elsewhere(const EState *estate)
+{
+    return repeat_has_committed(estate) && statement.has_effects;
+}
+
+void repeat_transaction_end(void)
+{
+    memset(&statement, 0, sizeof statement);
+    recompute_forget();
+}
+
+/* --- The result */
+
+static void hold_rows(struct repeat *repeat)
+{
+    const PlannedStmt *plan = repeat->query->plannedstmt;
+
+    repeat->receiver = None_Receiver;
+    if (plan->hasReturning || plan->commandType == CMD_SELECT) { /* a data-modifying WITH */
+        repeat->rows = tuplestore_begin_heap(false, false, work_mem);
+        repeat->receiver = CreateTuplestoreDestReceiver();
+        SetTuplestoreDestReceiverParams(repeat->receiver, repeat->rows, CurrentMemoryContext, false,
+                                        NULL, NULL);
+    }
+}
+
+static void send_rows(struct repeat *repeat, DestReceiver *receiver)
+{
+    QueryDesc *query = repeat->query;
+    TupleTableSlot *slot = MakeSingleTupleTableSlot(query->tupDesc, &TTSOpsMinimalTuple);
+
+    tuplestore_rescan(repeat->rows);
+    receiver->rStartup(receiver, query->operation, query->tupDesc);
+    while (tuplestore_gettupleslot(repeat->rows, true, false, slot) &&
+           receiver->receiveSlot(slot, receiver)) {
+    }
+    receiver->rShutdown(receiver);
+    ExecDropSingleTupleTableSlot(slot);
+}
+
+/* Raises the error that sending the result would raise, if the client's encoding lacks one of its
+ * characters. PostgreSQL would report that before the commit too. */
+static void check_encoding(struct repeat *repeat)
+{
+    TupleDesc desc = repeat->query->tupDesc;
+    TupleTableSlot *slot;
+    MemoryContext context, old;
+
+    if (repeat->rows == NULL || pg_get_client_encoding() == GetDatabaseEncoding()) {
+        return;
+    }
+    slot = MakeSingleTupleTableSlot(desc, &TTSOpsMinimalTuple);
+    context = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw output", ALLOCSET_SMALL_SIZES);
+    while (tuplestore_gettupleslot(repeat->rows, true, false, slot)) {
+        slot_getallattrs(slot);
+        old = MemoryContextSwitchTo(context);
+        for (int i = 0; i < desc->natts; i++) {
+            bool is_varlena;
+            Oid output;
+            char *text;
+
+            if (!slot->tts_isnull[i]) {
+                getTypeOutputInfo(TupleDescAttr(desc, i)->atttypid, &output, &is_varlena);
+                text = OidOutputFunctionCall(output, slot->tts_values[i]);
+                (void)pg_server_to_client(text, (int)strlen(text));
+            }
+        }
+        MemoryContextSwitchTo(old);
+        MemoryContextReset(context);
+    }
+    MemoryContextDelete(context);
+    ExecDropSingleTupleTableSlot(slot);
+}
+
+/* --- Attempts */
+
+/* Call after an attempt has run. For a single row, another attempt is as fast as recomputing. */
+static void note_run(struct repeat *repeat, const QueryDesc *query)
+{
+    repeat->processed = query->estate->es_processed;
+    if (repeat->processed > 1 && !statement.has_effects) {
+        recompute_save(query);
+    }
+}
+
+/* Returns false after a conflict. Either way, the transaction has no buffered writes afterwards. */
+static bool commit(struct repeat *repeat)
+{
+    bool is_committed;
+
+    check_encoding(repeat);
+    do {
+        is_committed = commit_attempt(&repeat->commits);
+    } while (!is_committed && recompute_writes(repeat->commits.changed));
+    recompute_forget();
+    connection_each(write_buffer_forget, NULL);
+    return is_committed;
+}
+
+static void execute(struct repeat *repeat, Snapshot snapshot)
+{
+    QueryDesc *original = repeat->query;
+    QueryDesc *query;
+
+    PushActiveSnapshot(snapshot);
+    query = CreateQueryDesc(original->plannedstmt, original->sourceText, GetActiveSnapshot(),
+                            InvalidSnapshot, repeat->receiver, original->params, original->queryEnv,
+                            original->instrument_options);
+    attempt_view_start(query);
+    compat_run_to_end(query);
+    note_run(repeat, query);
+    ExecutorFinish(query);
+    attempt_view_copy_counts(query, original);
+    ExecutorEnd(query);
+    FreeQueryDesc(query);
+    PopActiveSnapshot();
+}
+
+static bool attempt_in_subtransaction(struct repeat *repeat, Snapshot snapshot)
+{
+    MemoryContext context = CurrentMemoryContext;
+    ResourceOwner owner = CurrentResourceOwner;
+    volatile bool is_committed = false;
+
+    if (repeat->rows != NULL) {
+        tuplestore_clear(repeat->rows);
+    }
+    BeginInternalSubTransaction(NULL);
+    PG_TRY();
+    {
+        execute(repeat, snapshot);
+        AfterTriggerFireDeferred();
+        is_committed = commit(repeat);
+        if (is_committed) {
+            ReleaseCurrentSubTransaction();
+        }
+    }
+    PG_CATCH();
+    {
+        ErrorData *error;
+
+        MemoryContextSwitchTo(context);
+        error = CopyErrorData();
+        FlushErrorState();
+        RollbackAndReleaseCurrentSubTransaction();
+        MemoryContextSwitchTo(context);
+        CurrentResourceOwner = owner;
+        ReThrowError(error);
+    }
+    PG_END_TRY();
+    if (!is_committed) {
+        RollbackAndReleaseCurrentSubTransaction();
+    }
+    MemoryContextSwitchTo(context);
+    CurrentResourceOwner = owner;
+    return is_committed;
+}
+
+static void run_next(COMPAT_RUN_PARAMETERS)
+{
+    if (next_run != NULL) {
+        next_run(COMPAT_RUN_ARGUMENTS);
+    } else {
+        standard_ExecutorRun(COMPAT_RUN_ARGUMENTS);
+    }
+}
+
+static void attempt_until_committed(struct repeat *repeat, bool is_committed)
+{
+    while (!is_committed) {
+        is_committed = attempt_in_subtransaction(repeat, GetTransactionSnapshot());
+    }
+    repeat->query->estate->es_processed = repeat->processed - repeat->commits.missed;
+}
+
+static void run_all_attempts(void *arg)
+{
+    struct repeat *repeat = arg;
+
+    attempt_until_committed(repeat, attempt_in_subtransaction(repeat, repeat->query->snapshot));
+}
+
+static void run_and_commit(COMPAT_RUN_PARAMETERS)
+{
+    MemoryContext old = MemoryContextSwitchTo(query->estate->es_query_cxt);
+    struct repeat repeat = { .query = query };
+    DestReceiver *receiver = query->dest;
+
+    hold_rows(&repeat);
+    if (statement.has_effects) {
+        query->estate->es_auxmodifytables = NIL; /* or ExecutorFinish would run the WITH queries */
+        ExecutorFinish(query);
+        query->dest = None_Receiver;
+        attempt_view_substitute(query, run_all_attempts, &repeat);
+        run_next(COMPAT_RUN_ARGUMENTS);
+    } else {
+        query->dest = repeat.receiver;
+        statement.commits_first = true;
+        run_next(COMPAT_RUN_ARGUMENTS);
+        ExecutorFinish(query);
+        note_run(&repeat, query);
+        attempt_until_committed(&repeat, commit(&repeat));
+    }
+    statement.has_committed = true;
+    query->dest = receiver;
+    if (repeat.rows != NULL) {
+        send_rows(&repeat, receiver);
+        tuplestore_end(repeat.rows);
+    }
+    MemoryContextSwitchTo(old);
+}
+
+/* --- The hooks */
+
+/* Returns true if the transaction is certain to end with the portal's statement.
+ *
+ * A simple query message with several statements has an implicit transaction block. Simple query
+ * portals are invisible to pg_cursors. So are those of EXECUTE, but their source text differs. In
+ * the extended protocol, a Sync must follow immediately, because a pipeline is one transaction.
+ *
+ * The arguments of EXECUTE are evaluated before its statement. If they have written local tables,
+ * deferred constraints could still fail. */
+static bool is_whole_transaction(Portal portal)
+{
+    if (IsTransactionBlock() || GetCurrentTransactionNestLevel() > 1 ||
+        MyBackendType != B_BACKEND || whereToSendOutput != DestRemote ||
+        list_length(portal->stmts) != 1 || (MyXactFlags & XACT_FLAGS_PIPELINING) != 0) {
+        return false;
+    }
+    if (execute_portal != NULL && !portal->visible) {
+        if (TransactionIdIsValid(GetTopTransactionIdIfAny())) {
+            return false;
+        }
+        portal = execute_portal;
+    }
+    return portal->visible ? compat_next_message_type() == 'S'
+                           : portal->sourceText == debug_query_string;
+}
+
+static void executor_run(COMPAT_RUN_PARAMETERS)
+{
+    bool is_candidate = statement.running == query->estate && statement.is_alone &&
+                        statement.is_candidate && count == 0;
+
+    if (is_candidate && is_whole_transaction(ActivePortal)) {
+        run_and_commit(COMPAT_RUN_ARGUMENTS);
+        return;
+    }
+    run_next(COMPAT_RUN_ARGUMENTS);
+    if (is_candidate && statement.is_alone && !statement.has_effects) {
+        recompute_save(query);
+    }
+}
+
+/* Finishes the query, unless run_and_commit has already done so. */
+static void executor_finish(QueryDesc *query)
+{
+    if (query->estate->es_finished) {
+        return;
+    }
+    if (next_finish != NULL) {
+        next_finish(query);
+    } else {
+        standard_ExecutorFinish(query);
+    }
+}
+
+static void process_utility(PlannedStmt *plan, const char *text, bool is_read_only_tree,
+                            ProcessUtilityContext context, ParamListInfo params,
+                            QueryEnvironment *environment, DestReceiver *destination,
+                            QueryCompletion *completion)
+{
+    Portal outer = execute_portal;
+    bool is_execute = context == PROCESS_UTILITY_TOPLEVEL && IsA(plan->utilityStmt, ExecuteStmt);
+
+    execute_portal = is_execute ? ActivePortal : NULL;
+    PG_TRY();
+    {
+        (next_utility != NULL ? next_utility : standard_ProcessUtility)(
+            plan, text, is_read_only_tree, context, params, environment, destination, completion);
+    }
+    PG_FINALLY();
+    {
+        execute_portal = outer;
+    }
+    PG_END_TRY();
+}
+
+void repeat_init(void)
+{
+    next_utility = ProcessUtility_hook;
+    ProcessUtility_hook = process_utility;
+    next_run = ExecutorRun_hook;
+    ExecutorRun_hook = executor_run;
+    next_finish = ExecutorFinish_hook;
+    ExecutorFinish_hook = executor_finish;
+}

@@ -1,0 +1,279 @@
+/* conflict.c: executes INSERT … ON CONFLICT (key). upsert.c has the planner's part.
+ *
+ * PostgreSQL builds the SET and WHERE expressions. This file locks the proposed row's key and finds
+ * the existing row, first among the transaction's own writes and then in the cluster. COMMIT
+ * verifies that the result of the lookup still holds. If nothing needs the rows one by one, they
+ * come in batches and their keys are looked up together.
+ *
+ * fdw_modify.c calls conflict_find for each inserted row, and conflict_change if the key exists. It
+ * also installs conflict_insert_batch as the callback for batches; modify_state.h declares all
+ * three. A failed lookup raises an error, and so does a DO UPDATE of a row that the same statement
+ * has written (21000).
+ *
+ * I1: The lookup reads the latest version, after the lock was granted. Above READ COMMITTED, that
+ *     version must be in the transaction's snapshot (else 40001).
+ * I2: DO NOTHING keeps no lock on an existing row, and holds none while it waits for another key.
+ *     Otherwise two statements that change nothing could deadlock. */
+#include "pgext/write/modify_state.h"
+#include "pgext/connection.h"
+#include "pgext/scan/key_filter.h"
+#include "pgext/scan/key_set.h"
+#include "pgext/scan/lookups.h"
+#include "pgext/txn/reading.h"
+#include "pgext/row/row.h"
+#include "pgext/lock/row_lock.h"
+#include "pgext/row/segment.h"
+#include "pgext/txn/serial.h"
+#include "pgext/write/write_buffer.h"
+
+#include "access/xact.h"
+#include "executor/executor.h"
+#include "executor/nodeModifyTable.h"
+#include "utils/memutils.h"
+
+/* The number of rows whose keys are looked up together. */
+enum { BATCH_ROWS = 256 };
+
+/* What is stored under some locked keys. */
+struct existing {
+    struct lookups *latest;
+    struct lookups *visible; /* the same keys in the transaction's snapshot; NULL if not needed */
+    bool *is_lock_kept;
+};
+
+static bool is_do_update(const struct modify_state *state)
+{
+    return castNode(ModifyTable, state->upsert->ps.plan)->onConflictAction == ONCONFLICT_UPDATE;
+}
+
+void conflict_begin(struct modify_state *state, ModifyTableState *mtstate)
+{
+    state->upsert = mtstate;
+    if (IsolationUsesXactSnapshot()) {
+        state->reading = reading_join(state->connection, mtstate->ps.state, false);
+    }
+}
+
+/* --- Looking up */
+
+static struct lookups *look_up_visible(struct modify_state *state, const struct lookups *latest,
+                                       const struct cairn_snapshot *snapshot)
+{
+    struct lookups *visible = lookups_new(latest->count);
+    bool is_any_found = false;
+
+    for (int i = 0; i < latest->count; i++) {
+        struct cairn_request *request = &visible->requests[visible->count++];
+
+        *request = latest->requests[i];
+        request->verb = CAIRN_GET_META;
+        request->consistency = CAIRN_SNAPSHOT;
+        request->snapshot = snapshot;
+        is_any_found |= latest->results[i].status == 0;
+    }
+    if (!is_any_found) {
+        return NULL;
+    }
+    lookups_run(visible, state->connection);
+    return visible;
+}
+
+/* Locks and looks up the first key, and as many of the next as need no wait (I2). */
+static struct existing *look_up(struct modify_state *state, const StringInfoData *keys, int count)
+{
+    /* The snapshot must be older than the wait, as it is for a local table. */
+    const struct cairn_snapshot *snapshot =
+        state->reading != NULL ? reading_snapshot(state->reading) : NULL;
+    struct existing *existing = palloc0(sizeof *existing);
+    struct lookups *latest = lookups_new(count);
+
+    existing->is_lock_kept = palloc(sizeof *existing->is_lock_kept * count);
+    for (int i = 0; i < count; i++) {
+        struct key_lock lock = modify_lock_of(state, keys[i].data, keys[i].len, LCS_FORNOKEYUPDATE);
+        enum key_lock_result result;
+
+        lock.rows_written += i;
+        result = key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
+        if (result == KEY_LOCK_BUSY) {
+            break;
+        }
+        existing->is_lock_kept[i] = result == KEY_LOCK_KEPT;
+        latest->requests[latest->count++] =
+            (struct cairn_request){ .verb = is_do_update(state) ? CAIRN_GET : CAIRN_GET_META,
+                                    .key = keys[i].data,
+                                    .key_size = keys[i].len };
+    }
+    lookups_run(latest, state->connection);
+    existing->latest = latest;
+    existing->visible = snapshot != NULL ? look_up_visible(state, latest, snapshot) : NULL;
+    return existing;
+}
+
+static bool find_own(struct modify_state *state, const struct write *write, struct stored_row *row)
+{
+    if (write->kind == WRITE_PUT && write->cid >= state->cid && is_do_update(state)) {
+        ereport(ERROR, (errcode(ERRCODE_CARDINALITY_VIOLATION),
+                        errmsg("ON CONFLICT DO UPDATE command cannot affect row a second time"),
+                        errdetail("Key %s.", key_quote(write->key->bytes, write->key->size))));
+    }
+    *row = (struct stored_row){ .key = write->key->bytes,
+                                .key_size = write->key->size,
+                                .value = write_value(state->connection, write),
+                                .value_size = write->value_size,
+                                .size = write->value_size,
+                                .expires_at_us = write->expires_at_us };
+    return write->kind == WRITE_PUT;
+}
+
+static bool find_stored(struct modify_state *state, const struct existing *existing, int index,
+                        struct stored_row *row)
+{
+    if (existing->latest->results[index].status != 0) {
+        return false;
+    }
+    *row = lookups_row(existing->latest, index);
+    if (existing->visible != NULL) {
+        const struct cairn_result *visible = &existing->visible->results[index];
+
+        if (visible->status != 0 || visible->meta.version != row->meta->version) {
+            row_lock_refuse_change(false); /* I1 */
+        }
+        serial_note_key(state->connection, &existing->visible->requests[index], visible);
+    }
+    if (!is_do_update(state) && existing->is_lock_kept[index]) {
+        struct key_lock lock = modify_lock_of(state, row->key, row->key_size, LCS_FORNOKEYUPDATE);
+
+        key_lock_release(&lock); /* I2 */
+    }
+    return true;
+}
+
+static bool is_in_batch(const struct modify_state *state, const StringInfo key)
+{
+    const struct cairn_request *request =
+        state->batch != NULL ? &state->batch->latest->requests[state->batch_index] : NULL;
+
+    return request != NULL &&
+           key_compare(request->key, (int)request->key_size, key->data, key->len) == 0;
+}
+
+static void note_proposed(struct modify_state *state, TupleTableSlot *proposed)
+{
+    MemoryContext old = MemoryContextSwitchTo(state->upsert->ps.state->es_query_cxt);
+
+    state->proposed = state->proposed_count++ == 0 ? ExecCopySlotHeapTuple(proposed) : NULL;
+    MemoryContextSwitchTo(old);
+}
+
+bool conflict_find(struct modify_state *state, const StringInfo key, TupleTableSlot *proposed,
+                   struct stored_row *row)
+{
+    const struct write_key *own = write_buffer_find(state->connection->buffer, key->data, key->len);
+
+    note_proposed(state, proposed);
+    if (own != NULL && own->newest != NULL) {
+        return find_own(state, own->newest, row);
+    }
+    return is_in_batch(state, key) ? find_stored(state, state->batch, state->batch_index, row)
+                                   : find_stored(state, look_up(state, key, 1), 0, row);
+}
+
+/* --- DO UPDATE */
+
+TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target, TupleTableSlot *excluded,
+                                const struct stored_row *stored)
+{
+    struct modify_state *state = target->ri_FdwState;
+    OnConflictSetState *action = target->ri_onConflict;
+    ExprContext *context = state->upsert->ps.ps_ExprContext;
+    const TupleConstr *constraints = target->ri_RelationDesc->rd_att->constr;
+    struct read_row row = read_row_of(stored);
+    struct key_filter filter = { 0 };
+    struct oddities oddities = { .context = CurrentMemoryContext };
+    bool *wanted;
+
+    if (action == NULL) {
+        return NULL; /* DO NOTHING */
+    }
+    wanted = palloc(sizeof *wanted * (state->table->column_count + 1));
+    memset(wanted, true, sizeof *wanted * (state->table->column_count + 1));
+    if (!row_store(state->table, stored, wanted, &filter, action->oc_Existing, &oddities)) {
+        modify_raise_duplicate(state, row.key, row.key_size); /* the table hides the existing row */
+    }
+    row.refused = oddities.refused;
+    action->oc_Existing->tts_tableOid = state->table->relid;
+    /* A row that a security_barrier view hides must not reach WHERE or SET. */
+    ExecWithCheckOptions(COMPAT_CONFLICT_CHECK, target, action->oc_Existing, estate);
+    context->ecxt_scantuple = action->oc_Existing;
+    context->ecxt_innertuple = excluded;
+    context->ecxt_outertuple = NULL;
+    if (!ExecQual(action->oc_WhereClause, context)) {
+        return NULL;
+    }
+    ExecProject(action->oc_ProjInfo);
+    if (constraints != NULL && constraints->has_generated_stored) {
+        ExecComputeStoredGenerated(target, estate, action->oc_ProjSlot, CMD_UPDATE);
+    }
+    modify_check_constraints(estate, target, action->oc_ProjSlot, true);
+    if (!modify_row_is_unchanged(state, &row)) { /* WHERE or SET may have written it */
+        return NULL;
+    }
+    modify_write_change(estate, target, &row, action->oc_Existing, action->oc_ProjSlot);
+    return action->oc_ProjSlot;
+}
+
+/* --- Batches */
+
+int conflict_batch_size(ResultRelInfo *target)
+{
+    const struct modify_state *state = target->ri_FdwState;
+    const TriggerDesc *triggers = target->ri_TrigDesc;
+
+    /* Without ON CONFLICT a row costs no round trip, so a batch gains nothing. PostgreSQL does not
+     * pass a batch's rows to RETURNING. A volatile function must see the rows before its own. */
+    return state != NULL && state->upsert != NULL && state->effects < EFFECTS_QUERIES &&
+                   target->ri_projectReturning == NULL && target->ri_WithCheckOptions == NIL &&
+                   (triggers == NULL ||
+                    (!triggers->trig_insert_before_row && !triggers->trig_insert_after_row))
+               ? BATCH_ROWS
+               : 1;
+}
+
+TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
+                                       TupleTableSlot **slots, TupleTableSlot **plan_slots,
+                                       int *count)
+{
+    struct modify_state *state = target->ri_FdwState;
+    StringInfoData *keys;
+    int inserted = 0;
+    MemoryContext old;
+
+    if (state->batch_context == NULL) {
+        state->batch_context = AllocSetContextCreate(
+            estate->es_query_cxt, "cairn_fdw rows in conflict", ALLOCSET_DEFAULT_SIZES);
+        state->inserted =
+            MemoryContextAlloc(estate->es_query_cxt, sizeof(TupleTableSlot *) * BATCH_ROWS);
+    }
+    MemoryContextReset(state->batch_context);
+    old = MemoryContextSwitchTo(state->batch_context);
+    keys = palloc(sizeof *keys * *count);
+    for (int i = 0; i < *count; i++) {
+        modify_check_constraints(estate, target, slots[i], false); /* report errors in row order */
+        initStringInfo(&keys[i]);
+        row_key(state->table, slots[i], &keys[i]);
+    }
+    MemoryContextSwitchTo(old);
+    for (int i = 0; i < *count; i++, state->batch_index++) {
+        if (state->batch == NULL || state->batch_index == state->batch->latest->count) {
+            old = MemoryContextSwitchTo(state->batch_context);
+            state->batch = look_up(state, keys + i, *count - i);
+            state->batch_index = 0;
+            MemoryContextSwitchTo(old);
+        }
+        state->inserted[inserted] = modify_insert(estate, target, slots[i], plan_slots[i]);
+        inserted += state->inserted[inserted] != NULL;
+    }
+    state->batch = NULL;
+    *count = inserted;
+    return state->inserted;
+}

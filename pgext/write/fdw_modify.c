@@ -1,0 +1,755 @@
+/* fdw_modify.c: INSERT, UPDATE, DELETE and COPY: every change becomes a write in the transaction's
+ * buffer (write_buffer.c).
+ *
+ *   row -> constraints -> key, value -> buffer            (no round trip)
+ *   end of the statement: inserted keys are looked up, many at once, if a later error would come
+ *                         too late (in a transaction block)
+ *   commit -> fdw_commit.c
+ *
+ * UPDATE and DELETE know their row by a handle in its ctid, into the statement's read set: key,
+ * version and, for UPDATE, what was stored. So the version that is checked at commit is that of the
+ * very row that the plan worked on, whatever shape the plan has. lock_step.c has locked that row
+ * before it arrives here. Keys that get a new row are locked here.
+ *
+ * I1: constraints hold: core does not check CHECK and NOT NULL of foreign tables, so it is done
+ *     here.
+ * I2: a command changes a row once, as with local tables: a second match is skipped; a row that the
+ *     command itself made under the key of a row that it still has to change is a duplicate.
+ */
+#include "pgext/write/modify_state.h"
+#include "pgext/write/fdw_modify.h"
+#include "pgext/history/as_of.h"
+#include "pgext/connection.h"
+#include "pgext/row/dump_loss.h"
+#include "pgext/scan/key_set.h"
+#include "pgext/option.h"
+#include "pgext/write/overlap.h"
+#include "pgext/write/read_set.h"
+#include "pgext/txn/reading.h"
+#include "pgext/txn/repeat.h"
+#include "pgext/row/row.h"
+#include "pgext/lock/row_lock.h"
+#include "pgext/row/segment.h"
+#include "pgext/txn/serial.h"
+#include "pgext/write/write_buffer.h"
+
+#include "access/sysattr.h"
+#include "access/xact.h"
+#include "catalog/pg_type.h"
+#include "commands/explain.h"
+#include "executor/executor.h"
+#include "executor/nodeModifyTable.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "optimizer/appendinfo.h"
+#include "optimizer/inherit.h"
+#include "optimizer/optimizer.h"
+#include "optimizer/pathnode.h"
+#include "parser/parsetree.h"
+#include "utils/datum.h"
+#include "utils/memutils.h"
+
+enum { PENDING_MAX = 1024 };
+
+/* --- Planning */
+
+static void add_targets(PlannerInfo *root, Index rtindex, RangeTblEntry *rte, Relation relation)
+{
+    Var *var = makeVar(rtindex, SelfItemPointerAttributeNumber, TIDOID, -1, InvalidOid, 0);
+
+    add_row_identity_var(root, var, rtindex, "ctid");
+    if (root->parse->returningList != NIL) { /* DELETE … RETURNING; UPDATE has it anyway */
+        var = makeVar(rtindex, InvalidAttrNumber, RECORDOID, -1, InvalidOid, 0);
+        add_row_identity_var(root, var, rtindex, "wholerow");
+    }
+}
+
+/* PostgreSQL takes a row that DO UPDATE has changed for an inserted one. It would call the wrong
+ * triggers, and return NULL for OLD. */
+static void check_upsert(const Query *query, Relation relation)
+{
+    const TriggerDesc *triggers = relation->trigdesc;
+
+    if (compat_returns_old(query)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("ON CONFLICT DO UPDATE cannot return OLD for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errhint("Read the old row with SELECT ... FOR UPDATE first.")));
+    }
+    if (triggers != NULL && (triggers->trig_update_before_row || triggers->trig_update_after_row ||
+                             triggers->trig_insert_after_row)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("INSERT with ON CONFLICT is not supported for foreign table \"%s\"",
+                               RelationGetRelationName(relation)),
+                        errdetail("The table has row-level UPDATE or AFTER INSERT triggers.")));
+    }
+}
+
+/* A value is given for a column that the cluster sets: an error, unless the table ignores it. */
+static void refuse_attribute(const struct table *table, const struct column *column)
+{
+    if (table->ignores_read_only) {
+        return;
+    }
+    ereport(ERROR, (errcode(ERRCODE_GENERATED_ALWAYS),
+                    errmsg("column \"%s\" of foreign table \"%s\" is read-only", column->name,
+                           table->name),
+                    errdetail("The cluster sets it when the row is written."),
+                    errhint("To load a dump that includes this column, set the table or server "
+                            "option \"on_read_only\" to 'ignore'.")));
+}
+
+static bool is_attribute(const struct column *column)
+{
+    return column->role == ROLE_VERSION || column->role == ROLE_MODIFIED_AT ||
+           column->role == ROLE_SIZE || column->role == ROLE_TYPE;
+}
+
+/* Returns the columns that UPDATE or ON CONFLICT DO UPDATE sets, offset by
+ * FirstLowInvalidHeapAttributeNumber. */
+static Bitmapset *updated_columns(PlannerInfo *root, const ModifyTable *plan, Index result_relation)
+{
+    Bitmapset *updated = NULL;
+    ListCell *cell;
+
+    if (plan->operation == CMD_UPDATE) {
+        return get_rel_all_updated_cols(root, find_base_rel(root, (int)result_relation));
+    }
+    foreach (cell, plan->onConflictCols) {
+        updated = bms_add_member(updated, lfirst_int(cell) - FirstLowInvalidHeapAttributeNumber);
+    }
+    return updated;
+}
+
+static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_relation,
+                         int subplan_index)
+{
+    RangeTblEntry *rte = planner_rt_fetch(result_relation, root);
+    Relation relation = RelationIdGetRelation(rte->relid);
+    struct table *table = table_describe(relation);
+
+    if (plan->onConflictAction == ONCONFLICT_UPDATE) {
+        check_upsert(root->parse, relation);
+    }
+    if (plan->operation == CMD_UPDATE || plan->onConflictAction == ONCONFLICT_UPDATE) {
+        Bitmapset *updated = updated_columns(root, plan, result_relation);
+
+        for (int i = 0; i < table->column_count; i++) {
+            if (is_attribute(&table->columns[i]) &&
+                bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, updated)) {
+                refuse_attribute(table, &table->columns[i]);
+            }
+        }
+    }
+    RelationClose(relation);
+    if (plan->operation == CMD_INSERT && plan->onConflictAction == ONCONFLICT_NONE) {
+        return NIL;
+    }
+    return list_make1_int(effects_of_statement(root));
+}
+
+static int is_updatable(Relation relation)
+{
+    return table_describe(relation)->updatable
+               ? (1 << CMD_INSERT) | (1 << CMD_UPDATE) | (1 << CMD_DELETE)
+               : 0;
+}
+
+/* --- Begin and end */
+
+static void free_results(void *arg)
+{
+    struct modify_state *state = arg;
+
+    for (int i = 0; state->has_results && i < state->pending_count; i++) {
+        cairn_result_free(&state->results[i]);
+    }
+    state->has_results = false;
+}
+
+void modify_check_allowed(const struct table *table)
+{
+    as_of_refuse(table, "write");
+    if (XactReadOnly) {
+        ereport(ERROR, (errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+                        errmsg("cannot write foreign table \"%s\" in a read-only transaction",
+                               table->name)));
+    }
+}
+
+static struct modify_state *begin(EState *estate, ResultRelInfo *target, CommandId cid, Oid user_id)
+{
+    MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
+    struct modify_state *state = palloc0(sizeof *state);
+
+    state->table = table_describe(target->ri_RelationDesc);
+    modify_check_allowed(state->table);
+    state->connection = connection_get(state->table->server_id, user_id);
+    write_buffer_get(state->connection); /* from here on the handle must stay */
+    state->estate = estate;
+    state->cid = cid;
+    state->is_set = palloc0(sizeof *state->is_set * (state->table->column_count + 1));
+    state->checks_at_once = IsTransactionBlock() || GetCurrentTransactionNestLevel() > 1;
+    state->row_context = AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw written row",
+                                               ALLOCSET_DEFAULT_SIZES);
+    state->pending_context = AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw inserted keys",
+                                                   ALLOCSET_DEFAULT_SIZES);
+    state->callback = (MemoryContextCallback){ .func = free_results, .arg = state };
+    MemoryContextRegisterResetCallback(estate->es_query_cxt, &state->callback);
+    target->ri_FdwState = state;
+    repeat_note_use(estate);
+    MemoryContextSwitchTo(old);
+    return state;
+}
+
+static Oid user_of(EState *estate, ResultRelInfo *target)
+{
+    /* A partition or inheritance child is written as the same role as its root. */
+    const ResultRelInfo *named =
+        target->ri_RootResultRelInfo != NULL ? target->ri_RootResultRelInfo : target;
+    Index index = named->ri_RangeTableIndex;
+    Oid user_id = index > 0 ? compat_range_table_user(estate, index) : InvalidOid;
+
+    return OidIsValid(user_id) ? user_id : GetUserId();
+}
+
+static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List *private,
+                         int subplan_index, int eflags)
+{
+    EState *estate = mtstate->ps.state;
+    struct modify_state *state;
+    Plan *subplan = outerPlanState(mtstate)->plan;
+
+    if (eflags & EXEC_FLAG_EXPLAIN_ONLY) {
+        return;
+    }
+    state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
+    if (private == NIL) {
+        return; /* a plain INSERT */
+    }
+    state->effects = linitial_int(private);
+    state->updated = ExecGetUpdatedCols(target, estate);
+    repeat_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
+                                   mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
+    if (mtstate->operation == CMD_INSERT) {
+        conflict_begin(state, mtstate);
+    } else {
+        lock_step_install(mtstate);
+        state->ctid_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "ctid");
+        state->row_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "wholerow");
+        if (!AttributeNumberIsValid(state->ctid_attnum)) {
+            elog(ERROR, "could not find junk ctid column");
+        }
+    }
+}
+
+/* COPY, and rows routed to a partition. */
+static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
+{
+    EState *estate = mtstate->ps.state;
+    ModifyTable *plan = castNode(ModifyTable, mtstate->ps.plan);
+    struct modify_state *state;
+
+    if (target->ri_FdwState != NULL) {
+        return;
+    }
+    state = begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
+                  user_of(estate, target));
+    if (plan != NULL && plan->onConflictAction != ONCONFLICT_NONE) {
+        /* DO UPDATE needs a unique index on the partitioned table, which a foreign partition rules
+         * out. No callback has seen the query, but its plan lists the user's functions. */
+        Assert(plan->onConflictAction == ONCONFLICT_NOTHING);
+        state->effects =
+            estate->es_plannedstmt->invalItems != NIL ? EFFECTS_QUERIES : EFFECTS_LOCAL;
+        conflict_begin(state, mtstate);
+    }
+}
+
+/* A lease read suffices to find a key absent, because COMMIT checks that again. Nothing would check
+ * a duplicate, so this confirms it. */
+static bool is_certainly_stored(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    request.consistency = CAIRN_LINEARIZABLE;
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    return status == 0;
+}
+
+/* Raises 40001 if a SERIALIZABLE transaction has read that the key is absent. A duplicate error
+ * would contradict that read, and applications do not retry it. */
+static void refuse_phantom(struct modify_state *state, struct cairn_request request)
+{
+    struct cairn_result result;
+    int status;
+
+    if (!serial_has_read(state->connection, request.key, (int)request.key_size)) {
+        return;
+    }
+    request.consistency = CAIRN_SNAPSHOT;
+    request.snapshot = reading_snapshot(reading_join(state->connection, state->estate, false));
+    status = connection_call(state->connection, &request, &result);
+    cairn_result_free(&result);
+    if (status != 0) {
+        row_lock_refuse_change(false);
+    }
+}
+
+/* Looks the inserted keys up: 23505 for one that is there. */
+static void check_pending(struct modify_state *state)
+{
+    int asked = 0;
+
+    for (int i = 0; i < state->pending_count; i++) {
+        struct write_key *key = write_buffer_find(state->connection->buffer, state->pending[i].key,
+                                                  state->pending[i].key_size);
+
+        if (key != NULL && key->newest != NULL && write_oldest(key)->condition == CAIRN_IF_ABSENT) {
+            state->pending[asked++] = state->pending[i];
+        }
+    }
+    state->pending_count = asked;
+    if (asked == 0) {
+        return;
+    }
+    state->results = MemoryContextAllocZero(state->pending_context, sizeof *state->results * asked);
+    state->has_results = true;
+    connection_call_many(state->connection, state->pending, asked, state->results, false);
+    for (int i = 0; i < asked; i++) {
+        if (state->results[i].status == 0 && is_certainly_stored(state, state->pending[i])) {
+            refuse_phantom(state, state->pending[i]);
+            ereport(ERROR,
+                    (errcode(ERRCODE_UNIQUE_VIOLATION),
+                     errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
+                     errdetail("Key %s already exists.",
+                               row_key_detail(state->table, state->pending[i].key,
+                                              state->pending[i].key_size)),
+                     dump_duplicate_hint()));
+        }
+    }
+    free_results(state);
+    state->pending_count = 0;
+    MemoryContextReset(state->pending_context);
+    state->pending = NULL;
+}
+
+static void end_modify(EState *estate, ResultRelInfo *target)
+{
+    struct modify_state *state = target->ri_FdwState;
+
+    if (state != NULL && state->pending_count > 0) {
+        check_pending(state);
+    }
+}
+
+static void add_pending(struct modify_state *state, const char *key, int size)
+{
+    MemoryContext old;
+    char *copy;
+
+    if (!state->checks_at_once) {
+        return;
+    }
+    old = MemoryContextSwitchTo(state->pending_context);
+    if (state->pending == NULL) {
+        state->pending_capacity = 4;
+        state->pending = palloc(sizeof *state->pending * state->pending_capacity);
+    } else if (state->pending_count == state->pending_capacity) {
+        state->pending_capacity *= 4;
+        state->pending = repalloc(state->pending, sizeof *state->pending * state->pending_capacity);
+    }
+    copy = memcpy(palloc(size), key, size);
+    state->pending[state->pending_count++] = (struct cairn_request){
+        .verb = CAIRN_GET_META, .key = copy, .key_size = size, .consistency = CAIRN_LEASE
+    };
+    MemoryContextSwitchTo(old);
+    if (state->pending_count == PENDING_MAX) {
+        check_pending(state);
+    }
+}
+
+/* --- Rows */
+
+void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                              bool is_update)
+{
+    Relation relation = target->ri_RelationDesc;
+
+    if (((struct modify_state *)target->ri_FdwState)->table->has_overlap) {
+        return; /* overlap.c checks the row when it is complete */
+    }
+    if (relation->rd_att->constr != NULL) {
+        ExecConstraints(target, slot, estate);
+    }
+    /* A row that was routed here fits, unless a trigger has changed it since. An updated row that
+     * no longer fits would have to move, which core does not do for a foreign table. */
+    if (relation->rd_rel->relispartition &&
+        (is_update || target->ri_RootResultRelInfo == NULL || target->ri_TrigDesc != NULL)) {
+        ExecPartitionCheck(target, slot, estate, true);
+    }
+}
+
+void modify_raise_duplicate(struct modify_state *state, const char *key, int size)
+{
+    ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
+                    errmsg("duplicate key value in foreign table \"%s\"", state->table->name),
+                    errdetail("Key %s already exists.", row_key_detail(state->table, key, size)),
+                    dump_duplicate_hint()));
+}
+
+/* The columns that the cluster sets are not known before the commit. */
+static void forget_attributes(const struct table *table, TupleTableSlot *slot, int value_size)
+{
+    for (int i = 0; i < table->column_count; i++) {
+        const struct column *column = &table->columns[i];
+
+        if (column->role == ROLE_SIZE) {
+            slot->tts_values[i] = column->type == INT4OID ? Int32GetDatum(value_size)
+                                                          : Int64GetDatum((int64)value_size);
+            slot->tts_isnull[i] = false;
+        } else if (is_attribute(column) ||
+                   (column->role == ROLE_EXPIRES_AT && row_end(table, slot, 0) == 0)) {
+            slot->tts_isnull[i] = true; /* 'infinity' is never, too */
+        }
+    }
+}
+
+struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
+                               LockClauseStrength strength)
+{
+    return (struct key_lock){ .connection = state->connection,
+                              .table = state->table,
+                              .key = key,
+                              .key_size = size,
+                              .strength = strength,
+                              .rows_written = state->rows_written };
+}
+
+static void lock_key(const struct modify_state *state, const char *key, int size,
+                     LockClauseStrength strength)
+{
+    struct key_lock lock = modify_lock_of(state, key, size, strength);
+
+    key_lock_acquire(&lock, LockWaitBlock);
+}
+
+/* A row under a key that must have none. left, keeps_value: as in struct write_request. */
+static void add_insert(struct modify_state *state, const char *key, int key_size, const char *value,
+                       int value_size, uint64_t expires_at_us, const struct write *left,
+                       bool keeps_value)
+{
+    struct write_key *own = write_buffer_find(write_buffer_get(state->connection), key, key_size);
+    bool is_upsert = state->upsert != NULL && left == NULL;
+    struct write_request request = {
+        .kind = WRITE_PUT,
+        .key = key,
+        .key_size = key_size,
+        .value = value,
+        .value_size = value_size,
+        .cid = state->cid,
+        .is_insert = true,
+        .left = left,
+        .keeps_value = keeps_value,
+        .is_upsert = is_upsert,
+        .is_unchecked = !is_upsert && !state->checks_at_once,
+        .condition = CAIRN_IF_ABSENT,
+        .expires_at_us = expires_at_us,
+        .relid = state->table->relid,
+    };
+
+    if (own != NULL && own->newest != NULL) {
+        if (own->newest->kind == WRITE_PUT) {
+            modify_raise_duplicate(state, key, key_size);
+        }
+        write_buffer_add(state->connection, &request);
+        return;
+    }
+    if (request.is_upsert) { /* conflict_find has locked the key and looked it up */
+        write_buffer_add(state->connection, &request);
+        return;
+    }
+    lock_key(state, key, key_size, LCS_FORNOKEYUPDATE);
+    write_buffer_add(state->connection, &request);
+    add_pending(state, key, key_size);
+}
+
+static struct read_row *row_of(EState *estate, struct modify_state *state,
+                               TupleTableSlot *plan_slot)
+{
+    bool isnull;
+    Datum handle = ExecGetJunkAttribute(plan_slot, state->ctid_attnum, &isnull);
+
+    if (isnull) {
+        elog(ERROR, "ctid is NULL");
+    }
+    return read_set_get(estate, (ItemPointer)DatumGetPointer(handle));
+}
+
+bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row)
+{
+    struct write_key *own =
+        write_buffer_find(write_buffer_get(state->connection), row->key, row->key_size);
+    const struct write *newest = own != NULL ? own->newest : NULL;
+
+    if (newest == NULL || newest->cid < state->cid) {
+        return true;
+    }
+    if (newest->cid > state->cid) {
+        ereport(ERROR, (errcode(ERRCODE_TRIGGERED_DATA_CHANGE_VIOLATION),
+                        errmsg("row to be changed was already modified by an operation triggered "
+                               "by the current command"),
+                        errdetail("Key %s.", key_quote(row->key, row->key_size))));
+    }
+    /* An insert is no duplicate if this command had removed the row before it. */
+    if (newest->is_insert && (newest->older == NULL || newest->older->cid < state->cid)) {
+        modify_raise_duplicate(state, row->key, row->key_size);
+    }
+    return false;
+}
+
+/* `SET note = note || '!'` must not take NULL for a note that could not be read. */
+static void refuse_unread(struct modify_state *state, const struct read_row *row)
+{
+    int at = -1;
+
+    while ((at = bms_next_member(row->refused, at)) >= 0) {
+        if (state->is_set[at - 1]) {
+            ereport(ERROR,
+                    (errcode(ERRCODE_INVALID_TEXT_REPRESENTATION),
+                     errmsg("cannot read the old value of column \"%s\" of foreign table \"%s\"",
+                            table_column(state->table, at)->name, state->table->name),
+                     errdetail("Key %s.", key_quote(row->key, row->key_size)),
+                     errhint("To replace it, select the row by its key and use the column only as "
+                             "a target of SET.")));
+        }
+    }
+}
+
+/* The columns that the statement sets, and those that a trigger or a generated column changed: the
+ * others' members stay as they are, whatever this table would make of them. */
+static void find_changes(EState *estate, ResultRelInfo *target, TupleTableSlot *old,
+                         TupleTableSlot *slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    TupleDesc desc = slot->tts_tupleDescriptor;
+
+    slot_getallattrs(slot);
+    slot_getallattrs(old);
+    for (int i = 0; i < desc->natts; i++) {
+        Form_pg_attribute attribute = TupleDescAttr(desc, i);
+
+        state->is_set[i] =
+            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, state->updated) ||
+            slot->tts_isnull[i] != old->tts_isnull[i] ||
+            (!slot->tts_isnull[i] && !datum_image_eq(slot->tts_values[i], old->tts_values[i],
+                                                     attribute->attbyval, attribute->attlen));
+    }
+}
+
+/* The row's own end, where the table doesn't show it. */
+static uint64_t kept_end(const struct read_row *row)
+{
+    return row->version != 0 ? CAIRN_END_KEPT : row->expires_at_us;
+}
+
+/* Nothing but when the row ends: so its value need not be written again, which can be large. */
+static bool changes_end_only(const struct modify_state *state)
+{
+    bool is_end = false;
+
+    for (int i = 0; i < state->table->column_count; i++) {
+        if (state->is_set[i] && state->table->columns[i].role != ROLE_EXPIRES_AT) {
+            return false;
+        }
+        is_end = is_end || state->is_set[i];
+    }
+    return is_end;
+}
+
+/* The row as it was read becomes what the slot says. In the row's memory context. */
+void modify_write_change(EState *estate, ResultRelInfo *target, const struct read_row *row,
+                         TupleTableSlot *old_slot, TupleTableSlot *slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    struct write_request request = {
+        .kind = WRITE_PUT,
+        .key = row->key,
+        .key_size = row->key_size,
+        .cid = state->cid,
+        .condition = CAIRN_IF_VERSION,
+        .version = row->version,
+        .relid = state->table->relid,
+    };
+    StringInfoData key;
+    char *value;
+    int size;
+
+    find_changes(estate, target, old_slot, slot);
+    refuse_unread(state, row);
+    request.is_end = changes_end_only(state);
+    value = row->value;
+    size = row->value_size;
+    if (!request.is_end) {
+        value = row_value_changed(state->table, slot, state->is_set, row->value, row->value_size,
+                                  &size);
+    }
+    value = overlap_update(estate, target, state->table, slot, state->is_set, value, &size);
+    initStringInfo(&key);
+    row_key(state->table, slot, &key);
+    request.keeps_value = size == row->value_size && (size == 0 || value == row->value ||
+                                                      memcmp(value, row->value, size) == 0);
+    if (key_compare(key.data, key.len, row->key, row->key_size) == 0) {
+        request.value = value;
+        request.value_size = size;
+        request.expires_at_us = row_end(state->table, slot, kept_end(row));
+        write_buffer_add(state->connection, &request);
+    } else {
+        lock_key(state, row->key, row->key_size, LCS_FORUPDATE);
+        request.kind = WRITE_DELETE;
+        write_buffer_add(state->connection, &request);
+        add_insert(state, key.data, key.len, value, size,
+                   row_end(state->table, slot, row->expires_at_us),
+                   write_buffer_top(state->connection->buffer), request.keeps_value);
+    }
+    forget_attributes(state->table, slot, size);
+}
+
+static TupleTableSlot *exec_update(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                   TupleTableSlot *plan_slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    struct read_row *row = row_of(estate, state, plan_slot);
+    MemoryContext old;
+
+    modify_check_constraints(estate, target, slot, true);
+    if (!modify_row_is_unchanged(state, row)) {
+        return NULL;
+    }
+    MemoryContextReset(state->row_context);
+    old = MemoryContextSwitchTo(state->row_context);
+    modify_write_change(estate, target, row, target->ri_oldTupleSlot, slot);
+    state->rows_written++;
+    MemoryContextSwitchTo(old);
+    return slot;
+}
+
+TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                              TupleTableSlot *plan_slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    MemoryContext old;
+    struct stored_row existing;
+    StringInfoData key;
+    char *value;
+    int size;
+
+    modify_check_constraints(estate, target, slot, false);
+    slot_getallattrs(slot);
+    for (int i = 0; i < state->table->column_count; i++) {
+        if (is_attribute(&state->table->columns[i]) && !slot->tts_isnull[i]) {
+            refuse_attribute(state->table, &state->table->columns[i]);
+        }
+    }
+    MemoryContextReset(state->row_context);
+    old = MemoryContextSwitchTo(state->row_context);
+    value = overlap_insert(estate, target, state->table, slot, state->upsert != NULL, &size);
+    initStringInfo(&key);
+    row_key(state->table, slot, &key);
+    if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
+        slot = conflict_change(estate, target, slot, &existing);
+        state->rows_written++;
+        MemoryContextSwitchTo(old);
+        return slot;
+    }
+    if (value == NULL) {
+        value = row_value(state->table, slot, &size);
+    } else if (state->upsert != NULL) {
+        overlap_refresh(state->table, slot, value, size);
+    }
+    add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
+    state->rows_written++;
+    MemoryContextSwitchTo(old);
+    forget_attributes(state->table, slot, size);
+    return slot;
+}
+
+void modify_write_delete(struct modify_state *state, const struct read_row *row)
+{
+    struct write_request request = {
+        .kind = WRITE_DELETE,
+        .key = row->key,
+        .key_size = row->key_size,
+        .cid = state->cid,
+        .condition = CAIRN_IF_VERSION,
+        .version = row->version,
+        .relid = state->table->relid,
+    };
+
+    write_buffer_add(state->connection, &request);
+}
+
+static TupleTableSlot *exec_delete(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                   TupleTableSlot *plan_slot)
+{
+    struct modify_state *state = target->ri_FdwState;
+    struct read_row *row = row_of(estate, state, plan_slot);
+
+    if (!modify_row_is_unchanged(state, row)) {
+        return NULL;
+    }
+    modify_write_delete(state, row);
+    if (AttributeNumberIsValid(state->row_attnum)) { /* for RETURNING */
+        bool isnull;
+        Datum datum = ExecGetJunkAttribute(plan_slot, state->row_attnum, &isnull);
+
+        if (!isnull) {
+            HeapTupleData tuple = { 0 };
+
+            tuple.t_data = DatumGetHeapTupleHeader(datum);
+            tuple.t_len = HeapTupleHeaderGetDatumLength(tuple.t_data);
+            ItemPointerSetInvalid(&tuple.t_self);
+            ExecForceStoreHeapTuple(&tuple, slot, false);
+            ExecMaterializeSlot(slot);
+        }
+    }
+    return slot;
+}
+
+static void explain_modify(ModifyTableState *mtstate, ResultRelInfo *target, List *private,
+                           int subplan_index, ExplainState *es)
+{
+    struct modify_state *state = target->ri_FdwState;
+
+    ExplainPropertyText("Cairn Writes", "buffered until commit", es);
+    if (es->analyze && state != NULL && !repeat_has_committed(state->estate)) {
+        ExplainPropertyUInteger("Buffered Keys", NULL,
+                                write_buffer_count(write_buffer_get(state->connection)), es);
+        ExplainPropertyUInteger("Buffered Bytes", NULL,
+                                write_buffer_bytes(write_buffer_get(state->connection)), es);
+    }
+}
+
+bool modify_is_ours(Oid relid)
+{
+    return GetFdwRoutineByRelId(relid)->ExecForeignInsert == modify_insert;
+}
+
+void modify_init(FdwRoutine *routine)
+{
+    routine->AddForeignUpdateTargets = add_targets;
+    routine->PlanForeignModify = plan_modify;
+    routine->BeginForeignModify = begin_modify;
+    routine->ExecForeignInsert = modify_insert;
+    routine->GetForeignModifyBatchSize = conflict_batch_size;
+    routine->ExecForeignBatchInsert = conflict_insert_batch;
+    routine->ExecForeignUpdate = exec_update;
+    routine->ExecForeignDelete = exec_delete;
+    routine->EndForeignModify = end_modify;
+    routine->BeginForeignInsert = begin_insert;
+    routine->EndForeignInsert = end_modify;
+    routine->IsForeignRelUpdatable = is_updatable;
+    routine->ExplainForeignModify = explain_modify;
+}

@@ -1,0 +1,87 @@
+/* modify_state.h: the state of a running INSERT, UPDATE, DELETE or COPY. It is shared by
+ * fdw_modify.c and, for ON CONFLICT, conflict.c.
+ *
+ * fdw_modify.c allocates the state in the statement's memory and stores it in ri_FdwState.
+ * Callbacks of that memory free the client library's results, so an error leaks nothing. None of
+ * these functions writes to the cluster: they add to the write buffer, which COMMIT sends. */
+#ifndef MODIFY_STATE_H
+#define MODIFY_STATE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
+#include "pgext/plan/effects.h"
+#include "pgext/lock/key_lock.h"
+#include "pgext/option.h"
+#include "pgext/write/read_set.h"
+
+struct modify_state {
+    struct table *table;
+    struct connection *connection;
+    EState *estate;
+    CommandId cid;
+    AttrNumber ctid_attnum, row_attnum; /* junk columns of the plan */
+    ModifyTableState *upsert;           /* NULL without ON CONFLICT */
+    enum effects effects;
+    uint64 rows_written;
+    Bitmapset *updated;  /* the targets of SET, as ExecGetUpdatedCols returns them */
+    bool *is_set;        /* UPDATE: the columns to write, indexed by attnum - 1 */
+    bool checks_at_once; /* report duplicate keys in this statement, not at commit */
+    MemoryContext row_context, pending_context;
+    MemoryContextCallback callback;
+    struct cairn_request *pending; /* inserted keys, not yet looked up */
+    struct cairn_result *results;
+    int pending_count, pending_capacity;
+    bool has_results;
+
+    /* The rest is for ON CONFLICT. */
+    struct reading *reading; /* NULL at READ COMMITTED */
+    uint64 proposed_count;
+    HeapTuple proposed;     /* the row to insert, if there was only one (recompute.c) */
+    struct existing *batch; /* the lookups of the current batch, or NULL */
+    int batch_index;        /* the current row's position in it */
+    MemoryContext batch_context;
+    TupleTableSlot **inserted; /* the rows of a batch that were inserted or updated */
+};
+
+/* --- fdw_modify.c */
+
+/* Checks the CHECK, NOT NULL and partition constraints, and raises an error on a violation. */
+extern void modify_check_constraints(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                     bool is_update);
+/* Raises unique_violation (23505). */
+extern void modify_raise_duplicate(struct modify_state *state, const char *key, int size);
+/* Returns false if this command has changed the row already. Raises an error if a function or
+ * trigger of the command has. */
+extern bool modify_row_is_unchanged(struct modify_state *state, const struct read_row *row);
+/* Buffers the writes that change `row` to the contents of `slot`. Call it in the per-row memory
+ * context. */
+extern void modify_write_change(EState *estate, ResultRelInfo *target, const struct read_row *row,
+                                TupleTableSlot *old_slot, TupleTableSlot *slot);
+/* Returns the lock that writing the key needs. */
+extern struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
+                                      LockClauseStrength strength);
+/* Buffers the delete of `row`. */
+extern void modify_write_delete(struct modify_state *state, const struct read_row *row);
+extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,
+                                     TupleTableSlot *plan_slot);
+
+/* --- conflict.c */
+
+/* Prepares the state for a statement with ON CONFLICT. */
+extern void conflict_begin(struct modify_state *state, ModifyTableState *mtstate);
+/* Locks the key of the proposed row, and finds the existing row with this key among the
+ * transaction's own writes or in the cluster. Returns false if there is none. Call it in the
+ * per-row memory context. */
+extern bool conflict_find(struct modify_state *state, const StringInfo key,
+                          TupleTableSlot *proposed, struct stored_row *row);
+/* Applies DO UPDATE to the existing row and returns the new row. Returns NULL for DO NOTHING, or if
+ * the WHERE condition is false. */
+extern TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target,
+                                       TupleTableSlot *excluded, const struct stored_row *stored);
+/* The GetForeignModifyBatchSize and ExecForeignBatchInsert callbacks. */
+extern int conflict_batch_size(ResultRelInfo *target);
+extern TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
+                                              TupleTableSlot **slots, TupleTableSlot **plan_slots,
+                                              int *count);
+
+#endif

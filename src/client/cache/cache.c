@@ -1,0 +1,830 @@
+/* Decides which of the caller's cached reads are still valid, from the leases of lease_holder.c and
+ * the changes that they report. cairn.h has the interface, docs/internals/cache-leases.md the
+ * argument.
+ *
+ * The cache is a tree of names. Each name is also the directory below it; the root is only that. A
+ * name carries the caller's entries, the leases on its directory, and a *stamp* for each way in
+ * which it can change. A change is open from its recall until it is settled. An own write is open
+ * from before it is sent until its reply. All these events are ordered by one counter, the turn.
+ *
+ * Invariants
+ * K1  Data from a turn is valid only under a lease that has covered it since before that turn.
+ * K2  Data is cached only if no change that affects it was open at any time since its turn. A
+ *     change that opens later drops the entry.
+ * K3  In a complete directory, every name that exists is in the tree and has `exists` set.
+ * K4  Data that depends on the keys below a muted name is valid only under a tree lease.
+ * K5  An own write is sent only after the caller has confirmed the drops of its names.
+ * K6  Names are freed only from the timer, and leave their stamps to their directory. */
+#include "client/cache/cache.h"
+
+#include <limits.h>
+
+#include "base/batch.h"
+#include "client/cache/lease_holder.h"
+
+enum {
+    IDLE_MAX = 8192,
+    RECALLS_MAX = 16,   /* per second and lease */
+    RECALL_WEIGHT = 16, /* a recall that ends in a mute weighs 1, as it will not come again */
+    MUTE_MIN_US = 5 * 1000 * 1000,
+    ENTRY_IS_READING = 32, /* beside the CAIRN_KEEP_ flags: its data has not come yet */
+};
+
+/* Keys are added or removed below the name; its own keys change; anything below it changes. */
+enum { STAMP_ADDED, STAMP_REMOVED, STAMP_SELF, STAMP_ALL, STAMPS };
+_Static_assert(CAIRN_KEEP_NONE_BELOW == 1 << STAMP_ADDED && CACHE_LEASE_ADDS == 1 << STAMP_ADDED &&
+                   CAIRN_KEEP_SOME_BELOW == 1 << STAMP_REMOVED &&
+                   CACHE_LEASE_REMOVES == 1 << STAMP_REMOVED,
+               "an entry's flags, a change's kind and a set of stamps use the same bits");
+
+struct cache_name {
+    struct cache_name *parent;
+    struct list children, sibling;
+    struct list idle; /* in cache->idle while nothing but its stamps needs it */
+    struct cairn_kept *entries;
+    struct lease *leases[CACHE_LEASE_KINDS];
+    uint64_t hash;
+    uint64_t changed[STAMPS]; /* the turn at which the last change closed */
+    uint32_t open[STAMPS];
+    uint64_t written;    /* the same for the last own write, which changed[STAMP_SELF] omits */
+    uint64_t exists;     /* the last turn at which it was seen or may have appeared; 0: absent */
+    uint64_t filled;     /* the latest turn of its entries */
+    uint64_t ticket;     /* of its last drop */
+    uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
+    uint64_t incomplete; /* the latest `exists` of its freed children */
+    uint64_t pruned;     /* the latest stamp of its freed descendants */
+    uint16_t size;
+    uint8_t component[];
+};
+
+struct own_write {
+    uint64_t ticket;
+    struct buf items;
+};
+
+struct core_cache {
+    struct leases leases;
+    struct hashtab names;  /* by hash; without the root */
+    struct hashtab writes; /* struct own_write, by session number */
+    struct list idle;      /* oldest first */
+    uint32_t idle_count, idle_max, recalls_max;
+    uint64_t stale_until; /* the last turn at which reads may have been stale */
+    bool has_drops;       /* in the current own write */
+    struct cache_name *root;
+};
+
+/* How a change reaches the names. */
+struct change {
+    int by;               /* 1: it opens; -1: it closes; 0: its names get `ticket` */
+    bool is_own, is_void; /* is_void: it closes without having taken effect */
+    uint64_t ticket;      /* the last drop of any of its names */
+};
+
+static uint64_t later(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static struct core_cache *cache_of(struct leases *leases)
+{
+    return container_of(leases, struct core_cache, leases);
+}
+
+static void set_now(struct core_cache *cache, uint64_t now_us)
+{
+    cache->leases.core->now_us = later(cache->leases.core->now_us, now_us);
+}
+
+/* --- The tree of names */
+
+static void update_idle(struct core_cache *cache, struct cache_name *name)
+{
+    bool is_idle = name->parent && !name->entries && list_is_empty(&name->children);
+    for (int i = 0; i < STAMPS; i++) {
+        is_idle = is_idle && name->open[i] == 0;
+    }
+    for (int i = 0; i < CACHE_LEASE_KINDS; i++) {
+        is_idle = is_idle && !name->leases[i];
+    }
+    cache->idle_count -= list_is_linked(&name->idle);
+    list_remove(&name->idle);
+    if (is_idle) {
+        list_append(&cache->idle, &name->idle);
+        cache->idle_count++;
+    }
+    if (cache->idle_count > cache->idle_max + cache->idle_max / 4) {
+        leases_wake(&cache->leases);
+    }
+}
+
+/* Returns NULL if the name is not in the tree and, with `makes`, cannot be added. */
+static struct cache_name *child_of(struct core_cache *cache, struct cache_name *parent,
+                                   struct span component, bool makes)
+{
+    struct mem_gate *gate = cache->leases.core->gate;
+    uint64_t hash = hash_key(parent->hash, component);
+    struct cache_name *name = hashtab_find(&cache->names, hash);
+    if (name) {
+        bool is_same = span_equal(span_of(name->component, name->size), component);
+        return is_same && name->parent == parent ? name : NULL;
+    }
+    if (!makes || !hashtab_try_reserve(&cache->names, gate) ||
+        !(name = mem_try_zalloc(gate, sizeof *name + component.size))) {
+        return NULL;
+    }
+    name->parent = parent;
+    name->hash = hash;
+    name->pruned = name->incomplete = parent->pruned; /* K6 */
+    for (int i = 0; i < STAMPS; i++) {
+        name->changed[i] = parent->pruned;
+    }
+    name->size = (uint16_t)component.size;
+    memcpy(name->component, component.data, component.size);
+    list_init(&name->children);
+    list_append(&parent->children, &name->sibling);
+    hashtab_put(&cache->names, hash, name);
+    update_idle(cache, parent);
+    update_idle(cache, name);
+    return name;
+}
+
+static struct cache_name *name_of(struct core_cache *cache, struct span path, bool makes)
+{
+    struct cache_name *name = path.size <= LIMIT_KEY_BYTES ? cache->root : NULL;
+    struct span directory, whole;
+    bool is_below;
+    for (size_t at = 0; name && cache_lease_next_name(path, &at, &directory, &whole, &is_below);) {
+        struct span component = span_of(whole.data + directory.size, whole.size - directory.size);
+        name = child_of(cache, name, component, makes);
+    }
+    return name;
+}
+
+static struct cache_name *directory_of(struct core_cache *cache, struct span path, bool makes)
+{
+    return path.size == 0 ? cache->root
+           : cache_lease_is_directory(path)
+               ? name_of(cache, span_of(path.data, path.size - 1), makes)
+               : NULL;
+}
+
+static void prune(struct leases *leases)
+{
+    struct core_cache *cache = cache_of(leases);
+    while (cache->idle_count > cache->idle_max) {
+        struct cache_name *name = container_of(cache->idle.next, struct cache_name, idle);
+        struct cache_name *parent = name->parent;
+        if (name->ticket > leases->confirmed) { /* K5 */
+            return;
+        }
+        parent->pruned = later(parent->pruned, later(name->pruned, name->written));
+        parent->pruned = later(parent->pruned, name->incomplete);
+        for (int i = 0; i < STAMPS; i++) {
+            parent->pruned = later(parent->pruned, name->changed[i]);
+        }
+        if (name->exists != 0) { /* K3 */
+            parent->complete = 0;
+            parent->incomplete = later(parent->incomplete, name->exists);
+        }
+        list_remove(&name->idle);
+        list_remove(&name->sibling);
+        cache->idle_count--;
+        mem_free(hashtab_take(&cache->names, name->hash));
+        update_idle(cache, parent);
+    }
+}
+
+/* --- Validity */
+
+static bool is_calm(const struct cache_name *name, unsigned stamps, uint64_t turn)
+{
+    for (int i = 0; i < STAMPS; i++) {
+        if (stamps >> i & 1 && (name->open[i] > 0 || name->changed[i] > turn)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool was_linearizable(const struct core_cache *cache, uint64_t turn)
+{
+    return !cache->leases.core->reads_stale && turn > cache->stale_until;
+}
+
+void core_cache_note_stale(struct core_cache *cache)
+{
+    cache->stale_until = ++cache->leases.turns;
+}
+
+/* Returns until when a lease covers the directory for data from this turn (K1), or 0 if none does
+ * now. Under a partial lease, what the user wrote may be unreadable and so never recalled. */
+static uint64_t covered_until(const struct core_cache *cache, const struct cache_name *directory,
+                              int scope, uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    struct lease *best = NULL;
+    uint64_t until_us = now_us;
+    for (const struct cache_name *name = directory; name; name = name->parent) {
+        if (!is_calm(name, 1 << STAMP_ALL, turn)) {
+            return 0;
+        }
+        for (int kind = name == directory ? scope : CACHE_LEASE_TREE; kind <= CACHE_LEASE_TREE;
+             kind++) {
+            struct lease *lease = name->leases[kind];
+            bool counts =
+                lease && lease->since < turn && !(lease->is_partial && flags & CAIRN_KEEP_WRITTEN);
+            uint64_t end_us = counts ? lease_end_us(&cache->leases, lease) : 0;
+            best = end_us >= until_us && end_us > now_us ? lease : best; /* prefer the widest */
+            until_us = later(until_us, end_us);
+        }
+    }
+    if (best) {
+        best->used_us = now_us;
+    }
+    return best ? until_us : 0;
+}
+
+static uint64_t valid_until(const struct core_cache *cache, const struct cache_name *name,
+                            uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    uint64_t until_us =
+        covered_until(cache, name->parent, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+    if (until_us == 0 && (flags & ~(unsigned)CAIRN_KEEP_WRITTEN) == CAIRN_KEEP_MARKER) {
+        until_us = covered_until(cache, name, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+    }
+    if ((flags & CAIRN_KEEP_NONE_BELOW && name->leases[CACHE_LEASE_MUTE_ADDS]) ||
+        (flags & CAIRN_KEEP_SOME_BELOW && name->leases[CACHE_LEASE_MUTE_REMOVES])) { /* K4 */
+        uint64_t tree_us = covered_until(cache, name, CACHE_LEASE_TREE, turn, flags, now_us);
+        until_us = tree_us < until_us ? tree_us : until_us;
+    }
+    return until_us;
+}
+
+uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry,
+                            uint64_t now_us)
+{
+    uint64_t until_us = entry->name && !(entry->flags & ENTRY_IS_READING)
+                            ? valid_until(cache, entry->name, entry->turn, entry->flags, now_us)
+                            : 0;
+    return until_us > now_us ? until_us - now_us : 0;
+}
+
+/* --- Entries */
+
+void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
+{
+    if (!entry->name) {
+        return;
+    }
+    *entry->link = entry->next;
+    if (entry->next) {
+        entry->next->link = entry->link;
+    }
+    update_idle(cache, entry->name);
+    *entry = (struct cairn_kept){ 0 };
+}
+
+/* Drops the name's entries that one of these stamps affects, or that have one of these flags. */
+static void drop(struct core_cache *cache, struct cache_name *name, unsigned stamps, bool is_own)
+{
+    const struct cairn_keep_options *options = &cache->leases.options;
+    struct cairn_kept *entry = name->entries;
+    while (entry) {
+        if (!(stamps & (entry->flags | 1 << STAMP_SELF))) {
+            entry = entry->next;
+            continue;
+        }
+        core_cache_forget(cache, entry);
+        name->ticket = is_own ? name->ticket : cache->leases.issued + 1;
+        cache->has_drops = true;
+        (is_own ? options->drop_own : options->events.drop)(options->arg, entry);
+        entry = name->entries; /* the callback may have forgotten others */
+    }
+}
+
+/* Drops the names in a directory that have an entry from this turn or later. The depth of the
+ * recursion is bounded by the length of a key. */
+static void drop_children(struct core_cache *cache, struct cache_name *directory, bool is_deep,
+                          uint64_t turn)
+{
+    LIST_FOR(at, &directory->children)
+    {
+        struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->filled >= turn) {
+            drop(cache, name, 1 << STAMP_SELF, false);
+        }
+        if (is_deep) {
+            drop_children(cache, name, true, turn);
+        }
+    }
+}
+
+/* Gives back the name's mutes of these stamps that are older than age_us. */
+static void unmute(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                   uint64_t age_us)
+{
+    for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
+        struct lease *mute = name->leases[CACHE_LEASE_MUTE_ADDS + i];
+        if (stamps >> i & 1 && mute && mute->is_wanted &&
+            cache->leases.core->now_us - mute->used_us >= age_us) {
+            lease_give_back(&cache->leases, mute, false);
+        }
+    }
+}
+
+static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cache_name *name,
+                 uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    flags |= flags & CAIRN_KEEP_ABSENT ? CAIRN_KEEP_NONE_BELOW : 0;
+    unsigned below = flags & (CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW);
+    bool is_current = is_calm(name, below | 1 << STAMP_SELF, turn) && /* K2 */
+                      (name->written < turn || flags & CAIRN_KEEP_WRITTEN);
+    bool is_valid = is_current && was_linearizable(cache, turn) &&
+                    valid_until(cache, name, turn, flags, now_us) > 0;
+    if (!(flags & (CAIRN_KEEP_ABSENT | ENTRY_IS_READING))) {
+        name->exists = ++cache->leases.turns; /* K3 */
+    } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_MUTE_ADDS]) {
+        name->exists = 0;
+    }
+    if (!is_valid) {
+        unmute(cache, name, below, MUTE_MIN_US);
+        return false;
+    }
+    core_cache_forget(cache, entry);
+    *entry = (struct cairn_kept){
+        .next = name->entries, .link = &name->entries, .name = name, .turn = turn, .flags = flags
+    };
+    if (entry->next) {
+        entry->next->link = &entry->next;
+    }
+    name->entries = entry;
+    name->filled = later(name->filled, turn);
+    update_idle(cache, name);
+    return true;
+}
+
+bool core_cache_fill(struct core_cache *cache, struct cairn_kept *entry, struct span path,
+                     uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    struct cache_name *name = name_of(cache, path, true);
+    if (!name && path.size <= LIMIT_KEY_BYTES) { /* K3 cannot be upheld for running listings */
+        leases_break(&cache->leases);
+    }
+    return name && fill(cache, entry, name, turn, flags, now_us);
+}
+
+uint64_t core_cache_turn(struct core_cache *cache)
+{
+    return ++cache->leases.turns;
+}
+
+uint64_t core_cache_begin(struct core_cache *cache, struct cairn_kept *entry, struct span path,
+                          uint64_t now_us)
+{
+    uint64_t turn = core_cache_turn(cache);
+    core_cache_acquire(cache, cache_lease_parent(path), CAIRN_KEEP_DIRECTORY, NULL, NULL, now_us);
+    if (!core_cache_fill(cache, entry, path, turn, ENTRY_IS_READING, now_us)) {
+        return 0;
+    }
+    /* What the caller derived from the entry's earlier data may still need any recall. */
+    entry->flags |= CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW;
+    return turn;
+}
+
+bool core_cache_came(struct core_cache *cache, struct cairn_kept *entry, uint64_t turn,
+                     unsigned flags, uint64_t now_us)
+{
+    return entry->name && entry->turn == turn &&
+           fill(cache, entry, entry->name, turn, flags, now_us);
+}
+
+struct cairn_kept *core_cache_find(struct core_cache *cache, struct span path)
+{
+    const struct cache_name *name = name_of(cache, path, false);
+    return name ? name->entries : NULL;
+}
+
+/* --- Complete directories */
+
+bool core_cache_complete(struct core_cache *cache, struct span path, uint64_t turn, uint64_t now_us)
+{
+    struct cache_name *directory = directory_of(cache, path, true);
+    if (!directory || directory->incomplete > turn || !was_linearizable(cache, turn) ||
+        covered_until(cache, directory, CACHE_LEASE_DIRECTORY, turn, 0, now_us) == 0) {
+        return false;
+    }
+    directory->complete = later(directory->complete, turn);
+    LIST_FOR(at, &directory->children)
+    {
+        struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->exists < turn && name->written < turn && !name->leases[CACHE_LEASE_MUTE_ADDS] &&
+            is_calm(name, 1 << STAMP_SELF | 1 << STAMP_ADDED, turn)) {
+            name->exists = 0;
+        }
+    }
+    return true;
+}
+
+static struct cache_name *find_complete(struct core_cache *cache, struct span path, uint64_t now_us)
+{
+    struct cache_name *directory = directory_of(cache, path, false);
+    bool is_complete = directory && covered_until(cache, directory, CACHE_LEASE_DIRECTORY,
+                                                  directory->complete, 0, now_us) > 0;
+    return is_complete ? directory : NULL;
+}
+
+bool core_cache_is_absent(struct core_cache *cache, struct span path, uint64_t now_us)
+{
+    struct span parent = cache_lease_parent(path);
+    struct cache_name *directory = find_complete(cache, parent, now_us);
+    if (!directory || parent.size == path.size) {
+        return false;
+    }
+    /* Under a partial lease, the listing omitted the names that the user may not read. */
+    if (covered_until(cache, directory, CACHE_LEASE_DIRECTORY, directory->complete,
+                      CAIRN_KEEP_WRITTEN, now_us) == 0) {
+        return false;
+    }
+    struct span component = span_of(path.data + parent.size, path.size - parent.size);
+    const struct cache_name *name = child_of(cache, directory, component, false);
+    return !name || name->exists == 0;
+}
+
+bool core_cache_names(struct core_cache *cache, struct span path, cairn_keep_visit visit, void *arg,
+                      uint64_t now_us)
+{
+    struct cache_name *directory = find_complete(cache, path, now_us);
+    if (!directory) {
+        return false;
+    }
+    LIST_FOR(at, &directory->children)
+    {
+        const struct cache_name *name = container_of(at, struct cache_name, sibling);
+        if (name->exists != 0) {
+            bool is_known = name->entries && core_cache_left_us(cache, name->entries, now_us) > 0;
+            visit(arg, name->component, name->size, is_known ? name->entries : NULL);
+        }
+    }
+    return true;
+}
+
+/* --- Leases */
+
+static struct lease *get_lease(struct core_cache *cache, struct cache_name *name, int kind,
+                               struct span path)
+{
+    if (!name->leases[kind]) {
+        struct cache_lease_item item = { (uint8_t)kind, path };
+        name->leases[kind] = lease_new(&cache->leases, item);
+    }
+    if (name->leases[kind]) {
+        name->leases[kind]->name = name;
+        update_idle(cache, name);
+    }
+    return name->leases[kind];
+}
+
+static bool is_wanted(const struct cache_name *name, int kind)
+{
+    return name->leases[kind] && name->leases[kind]->is_wanted;
+}
+
+/* Returns the widest wanted tree lease on the directory or above it, or NULL. */
+static struct lease *find_tree(const struct cache_name *directory)
+{
+    struct lease *tree = NULL;
+    for (; directory; directory = directory->parent) {
+        tree = is_wanted(directory, CACHE_LEASE_TREE) ? directory->leases[CACHE_LEASE_TREE] : tree;
+    }
+    return tree;
+}
+
+int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_keep_scope scope,
+                       void (*done)(void *arg), void *arg, uint64_t now_us)
+{
+    if (!cache_lease_is_directory(path) || (unsigned)scope > CAIRN_KEEP_TREE) {
+        return ERR_USAGE;
+    }
+    set_now(cache, now_us);
+    struct cache_name *directory = directory_of(cache, path, true);
+    for (int kind = (int)scope; directory && kind >= CACHE_LEASE_DIRECTORY; kind--) {
+        if (covered_until(cache, directory, kind, UINT64_MAX, 0, now_us) > 0) {
+            return CAIRN_KEEP_HELD;
+        }
+        struct lease *lease = find_tree(directory);
+        lease = lease ? lease : get_lease(cache, directory, kind, path);
+        if (lease && lease_want(&cache->leases, lease)) {
+            bool is_held = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
+            return is_held ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
+        }
+    }
+    return directory ? ERR_UNAVAILABLE : ERR_NO_MEMORY;
+}
+
+static void on_returning(struct leases *leases, struct lease *lease)
+{
+    struct core_cache *cache = cache_of(leases);
+    struct cache_name *directory = lease ? lease->name : cache->root;
+    bool is_tree = !lease || lease->kind == CACHE_LEASE_TREE;
+    /* Nothing that the caller still uses was derived from a lease that is unused for long. */
+    if (!lease || leases->core->now_us < lease->used_us + 10 * CACHE_LEASE_US) {
+        drop_children(cache, directory, is_tree, lease ? lease->wanted : 0);
+        unsigned below = is_tree ? CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW : 0; /* K4 */
+        drop(cache, directory, below | CAIRN_KEEP_MARKER, false);
+    }
+    LIST_FOR(at, &directory->children)
+    {
+        unmute(cache, container_of(at, struct cache_name, sibling), is_tree ? 0 : UINT_MAX, 0);
+    }
+}
+
+static void on_freeing(struct leases *leases, struct lease *lease)
+{
+    if (lease->kind >= CACHE_LEASE_MUTE_ADDS) { /* changes may have gone unreported until now */
+        lease->name->changed[lease->kind - CACHE_LEASE_MUTE_ADDS] = ++leases->turns;
+        drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_MUTE_ADDS), false);
+        leases_end_drops(leases);
+    }
+    lease->name->leases[lease->kind] = NULL;
+    update_idle(cache_of(leases), lease->name);
+}
+
+/* --- Changes */
+
+static void add_load(struct core_cache *cache, struct cache_name *name, int kind, uint32_t weight)
+{
+    struct lease *lease = is_wanted(name, kind) ? name->leases[kind] : NULL;
+    uint64_t nodes = lease ? later(1, (uint64_t)__builtin_popcountll(lease->nodes)) : 0;
+    if (lease && (lease->load += weight) > nodes * RECALL_WEIGHT * cache->recalls_max) {
+        cache->leases.stats.contended++;
+        lease_give_back(&cache->leases, lease, true);
+    }
+}
+
+/* Counts a recall against the leases of the name's directory. Asks the nodes not to report further
+ * changes below the name, unless a tree lease needs them anyway. */
+static void note_recall(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                        struct span below)
+{
+    add_load(cache, name->parent, CACHE_LEASE_TREE, RECALL_WEIGHT);
+    if (stamps & 1 << STAMP_SELF) {
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT);
+        add_load(cache, name, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT); /* it covers the marker */
+        add_load(cache, name, CACHE_LEASE_TREE, RECALL_WEIGHT);
+        return;
+    }
+    for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
+        int kind = CACHE_LEASE_MUTE_ADDS + i;
+        if (!(stamps >> i & 1) || !is_wanted(name->parent, CACHE_LEASE_DIRECTORY) ||
+            is_wanted(name, kind) || find_tree(name)) {
+            continue;
+        }
+        struct lease *mute = get_lease(cache, name, kind, below);
+        if (mute) {
+            mute->ticket = cache->leases.issued + 1;
+            lease_want(&cache->leases, mute);
+        }
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, mute ? 1 : RECALL_WEIGHT);
+    }
+}
+
+static void stamp(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                  struct change *change)
+{
+    for (int i = 0; i < STAMPS; i++) {
+        if (!(stamps >> i & 1)) {
+            continue;
+        }
+        CHECK(change->by >= 0 || name->open[i] > 0);
+        name->open[i] += (uint32_t)change->by;
+        if (change->by > 0 || change->is_void) {
+            continue;
+        }
+        if (change->is_own && i == STAMP_SELF) {
+            name->changed[i] = later(name->changed[i], name->written);
+            name->written = ++cache->leases.turns;
+        } else {
+            name->changed[i] = ++cache->leases.turns;
+        }
+    }
+    if (change->by > 0) {
+        drop(cache, name, stamps, change->is_own);
+    }
+    name->ticket = change->by == 0 ? change->ticket : name->ticket;
+    change->ticket = later(change->ticket, name->ticket);
+    update_idle(cache, name);
+}
+
+/* Opens or closes a change at all names along its path. Returns false if out of memory. */
+static bool apply(struct core_cache *cache, struct cache_lease_item item, struct change *change)
+{
+    /* A path that ends in a slash has a last, empty name, which stands for the marker alone. */
+    struct cache_name *name = name_of(cache, item.path, change->by > 0);
+    size_t end = item.path.size;
+    bool is_marker = cache_lease_is_directory(item.path);
+    bool is_found = name != NULL;
+    for (int up = 0; name && name->parent; end -= name->size + 1u, name = name->parent, up++) {
+        bool is_self = up <= is_marker && !(item.kind & CACHE_LEASE_BELOW);
+        unsigned stamps = is_self ? 1 << STAMP_SELF : item.kind & CACHE_LEASE_CHANGES;
+        if (up == 0 && is_marker) {
+            stamp(cache, name, is_self ? stamps : 0, change);
+            if (item.kind & CACHE_LEASE_PREFIX) {
+                stamp(cache, name->parent, 1 << STAMP_ALL, change);
+            }
+            if (item.kind & CACHE_LEASE_PREFIX && change->by > 0) {
+                drop_children(cache, name->parent, true, 0);
+            }
+            continue;
+        }
+        stamp(cache, name, stamps, change);
+        if (change->by > 0 && stamps != 1 << STAMP_REMOVED) {
+            name->exists = ++cache->leases.turns; /* K3 */
+        }
+        if (change->by > 0 && !change->is_own) {
+            note_recall(cache, name, stamps, span_of(item.path.data, end + 1));
+        }
+    }
+    return is_found;
+}
+
+static bool on_change(struct leases *leases, struct cache_lease_item item, int by)
+{
+    return apply(cache_of(leases), item, &(struct change){ .by = by });
+}
+
+void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    leases_confirm(&cache->leases, ticket);
+    if (cache->writes.count > 0) {
+        call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
+    }
+}
+
+/* --- Own writes */
+
+static bool add_key(struct core_cache *cache, struct own_write *write, struct span key,
+                    bool is_delete)
+{
+    struct cache_lease_item item = { is_delete ? CACHE_LEASE_REMOVES : CACHE_LEASE_ADDS, key };
+    bool has_room = name_of(cache, key, true) &&
+                    buf_try_reserve(&write->items, cache->leases.core->gate, 3 + key.size);
+    if (has_room) {
+        cache_lease_append_item(&write->items, item);
+    }
+    return has_room;
+}
+
+static bool add_keys(struct core_cache *cache, struct own_write *write,
+                     const struct operation *operation)
+{
+    if (operation->verb != CORE_TXN) {
+        return add_key(cache, write, operation->key, operation->verb == CAIRN_DELETE);
+    }
+    struct batch_item item;
+    for (struct span rest = operation->value; batch_next(&rest, &item);) {
+        if (batch_writes(&item) && !add_key(cache, write, item.key, item.kind == BATCH_DELETE)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void apply_write(struct core_cache *cache, const struct own_write *write,
+                        struct change *change)
+{
+    struct cache_lease_item item;
+    for (struct span rest = buf_span(&write->items); cache_lease_next_item(&rest, &item);) {
+        CHECK(apply(cache, item, change));
+    }
+}
+
+static void free_write(struct own_write *write)
+{
+    if (write) {
+        buf_fini(&write->items);
+        mem_free(write);
+    }
+}
+
+int core_cache_begin_write(struct core_cache *cache, const struct operation *operation)
+{
+    struct leases *leases = &cache->leases;
+    if (!leases->options.drop_own || leases->is_ending || operation->is_staged ||
+        operation->space != CAIRN__V1__SPACE__KEYS) {
+        return 0;
+    }
+    struct own_write *write = hashtab_find(&cache->writes, operation->number);
+    if (!write) {
+        write = MEM_TRY_NEW(leases->core->gate, struct own_write);
+        if (!write || !add_keys(cache, write, operation) ||
+            !hashtab_try_reserve(&cache->writes, leases->core->gate)) {
+            free_write(write);
+            return ERR_NO_MEMORY;
+        }
+        hashtab_put(&cache->writes, operation->number, write);
+        struct change change = { .by = 1, .is_own = true };
+        cache->has_drops = false;
+        apply_write(cache, write, &change);
+        write->ticket = change.ticket;
+        if (cache->has_drops && !leases_end_drops(leases)) {
+            write->ticket = leases->issued;
+            apply_write(cache, write, &(struct change){ .is_void = true, .ticket = write->ticket });
+        }
+    }
+    return write->ticket <= leases->confirmed ? 0 : ERR_BUSY; /* K5 */
+}
+
+void core_cache_end_write(struct core_cache *cache, const struct operation *operation, int status)
+{
+    struct own_write *write = hashtab_take(&cache->writes, operation->number);
+    if (!write) {
+        return;
+    }
+    bool is_open = operation->may_have_happened || operation->flight_count > 0;
+    bool is_unknown = status == ERR_UNKNOWN_OUTCOME ||
+                      (is_open && !err_is_answer(status) && status != ERR_ABORTED);
+    struct change change = { .by = -1, .is_own = true, .is_void = status != 0 && !is_unknown };
+    apply_write(cache, write, &change);
+    free_write(write);
+    if (is_unknown) { /* It may still land. The new grants wait for it, or the nodes recall it. */
+        cache->leases.exempt_from = later(cache->leases.exempt_from, operation->number + 1);
+        leases_break(&cache->leases);
+    }
+}
+
+/* --- Opening and closing */
+
+int core_cache_open(struct core *core, const struct cairn_keep_options *options,
+                    struct core_cache **out)
+{
+    static const struct lease_events events = { on_change, on_returning, on_freeing, prune };
+    if (core->keep || !options->events.drop || !options->events.dropped) {
+        return ERR_USAGE;
+    }
+    struct core_cache *cache = MEM_TRY_NEW(core->gate, struct core_cache);
+    struct cache_name *root = MEM_TRY_NEW(core->gate, struct cache_name);
+    if (!cache || !root || !leases_init(&cache->leases, core, &events, options)) {
+        mem_free(cache);
+        mem_free(root);
+        return ERR_NO_MEMORY;
+    }
+    cache->root = root;
+    root->hash = core_random(core); /* so that nobody can choose names that collide */
+    list_init(&root->children);
+    list_init(&cache->idle);
+    core_cache_tune(cache, RECALLS_MAX, IDLE_MAX);
+    core->keep = *out = cache;
+    return 0;
+}
+
+void core_cache_tune(struct core_cache *cache, uint32_t recalls_max, uint32_t idle_max)
+{
+    cache->recalls_max = recalls_max;
+    cache->idle_max = idle_max;
+}
+
+void core_cache_stats(const struct core_cache *cache, struct cairn_keep_stats *out, uint64_t now_us)
+{
+    *out = cache->leases.stats;
+    LIST_FOR(at, &cache->leases.all)
+    {
+        const struct lease *lease = container_of(at, struct lease, link);
+        out->leases +=
+            lease->kind <= CACHE_LEASE_TREE && lease_end_us(&cache->leases, lease) > now_us;
+    }
+}
+
+void core_cache_end(struct core_cache *cache, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    leases_end(&cache->leases);
+    call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
+}
+
+void core_cache_close(struct core_cache *cache)
+{
+    if (!cache) {
+        return;
+    }
+    struct core *core = cache->leases.core;
+    struct cache_name *name;
+    struct own_write *write;
+    uint64_t key;
+    core->keep = NULL;
+    call_wake(core, &core->window, UINT64_MAX);
+    leases_fini(&cache->leases);
+    for (size_t at = 0; (name = hashtab_next(&cache->names, &at, &key));) {
+        for (struct cairn_kept *entry = name->entries; entry; entry = entry->next) {
+            entry->name = NULL;
+        }
+        mem_free(name);
+    }
+    for (size_t at = 0; (write = hashtab_next(&cache->writes, &at, &key));) {
+        free_write(write);
+    }
+    hashtab_fini(&cache->names);
+    hashtab_fini(&cache->writes);
+    mem_free(cache->root);
+    mem_free(cache);
+}

@@ -1,0 +1,235 @@
+/* Path lookups (cairn_look): finds out in one round trip whether a key exists, whether its
+ * directory marker (the key plus '/') exists, and whether any keys lie below it.
+ *
+ * The client sends VERB_LOOK to all nodes in parallel. Each node answers for the partitions of
+ * which it is the confirmed primary. If the responses cover all partitions that matter, the result
+ * is certain. Otherwise the lookup fails, and the caller falls back to a get and a scan, which
+ * wait, for example for an election. Those requests also refresh the nodes' knowledge of which
+ * primaries are confirmed, so the next lookup usually succeeds. After repeated failures, lookups
+ * are suspended for a growing time.
+ *
+ * client_lookup.c starts a lookup with core_lookup, which copies the key, and cancels it with
+ * core_lookup_forget. An uncertain result is reported as ERR_UNAVAILABLE, never as "not found".
+ * core_step runs the callbacks (look_callbacks) and frees each lookup afterwards, so the result is
+ * valid only during the callback. */
+#include "base/level.h"
+#include "client/core_private.h"
+#include "client/files/ticket_cache.h"
+
+enum {
+    PAUSE_MIN_US = 1000,
+    PAUSE_MAX_US = 100 * 1000,
+    PATIENCE_US = 250 * 1000, /* timeout, after which the caller falls back */
+    GROUP_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1,
+};
+
+struct core_lookup {
+    struct list node; /* in core->looks, or in core->looks_done once finished */
+    struct core *core;
+    cairn_looked done; /* NULL once cancelled */
+    void *arg;
+    struct timer timer;
+    int status;
+    struct cairn_look result;
+    uint64_t groups[GROUP_WORDS]; /* bitmap of the groups that the responses cover */
+    size_t key_size;
+    uint8_t key[LIMIT_KEY_BYTES]; /* with a slash behind it, which makes the marker's key */
+    size_t part_count, waiting;
+    struct lookup_part {
+        struct question question;
+        struct core_lookup *lookup;
+    } parts[];
+};
+
+static void finish(struct core_lookup *lookup, int status)
+{
+    struct core *core = lookup->core;
+    lookup->status = status;
+    timer_clear(core, &lookup->timer);
+    for (size_t i = 0; i < lookup->part_count; i++) {
+        question_withdraw(&lookup->parts[i].question);
+    }
+    if (status == 0) {
+        core->look_pause_us = 0;
+    } else if (status != ERR_CANCELLED) {
+        core->look_pause_us = core->look_pause_us ? core->look_pause_us * 2 : PAUSE_MIN_US;
+        core->look_pause_us =
+            core->look_pause_us < PAUSE_MAX_US ? core->look_pause_us : PAUSE_MAX_US;
+        core->look_again_us = core->now_us + core->look_pause_us;
+    }
+    list_remove(&lookup->node);
+    list_append(&core->looks_done, &lookup->node);
+}
+
+static void lookup_timer_fired(struct core *core, struct timer *timer)
+{
+    (void)core;
+    finish(container_of(timer, struct core_lookup, timer), ERR_UNAVAILABLE);
+}
+
+static bool is_covered(const struct core_lookup *lookup, size_t partition)
+{
+    uint32_t group = lookup->core->topology->partitions[partition].group;
+    return group / 64 < GROUP_WORDS && (lookup->groups[group / 64] >> group % 64 & 1);
+}
+
+/* The result is certain if the responses cover the partitions of the key and of its marker, and
+ * either show a key below it or cover all partitions. */
+static bool is_certain(const struct core_lookup *lookup)
+{
+    const struct topology *topology = lookup->core->topology;
+    struct span marker = span_of(lookup->key, lookup->key_size + 1);
+    if (!is_covered(lookup, topology_locate(topology, span_of(lookup->key, lookup->key_size))) ||
+        !is_covered(lookup, topology_locate(topology, marker))) {
+        return false;
+    }
+    size_t at = 1;
+    while (at < topology->partition_count && !lookup->result.has_more && is_covered(lookup, at)) {
+        at++;
+    }
+    return lookup->result.has_more || at == topology->partition_count;
+}
+
+static void settle(struct core_lookup *lookup)
+{
+    if (--lookup->waiting == 0) {
+        finish(lookup, is_certain(lookup) ? 0 : ERR_UNAVAILABLE);
+    }
+}
+
+static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *response)
+{
+    struct cairn_look *result = &lookup->result;
+    for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_WORDS; i++) {
+        lookup->groups[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
+    }
+    result->has_more = result->has_more || response->has_more;
+    if (response->key) {
+        result->has_key = true;
+        exchange_take_meta(response->key, &result->key);
+        tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key, 0);
+    }
+    if (response->marker) {
+        result->has_marker = true;
+        exchange_take_meta(response->marker, &result->marker);
+        struct span marker = span_of(lookup->key, lookup->key_size + 1);
+        tickets_note_meta(lookup->core, marker, response->marker, 0);
+    }
+}
+
+static int part_answered(struct core *core, struct question *question, const struct frame *frame)
+{
+    struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
+    if (frame && frame->status == 0) {
+        Cairn__V1__LookResponse *response =
+            message_unpack(&cairn__v1__look_response__descriptor, &core->allocator, frame->message);
+        if (!response) {
+            return ERR_PROTOCOL;
+        }
+        take(lookup, response);
+    }
+    settle(lookup);
+    return 0;
+}
+
+static void part_send(struct core *core, struct question *question, uint64_t request_id)
+{
+    const struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
+    Cairn__V1__LookRequest request = CAIRN__V1__LOOK_REQUEST__INIT;
+    request.key = (ProtobufCBinaryData){ lookup->key_size, (uint8_t *)(uintptr_t)lookup->key };
+    struct frame frame = { .type = FRAME_REQUEST,
+                           .verb = VERB_LOOK,
+                           .request_id = request_id,
+                           .flags = FRAME_NO_FORWARD,
+                           .deadline_ms = PATIENCE_US / 1000 };
+    link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
+}
+
+/* Unreachable nodes are skipped: such a node is no primary, or will soon stop being one. */
+static bool may_ask(const struct core *core, const struct link *link)
+{
+    return link_is_usable(link) && !link_is_doubtful(core, link);
+}
+
+int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg, uint64_t now_us,
+                struct core_lookup **out)
+{
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    if (key.size == 0 || key.size >= LIMIT_KEY_BYTES) {
+        return key.size == 0 ? ERR_KEY_EMPTY : ERR_KEY_TOO_LONG;
+    }
+    if (!core->topology || core->topology->feature_level < LEVEL_LOOK ||
+        core->now_us < core->look_again_us || core->reads_stale) {
+        return ERR_UNAVAILABLE;
+    }
+    size_t count = 0;
+    for (size_t i = 0; i < core->topology->node_count; i++) {
+        link_probe(core, core->node_links[i]);
+        count += may_ask(core, core->node_links[i]);
+    }
+    if (count == 0) {
+        return ERR_UNAVAILABLE;
+    }
+    struct core_lookup *lookup =
+        mem_try_zalloc(core->gate, sizeof *lookup + count * sizeof *lookup->parts);
+    if (!lookup || !timers_reserve(core, 1)) {
+        mem_free(lookup);
+        return ERR_NO_MEMORY;
+    }
+    lookup->core = core;
+    lookup->done = done;
+    lookup->arg = arg;
+    lookup->timer.fire = lookup_timer_fired;
+    lookup->key_size = key.size;
+    memcpy(lookup->key, key.data, key.size);
+    lookup->key[key.size] = '/';
+    list_append(&core->looks, &lookup->node);
+    timer_set(core, &lookup->timer, core->now_us + PATIENCE_US);
+    lookup->waiting = count + 1; /* one extra, because question_ask may report a failure at once */
+    for (size_t i = 0; i < core->topology->node_count && lookup->part_count < count; i++) {
+        struct lookup_part *part = &lookup->parts[lookup->part_count];
+        if (may_ask(core, core->node_links[i])) {
+            part->lookup = lookup;
+            part->question.send = part_send;
+            part->question.answered = part_answered;
+            question_ask(core, &part->question, core->node_links[i]);
+            lookup->part_count++;
+        }
+    }
+    lookup->waiting -= count - lookup->part_count;
+    settle(lookup);
+    *out = lookup;
+    return 0;
+}
+
+void core_lookup_forget(struct core_lookup *lookup)
+{
+    lookup->done = NULL;
+    if (lookup->waiting > 0 && lookup->status == 0) {
+        finish(lookup, ERR_CANCELLED);
+    }
+}
+
+int look_callbacks(struct core *core)
+{
+    int calls = 0;
+    struct list *node;
+    while ((node = list_take_first(&core->looks_done))) {
+        struct core_lookup *lookup = container_of(node, struct core_lookup, node);
+        if (lookup->done) {
+            lookup->done(lookup->arg, lookup->status, &lookup->result);
+            calls++;
+        }
+        timers_release(core, 1);
+        mem_free(lookup);
+    }
+    return calls;
+}
+
+void look_fini(struct core *core)
+{
+    while (!list_is_empty(&core->looks)) {
+        finish(container_of(core->looks.next, struct core_lookup, node), ERR_CANCELLED);
+    }
+    look_callbacks(core);
+}

@@ -1,0 +1,133 @@
+/* The functions of cairn.h that administer history: wrappers of history/history_admin.c.
+ *
+ * They also translate points (base/point.h), which needs the host's clock and zone. A name with a
+ * fallback, such as "yesterday", takes a second request if no snapshot has it. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/point.h"
+#include "client/client_private.h"
+#include "client/core_private.h"
+#include "client/transport/wall_clock.h"
+
+void cairn_use_zone(struct cairn *cairn, cairn_zone zone)
+{
+    cairn->zone = zone;
+}
+
+/* The core refuses a point that is too long. */
+static bool has_point(const struct cairn_history_request *request)
+{
+    return request->verb == CAIRN_HISTORY_RESOLVE && request->name &&
+           strlen(request->name) <= POINT_TEXT_BYTES_MAX;
+}
+
+/* Returns the request to make if this one finds no snapshot. Its name is NULL if there is none. */
+static struct cairn_history_request fallback_of(const struct cairn_history_request *request)
+{
+    return (struct cairn_history_request){
+        .verb = CAIRN_HISTORY_RESOLVE,
+        .name = has_point(request) ? point_fallback(request->name) : NULL,
+        .timeout_ms = request->timeout_ms,
+    };
+}
+
+static int submit(struct cairn *cairn, struct cairn_history_request request,
+                  cairn_history_done done, void *arg, uint64_t *id)
+{
+    char point[POINT_TEXT_BYTES_MAX + 1];
+    if (has_point(&request)) {
+        const char *problem =
+            point_translate(request.name, cairn->zone, wall_clock_now_us(), point);
+        if (problem) {
+            struct err err;
+            err_set(&err, ERR_USAGE, "\"%s\": %s", request.name, problem);
+            core_set_error(cairn->core, err.code, err.text);
+            return err.code;
+        }
+        request.name = point;
+    }
+    return core_history_submit(cairn->core, &request, done, arg, sockets_now_us(), id);
+}
+
+struct waiting_report {
+    bool is_done;
+    int status;
+    struct cairn_history_report *report;
+};
+
+static void report_done(void *arg, int status, struct cairn_history_report *report)
+{
+    *(struct waiting_report *)arg = (struct waiting_report){ true, status, report };
+}
+
+static int call(struct cairn *cairn, const struct cairn_history_request *request,
+                struct cairn_history_report **out)
+{
+    struct waiting_report waiting = { 0 };
+    uint64_t id = 0;
+    int status = submit(cairn, *request, report_done, &waiting, &id);
+    status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
+    *out = waiting.report;
+    return status ? status : waiting.status;
+}
+
+int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *request,
+                       struct cairn_history_report **out)
+{
+    struct cairn_history_request fallback = fallback_of(request);
+    int status = call(cairn, request, out);
+    return status == ERR_NOT_FOUND && fallback.name ? call(cairn, &fallback, out) : status;
+}
+
+/* An event-driven request for a name that has a fallback. */
+struct first_attempt {
+    struct cairn *cairn;
+    struct cairn_history_request fallback;
+    cairn_history_done done;
+    void *arg;
+};
+
+static void first_attempt_done(void *arg, int status, struct cairn_history_report *report)
+{
+    struct first_attempt attempt = *(struct first_attempt *)arg;
+    mem_free(arg);
+    if (status == ERR_NOT_FOUND) {
+        sockets_touch(attempt.cairn->sockets);
+        status = submit(attempt.cairn, attempt.fallback, attempt.done, attempt.arg, NULL);
+        if (status == 0) {
+            return;
+        }
+    }
+    attempt.done(attempt.arg, status, report);
+}
+
+int cairn_history_submit(struct cairn *cairn, const struct cairn_history_request *request,
+                         cairn_history_done done, void *arg)
+{
+    struct cairn_history_request fallback = fallback_of(request);
+    sockets_touch(cairn->sockets);
+    if (!fallback.name) {
+        return submit(cairn, *request, done, arg, NULL);
+    }
+    struct first_attempt *attempt = MEM_TRY_NEW(NULL, struct first_attempt);
+    if (!attempt) {
+        return ERR_NO_MEMORY;
+    }
+    *attempt = (struct first_attempt){ cairn, fallback, done, arg };
+    int status = submit(cairn, *request, first_attempt_done, attempt, NULL);
+    if (status != 0) {
+        mem_free(attempt);
+    }
+    return status;
+}
+
+int cairn_snapshot_open_at(struct cairn *cairn, const char *point, struct cairn_snapshot **out)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_RESOLVE, .name = point };
+    struct cairn_history_report *report;
+    int status = cairn_history_call(cairn, &request, &report);
+    status = status ? status : cairn_snapshot_at(cairn, report->time, out);
+    free(report);
+    return status;
+}

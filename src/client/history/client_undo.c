@@ -1,0 +1,38 @@
+/* cairn_undo and cairn_undo_submit: wrappers of history/undo.c. */
+#include "client/client_private.h"
+#include "client/history/undo.h"
+
+int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *options,
+                      cairn_undo_done done, void *arg)
+{
+    sockets_touch(cairn->sockets);
+    return core_undo(cairn->core, options, done, arg, sockets_now_us(), NULL);
+}
+
+struct waiting_undo {
+    bool is_done;
+    int status;
+    struct cairn_undo_report *report;
+};
+
+static void undo_done(void *arg, int status, struct cairn_undo_report *report)
+{
+    *(struct waiting_undo *)arg = (struct waiting_undo){ true, status, report };
+}
+
+int cairn_undo(struct cairn *cairn, const struct cairn_undo_options *options,
+               struct cairn_undo_report **out)
+{
+    struct waiting_undo waiting = { 0 };
+    struct undo *undo;
+    sockets_touch(cairn->sockets);
+    int status = core_undo(cairn->core, options, undo_done, &waiting, sockets_now_us(), &undo);
+    while (status == 0 && !waiting.is_done) {
+        status = client_turn(cairn, &waiting.is_done);
+        if (status != 0 && !waiting.is_done) {
+            core_undo_cancel(undo, status);
+        }
+    }
+    *out = waiting.report;
+    return waiting.is_done ? waiting.status : status;
+}

@@ -1,0 +1,337 @@
+/* Undo: writes old records as new versions, in one transaction. docs/internals/history-undo.md
+ * explains the rules. An undo runs these steps in order:
+ *
+ *   open a read snapshot   the *current* state of all records comes from it
+ *   undo_journal.c             read the log: which records changed, and who changed them afterwards
+ *   undo_read.c            read their old and current metadata, and compare their values
+ *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
+ *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
+ *   undo_copy.c            copy old large values to temporary keys
+ *   undo_commit.c          stream the writes into a load, and commit it
+ *
+ * If a condition of the transaction fails, the undo starts again at the first step.
+ *
+ * Invariants
+ * U1  Every write is conditional on the record's version in the read snapshot.
+ * U2  The log is read after the snapshot was taken, so it has every change that the snapshot has.
+ *     A later transaction is thus either left whole, or makes a condition fail.
+ * U3  The records of a group (the keys of a rename, a file and its changed internal records) are
+ *     written together or not at all.
+ * U4  A record that is already as it was is not written, so an undo can be repeated.
+ * U5  Nothing old goes into an internal record whose number may have been reused (undo_reuse.c).
+ * U6  An outside key is deleted or overwritten only if its value is restored inside.
+ *
+ * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
+#include <stdlib.h>
+
+#include "client/history/undo_private.h"
+
+enum { ATTEMPTS_MAX = 16 };
+
+static void on_snapshot(void *arg, struct cairn_result *result)
+{
+    struct undo *undo = arg;
+    undo->request = 0;
+    undo->error = result->status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : result->status;
+    undo->snapshot = result->status == 0 ? result->meta.version : 0;
+    undo_resume(undo);
+}
+
+static int open_snapshot(struct undo *undo)
+{
+    if (undo->snapshot != 0) {
+        return 0;
+    }
+    int status = core_snapshot_open(undo->core, undo->options.timeout_ms, on_snapshot, undo,
+                                    undo->core->now_us, &undo->request);
+    return status ? status : UNDO_WAITS;
+}
+
+static int close_snapshot(struct undo *undo)
+{
+    if (undo->snapshot != 0) {
+        core_snapshot_close(undo->core, undo->snapshot, undo->core->now_us);
+    }
+    undo->snapshot = 0;
+    return 0;
+}
+
+static int (*const steps[])(struct undo *undo) = {
+    open_snapshot,     undo_read_log,  undo_read_records,  undo_compare, undo_judge,
+    undo_keep_markers, close_snapshot, undo_complete_plan, undo_measure, undo_check_grants,
+    undo_copy_values,  undo_commit,    undo_drop_copies,
+};
+enum { STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
+
+static void go_to(struct undo *undo, size_t step)
+{
+    undo->step = step;
+    undo->stage = 0;
+    undo->at = 0;
+    undo->batch_count = undo->batch_at = 0;
+}
+
+/* Ends whatever the current step has in flight or open. */
+static void stop_step(struct undo *undo)
+{
+    if (undo->request != 0) {
+        core_abandon(undo->core, undo->request);
+    }
+    if (undo->log) {
+        core_log_close(undo->log);
+    }
+    if (undo->scan) {
+        core_scan_close(undo->scan);
+    }
+    if (undo->txn) {
+        char id[CAIRN_TXN_ID_BYTES];
+        core_txn_abandon(undo->core, undo->txn, id);
+    }
+    undo->request = 0;
+    undo->log = NULL;
+    undo->scan = NULL;
+    undo->txn = NULL;
+    undo->error = 0;
+    undo_stream_fini(&undo->stream);
+    undo_free_results(undo);
+    close_snapshot(undo);
+}
+
+static void undo_free(struct undo *undo)
+{
+    undo_plan_fini(&undo->plan);
+    hashtab_fini(&undo->copies_by_source);
+    arena_fini(&undo->arena);
+    free(undo->rules);
+    mem_free(undo->commits);
+    mem_free(undo->earlier);
+    mem_free(undo);
+}
+
+static void finish(struct undo *undo, int status)
+{
+    bool has_report = undo->is_planned || undo->commit_count > 0;
+    struct cairn_undo_report *report = has_report ? undo_report(undo) : NULL;
+    if (has_report && !report) {
+        /* The caller must not conclude that nothing was written. */
+        status = undo->commit_count > 0 ? ERR_UNKNOWN_OUTCOME : ERR_NO_MEMORY;
+        core_set_error(undo->core, status, "no memory for the report");
+    }
+    cairn_undo_done done = undo->done;
+    void *arg = undo->arg;
+    list_remove(&undo->node);
+    undo_free(undo);
+    done(arg, status, report);
+}
+
+static int plan_again(struct undo *undo)
+{
+    if (++undo->attempts >= ATTEMPTS_MAX) {
+        core_set_error(undo->core, ERR_ABORTED, "other clients keep changing the keys to undo");
+        return ERR_ABORTED;
+    }
+    int status = undo_keep_committed(undo);
+    if (status == 0) {
+        undo_plan_fini(&undo->plan);
+        undo->is_planned = false;
+        go_to(undo, 0);
+    }
+    return status;
+}
+
+static void begin_cleanup(struct undo *undo, int status)
+{
+    const char *plain = err_info(status ? status : ERR_INTERNAL)->text;
+    if (status != 0 && strncmp(undo->core->last_error, plain, strlen(plain)) != 0) {
+        core_set_error(undo->core, status, NULL);
+    }
+    undo->ending = status;
+    memcpy(undo->ending_text, undo->core->last_error, sizeof undo->ending_text);
+    go_to(undo, STEP_CLEANUP);
+}
+
+void undo_resume(void *arg)
+{
+    struct undo *undo = arg;
+    for (;;) {
+        int status = undo->error ? undo->error : steps[undo->step](undo);
+        if (status == UNDO_WAITS) {
+            return;
+        }
+        if (undo->step == STEP_CLEANUP) {
+            stop_step(undo);
+            memcpy(undo->core->last_error, undo->ending_text, sizeof undo->ending_text);
+            finish(undo, undo->ending);
+            return;
+        }
+        bool is_over = steps[undo->step] == undo_commit ||
+                       (steps[undo->step] == undo_check_grants && undo->options.is_dry_run);
+        if (status == 0 && !is_over) {
+            go_to(undo, undo->step + 1);
+            continue;
+        }
+        bool is_stale = status == UNDO_STALE || (status == ERR_SNAPSHOT_LOST && undo->snapshot);
+        stop_step(undo);
+        status = is_stale ? plan_again(undo) : status;
+        if (!is_stale || status != 0) {
+            begin_cleanup(undo, status);
+        }
+    }
+}
+
+void undo_fetched(void *undo, int status)
+{
+    (void)status;
+    undo_resume(undo);
+}
+
+/* --- Helpers of the steps */
+
+static void on_answers(void *arg, struct cairn_result *results, size_t count)
+{
+    struct undo *undo = arg;
+    undo->request = 0;
+    undo->result_count = count;
+    memcpy(undo->results, results, count * sizeof *results);
+    memset(results, 0, count * sizeof *results); /* the undo owns the values now */
+    undo_resume(undo);
+}
+
+int undo_ask(struct undo *undo, const struct cairn_request *requests, size_t count)
+{
+    CHECK(undo->request == 0 && count > 0 && count <= 2 * UNDO_BATCH_RECORDS);
+    undo_free_results(undo);
+    int status = core_submit_many(undo->core, requests, count, on_answers, undo, undo->core->now_us,
+                                  &undo->request);
+    return status ? status : UNDO_WAITS;
+}
+
+void undo_free_results(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->result_count; i++) {
+        cairn_result_free(&undo->results[i]);
+    }
+    undo->result_count = 0;
+}
+
+struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,
+                              uint64_t time, struct cairn_snapshot *snapshot)
+{
+    *snapshot = (struct cairn_snapshot){ .id = time ? time : undo->snapshot, .is_past = time != 0 };
+    /* Once the read snapshot is closed, the caller compares the version instead. */
+    return (struct cairn_request){
+        .verb = verb,
+        .key = key.data,
+        .key_size = key.size,
+        .attributes.form = CAIRN_NAME,
+        .consistency = snapshot->id ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
+        .snapshot = snapshot->id ? snapshot : NULL,
+        .timeout_ms = undo->options.timeout_ms,
+    };
+}
+
+int undo_fail(struct undo *undo, int status, struct span key)
+{
+    if (status != ERR_DENIED && status != ERR_PURGED && status != ERR_NO_HISTORY) {
+        return status; /* not about the key; the request has set the error */
+    }
+    char text[160];
+    size_t size = key.size < sizeof text ? key.size : sizeof text - 1;
+    for (size_t i = 0; i < size; i++) {
+        text[i] = (char)(key.data[i] >= ' ' && key.data[i] < 0x7f ? key.data[i] : '?');
+    }
+    text[size] = '\0';
+    core_set_error(undo->core, status, text);
+    return status;
+}
+
+void undo_advance(struct undo *undo, uint64_t bytes)
+{
+    undo->done_bytes += bytes;
+    if (undo->options.progress) {
+        uint64_t done = undo->done_bytes < undo->total_bytes ? undo->done_bytes : undo->total_bytes;
+        undo->options.progress(undo->options.progress_arg, done, undo->total_bytes);
+    }
+}
+
+/* --- Starting and cancelling */
+
+static const char *find_mistake(const struct cairn_undo_options *options)
+{
+    bool has_keys = options->prefix_size > 0 || options->key_size > 0;
+    if ((options->commit.time != 0) == (options->to != 0)) {
+        return "an undo needs either a transaction or a point to go back to";
+    }
+    if (options->commit.time != 0 && (has_keys || options->by)) {
+        return "the undo of a transaction takes no key, prefix or author";
+    }
+    if (options->prefix_size > 0 && options->key_size > 0) {
+        return "an undo takes a key or a prefix, not both";
+    }
+    if (options->by && !options->by[0]) {
+        return "the author to undo is empty";
+    }
+    return (unsigned)options->on_conflict > CAIRN_CONFLICT_OVERWRITE ? "unknown on_conflict" : NULL;
+}
+
+/* The handle's claim is taken now, because it may change before the commit. */
+static bool copy_options(struct undo *undo, const struct cairn_undo_options *from)
+{
+    struct cairn_undo_options *to = &undo->options;
+    const char *claim = from->claim ? from->claim : undo->core->claim;
+    *to = *from;
+    to->prefix = undo_dup(&undo->arena, span_of(from->prefix, from->prefix_size));
+    to->key = undo_dup(&undo->arena, span_of(from->key, from->key_size));
+    to->by = from->by ? undo_dup(&undo->arena, span_of_string(from->by)) : NULL;
+    to->claim = undo_dup(&undo->arena, span_of_string(claim));
+    return !undo->arena.has_refused;
+}
+
+int core_undo(struct core *core, const struct cairn_undo_options *options, cairn_undo_done done,
+              void *arg, uint64_t now_us, struct undo **out)
+{
+    const char *mistake = find_mistake(options);
+    if (mistake || options->prefix_size > LIMIT_KEY_BYTES || options->key_size > LIMIT_KEY_BYTES) {
+        int status = mistake ? ERR_USAGE : ERR_KEY_TOO_LONG;
+        core_set_error(core, status, mistake);
+        return status;
+    }
+    if (!core_check_claim(core, options->claim)) {
+        return ERR_USAGE;
+    }
+    struct undo *undo = MEM_TRY_NEW(core->gate, struct undo);
+    if (!undo) {
+        core_set_error(core, ERR_NO_MEMORY, NULL);
+        return ERR_NO_MEMORY;
+    }
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    undo->core = core;
+    undo->done = done;
+    undo->arg = arg;
+    undo->arena.gate = core->gate;
+    int status = copy_options(undo, options) ? open_snapshot(undo) : ERR_NO_MEMORY;
+    if (status != UNDO_WAITS) {
+        core_set_error(core, status, NULL);
+        undo_free(undo);
+        return status;
+    }
+    list_append(&core->undos, &undo->node);
+    if (out) {
+        *out = undo;
+    }
+    return 0;
+}
+
+void core_undo_cancel(struct undo *undo, int status)
+{
+    stop_step(undo);
+    core_set_error(undo->core, status, NULL);
+    finish(undo, status); /* the copies expire */
+}
+
+void undos_cancel_all(struct core *core)
+{
+    while (!list_is_empty(&core->undos)) {
+        core_undo_cancel(container_of(core->undos.next, struct undo, node), ERR_CANCELLED);
+    }
+}

@@ -1,0 +1,434 @@
+/* The steps of an undo that write. The old values are read in batches and streamed into a load, so
+ * memory does not grow with their size. An undo in parts uses one load for each part, and never
+ * splits a group.
+ *
+ * A small load is sent in one frame. That saves round trips, and is the only way in which a user
+ * without administrator rights may move a large value (request/txn/verb_txn.c) or refer to a new
+ * internal record. */
+#include <stdlib.h>
+
+#include "base/reference.h"
+#include "client/files/names.h"
+#include "client/history/undo_private.h"
+
+enum {
+    WRITES_MAX = 100000,
+    VALUE_BYTES_MAX = 256 << 20,
+    PART_WRITES = 20000,
+    PART_BYTES = 64 << 20,
+    /* With at most WRITES_MAX writes, these stay within the limit of a transaction. */
+    ITEM_BYTES = 100,
+    TOTAL_BYTES_MAX = 316 << 20,
+};
+enum { OPEN, ASK, ADD };
+enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_KINDS }; /* of one record, in this order */
+
+static bool is_copied(const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE;
+}
+
+static bool needs_value(const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
+}
+
+/* Returns the key to which the undo renames the record's file, if one of the two is outside. History
+ * must know that rename: the outside key may have none, and an undo of this undo must find it. */
+static const struct undo_record *find_destination(const struct undo_record *record)
+{
+    const struct undo_record *to = record->origin;
+    if (!to || to == record || to->write != UNDO_PUT || record->write == UNDO_NOTHING ||
+        record->is_outside == to->is_outside || key_is_directory(record->key) ||
+        key_is_directory(to->key)) {
+        return NULL;
+    }
+    bool is_exchange =
+        to->origin == record && record->write == UNDO_PUT && record->has_current && to->has_current;
+    return record->write == UNDO_DELETE || is_exchange ? to : NULL;
+}
+
+/* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
+static uint64_t value_bytes(const struct undo *undo, const struct undo_record *record)
+{
+    uint64_t size = needs_value(record) ? record->old.size : 0;
+    if (!is_copied(record) || size <= undo->core->whole_bytes) {
+        return size;
+    }
+    uint64_t pieces = size / undo->core->chunk_bytes + 1, tail = size % undo->core->chunk_bytes;
+    return 2 * (REFERENCE_HEAD_BYTES + pieces * REFERENCE_PIECE_BYTES +
+                (tail <= REFERENCE_TAIL_MAX ? tail : 0));
+}
+
+static uint64_t work_of(const struct undo *undo, const struct undo_record *record)
+{
+    const struct undo_record *to = find_destination(record);
+    return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
+           (is_copied(record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
+           (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0);
+}
+
+/* Orders the written records first, and those of a group next to each other. */
+static int compare_for_writing(const void *left, const void *right)
+{
+    struct undo_record *a = *(struct undo_record *const *)left;
+    struct undo_record *b = *(struct undo_record *const *)right;
+    int order = (a->write == UNDO_NOTHING) - (b->write == UNDO_NOTHING);
+    order = order ? order : span_compare(undo_root(a)->key, undo_root(b)->key);
+    return order ? order : span_compare(a->key, b->key);
+}
+
+int undo_measure(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    uint64_t values = 0, bytes = 0, copied = 0;
+    undo->write_count = 0;
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct undo_record *record = plan->records[i];
+        /* A dry run does not read the value, but must fail like the real one. */
+        if (undo->options.is_dry_run && needs_value(record) && record->is_purged &&
+            !record->is_as_needed) {
+            return undo_fail(undo, ERR_PURGED, record->key);
+        }
+        if (record->write != UNDO_NOTHING) {
+            undo->write_count++;
+            values += value_bytes(undo, record);
+            bytes += work_of(undo, record);
+            copied += is_copied(record) ? record->old.size : 0;
+        }
+    }
+    undo->is_split =
+        undo->write_count > WRITES_MAX || values > VALUE_BYTES_MAX || bytes > TOTAL_BYTES_MAX;
+    if (undo->is_split && !undo->options.in_parts) {
+        core_set_error(undo->core, ERR_LIMIT,
+                       "one transaction can undo 100,000 keys and 256 MiB of small values; undo "
+                       "in parts, which is not atomic");
+        return ERR_LIMIT;
+    }
+    undo->item_bytes = bytes;
+    undo->is_split |= undo->has_small_parts;
+    undo->done_bytes = 0;
+    undo->total_bytes = bytes + copied;
+    undo->part_begin = undo->part_end = 0;
+    if (plan->count > 0) {
+        qsort(plan->records, plan->count, sizeof(struct undo_record *), compare_for_writing);
+    }
+    return 0;
+}
+
+int undo_check_source(struct undo *undo, const struct undo_record *record,
+                      const struct cairn_result *result)
+{
+    if (!err_is_answer(result->status)) {
+        return undo_fail(undo, result->status, record->source);
+    }
+    /* Only a source in the present can change. */
+    return result->status == 0 && result->meta.version == record->old.version ? 0 : UNDO_STALE;
+}
+
+/* --- The writes */
+
+/* A put that sets flags removes the file id, which makes the key another file for a mount. So a
+ * file that is restored in place keeps its id. No id is ever taken from the past. */
+static uint64_t id_to_keep(const struct undo_record *record)
+{
+    bool is_same_file = record->has_current && !undo_is_link(&record->current) &&
+                        !undo_is_link(&record->old) && record->role != UNDO_XATTRS &&
+                        (record->old.id == record->current.id || undo_is_marker(record));
+    return is_same_file ? record->current.id : 0;
+}
+
+static struct cairn_request write_of(const struct undo_record *record,
+                                     const struct cairn_result *source)
+{
+    struct cairn_request write = {
+        .verb = CAIRN_DELETE,
+        .key = record->key.data,
+        .key_size = record->key.size,
+        .condition = record->has_current ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
+        .version = record->current.version,
+    };
+    /* An attribute list is emptied, because a ticket does not allow deleting it. */
+    if (record->write == UNDO_DELETE && record->role != UNDO_XATTRS) {
+        return write;
+    }
+    write.verb = record->write == UNDO_SETATTR ? CAIRN_SETATTR : CAIRN_PUT;
+    write.attributes = undo_attributes(record);
+    write.id = id_to_keep(record);
+    if (record->write == UNDO_SETATTR && !(write.attributes.mask & CAIRN_ATTR_EXPIRES) &&
+        (record->current.attributes.mask & CAIRN_ATTR_EXPIRES)) {
+        write.attributes.mask |= CAIRN_ATTR_EXPIRES; /* 0 removes the expiry */
+        write.attributes.expires_at_us = 0;
+    }
+    if (source) {
+        write.value = source->value;
+        write.value_size = source->value_size;
+        write.attributes.form = source->meta.attributes.form;
+    }
+    return write;
+}
+
+/* The nodes have refused a staged load, perhaps because the user is not an administrator. */
+static int judge_limit(struct undo *undo, int status)
+{
+    bool needs_frame =
+        (status == ERR_LIMIT && undo->copies) || (status == ERR_DENIED && undo->has_new_numbers);
+    if (!needs_frame || undo->has_small_parts) {
+        return status;
+    }
+    int limited = undo_limit_to_frames(undo);
+    return limited ? limited : undo->has_small_parts ? UNDO_STALE : status;
+}
+
+static int judge_added(struct undo *undo, int status)
+{
+    undo->awaits_load = status == CORE_LOAD_WAITS;
+    return undo->awaits_load ? UNDO_WAITS : status < 0 ? judge_limit(undo, status) : 0;
+}
+
+static int add(struct undo *undo, const struct cairn_request *write)
+{
+    return judge_added(undo, core_load_add(undo->txn, write, NULL, undo->core->now_us));
+}
+
+static int add_move(struct undo *undo, const struct undo_record *from, const struct undo_record *to)
+{
+    /* Under the file's id, the note of a link would replace the one that leads to its inode. */
+    uint64_t id = undo_is_link(&from->current) ? 0 : from->current.id;
+    struct cairn_move move = { .id = id ? id : file_id_derive(from->key, from->current.version),
+                               .from = from->key.data,
+                               .from_size = from->key.size,
+                               .to = to->key.data,
+                               .to_size = to->key.size };
+    return judge_added(undo, core_load_move(undo->txn, &move));
+}
+
+/* The inode's own delete is a separate write, so that it has a condition too. */
+static int add_count(struct undo *undo, const struct undo_record *counter)
+{
+    uint64_t number = name_read_number(counter->referrer->key);
+    struct cairn_meta link = { .attributes = { .uid = (uint32_t)(number >> 32),
+                                               .gid = (uint32_t)number } };
+    struct cairn_link_writes count;
+    cairn_link_writes(&link, counter->links, counter->current.version, &count);
+    return add(undo, &count.writes[0]);
+}
+
+/* A copy's reference moves by a put that is directly followed by the delete of the copy. */
+static int add_release(struct undo *undo, const struct undo_copy *copy,
+                       const struct cairn_request *put)
+{
+    bool is_reference = put->attributes.form == CAIRN_LARGE;
+    struct cairn_request release = { .verb = CAIRN_DELETE,
+                                     .key = copy->key.data,
+                                     .key_size = copy->key.size,
+                                     .value = is_reference ? put->value : NULL,
+                                     .value_size = is_reference ? put->value_size : 0,
+                                     .attributes.form = put->attributes.form };
+    return add(undo, &release);
+}
+
+static int add_record(struct undo *undo, const struct undo_record *record,
+                      const struct cairn_result *source)
+{
+    if (record->role == UNDO_COUNT) {
+        return add_count(undo, record);
+    }
+    struct cairn_request write = write_of(record, source);
+    const struct undo_record *to = find_destination(record);
+    for (; undo->items_added < ITEM_KINDS; undo->items_added++) {
+        int status = 0;
+        if (undo->items_added == ITEM_WRITE) {
+            status = add(undo, &write);
+        } else if (undo->items_added == ITEM_RELEASE && record->copy) {
+            status = add_release(undo, record->copy, &write);
+        } else if (undo->items_added == ITEM_MOVE && to) {
+            status = add_move(undo, record, to);
+        }
+        if (status != 0) {
+            return status;
+        }
+    }
+    undo->items_added = 0;
+    return 0;
+}
+
+static int check_value(struct undo *undo, const struct undo_record *record,
+                       const struct cairn_result *result)
+{
+    if (!record->copy) {
+        return undo_check_source(undo, record, result);
+    }
+    if (result->status == ERR_NOT_FOUND) { /* it has expired */
+        record->copy->is_stored = false;
+        return UNDO_STALE;
+    }
+    return result->status;
+}
+
+/* undo->batch_at is the index of the next result. */
+static int add_batch(struct undo *undo)
+{
+    for (; undo->at < undo->batch_end; undo->at++) {
+        const struct undo_record *record = undo->plan.records[undo->at];
+        const struct cairn_result *source =
+            needs_value(record) ? &undo->results[undo->batch_at] : NULL;
+        int status = source ? check_value(undo, record, source) : 0;
+        status = status ? status : add_record(undo, record, source);
+        if (status != 0) {
+            return status;
+        }
+        undo->batch_at += source != NULL;
+        undo_advance(undo, work_of(undo, record));
+    }
+    return 0;
+}
+
+static int ask_values(struct undo *undo)
+{
+    struct {
+        struct cairn_request requests[UNDO_BATCH_RECORDS];
+        struct cairn_snapshot snapshots[UNDO_BATCH_RECORDS];
+    } *room = mem_try_alloc(undo->core->gate, sizeof *room);
+    if (!room) {
+        return ERR_NO_MEMORY;
+    }
+    size_t count = 0, at = undo->at;
+    for (uint64_t bytes = 0;
+         at < undo->part_end && count < UNDO_BATCH_RECORDS && bytes < UNDO_BATCH_BYTES; at++) {
+        const struct undo_record *record = undo->plan.records[at];
+        if (needs_value(record)) {
+            room->requests[count] =
+                undo_get(undo, CAIRN_GET, record->copy ? record->copy->key : record->source,
+                         record->copy ? 0 : record->time, &room->snapshots[count]);
+            count++;
+            bytes += value_bytes(undo, record);
+        }
+    }
+    undo->batch_end = at;
+    undo->batch_at = 0;
+    undo->stage = ADD;
+    int status = count > 0 ? undo_ask(undo, room->requests, count) : 0;
+    mem_free(room);
+    return status;
+}
+
+/* --- Transactions */
+
+/* Sets part_end to the end of the groups that fit, but at least one. Returns whether the part is
+ * sent in one frame. */
+static bool choose_part(struct undo *undo)
+{
+    struct undo_record *const *records = undo->plan.records;
+    uint64_t most = undo->has_small_parts ? LIMIT_VALUE_BYTES : PART_BYTES;
+    uint64_t bytes = 0, part_bytes = 0;
+    bool needs_frame = false, part_needs_frame = false;
+    undo->part_end = undo->part_begin;
+    for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
+        bytes += work_of(undo, records[end - 1]);
+        needs_frame |= is_copied(records[end - 1]) || records[end - 1]->is_renumbered;
+        if (undo->is_split && undo->part_end > undo->part_begin &&
+            (bytes > most || end - undo->part_begin > PART_WRITES)) {
+            break;
+        }
+        if (end == undo->write_count || undo_root(records[end]) != undo_root(records[end - 1])) {
+            undo->part_end = end;
+            part_bytes = bytes;
+            part_needs_frame = needs_frame;
+        }
+    }
+    return part_bytes <= (part_needs_frame ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
+}
+
+int undo_limit_to_frames(struct undo *undo)
+{
+    if (undo->item_bytes <= LIMIT_VALUE_BYTES) {
+        return 0;
+    }
+    if (!undo->options.in_parts) {
+        core_set_error(
+            undo->core, ERR_LIMIT,
+            "only an administrator can restore these files together with more than "
+            "8 MiB of small values in one transaction; undo in parts, which is not atomic");
+        return ERR_LIMIT;
+    }
+    undo->is_split = undo->has_small_parts = true;
+    return 0;
+}
+
+static void on_load_moved(void *arg)
+{
+    struct undo *undo = arg;
+    if (undo->awaits_load) {
+        undo->awaits_load = false;
+        undo_resume(undo);
+    }
+}
+
+static int open_part(struct undo *undo)
+{
+    struct core *core = undo->core;
+    size_t capacity = mem_try_grow(core->gate, &undo->commits, undo->commit_capacity,
+                                   undo->commit_count + 1, sizeof *undo->commits);
+    if (capacity == 0) {
+        return ERR_NO_MEMORY;
+    }
+    undo->commit_capacity = capacity;
+    undo->at = undo->part_begin;
+    bool is_one_frame = choose_part(undo);
+    undo->awaits_load = false;
+    undo->items_added = 0;
+    undo->stage = ASK;
+    int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
+    if (status != 0) {
+        return status;
+    }
+    core_load_claim(undo->txn, undo->options.claim);
+    if (is_one_frame) {
+        core_load_unstage(undo->txn);
+    }
+    return 0;
+}
+
+static void on_committed(void *arg, struct cairn_outcome *outcome)
+{
+    struct undo *undo = arg;
+    int status = outcome->status;
+    bool is_stale = status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_LINKED ||
+                    status == ERR_CONDITION_FAILED || status == ERR_ABORTED;
+    undo->txn = NULL;
+    undo->error = is_stale ? UNDO_STALE : judge_limit(undo, status);
+    if (status == 0) {
+        undo->commits[undo->commit_count++] = outcome->commit;
+    }
+    for (; status == 0 && undo->part_begin < undo->part_end; undo->part_begin++) {
+        struct undo_record *record = undo->plan.records[undo->part_begin];
+        undo_root(record)->is_committed = true;
+        if (record->copy) {
+            record->copy->is_used = true;
+        }
+    }
+    undo->stage = OPEN;
+    undo_resume(undo);
+}
+
+int undo_commit(struct undo *undo)
+{
+    int status = 0;
+    while (status == 0 && undo->part_begin < undo->write_count) {
+        if (undo->stage == OPEN) {
+            status = open_part(undo);
+        } else if (undo->stage == ADD) {
+            status = add_batch(undo);
+            undo->stage = status == 0 ? ASK : ADD;
+        } else if (undo->at < undo->part_end) {
+            status = ask_values(undo);
+        } else {
+            undo_free_results(undo);
+            status = core_load_commit(undo->txn, undo->options.timeout_ms, on_committed, undo,
+                                      undo->core->now_us);
+            return status ? status : UNDO_WAITS;
+        }
+    }
+    return status;
+}

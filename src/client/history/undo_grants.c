@@ -1,0 +1,63 @@
+/* The last step of a dry run. It fails with ERR_DENIED if the user may not write a key of the plan,
+ * as the commit would. It asks for the grants, because those of cairn_may_write are unknown at
+ * first and can be a second old. An internal record is written with the rights of a name that the
+ * plan has read, and so is a new reference to it (request/files/tickets.c, T2). */
+#include "client/files/ticket_cache.h"
+#include "client/history/undo_private.h"
+#include "cluster/rights.h"
+
+static bool may_write(const struct undo *undo, const struct rights_user *user,
+                      const struct undo_record *record)
+{
+    if (rights_allow(user, RIGHTS_WRITE, record->key)) {
+        return true;
+    }
+    /* Any writer may create an internal record, and the key that gets it is checked. */
+    return record->role != UNDO_KEY && (!record->has_current || record->is_detached ||
+                                        tickets_have_write(undo->core, record->key) ||
+                                        tickets_may_write(undo->core, user, record->key));
+}
+
+static int find_denied(struct undo *undo, const struct rights_user *user)
+{
+    for (size_t i = 0; i < undo->write_count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        const struct undo_record *target = record->write == UNDO_PUT ? record->old_target : NULL;
+        if (!may_write(undo, user, record) || (target && !may_write(undo, user, target))) {
+            while (record->role != UNDO_KEY && record->referrer) {
+                record = record->referrer;
+            }
+            return undo_fail(undo, ERR_DENIED, record->key);
+        }
+    }
+    return 0;
+}
+
+static void on_grants(void *arg, int status, const struct frame *frame)
+{
+    struct undo *undo = arg;
+    struct rights *rights = NULL;
+    struct err ignored;
+    undo->request = 0;
+    status = status ? status : rights_unpack(frame->payload, 0, &rights, &ignored);
+    if (status == 0) {
+        status = rights->count > 0 ? find_denied(undo, &rights->users[0]) : 0;
+        rights_free(rights);
+    }
+    undo->error = status;
+    undo_resume(undo);
+}
+
+int undo_check_grants(struct undo *undo)
+{
+    if (!undo->options.is_dry_run || undo->write_count == 0 || undo->stage++ > 0) {
+        return 0;
+    }
+    Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;
+    uint8_t packed[8];
+    request.is_self = true;
+    struct span message = span_of(packed, cairn__v1__users_request__pack(&request, packed));
+    int status = core_ask_any(undo->core, VERB_USERS, message, on_grants, undo, undo->core->now_us,
+                              &undo->request);
+    return status ? status : UNDO_WAITS;
+}

@@ -1,0 +1,347 @@
+/* The steps of an undo that read logs. They find the records with *selected* changes, which are to
+ * be undone, and the changes by others that follow those.
+ *
+ * The main log covers the undo's keys or its transaction. It says nothing about what happened later
+ * to a transaction's keys, to the outside key of a rename, or to the internal records of deleted
+ * files. Those records read a log of their own, if their current version does not settle it. */
+#include "base/internal_key.h"
+#include "client/files/ticket_cache.h"
+#include "client/history/undo_private.h"
+
+enum { SHARED_LOG_RECORDS_MIN = 32 };
+
+static bool is_selected(const struct undo *undo, const struct cairn_log_entry *entry)
+{
+    const char *by = undo->options.by;
+    return !by || strcmp(by, strchr(by, ':') ? entry->claim : entry->user) == 0;
+}
+
+static bool is_ignored(struct span key)
+{
+    return span_has_prefix(key, span_of_string(INTERNAL_LOCKS)) || undo_key_is_copy(key);
+}
+
+static void note_selected(const struct undo *undo, struct undo_record *record,
+                          const struct cairn_log_entry *entry)
+{
+    if (!record->is_selected || record->is_outside) {
+        uint64_t before = undo_is_selective(undo) ? entry->commit.time - 1 : undo->options.to;
+        /* A rename's entry at its other key may have come first. */
+        record->time = record->is_outside && record->time < before ? record->time : before;
+        record->is_selected = true;
+        record->is_purged = entry->is_purged;
+        record->is_created = entry->kind == CAIRN_LOG_CREATE;
+        record->created_time = record->is_created ? entry->commit.time : 0;
+        record->is_outside = false;
+    }
+    record->is_deleted = entry->kind == CAIRN_LOG_DELETE;
+    record->own_until = undo->options.commit.time;
+    record->own_version = entry->version & ~NAME_VERSION;
+}
+
+static const char *keep_text(struct undo *undo, const char *kept, const char *text)
+{
+    return strcmp(kept, text) == 0 ? kept : undo_dup(&undo->plan.arena, span_of_string(text));
+}
+
+/* An expiry is nobody's change. Every mount that adds a file sets the time of its directory's
+ * marker, so whether a change of a marker's attributes conflicts is decided later. */
+static int note_other(struct undo *undo, struct undo_record *record,
+                      const struct cairn_log_entry *entry)
+{
+    if (!record->is_selected || entry->kind == CAIRN_LOG_EXPIRE) {
+        record->own_version = undo->options.by ? 0 : record->own_version;
+        return 0;
+    }
+    if (undo_is_marker(record) && entry->kind == CAIRN_LOG_ATTRIBUTES &&
+        entry->internal_key_size == 0) {
+        record->is_touched = true;
+    } else {
+        record->has_conflict = true;
+    }
+    const char *user = keep_text(undo, record->other.user, entry->user);
+    const char *claim = keep_text(undo, record->other.claim, entry->claim);
+    if (!user || !claim) {
+        return ERR_NO_MEMORY;
+    }
+    record->other = (struct undo_change){ entry->commit, user, claim };
+    return 0;
+}
+
+static struct span directory_of(struct span key)
+{
+    while (key.size > 0 && key.data[key.size - 1] != '/') {
+        key.size--;
+    }
+    return key;
+}
+
+/* Editors save a file by renaming a temporary one over it. That one must not return. */
+static bool is_saved_from(const struct cairn_log_entry *entry, struct span other_key)
+{
+    return entry->kind == CAIRN_LOG_UPDATE &&
+           span_equal(directory_of(span_of(entry->key, entry->key_size)), directory_of(other_key));
+}
+
+/* Returns the origin of the file that the key had before the commit at `time`. */
+static struct undo_record *origin_before(struct undo_record *record, uint64_t time)
+{
+    struct undo_record *origin =
+        record->origin_time == time ? record->earlier_origin : record->origin;
+    return origin ? origin : record;
+}
+
+static void set_origin(struct undo_record *record, struct undo_record *origin, uint64_t time)
+{
+    if (record->origin_time != time) {
+        record->earlier_origin = record->origin;
+        record->origin_time = time;
+    }
+    record->origin = origin;
+}
+
+/* The entry of an exchange shows only the arrival, so an outside key may have got a file in return.
+ * If it has not, it is absent or its value differs. */
+static void follow_file(struct undo_record *record, struct undo_record *other, bool has_arrived,
+                        uint64_t time)
+{
+    if (has_arrived) {
+        set_origin(record, origin_before(other, time), time);
+    }
+    if (other->is_outside && (!has_arrived || other->origin_time != time)) {
+        set_origin(other, origin_before(record, time), time);
+    }
+}
+
+/* Groups the two keys of a rename. Until the other key has an entry of its own, it is outside. */
+static int note_rename(struct undo *undo, struct undo_record *record,
+                       const struct cairn_log_entry *entry)
+{
+    struct span key = span_of(entry->other_key, entry->other_key_size);
+    struct undo_record *other;
+    if (record->role != UNDO_KEY || internal_key_is_inside(key) || is_ignored(key)) {
+        return 0; /* the first hard link of a file leaves a note that leads to its inode */
+    }
+    int status = undo_add(undo, key, &other);
+    if (status != 0) {
+        return status;
+    }
+    bool has_arrived = entry->kind != CAIRN_LOG_DELETE;
+    undo_join(record, other);
+    if (!other->is_selected) {
+        other->is_selected = other->is_outside = true;
+        bool is_inside = undo_is_in_scope(undo, key);
+        other->may_be_temporary =
+            !undo_is_selective(undo) && !is_inside && is_saved_from(entry, key);
+        other->time = other->may_be_temporary || (is_inside && !undo_is_selective(undo))
+                          ? undo->options.to
+                          : entry->commit.time - 1;
+        other->moved_time = entry->commit.time;
+        other->moved_to = has_arrived ? record : NULL;
+    }
+    if (other->is_outside) {
+        other->is_deleted = has_arrived;
+        other->own_until = entry->commit.time;
+        other->own_us = entry->time_us;
+    }
+    follow_file(record, other, has_arrived, entry->commit.time);
+    return 0;
+}
+
+/* The entry is about the linked inode or the extended attributes of the record. */
+static int note_internal(struct undo *undo, struct undo_record *record,
+                         const struct cairn_log_entry *entry)
+{
+    struct span key = span_of(entry->internal_key, entry->internal_key_size);
+    struct undo_record *internal = undo_find(undo, key);
+    if (!is_selected(undo, entry)) {
+        /* Another link of a deleted file may still be in use. */
+        int status = record && !record->is_deleted ? note_other(undo, record, entry) : 0;
+        return status || !internal ? status : note_other(undo, internal, entry);
+    }
+    int status = undo_add(undo, key, &internal);
+    if (status == 0 && internal->role != UNDO_COUNT) {
+        note_selected(undo, internal, entry);
+        if (!internal->referrer) {
+            internal->referrer = record;
+            tickets_note_source(undo->core, internal_key_parse(key), record->key, internal->time);
+        }
+    }
+    return status;
+}
+
+static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    struct span key = span_of(entry->key, entry->key_size);
+    struct undo_record *record = undo_find(undo, key);
+    if (is_ignored(key)) {
+        return 0;
+    }
+    int status = is_selected(undo, entry) ? undo_add(undo, key, &record) : 0;
+    if (status != 0 || entry->internal_key_size > 0) {
+        return status ? status : note_internal(undo, record, entry);
+    }
+    if (!is_selected(undo, entry)) {
+        if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
+            record->is_moved_out |=
+                !undo_is_in_scope(undo, span_of(entry->other_key, entry->other_key_size));
+        }
+        return record ? note_other(undo, record, entry) : 0;
+    }
+    if (record->role == UNDO_COUNT) {
+        return 0; /* link counts are computed, not restored */
+    }
+    note_selected(undo, record, entry);
+    if (record->is_deleted) {
+        set_origin(record, NULL, entry->commit.time);
+    }
+    return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
+}
+
+/* Passes the entries of undo->log to `note`, and closes the log when it ends or fails. */
+static int drain(struct undo *undo, int (*note)(struct undo *, const struct cairn_log_entry *))
+{
+    struct cairn_log_entry entry;
+    int status;
+    while ((status = core_log_try(undo->log, &entry)) == 1) {
+        undo->has_entries = true;
+        status = note(undo, &entry);
+        if (status != 0) {
+            break;
+        }
+    }
+    if (status == ERR_BUSY) {
+        status = core_log_fetch(undo->log, undo_fetched, undo, undo->core->now_us);
+        return status ? status : UNDO_WAITS;
+    }
+    core_log_close(undo->log);
+    undo->log = NULL;
+    return status;
+}
+
+static int open_raw_log(struct undo *undo, struct cairn_log_options options)
+{
+    options.timeout_ms = undo->options.timeout_ms;
+    return core_log_open_raw(undo->core, &options, undo->core->now_us, &undo->log);
+}
+
+int undo_read_log(struct undo *undo)
+{
+    const struct cairn_undo_options *options = &undo->options;
+    struct cairn_log_options all = { .prefix = options->prefix,
+                                     .prefix_size = options->prefix_size,
+                                     .key = options->key_size > 0 ? options->key : NULL,
+                                     .key_size = options->key_size,
+                                     .since = options->to,
+                                     .commit = options->commit,
+                                     .allows_gaps = !undo_is_selective(undo),
+                                     .timeout_ms = options->timeout_ms };
+    int status = undo->log ? 0 : core_log_open(undo->core, &all, undo->core->now_us, &undo->log);
+    status = status ? status : drain(undo, note_entry);
+    if (status == 0 && options->commit.time != 0 && !undo->has_entries) {
+        core_set_error(undo->core, ERR_NOT_FOUND, "the transaction is not in the history");
+        return ERR_NOT_FOUND;
+    }
+    return status ? status : undo_trace_markers(undo);
+}
+
+/* --- The logs of single records */
+
+static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    struct undo_record *record = undo_find(undo, span_of(entry->key, entry->key_size));
+    if (record && record->may_be_reused && entry->kind == CAIRN_LOG_CREATE &&
+        entry->commit.time > record->same_since) {
+        record->is_recreated = true;
+    }
+    if (!record || !record->needs_log || entry->commit.time <= record->own_until) {
+        return 0;
+    }
+    /* Without own_until, it is an internal record that the main log has not reported. */
+    if (record->own_until != 0 || !is_selected(undo, entry)) {
+        return note_other(undo, record, entry);
+    }
+    note_selected(undo, record, entry);
+    return 0;
+}
+
+static bool is_unreadable(int status)
+{
+    return status == ERR_NO_HISTORY || status == ERR_DENIED;
+}
+
+/* Reads one log of the common prefix if many keys need theirs, as after a large delete. */
+int undo_read_shared_log(struct undo *undo)
+{
+    struct cairn_log_options options = { .since = UINT64_MAX };
+    size_t count = 0;
+    for (size_t i = 0; !undo->log && i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (!record->needs_log || record->role != UNDO_KEY) {
+            continue;
+        }
+        if (count++ == 0) {
+            options.prefix = record->key.data;
+            options.prefix_size = record->key.size;
+        }
+        while (!span_has_prefix(record->key, span_of(options.prefix, options.prefix_size))) {
+            options.prefix_size--;
+        }
+        options.since = record->own_until < options.since ? record->own_until : options.since;
+    }
+    if (!undo->log && count < SHARED_LOG_RECORDS_MIN) {
+        return 0;
+    }
+    int status = undo->log ? 0 : open_raw_log(undo, options);
+    status = status ? status : drain(undo, note_own_entry);
+    for (size_t i = 0; status == 0 && i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        record->needs_log = record->needs_log && record->role != UNDO_KEY;
+    }
+    return is_unreadable(status) ? 0 : status;
+}
+
+/* Without a log, a record that is not as its selected change left it has a conflict. */
+static void assume_change(struct undo_record *record)
+{
+    if (record->own_until == 0 || undo_is_as_left(record)) {
+        return;
+    }
+    if (undo_is_marker(record) && record->has_current && !record->is_deleted) {
+        record->is_touched = true;
+    } else {
+        record->has_conflict = true;
+    }
+}
+
+static uint64_t own_log_since(const struct undo *undo, const struct undo_record *record)
+{
+    uint64_t since = record->own_until ? record->own_until : undo->options.to;
+    return record->may_be_reused && (!record->needs_log || record->same_since < since)
+               ? record->same_since
+               : since;
+}
+
+int undo_read_own_logs(struct undo *undo)
+{
+    for (; undo->at < undo->plan.count; undo->at++) {
+        struct undo_record *record = undo->plan.records[undo->at];
+        if (!record->needs_log && !record->may_be_reused) {
+            continue;
+        }
+        struct cairn_log_options options = { .key = record->key.data,
+                                             .key_size = record->key.size,
+                                             .since = own_log_since(undo, record) };
+        int status = undo->log ? 0 : open_raw_log(undo, options);
+        status = status ? status : drain(undo, note_own_entry);
+        if (status != 0 && !is_unreadable(status)) {
+            return status;
+        }
+        if (status != 0 && record->needs_log) {
+            assume_change(record);
+        }
+        record->may_be_reused &= status != 0 || record->is_recreated;
+        record->needs_log = false;
+    }
+    return 0;
+}

@@ -1,0 +1,463 @@
+/* The steps of an undo that decide what to write, in this order:
+ *
+ * 1. undo_judge compares each record's old and current state, and applies on_conflict to groups.
+ * 2. undo_keep_markers keeps or restores the markers of directories that will have keys.
+ * 3. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
+ *    the keys that refer to them, and says for each key what the report shows. */
+#include "base/internal_key.h"
+#include "client/files/names.h"
+#include "client/history/undo_private.h"
+
+/* Returns the write that undoes the record's selected changes. The existence of an inode follows
+ * from its links alone. */
+static enum undo_write choose_write(const struct undo_record *record)
+{
+    if (!record->is_selected || record->is_lock || record->is_hidden) {
+        return UNDO_NOTHING;
+    }
+    bool has_old = record->has_old && !record->is_as_needed;
+    if (record->role == UNDO_INODE && (!has_old || !record->has_current)) {
+        return UNDO_NOTHING;
+    }
+    if (record->role == UNDO_XATTRS) {
+        if (!has_old || record->old.size == 0) {
+            return undo_is_gone(record) ? UNDO_NOTHING : UNDO_DELETE;
+        }
+        return record->is_same_value || undo_is_gone(record) ? UNDO_NOTHING : UNDO_PUT;
+    }
+    if (!has_old) {
+        return record->has_current ? UNDO_DELETE : UNDO_NOTHING;
+    }
+    if (!record->is_same_value) {
+        return UNDO_PUT;
+    }
+    if (!undo_attributes_differ(record, !record->is_touched)) {
+        return UNDO_NOTHING;
+    }
+    return undo_is_link(&record->old) ? UNDO_PUT : UNDO_SETATTR;
+}
+
+static enum cairn_log_kind action_of(const struct undo_record *record, enum undo_write write)
+{
+    if (write == UNDO_NOTHING) {
+        return 0;
+    }
+    if (record->role == UNDO_XATTRS || write == UNDO_SETATTR) {
+        return CAIRN_LOG_ATTRIBUTES;
+    }
+    return write == UNDO_DELETE  ? CAIRN_LOG_DELETE
+           : record->has_current ? CAIRN_LOG_UPDATE
+                                 : CAIRN_LOG_CREATE;
+}
+
+static void judge_record(const struct undo *undo, struct undo_record *record)
+{
+    if (record->is_touched && record->write != UNDO_NOTHING && record->has_current &&
+        record->has_old && !record->is_as_needed) {
+        record->has_conflict = true; /* its mode or owner may be another author's */
+    }
+    /* What happened to the internal records of a deleted file does not keep it from returning. */
+    if (record->role != UNDO_KEY && undo_is_gone(record)) {
+        record->has_conflict = false;
+    }
+    if (undo->options.on_conflict == CAIRN_CONFLICT_SKIP && record->is_purged &&
+        record->write == UNDO_PUT && !record->is_as_needed) {
+        record->has_conflict =
+            true; /* one purged value must not keep all other keys from returning */
+    }
+    if (record->current_target && record->current_target->is_selected) {
+        undo_join(record, record->current_target);
+    }
+    if (record->old_target && record->old_target->is_selected && record->write != UNDO_NOTHING) {
+        undo_join(record, record->old_target);
+    }
+}
+
+/* Whether the log shows a key that the read snapshot lacks. The condition that the key is absent
+ * would hold again if another user deleted it, and that conflict would go unnoticed. */
+static bool is_snapshot_behind_log(const struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (record->role == UNDO_KEY && record->is_selected && !record->is_outside &&
+            !record->has_conflict && !record->is_hidden && record->own_version != 0 &&
+            !record->has_current) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int undo_judge(struct undo *undo)
+{
+    if (undo->options.by && is_snapshot_behind_log(undo)) {
+        return UNDO_STALE;
+    }
+    struct undo_plan *plan = &undo->plan;
+    undo_sort_by_key(plan);
+    for (size_t i = 0; i < plan->count; i++) {
+        plan->records[i]->write = choose_write(plan->records[i]);
+    }
+    undo_keep_outside(undo);
+    undo_avoid_reused(undo);
+    for (size_t i = 0; i < plan->count; i++) {
+        judge_record(undo, plan->records[i]);
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *root = undo_root(record);
+        root->is_wanted |= record->write != UNDO_NOTHING;
+        if (record->has_conflict &&
+            (!root->blocker || record->other.commit.time > root->blocker->other.commit.time)) {
+            root->blocker = record;
+        }
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *root = undo_root(record);
+        record->wanted = action_of(record, record->write);
+        if (!root->blocker || !root->is_wanted) {
+            continue;
+        }
+        if (undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
+            record->is_kept = false; /* its whole group stays */
+        }
+        record->is_conflict =
+            record->write != UNDO_NOTHING || (record->has_conflict && !record->is_kept);
+        record->other = record->has_conflict ? record->other : root->blocker->other;
+        if (undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
+            record->write = UNDO_NOTHING;
+        }
+    }
+    return 0;
+}
+
+/* --- Markers */
+
+/* Notes that the directories above the key will not be empty. */
+static void occupy_ancestors(struct undo *undo, struct span key, bool is_restored)
+{
+    for (size_t size = key.size - 1; size > 0; size--) {
+        struct undo_record *marker =
+            key.data[size - 1] == '/' ? undo_find(undo, span_of(key.data, size)) : NULL;
+        if (!marker || marker->role != UNDO_KEY) {
+            continue;
+        }
+        marker->has_keys = true;
+        if (is_restored && marker->has_old && !marker->has_current &&
+            marker->write == UNDO_NOTHING) {
+            marker->write = UNDO_PUT;
+            marker->is_conflict = false;
+        }
+    }
+}
+
+/* An undo of everything below a marker leaves the keys that were there before the marker. */
+static bool may_hold_others(const struct undo *undo, const struct undo_record *marker)
+{
+    return undo_is_marker(marker) && marker->write == UNDO_DELETE &&
+           (undo_is_selective(undo) || marker->is_outside || undo->options.key_size > 0);
+}
+
+/* Scans below the marker until it finds a key that the undo does not delete. */
+static int find_survivor(struct undo *undo, const struct undo_record *marker)
+{
+    struct cairn_snapshot snapshot = { .id = undo->snapshot };
+    struct cairn_scan_options options = { .prefix = marker->key.data,
+                                          .prefix_size = marker->key.size,
+                                          .keys_only = true,
+                                          .references = true,
+                                          .consistency = CAIRN_SNAPSHOT,
+                                          .snapshot = &snapshot,
+                                          .timeout_ms = undo->options.timeout_ms };
+    struct core *core = undo->core;
+    struct cairn_entry entry;
+    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    if (status != 0) {
+        return status;
+    }
+    while ((status = core_scan_try(undo->scan, &entry)) == 1) {
+        struct span key = span_of(entry.key, entry.key_size);
+        const struct undo_record *record = undo_find(undo, key);
+        if ((!record || record->write != UNDO_DELETE) && !undo_key_is_copy(key)) {
+            occupy_ancestors(undo, key, false);
+            break;
+        }
+    }
+    if (status == ERR_BUSY) {
+        status = core_scan_fetch(undo->scan, undo_fetched, undo, core->now_us);
+        return status ? status : UNDO_WAITS;
+    }
+    core_scan_close(undo->scan);
+    undo->scan = NULL;
+    return status < 0 ? status : 0;
+}
+
+/* A directory that an earlier undo has moved in returns to its outside key, even if it is empty. */
+static void restore_traced_markers(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *marker = undo->plan.records[i];
+        if (undo_is_traced(marker) && marker->moved_to->write == UNDO_DELETE && marker->has_old &&
+            !marker->has_current) {
+            marker->write = UNDO_PUT;
+            occupy_ancestors(undo, marker->key, true);
+        }
+    }
+}
+
+int undo_keep_markers(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    for (size_t i = 0; undo->stage == 0 && i < plan->count; i++) {
+        const struct undo_record *record = plan->records[i];
+        if (record->role == UNDO_KEY && record->write == UNDO_PUT) {
+            occupy_ancestors(undo, record->key, !record->has_current);
+        }
+    }
+    undo->stage = 1;
+    /* In descending order, a directory is decided before the one that contains it. */
+    for (; undo->at < plan->count; undo->at++) {
+        struct undo_record *marker = plan->records[plan->count - 1 - undo->at];
+        if (!may_hold_others(undo, marker)) {
+            continue;
+        }
+        int status = marker->has_keys ? 0 : find_survivor(undo, marker);
+        if (status != 0) {
+            return status;
+        }
+        marker->write = marker->has_keys ? UNDO_NOTHING : UNDO_DELETE;
+    }
+    restore_traced_markers(undo);
+    return 0;
+}
+
+/* --- Internal records */
+
+/* Returns the inode or attribute list that the record refers to after the undo. */
+static struct undo_record *final_target(const struct undo_record *record)
+{
+    return record->write == UNDO_NOTHING  ? record->current_target
+           : record->write == UNDO_DELETE ? NULL
+                                          : record->old_target;
+}
+
+/* Counts the references that the writes of this role remove and add. The records are joined, so
+ * that an undo in parts commits them together. */
+static void count_references(struct undo_plan *plan, enum undo_role role)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *target = final_target(record);
+        if (record->role != role) {
+            continue;
+        }
+        if (target) {
+            target->references++;
+        }
+        if (record->write == UNDO_NOTHING) {
+            continue;
+        }
+        if (record->current_target) {
+            record->current_target->reference_change--;
+            undo_join(record, record->current_target);
+        }
+        if (target) {
+            target->reference_change++;
+            undo_join(record, target);
+        }
+    }
+}
+
+/* Makes `copy`, which has a new number, stand for the old state of an internal record. */
+static void renumber(struct undo *undo, const struct undo_record *old, struct undo_record *copy)
+{
+    copy->source = old->source;
+    copy->time = old->time;
+    copy->old = old->old;
+    copy->has_old = old->has_old;
+    copy->old_target = old->old_target;
+    copy->is_renumbered = undo->has_new_numbers = true;
+}
+
+static int add_new_inode(struct undo *undo, struct undo_record *link, struct undo_record *old)
+{
+    uint64_t number = name_choose_number(undo->core, link->key);
+    int status = undo_add(undo, span_of_string(name_key_of(number, "").text), &old->replacement);
+    if (status != 0) {
+        return status;
+    }
+    renumber(undo, old, old->replacement);
+    old->replacement->referrer = link;
+    return undo_add(undo, span_of_string(name_key_of(number, NAME_COUNT).text),
+                    &old->replacement->counter);
+}
+
+/* A link that returns to a detached inode gets a copy of it instead, which its other restored links
+ * share. */
+static int replace_detached_inode(struct undo *undo, struct undo_record *link)
+{
+    struct undo_record *old = link->old_target;
+    if (link->write != UNDO_PUT || !old || old->role != UNDO_INODE || !old->is_detached) {
+        return 0;
+    }
+    int status = old->replacement ? 0 : add_new_inode(undo, link, old);
+    if (status == 0) {
+        uint64_t number = name_read_number(old->replacement->key);
+        link->old.attributes.uid = (uint32_t)(number >> 32);
+        link->old.attributes.gid = (uint32_t)number;
+        link->old_target = old->replacement;
+    }
+    return status;
+}
+
+static int plan_inode(struct undo *undo, struct undo_record *inode)
+{
+    struct undo_record *counter = inode->counter;
+    if (inode->reference_change == 0) {
+        return 0;
+    }
+    int64_t links = (int64_t)counter->links + inode->reference_change;
+    counter->links = links > 0 ? (uint64_t)links : 0;
+    counter->write = links > 0 ? UNDO_PUT : UNDO_DELETE;
+    counter->referrer = inode;
+    undo_join(counter, inode);
+    if (links <= 0) {
+        inode->write = inode->has_current ? UNDO_DELETE : UNDO_NOTHING;
+    } else if (!inode->has_current) {
+        inode->write = UNDO_PUT;
+    }
+    return inode->write == UNDO_PUT && !inode->has_old ? undo_fail(undo, ERR_NO_HISTORY, inode->key)
+                                                       : 0;
+}
+
+/* An attribute list has one owner. Another file may own it now, or a mount may be about to delete
+ * it, unless it is empty or the undo takes it from its owner. */
+static bool needs_new_list(const struct undo_record *record)
+{
+    const struct undo_record *list = final_target(record);
+    if (!list || list->role != UNDO_XATTRS || record->write == UNDO_NOTHING) {
+        return false;
+    }
+    return list->is_detached || (list != record->current_target &&
+                                 (list->may_be_reused || list->references > 1 ||
+                                  (!undo_is_gone(list) && list->reference_change > 0)));
+}
+
+/* Gives the record a copy of its old list under a new number. If that is taken, the put fails. */
+static int add_new_list(struct undo *undo, struct undo_record *record)
+{
+    struct undo_record *old = record->old_target, *list;
+    uint32_t *flags = &record->old.attributes.flags;
+    char key[INTERNAL_KEY_BYTES];
+    struct span new_key;
+    uint32_t number;
+    do {
+        number = (uint32_t)core_random(undo->core) << 2;
+        new_key = internal_key_format((struct internal_id){ INTERNAL_XATTR_LIST, number }, key);
+    } while (number == 0 || undo_find(undo, new_key));
+    int status = undo_add(undo, new_key, &list);
+    if (status != 0) {
+        return status;
+    }
+    renumber(undo, old, list);
+    list->write = UNDO_PUT;
+    list->references = 1;
+    undo_join(list, record);
+    *flags = (*flags & CAIRN_FLAG_DIRECTORY) | number;
+    record->old_target = list;
+    old->reference_change--;
+    old->is_reported = true;
+    old->write = --old->references > 0 ? old->write : UNDO_NOTHING;
+    return 0;
+}
+
+static void plan_xattrs(const struct undo *undo, struct undo_record *list)
+{
+    bool is_skipped =
+        undo_root(list)->blocker && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE;
+    bool is_restored =
+        list->reference_change > 0 || (list->is_selected && !list->is_as_needed && !is_skipped);
+    if (list->reference_change < 0 && list->references == 0) {
+        list->write = undo_is_gone(list) ? UNDO_NOTHING : UNDO_DELETE;
+    } else if (undo_is_gone(list) && (list->references > 0 || !list->is_target) && is_restored &&
+               list->old.size > 0 && !list->is_detached) {
+        list->write = UNDO_PUT;
+    }
+}
+
+/* A change of an inode or an attribute list is reported under the keys that refer to it. */
+static void report_through(struct undo_record *record)
+{
+    struct undo_record *target = final_target(record);
+    for (; target; target = final_target(target)) {
+        target->is_reported = true;
+        if (record->is_kept) {
+            continue;
+        }
+        if (target->is_conflict && !record->is_conflict) {
+            record->is_conflict = true;
+            record->other = target->other;
+        }
+        if (record->action == 0 ||
+            (record->action == CAIRN_LOG_ATTRIBUTES && target->action == CAIRN_LOG_UPDATE)) {
+            record->action = target->action;
+        }
+    }
+    for (target = record->current_target; target; target = target->current_target) {
+        target->is_reported = true;
+    }
+}
+
+int undo_complete_plan(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    int status = 0;
+    for (size_t i = 0; i < plan->count && status == 0; i++) {
+        struct undo_record *record = plan->records[i];
+        /* The write of a detached record has served to find conflicts. Its copy takes it over. */
+        record->write = record->is_detached ? UNDO_NOTHING : record->write;
+        status = replace_detached_inode(undo, record);
+    }
+    if (status != 0) {
+        return status;
+    }
+    count_references(plan, UNDO_KEY);
+    for (size_t i = 0; i < plan->count && status == 0; i++) {
+        status = plan->records[i]->role == UNDO_INODE ? plan_inode(undo, plan->records[i]) : 0;
+    }
+    if (status != 0) {
+        return status;
+    }
+    count_references(plan, UNDO_INODE);
+    for (size_t i = 0; i < plan->count && status == 0; i++) {
+        status = needs_new_list(plan->records[i]) ? add_new_list(undo, plan->records[i]) : 0;
+    }
+    if (status != 0) {
+        return status;
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i];
+        if (record->role == UNDO_XATTRS) {
+            plan_xattrs(undo, record);
+        }
+        record->action = action_of(record, record->write);
+        if (record->is_conflict && record->action == 0) {
+            /* A conflicting key of a rename may itself be as it was. */
+            record->action = record->wanted    ? record->wanted
+                             : record->has_old ? CAIRN_LOG_UPDATE
+                                               : CAIRN_LOG_DELETE;
+        }
+    }
+    bool has_conflicts = false;
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i];
+        if (record->role == UNDO_KEY) {
+            report_through(record);
+        }
+        has_conflicts |= record->is_conflict;
+    }
+    undo->is_planned = true;
+    if (has_conflicts && undo->options.on_conflict == CAIRN_CONFLICT_FAIL) {
+        core_set_error(undo->core, ERR_CONDITION_FAILED, "others have changed some keys since");
+        return ERR_CONDITION_FAILED;
+    }
+    return 0;
+}

@@ -1,0 +1,330 @@
+/* What the files of undo share. undo.c describes the whole. */
+#ifndef CLIENT_UNDO_PRIVATE_H
+#define CLIENT_UNDO_PRIVATE_H
+
+#include "client/core_private.h"
+#include "client/large/content.h"
+#include "client/history/undo.h"
+
+enum {
+    UNDO_WAITS = 1, /* a step has started a request, whose callback calls undo_resume */
+    UNDO_STALE = 2, /* a record is no longer as it was read, so the plan must be made again */
+    UNDO_BATCH_RECORDS = 256,
+    UNDO_BATCH_BYTES = 8 << 20,
+    UNDO_RECORDS_MAX = 1 << 21,
+};
+
+/* A record refers only to records of later roles, and tickets require reading in this order. */
+enum undo_role { UNDO_KEY, UNDO_INODE, UNDO_XATTRS, UNDO_COUNT, UNDO_ROLES };
+
+enum undo_write { UNDO_NOTHING, UNDO_PUT, UNDO_SETATTR, UNDO_DELETE };
+
+/* A change that is not to be undone. */
+struct undo_change {
+    struct cairn_commit commit; /* zero if unknown */
+    const char *user, *claim;
+};
+
+/* One stored record that the undo may write, or needs to know. */
+struct undo_record {
+    struct span key;
+    struct undo_record *same_hash;
+    struct undo_record *group; /* union-find: records that are undone together or not at all */
+    enum undo_role role;
+
+    /* What the log says. */
+    bool is_selected;      /* it has changes that are to be undone */
+    bool is_outside;       /* it is known only as the other key of a rename */
+    bool is_needed;        /* restore it if it is gone, because a restored record needs it */
+    bool is_deleted;       /* the last selected change has deleted it */
+    bool is_purged;        /* the value that the first selected change replaced has been purged */
+    bool is_created;       /* the first selected change has created it */
+    bool has_conflict;     /* another change follows the first selected one */
+    bool is_touched;       /* of a marker: others have changed only its attributes */
+    bool is_moved_out;     /* another author has renamed its file to an outside key */
+    bool needs_log;        /* its own log must still be read */
+    uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
+    uint64_t own_version;  /* the version that the last selected change has left, or 0 */
+    uint64_t own_us;       /* for an outside key: the date of that change */
+    bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
+    uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
+    struct undo_record *moved_to; /* for an outside key: where its first rename took the file */
+    uint64_t created_time;        /* the commit time at which is_created applies, or 0 */
+    struct undo_change other;     /* the latest change by others */
+    /* Where its present file was before the selected renames; NULL: at this key. A transaction can
+     * rename several files, so the value from before the commit at origin_time is kept too. */
+    struct undo_record *origin, *earlier_origin;
+    uint64_t origin_time;
+
+    /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
+    struct span source;
+    uint64_t time;
+    uint64_t needed_time; /* when the record that needs this one had its restored state */
+    bool is_as_needed;    /* `time` is that time, not the one before its selected changes */
+    bool is_read;
+    bool lacks_history;     /* of an outside key: its own past cannot be read */
+    bool is_target;         /* the old or current state of some record refers to it */
+    bool is_hidden;         /* the user may not read it */
+    bool is_current_target; /* the current state of some record refers to it */
+    /* Of an internal record: nothing proves yet that its number has meant the same file ever since
+     * `same_since`. Its log may still prove that. */
+    bool may_be_reused, is_recreated;
+    uint64_t same_since;
+    /* Its old state can return only under a new number: it is out of reach, or may be reused. */
+    bool is_detached;
+    bool lacks_past_name; /* of an internal record: no known key referred to it at `time` */
+    bool is_searched;     /* the past has been searched for such a key */
+    bool has_old, has_current;
+    struct cairn_meta old, current;
+    struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */
+    struct undo_record *counter;                     /* of an inode: the record of its link count */
+    struct undo_record *referrer; /* of an internal record: a record that refers to it */
+    uint64_t links;               /* of a link count: the present value, and then the new one */
+
+    /* The plan. */
+    bool is_same_value;
+    bool has_origin_value; /* of an outside key: it now has the old value of its inside origin */
+    bool is_returned_to;   /* the file of an outside key returns to it */
+    bool is_traceable;     /* of an outside marker: an undo of this undo can infer its rename */
+    bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
+    bool is_lock;
+    bool is_conflict;            /* it is reported as one */
+    struct undo_record *blocker; /* of a group's root: the member with the latest conflict */
+    bool is_wanted;              /* of a group's root: some member would be written */
+    bool has_keys;               /* of a marker: keys remain below it */
+    bool is_committed;           /* of a group's root */
+    bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
+    bool is_reported;            /* of an internal record: a key stands for it in the report */
+    uint32_t references; /* of an internal record: how many records refer to it after the undo */
+    int64_t reference_change;   /* of an internal record: references added minus those removed */
+    enum cairn_log_kind wanted; /* the action if there were no conflict */
+    enum undo_write write;
+    enum cairn_log_kind action; /* as reported; 0 if it is not */
+    struct undo_copy *copy;
+    struct undo_record *replacement; /* of a detached inode: its copy */
+};
+
+/* A large value that has been copied to a temporary key. It outlives a plan. */
+struct undo_copy {
+    struct undo_copy *next;
+    struct span key, source, owner; /* the temporary key, and the value's old and future keys */
+    uint64_t version;               /* of the source */
+    bool may_exist, is_stored, is_used;
+};
+
+/* The records of one attempt. */
+struct undo_plan {
+    struct arena arena;
+    struct hashtab by_key;
+    struct undo_record **records;
+    size_t count, capacity;
+    bool has_searched_links;
+    bool has_stray_file; /* the renames of markers cannot be inferred from those of the files */
+};
+
+/* Streams a large value from `from` into `to`, or compares the two. */
+struct undo_stream {
+    struct core_content *from, *to;
+    uint8_t *bytes;       /* two blocks */
+    uint64_t offset;      /* of the block that was read from `from` */
+    size_t size, handled; /* of that block, and how much of it was written or compared */
+};
+
+struct undo {
+    struct list node; /* in core->undos */
+    struct core *core;
+    struct cairn_undo_options options; /* its pointers are to `arena` */
+    cairn_undo_done done;
+    void *arg;
+    struct arena arena;
+    uint32_t attempts;
+
+    size_t step;
+    int stage;  /* within the step; 0 at its start */
+    size_t at;  /* the step's position in plan.records; 0 at its start */
+    int error;  /* what a callback has found; an error or UNDO_STALE */
+    int ending; /* the status to report after the cleanup */
+    char ending_text[sizeof((struct core *)0)->last_error];
+    struct undo_plan plan;
+    bool is_planned; /* the records' actions are final */
+
+    /* What is in flight or open. */
+    uint64_t snapshot, request;
+    struct core_log *log;
+    bool has_entries;    /* some log has returned an entry */
+    enum undo_role role; /* of the records that are being read */
+    struct core_scan *scan;
+    uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
+    struct cairn_history_report *rules; /* NULL until the past is searched */
+    struct core_txn *txn;
+    struct undo_stream stream;
+    struct undo_record *batch[UNDO_BATCH_RECORDS];
+    size_t batch_count, batch_at;
+    struct cairn_result results[2 * UNDO_BATCH_RECORDS];
+    size_t result_count;
+
+    struct undo_copy *copies;
+    struct hashtab copies_by_source;
+    bool copies_beside; /* the user may not write the directory for copies */
+    int store_status;   /* of the last copy */
+
+    /* Positions in plan.records, which then begins with the records that are written. */
+    size_t write_count, part_begin, part_end, batch_end;
+    uint64_t item_bytes; /* an upper bound for all writes together */
+    bool has_new_numbers;
+    bool is_split;
+    bool has_small_parts; /* each must fit in one frame */
+    bool awaits_load;
+    int items_added; /* of the current record, while the load waits before its next one */
+    uint64_t done_bytes, total_bytes;
+
+    struct cairn_commit *commits;
+    size_t commit_count, commit_capacity;
+    struct cairn_undo_item *earlier; /* what earlier plans have committed; keys are in `arena` */
+    size_t earlier_count, earlier_capacity;
+};
+
+/* --- undo.c */
+
+/* Continues the current step. It may free the undo. */
+void undo_resume(void *undo);
+/* The same as the callback of a fetch, whose error the next try repeats. */
+void undo_fetched(void *undo, int status);
+/* Sends the requests and returns UNDO_WAITS or an error. The step continues with undo->results. */
+int undo_ask(struct undo *undo, const struct cairn_request *requests, size_t count);
+void undo_free_results(struct undo *undo);
+/* Returns a read of a record as it is stored, at a commit time or (0) in the read snapshot. It
+ * points to `snapshot`. */
+struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,
+                              uint64_t time, struct cairn_snapshot *snapshot);
+/* Sets the handle's error to name the key, and returns `status`. */
+int undo_fail(struct undo *undo, int status, struct span key);
+void undo_advance(struct undo *undo, uint64_t bytes);
+
+/* Whether only some changes are undone, so that others can conflict with them. */
+static inline bool undo_is_selective(const struct undo *undo)
+{
+    return undo->options.by || undo->options.commit.time != 0;
+}
+
+static inline bool undo_is_in_scope(const struct undo *undo, struct span key)
+{
+    const struct cairn_undo_options *options = &undo->options;
+    return options->key_size > 0
+               ? span_equal(key, span_of(options->key, options->key_size))
+               : span_has_prefix(key, span_of(options->prefix, options->prefix_size));
+}
+
+/* --- undo_record.c */
+
+void undo_plan_fini(struct undo_plan *plan);
+struct undo_record *undo_find(const struct undo *undo, struct span key);
+/* Finds or creates the record. Returns 0, ERR_NO_MEMORY or ERR_LIMIT. */
+int undo_add(struct undo *undo, struct span key, struct undo_record **out);
+/* Copies bytes and appends a NUL. Returns NULL if out of memory. */
+char *undo_dup(struct arena *arena, struct span bytes);
+struct undo_record *undo_root(struct undo_record *record);
+void undo_join(struct undo_record *a, struct undo_record *b);
+/* Returns the key of the directory that contains the key or marker. It is empty at the top. */
+struct span undo_parent(struct span key);
+void undo_sort_by_key(struct undo_plan *plan);
+bool undo_is_marker(const struct undo_record *record);
+/* Returns the attributes of the put that restores the record. */
+struct cairn_attributes undo_attributes(const struct undo_record *record);
+/* Whether the record's current attributes differ from those, with or without the times. */
+bool undo_attributes_differ(const struct undo_record *record, bool with_times);
+
+static inline bool undo_is_link(const struct cairn_meta *meta)
+{
+    return meta->attributes.form == CAIRN_NAME;
+}
+
+/* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
+static inline bool undo_is_gone(const struct undo_record *record)
+{
+    return !record->has_current || (record->role == UNDO_XATTRS && record->current.size == 0);
+}
+
+static inline bool undo_is_restorable(const struct undo_record *record)
+{
+    return record->is_selected || record->is_needed;
+}
+
+/* Whether it is an outside marker whose rename was inferred (undo_trace_markers). */
+static inline bool undo_is_traced(const struct undo_record *record)
+{
+    return record->moved_to && !record->is_selected;
+}
+
+/* Returns the time of the record's `old`. A record that only refers to a changed one is read for
+ * its ticket and for the report. */
+static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_record *record)
+{
+    if (undo_is_restorable(record) || record->role != UNDO_KEY) {
+        return record->time;
+    }
+    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
+}
+
+/* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
+
+int undo_read_log(struct undo *undo);      /* undo_journal.c */
+int undo_read_records(struct undo *undo);  /* undo_read.c */
+int undo_compare(struct undo *undo);       /* undo_read.c */
+int undo_judge(struct undo *undo);         /* undo_plan.c */
+int undo_keep_markers(struct undo *undo);  /* undo_plan.c */
+int undo_complete_plan(struct undo *undo); /* undo_plan.c */
+int undo_measure(struct undo *undo);       /* undo_commit.c */
+int undo_check_grants(struct undo *undo);  /* undo_grants.c */
+int undo_copy_values(struct undo *undo);   /* undo_copy.c */
+int undo_commit(struct undo *undo);        /* undo_commit.c */
+int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
+
+/* Parts of steps, with the same results. undo_read_own_logs uses undo->at. */
+int undo_read_own_logs(struct undo *undo);
+int undo_read_shared_log(struct undo *undo);
+/* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
+bool undo_choose_search(struct undo *undo);
+int undo_search_names(struct undo *undo);
+/* Compares the large values of two results, which it uses only in the first call. */
+int undo_compare_large(struct undo *undo, const struct cairn_result *old,
+                       const struct cairn_result *current, bool *is_same);
+void undo_stream_fini(struct undo_stream *stream);
+/* Checks that a later read of the record's source has found the version that was planned. */
+int undo_check_source(struct undo *undo, const struct undo_record *record,
+                      const struct cairn_result *result);
+/* For a non-administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
+ * be moved in one frame. */
+int undo_limit_to_frames(struct undo *undo);
+/* Whether a record with own_until is still as its last selected change left it. */
+bool undo_is_as_left(const struct undo_record *record);
+
+/* --- undo_reuse.c */
+
+/* Sets may_be_reused where the records that were read do not rule it out. */
+void undo_suspect_reuse(struct undo *undo);
+/* Detaches the records that may be reused and that the plan's writes would change or refer to, and
+ * adds the writes that move their files to new numbers. */
+void undo_avoid_reused(struct undo *undo);
+/* Whether the chosen writes change an attribute list, or an inode or its list. */
+bool undo_would_change(const struct undo_record *internal);
+/* Leaves such a record as it is. The keys that need its old state get a copy. */
+void undo_spare(struct undo_record *internal);
+
+/* --- undo_outside.c */
+
+/* Cancels the writes that would lose the present state of an outside key. The plan is in key
+ * order. */
+void undo_keep_outside(struct undo *undo);
+/* Adds the outside markers from which an earlier undo has moved directories. Returns 0 or an error
+ * of undo_add. */
+int undo_trace_markers(struct undo *undo);
+
+/* --- undo_report.c */
+
+/* Remembers what the plan has committed, before it is replaced. Returns 0 or ERR_NO_MEMORY. */
+int undo_keep_committed(struct undo *undo);
+/* Returns NULL if out of memory. */
+struct cairn_undo_report *undo_report(struct undo *undo);
+
+#endif

@@ -1,0 +1,435 @@
+/* The steps of an undo that read records: first their old and current metadata, and then the
+ * values that may be equal.
+ *
+ * Reading a record can add others: the inode of a hard link, its link count, a list of extended
+ * attributes, and the markers of the directories above a restored key. So the metadata is read in
+ * rounds, each of which handles the unread records of the earliest role. */
+#include "base/hlc.h"
+#include "base/internal_key.h"
+#include "client/lock/lock.h"
+#include "client/files/names.h"
+#include "client/history/undo_private.h"
+
+enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
+enum { OWN_VALUES, ORIGIN_VALUES };
+enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
+
+bool undo_is_as_left(const struct undo_record *record)
+{
+    if (!record->has_current) {
+        return record->is_deleted;
+    }
+    if (!record->is_outside) {
+        return !record->is_deleted &&
+               (record->current.version & ~NAME_VERSION) == record->own_version;
+    }
+    /* All keys of a transaction have its time. After an exchange, the key is not deleted. */
+    return record->current.time_us == record->own_us ||
+           record->current.time_us == hlc_to_us(record->own_until);
+}
+
+/* --- Adding the records that a record needs */
+
+/* Makes `record` restorable in the state that it had at `time`, if it is gone. */
+static void need(struct undo_record *record, uint64_t time)
+{
+    if (record->is_needed) {
+        return;
+    }
+    record->is_needed = true;
+    record->needed_time = time;
+    if (!record->is_selected || (record->is_read && !record->has_old)) {
+        record->time = time;
+        record->is_as_needed = true;
+        record->is_read = false;
+    }
+}
+
+static int add_target(struct undo *undo, struct undo_record *record, const struct cairn_meta *meta,
+                      struct undo_record **out)
+{
+    struct attributes attributes = attributes_of_caller(&meta->attributes);
+    struct internal_id id =
+        record->role == UNDO_KEY ? internal_content_of(&attributes) : (struct internal_id){ 0 };
+    char key[INTERNAL_KEY_BYTES];
+    id = id.kind != INTERNAL_NONE ? id : internal_xattrs_of(&attributes);
+    *out = NULL;
+    if (id.kind == INTERNAL_NONE) {
+        return 0;
+    }
+    int status = undo_add(undo, internal_key_format(id, key), out);
+    if (status != 0) {
+        return status;
+    }
+    struct undo_record *target = *out;
+    target->referrer = target->referrer ? target->referrer : record;
+    target->is_target = true;
+    target->is_current_target |= meta == &record->current;
+    if (target->is_hidden || (target->is_detached && target->is_current_target)) {
+        target->is_read = false; /* now there is a ticket */
+    }
+    target->is_hidden = false;
+    return id.kind == INTERNAL_CONTENT
+               ? undo_add(undo, span_of_string(name_key_of(id.number, NAME_COUNT).text),
+                          &target->counter)
+               : 0;
+}
+
+/* A later write through a link that the transaction has made is a conflict. The log of a
+ * transaction has the inode only if it changed and the user has a grant on it. */
+static void watch_inode(const struct undo *undo, struct undo_record *inode)
+{
+    if (inode && inode->role == UNDO_INODE && !inode->is_selected) {
+        inode->is_selected = inode->is_as_needed = true;
+        inode->own_until = undo->options.commit.time;
+    }
+}
+
+/* The main log does not report the changes of an internal record whose file is gone. */
+static void need_target(const struct undo *undo, const struct undo_record *record)
+{
+    struct undo_record *target = record->old_target;
+    if (!target->is_selected && !target->is_read) {
+        if (!undo_is_selective(undo) && record->is_selected && record->time == undo->options.to) {
+            target->is_selected = true;
+            target->time = record->time;
+        }
+        target->needs_log = undo->options.by != NULL;
+    }
+    need(target, record->time);
+}
+
+static int need_markers(struct undo *undo, const struct undo_record *record)
+{
+    for (size_t size = record->key.size - 1; size > 0; size--) {
+        struct undo_record *marker;
+        if (record->key.data[size - 1] != '/') {
+            continue;
+        }
+        int status = undo_add(undo, span_of(record->key.data, size), &marker);
+        if (status != 0 || marker->is_needed) {
+            return status; /* so are those above it */
+        }
+        need(marker, record->time);
+    }
+    return 0;
+}
+
+static int expand(struct undo *undo, struct undo_record *record)
+{
+    int status = 0;
+    if (record->role > UNDO_INODE) {
+        return 0;
+    }
+    if (record->has_current) {
+        status = add_target(undo, record, &record->current, &record->current_target);
+    }
+    if (undo->options.commit.time != 0 && record->is_selected) {
+        watch_inode(undo, record->current_target);
+    }
+    if (status != 0 || !record->has_old) {
+        return status;
+    }
+    status = add_target(undo, record, &record->old, &record->old_target);
+    if (status == 0 && record->old_target && undo_is_restorable(record)) {
+        need_target(undo, record);
+    }
+    bool is_created = record->role == UNDO_KEY && !record->has_current &&
+                      (record->is_selected || undo_is_traced(record));
+    return status == 0 && is_created ? need_markers(undo, record) : status;
+}
+
+/* --- Metadata */
+
+/* The other key of a rename may have no history. If the file came from it, its old state is that
+ * of the new key right after the rename or, if that is not kept either, now. */
+static bool read_elsewhere(struct undo_record *record)
+{
+    if (!record->moved_to || record->time == 0) {
+        return false;
+    }
+    record->time = span_equal(record->source, record->key) ? record->moved_time : 0;
+    record->source = record->moved_to->key;
+    return true;
+}
+
+static bool has_expired(const struct undo *undo, const struct cairn_meta *meta)
+{
+    uint64_t expiry_us = meta->attributes.expires_at_us;
+    return (meta->attributes.mask & CAIRN_ATTR_EXPIRES) && expiry_us != 0 &&
+           expiry_us <= hlc_to_us(undo->core->time);
+}
+
+static int take_current(struct undo *undo, struct undo_record *record,
+                        const struct cairn_result *result)
+{
+    record->has_current = result->status == 0;
+    record->current = record->has_current ? result->meta : (struct cairn_meta){ 0 };
+    record->links = record->role == UNDO_COUNT ? cairn_link_count(result) : 0;
+    record->is_detached = result->status == ERR_DENIED && record->role != UNDO_KEY &&
+                          (record->is_target || record->role == UNDO_COUNT);
+    if (record->is_detached) {
+        return 0;
+    }
+    /* There is no ticket for the internal record of a file that has come and gone. */
+    bool is_optional = record->role != UNDO_KEY || record->is_outside || !record->is_selected;
+    if (result->status == ERR_DENIED && is_optional) {
+        record->is_hidden = true;
+        record->has_conflict = record->is_outside;
+        return 0;
+    }
+    return err_is_answer(result->status) ? 0 : undo_fail(undo, result->status, record->key);
+}
+
+static int take_old(struct undo *undo, struct undo_record *record,
+                    const struct cairn_result *result)
+{
+    if (record->may_be_temporary && result->status != ERR_NOT_FOUND) {
+        record->may_be_temporary = record->is_read = false;
+        record->time = record->moved_time - 1;
+        return 0;
+    }
+    bool is_optional =
+        record->is_outside || !record->is_selected || record->is_as_needed || record->is_hidden;
+    bool is_unknown = result->status == ERR_NO_HISTORY || result->status == ERR_DENIED;
+    record->has_old =
+        result->status == 0 && !has_expired(undo, &result->meta) && !record->is_hidden;
+    record->old = record->has_old ? result->meta : (struct cairn_meta){ 0 };
+    if (is_unknown && is_optional) {
+        record->lacks_history = true;
+        record->is_read = record->is_hidden || !read_elsewhere(record);
+        return 0;
+    }
+    /* An internal record has no old state for the user unless a key referred to it at that time. */
+    bool is_nameless = result->status == ERR_DENIED && record->role != UNDO_KEY;
+    if (is_nameless && undo_is_selective(undo) && !record->is_created && !record->is_searched) {
+        record->lacks_past_name = true;
+        return 0;
+    }
+    bool is_unreferred = is_nameless && (record->is_created || undo->options.commit.time == 0);
+    if (!err_is_answer(result->status) && !is_unreferred) {
+        return undo_fail(undo, result->status, record->source);
+    }
+    if (is_unreferred && !record->is_created) {
+        record->is_selected = false;
+    }
+    if (!record->has_old && record->is_needed && !record->is_as_needed &&
+        record->needed_time != record->time) {
+        record->time = record->needed_time; /* a selected change has created it */
+        record->is_as_needed = true;
+        record->is_read = false;
+    }
+    return 0;
+}
+
+static int take_batch(struct undo *undo)
+{
+    int status = 0;
+    for (size_t i = 0; i < undo->batch_count && status == 0; i++) {
+        struct undo_record *record = undo->batch[i];
+        record->is_read = true;
+        status = take_current(undo, record, &undo->results[2 * i]);
+        status = status ? status : take_old(undo, record, &undo->results[2 * i + 1]);
+    }
+    for (size_t i = 0; i < undo->batch_count && status == 0; i++) {
+        status = undo->batch[i]->is_read ? expand(undo, undo->batch[i]) : 0;
+    }
+    undo->batch_count = 0;
+    return status;
+}
+
+/* Reads the current state of every record in the batch, and its old state or that of its origin. */
+static int ask_batch(struct undo *undo, enum cairn_verb verb, bool of_origins)
+{
+    struct {
+        struct cairn_request requests[2 * UNDO_BATCH_RECORDS];
+        struct cairn_snapshot snapshots[2 * UNDO_BATCH_RECORDS];
+    } *room = mem_try_alloc(undo->core->gate, sizeof *room);
+    if (!room) {
+        return ERR_NO_MEMORY;
+    }
+    for (size_t i = 0; i < undo->batch_count; i++) {
+        const struct undo_record *record = undo->batch[i];
+        const struct undo_record *old = of_origins ? record->origin : record;
+        room->requests[2 * i] = undo_get(undo, record->role == UNDO_COUNT ? CAIRN_GET : verb,
+                                         record->key, 0, &room->snapshots[2 * i]);
+        room->requests[2 * i + 1] = undo_get(undo, verb, old->source, undo_old_time(undo, old),
+                                             &room->snapshots[2 * i + 1]);
+    }
+    int status = undo_ask(undo, room->requests, 2 * undo->batch_count);
+    mem_free(room);
+    return status;
+}
+
+static int read_role(struct undo *undo)
+{
+    int status = take_batch(undo);
+    if (status != 0) {
+        return status;
+    }
+    for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS; undo->at++) {
+        struct undo_record *record = undo->plan.records[undo->at];
+        if (!record->is_read && record->role == undo->role) {
+            undo->batch[undo->batch_count++] = record;
+        }
+    }
+    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET_META, false) : 0;
+}
+
+static enum undo_role find_unread_role(const struct undo *undo)
+{
+    enum undo_role role = UNDO_ROLES;
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        role = !record->is_read && record->role < role ? record->role : role;
+    }
+    return role;
+}
+
+/* An absent key has no version that shows whether others have created and deleted it since. An
+ * undo of everyone's changes restores a file that was moved out and is gone from there. */
+static void find_doubts(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
+        record->needs_log = record->own_until != 0 && !is_sure && !record->is_hidden;
+    }
+    undo_suspect_reuse(undo);
+}
+
+static int run_stage(struct undo *undo)
+{
+    switch (undo->stage) {
+    case SEARCH:
+        return undo_search_names(undo);
+    case CHOOSE_ROLE:
+        undo->role = find_unread_role(undo);
+        return 0;
+    case READ:
+        return read_role(undo);
+    case SHARED_LOG:
+        return undo_read_shared_log(undo);
+    default:
+        return undo_read_own_logs(undo);
+    }
+}
+
+int undo_read_records(struct undo *undo)
+{
+    for (;;) {
+        int status = run_stage(undo);
+        if (status != 0 || undo->stage == LOGS_AFTER) {
+            return status;
+        }
+        undo->at = 0;
+        if (undo->stage == CHOOSE_ROLE && undo->role > UNDO_INODE && undo_choose_search(undo)) {
+            undo->stage = SEARCH;
+        } else if (undo->stage == CHOOSE_ROLE && undo->role == UNDO_ROLES) {
+            find_doubts(undo);
+            undo->stage = SHARED_LOG;
+        } else {
+            undo->stage =
+                undo->stage == READ || undo->stage == SEARCH ? CHOOSE_ROLE : undo->stage + 1;
+        }
+    }
+}
+
+/* --- Values */
+
+static bool may_be_lock(const struct cairn_meta *meta)
+{
+    return (meta->attributes.mask & CAIRN_ATTR_EXPIRES) && meta->attributes.expires_at_us != 0 &&
+           meta->size <= LOCK_VALUE_BYTES_MAX;
+}
+
+/* Returns whether the values must be read to tell if they are equal, or if the key is now a
+ * lock. The past has no locks. */
+static bool needs_values(struct undo_record *record)
+{
+    if (!record->is_selected) {
+        return false;
+    }
+    bool may_be_same = record->has_old && record->has_current &&
+                       record->old.size == record->current.size &&
+                       undo_is_link(&record->old) == undo_is_link(&record->current);
+    bool is_unchanged =
+        record->old.version == record->current.version && span_equal(record->source, record->key);
+    record->is_same_value = may_be_same && (record->old.size == 0 || is_unchanged);
+    return (may_be_same && !record->is_same_value) || may_be_lock(&record->current);
+}
+
+/* Returns whether the values must be read to tell if an outside key has its origin's old one. */
+static bool needs_origin_value(struct undo_record *record)
+{
+    const struct undo_record *origin = record->origin;
+    bool may_be_same = record->is_outside && record->has_current && origin && !origin->is_outside &&
+                       origin->has_old && origin->old.size == record->current.size &&
+                       undo_is_link(&origin->old) == undo_is_link(&record->current);
+    record->has_origin_value = may_be_same && record->current.size == 0;
+    return may_be_same && !record->has_origin_value;
+}
+
+/* Compares the current value of `record` with the old one of `past`. */
+static int compare_values(struct undo *undo, struct undo_record *record,
+                          const struct undo_record *past, const struct cairn_result *results,
+                          bool *is_same)
+{
+    const struct cairn_result *current = &results[0], *old = &results[1];
+    if (!err_is_answer(current->status)) {
+        return undo_fail(undo, current->status, record->key);
+    }
+    /* A purged value counts as different. The undo fails only if it has to write it. */
+    if (past->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
+        return undo_fail(undo, old->status, past->source);
+    }
+    record->is_lock = current->status == 0 && may_be_lock(&record->current) &&
+                      lock_is_value(current->value, current->value_size);
+    if (current->status != 0 || old->status != 0 || past->old.size != record->current.size ||
+        !past->has_old) {
+        return 0;
+    }
+    *is_same = old->meta.attributes.form == current->meta.attributes.form &&
+               span_equal(span_of(old->value, old->value_size),
+                          span_of(current->value, current->value_size));
+    bool has_chunks =
+        old->meta.attributes.form == CAIRN_LARGE || current->meta.attributes.form == CAIRN_LARGE;
+    return !*is_same && has_chunks ? undo_compare_large(undo, old, current, is_same) : 0;
+}
+
+static int compare_stage(struct undo *undo)
+{
+    bool of_origins = undo->stage == ORIGIN_VALUES;
+    for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
+        struct undo_record *record = undo->batch[undo->batch_at];
+        int status = compare_values(
+            undo, record, of_origins ? record->origin : record, &undo->results[2 * undo->batch_at],
+            of_origins ? &record->has_origin_value : &record->is_same_value);
+        if (status != 0) {
+            return status;
+        }
+    }
+    undo->batch_count = undo->batch_at = 0;
+    uint64_t bytes = 0;
+    for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS &&
+           bytes < UNDO_BATCH_BYTES;
+         undo->at++) {
+        struct undo_record *record = undo->plan.records[undo->at];
+        if (of_origins ? needs_origin_value(record) : needs_values(record)) {
+            undo->batch[undo->batch_count++] = record;
+            bytes += (of_origins ? record->origin : record)->old.size + record->current.size;
+        }
+    }
+    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET, of_origins) : 0;
+}
+
+int undo_compare(struct undo *undo)
+{
+    int status = compare_stage(undo);
+    if (status != 0 || undo->stage == ORIGIN_VALUES) {
+        return status;
+    }
+    undo->stage = ORIGIN_VALUES;
+    undo->at = 0;
+    return compare_stage(undo);
+}

@@ -1,0 +1,207 @@
+/* The table of an undo's records, their groups, and the attributes with which one is restored. */
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/internal_key.h"
+#include "client/files/names.h"
+#include "client/history/undo_private.h"
+
+enum {
+    OWNER = CAIRN_ATTR_UID | CAIRN_ATTR_GID,
+    DEFAULT_FILE_MODE = 0644,
+    DEFAULT_DIRECTORY_MODE = 0755,
+};
+
+void undo_plan_fini(struct undo_plan *plan)
+{
+    arena_fini(&plan->arena);
+    hashtab_fini(&plan->by_key);
+    mem_free(plan->records);
+    *plan = (struct undo_plan){ 0 };
+}
+
+char *undo_dup(struct arena *arena, struct span bytes)
+{
+    char *copy = arena_try_alloc(arena, bytes.size + 1);
+    if (copy && bytes.size > 0) {
+        memcpy(copy, bytes.data, bytes.size);
+    }
+    if (copy) {
+        copy[bytes.size] = '\0';
+    }
+    return copy;
+}
+
+struct undo_record *undo_find(const struct undo *undo, struct span key)
+{
+    struct undo_record *record = hashtab_find(&undo->plan.by_key, hash_bytes(key.data, key.size));
+    while (record && !span_equal(record->key, key)) {
+        record = record->same_hash;
+    }
+    return record;
+}
+
+static enum undo_role role_of(struct span key)
+{
+    switch (internal_key_parse(key).kind) {
+    case INTERNAL_CONTENT:
+        return name_read_number(key) != 0 ? UNDO_INODE : UNDO_COUNT;
+    case INTERNAL_XATTR_LIST:
+        return UNDO_XATTRS;
+    default:
+        return UNDO_KEY;
+    }
+}
+
+int undo_add(struct undo *undo, struct span key, struct undo_record **out)
+{
+    struct undo_plan *plan = &undo->plan;
+    struct mem_gate *gate = undo->core->gate;
+    *out = undo_find(undo, key);
+    if (*out) {
+        return 0;
+    }
+    if (plan->count == UNDO_RECORDS_MAX) {
+        core_set_error(undo->core, ERR_LIMIT,
+                       "an undo handles at most 2,097,152 keys; undo narrower prefixes");
+        return ERR_LIMIT;
+    }
+    plan->arena.gate = gate;
+    size_t capacity = mem_try_grow(gate, &plan->records, plan->capacity, plan->count + 1,
+                                   sizeof(struct undo_record *));
+    plan->capacity = capacity ? capacity : plan->capacity;
+    struct undo_record *record = arena_try_alloc(&plan->arena, sizeof *record);
+    const char *copy = undo_dup(&plan->arena, key);
+    if (!capacity || !record || !copy || !hashtab_try_reserve(&plan->by_key, gate)) {
+        return ERR_NO_MEMORY;
+    }
+    *record = (struct undo_record){ .key = span_of(copy, key.size),
+                                    .source = span_of(copy, key.size),
+                                    .role = role_of(key),
+                                    .group = record,
+                                    .other = { .user = "", .claim = "" } };
+    record->same_hash = hashtab_put(&plan->by_key, hash_bytes(key.data, key.size), record);
+    plan->records[plan->count++] = record;
+    *out = record;
+    return 0;
+}
+
+struct undo_record *undo_root(struct undo_record *record)
+{
+    while (record->group != record) {
+        record->group = record->group->group;
+        record = record->group;
+    }
+    return record;
+}
+
+void undo_join(struct undo_record *a, struct undo_record *b)
+{
+    undo_root(a)->group = undo_root(b);
+}
+
+struct span undo_parent(struct span key)
+{
+    key.size -= key.size > 0;
+    while (key.size > 0 && key.data[key.size - 1] != '/') {
+        key.size--;
+    }
+    return key;
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    return span_compare((*(struct undo_record *const *)a)->key,
+                        (*(struct undo_record *const *)b)->key);
+}
+
+void undo_sort_by_key(struct undo_plan *plan)
+{
+    if (plan->count > 0) {
+        qsort(plan->records, plan->count, sizeof(struct undo_record *), compare_keys);
+    }
+}
+
+bool undo_is_marker(const struct undo_record *record)
+{
+    return record->role == UNDO_KEY && key_is_directory(record->key);
+}
+
+/* --- Attributes */
+
+static uint32_t flags_of(const struct cairn_attributes *attributes)
+{
+    return attributes->mask & CAIRN_ATTR_FLAGS ? attributes->flags : 0;
+}
+
+static uint64_t expiry_of(const struct cairn_attributes *attributes)
+{
+    return attributes->mask & CAIRN_ATTR_EXPIRES ? attributes->expires_at_us : 0;
+}
+
+/* While a mount renames a directory, it may flip bit 62 of a time (fuse/inode/meta.h). */
+static uint64_t mtime_of(const struct cairn_meta *meta)
+{
+    uint64_t us =
+        meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : meta->time_us;
+    return (us >> 63) != ((us >> 62) & 1) ? us ^ (uint64_t)1 << 62 : us;
+}
+
+/* A put cannot remove a mode, an owner or flags. If the old record lacks one that the current
+ * record has, the put gives a neutral value. The owner stays, unless it is an inode's number. */
+static void replace_leftovers(const struct undo_record *record, struct cairn_attributes *to)
+{
+    const struct cairn_attributes *current = &record->current.attributes;
+    uint32_t left = current->mask & ~to->mask & (CAIRN_ATTR_MODE | OWNER | CAIRN_ATTR_FLAGS);
+    const struct cairn_attributes *owner = current;
+    if (undo_is_link(&record->current) && record->current_target) {
+        owner = &record->current_target->current.attributes;
+    }
+    if (left & CAIRN_ATTR_MODE) {
+        to->mode = undo_is_marker(record) ? DEFAULT_DIRECTORY_MODE : DEFAULT_FILE_MODE;
+    }
+    to->uid = left & CAIRN_ATTR_UID ? owner->uid : to->uid;
+    to->gid = left & CAIRN_ATTR_GID ? owner->gid : to->gid;
+    to->flags = left & CAIRN_ATTR_FLAGS ? 0 : to->flags;
+    to->mask |= left;
+}
+
+struct cairn_attributes undo_attributes(const struct undo_record *record)
+{
+    struct cairn_attributes to = record->old.attributes;
+    bool is_file = (to.mask & (CAIRN_ATTR_MODE | OWNER | CAIRN_ATTR_MTIME)) || flags_of(&to) != 0;
+    to.form = 0;
+    if (record->role == UNDO_XATTRS) { /* tickets allow nothing else */
+        return (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
+    }
+    if (is_file && !undo_is_link(&record->old)) {
+        to.mask |= CAIRN_ATTR_MTIME;
+        to.mtime_us = mtime_of(&record->old);
+    }
+    if (record->has_current) {
+        replace_leftovers(record, &to);
+    }
+    return to;
+}
+
+/* Of the flags, only the directory bit and the attribute list say something about the file. */
+static bool flags_differ(const struct cairn_attributes *a, const struct cairn_attributes *b)
+{
+    struct attributes first = attributes_of_caller(a), second = attributes_of_caller(b);
+    return ((flags_of(a) ^ flags_of(b)) & CAIRN_FLAG_DIRECTORY) ||
+           !internal_id_equal(internal_xattrs_of(&first), internal_xattrs_of(&second));
+}
+
+bool undo_attributes_differ(const struct undo_record *record, bool with_times)
+{
+    CHECK(record->has_old && record->has_current);
+    const struct cairn_attributes wanted = undo_attributes(record);
+    const struct cairn_attributes *current = &record->current.attributes;
+    bool has_time = with_times && (wanted.mask & CAIRN_ATTR_MTIME);
+    return (wanted.mask & ~current->mask & (CAIRN_ATTR_MODE | OWNER)) ||
+           ((wanted.mask & CAIRN_ATTR_MODE) && wanted.mode != current->mode) ||
+           ((wanted.mask & CAIRN_ATTR_UID) && wanted.uid != current->uid) ||
+           ((wanted.mask & CAIRN_ATTR_GID) && wanted.gid != current->gid) ||
+           flags_differ(&wanted, current) || expiry_of(&wanted) != expiry_of(current) ||
+           (has_time && wanted.mtime_us != mtime_of(&record->current));
+}

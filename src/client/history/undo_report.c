@@ -1,0 +1,130 @@
+/* Builds the report of an undo: one allocation that holds the items, commits and strings. */
+#include <stdlib.h>
+
+#include "client/history/undo_private.h"
+
+/* An internal record appears only if no key stands for it. */
+static bool is_listed(const struct undo_record *record)
+{
+    return record->is_kept ||
+           (record->action != 0 &&
+            (record->role == UNDO_KEY || (record->role != UNDO_COUNT && !record->is_reported)));
+}
+
+static struct cairn_undo_item item_of(const struct undo_record *record)
+{
+    struct cairn_undo_item item = { .key = record->key.data,
+                                    .key_size = record->key.size,
+                                    .action = record->action,
+                                    .is_conflict = record->is_conflict,
+                                    .is_purged = record->is_conflict && record->is_purged,
+                                    .is_outside = record->is_outside || undo_is_traced(record),
+                                    .user = "",
+                                    .claim = "" };
+    if (record->is_conflict) {
+        item.commit = record->other.commit;
+        item.user = record->other.user;
+        item.claim = record->other.claim;
+    }
+    return item;
+}
+
+static struct span key_of(const struct cairn_undo_item *item)
+{
+    return span_of(item->key, item->key_size);
+}
+
+int undo_keep_committed(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (!is_listed(record) || record->is_kept || !undo_root(record)->is_committed) {
+            continue;
+        }
+        struct cairn_undo_item item = item_of(record);
+        size_t capacity = mem_try_grow(undo->core->gate, &undo->earlier, undo->earlier_capacity,
+                                       undo->earlier_count + 1, sizeof item);
+        undo->earlier_capacity = capacity ? capacity : undo->earlier_capacity;
+        item.key = undo_dup(&undo->arena, record->key);
+        item.user = undo_dup(&undo->arena, span_of_string(item.user));
+        item.claim = undo_dup(&undo->arena, span_of_string(item.claim));
+        if (capacity == 0 || !item.key || !item.user || !item.claim) {
+            return ERR_NO_MEMORY;
+        }
+        undo->earlier[undo->earlier_count++] = item;
+    }
+    return 0;
+}
+
+/* Orders the kept keys last. */
+static int compare_items(const void *left, const void *right)
+{
+    const struct cairn_undo_item *a = left, *b = right;
+    int order = (a->action == 0) - (b->action == 0);
+    return order ? order : span_compare(key_of(a), key_of(b));
+}
+
+/* Returns the number of items. Stores them unless `out` is NULL, and adds up their strings. */
+static size_t collect(const struct undo *undo, struct cairn_undo_item *out, size_t *bytes)
+{
+    size_t count = 0, planned = undo->is_planned ? undo->plan.count : 0;
+    *bytes = 0;
+    for (size_t i = 0; i < planned + undo->earlier_count; i++) {
+        struct cairn_undo_item item =
+            i < planned ? item_of(undo->plan.records[i]) : undo->earlier[i - planned];
+        const struct undo_record *record = undo_find(undo, key_of(&item));
+        bool is_in_plan = undo->is_planned && record && is_listed(record);
+        if (is_in_plan != (i < planned)) {
+            continue;
+        }
+        if (out) {
+            out[count] = item;
+        }
+        count++;
+        *bytes += item.key_size + strlen(item.user) + strlen(item.claim) + 3;
+    }
+    return count;
+}
+
+static const char *place(char **at, struct span bytes)
+{
+    char *copy = memcpy(*at, bytes.data, bytes.size);
+    copy[bytes.size] = '\0';
+    *at += bytes.size + 1;
+    return copy;
+}
+
+struct cairn_undo_report *undo_report(struct undo *undo)
+{
+    size_t bytes, count = collect(undo, NULL, &bytes);
+    struct cairn_undo_report *report =
+        mem_try_alloc(undo->core->gate, sizeof *report + count * sizeof *report->items +
+                                            undo->commit_count * sizeof *report->commits + bytes);
+    if (!report) {
+        return NULL;
+    }
+    struct cairn_undo_item *items = (void *)(report + 1);
+    struct cairn_commit *commits = (void *)(items + count);
+    char *text = (void *)(commits + undo->commit_count);
+    *report = (struct cairn_undo_report){
+        .items = items,
+        .commits = commits,
+        .commit_count = undo->commit_count,
+        .restarts = undo->attempts,
+    };
+    collect(undo, items, &bytes);
+    qsort(items, count, sizeof *items, compare_items);
+    for (size_t i = 0; i < count; i++) {
+        items[i].key = place(&text, key_of(&items[i]));
+        items[i].user = place(&text, span_of_string(items[i].user));
+        items[i].claim = place(&text, span_of_string(items[i].claim));
+        report->conflict_count += items[i].is_conflict;
+        report->item_count += items[i].action != 0;
+    }
+    report->kept = items + report->item_count;
+    report->kept_count = count - report->item_count;
+    for (size_t i = 0; i < undo->commit_count; i++) {
+        commits[i] = undo->commits[i];
+    }
+    return report;
+}

@@ -1,0 +1,170 @@
+/* Keeps an undo from restoring a file into an inode or attribute list that belongs to others: to
+ * another user, or to hard links outside the undone keys.
+ *
+ * Any writer can create an internal record under a free number, and so get a ticket for it. An undo
+ * therefore uses an old number only with a proof that it has meant the same file all the time:
+ *
+ * - the record has the version that it had then, or
+ * - a record that refers to it has the version that it had then, or
+ * - its complete log shows no creation since then (undo_journal.c).
+ *
+ * An equal file id is no proof. The creator chooses the id, and past links show the old one. */
+#include "client/history/undo_private.h"
+
+static void extend_period(struct undo_record *internal, uint64_t time)
+{
+    if (time != 0 && (internal->same_since == 0 || time < internal->same_since)) {
+        internal->same_since = time;
+    }
+}
+
+static bool is_unchanged_since(const struct undo *undo, const struct undo_record *record,
+                               uint64_t since)
+{
+    uint64_t time = undo_old_time(undo, record);
+    return time != 0 && time <= since && record->has_old && record->has_current &&
+           record->old.version == record->current.version &&
+           span_equal(record->source, record->key);
+}
+
+/* An inode is suspect even if it is absent, because its creator can delete it and keep the ticket.
+ * A ticket does not allow deleting an attribute list. */
+static bool is_suspect(const struct undo *undo, const struct undo_record *record)
+{
+    bool may_have_owner = record->has_current || (record->role == UNDO_INODE && record->is_needed);
+    return record->same_since != 0 && may_have_owner && !record->is_detached &&
+           !record->is_hidden && !is_unchanged_since(undo, record, record->same_since);
+}
+
+void undo_suspect_reuse(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i];
+        if (!undo_is_restorable(record) || !record->has_old) {
+            continue;
+        }
+        if (record->role != UNDO_KEY) {
+            extend_period(record, record->time);
+        }
+        if (record->old_target) {
+            extend_period(record->old_target, record->time);
+        }
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        plan->records[i]->may_be_reused = is_suspect(undo, plan->records[i]);
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *target = record->current_target;
+        if (target && is_unchanged_since(undo, record, target->same_since)) {
+            target->may_be_reused = false;
+        }
+    }
+}
+
+/* Such a list has no write yet. It gets one if a file refers to it (plan_xattrs). */
+static bool is_refilled(const struct undo_record *record)
+{
+    return record->role == UNDO_XATTRS && record->is_selected && !record->is_as_needed &&
+           undo_is_gone(record) && record->old.size > 0;
+}
+
+/* Emptying the list of a file in the plan discloses nothing. */
+static bool gets_old_state(const struct undo_record *record)
+{
+    if (record->write != UNDO_NOTHING) {
+        return record->write != UNDO_DELETE || !record->is_current_target;
+    }
+    return is_refilled(record);
+}
+
+static void detach(struct undo_record *internal)
+{
+    internal->is_detached = true;
+    if (internal->is_needed && !internal->is_current_target) {
+        /* The present record has nothing to do with the undo, so it causes no conflict. */
+        internal->has_current = false;
+        internal->current = (struct cairn_meta){ 0 };
+        internal->current_target = NULL;
+        internal->write = UNDO_NOTHING;
+    }
+}
+
+/* Makes the undo write a record that it would leave as it is, so that it can get a new number. A
+ * record without changes to undo stays as it is, unless it is an inode that will be detached. */
+static void rewrite(struct undo_record *record)
+{
+    if ((!record->is_selected || record->is_as_needed) && !record->may_be_reused) {
+        record->old = record->current;
+    }
+    record->write = undo_is_link(&record->current) ? UNDO_PUT : UNDO_SETATTR;
+}
+
+/* A suspect record that needs no change stays in use, so that a repeated undo writes nothing. */
+static void avoid_role(struct undo_plan *plan, enum undo_role role)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *target = record->old_target;
+        if (record->role == role && record->may_be_reused && gets_old_state(record)) {
+            detach(record);
+        }
+        if (target && target->role == role && target->may_be_reused && undo_is_restorable(record) &&
+            target != record->current_target) {
+            detach(target);
+        }
+    }
+    for (size_t i = 0; i < plan->count; i++) {
+        struct undo_record *record = plan->records[i], *target = record->old_target;
+        if (target && target->role == role && target->is_detached &&
+            target == record->current_target && record->write == UNDO_NOTHING && !record->is_lock &&
+            !record->is_outside) {
+            rewrite(record);
+        }
+    }
+}
+
+static bool is_changed(const struct undo_record *record)
+{
+    return record && (record->write != UNDO_NOTHING || is_refilled(record));
+}
+
+bool undo_would_change(const struct undo_record *internal)
+{
+    return is_changed(internal) || is_changed(internal->old_target) ||
+           is_changed(internal->current_target);
+}
+
+void undo_spare(struct undo_record *internal)
+{
+    struct undo_record *lists[] = { internal->old_target, internal->current_target };
+    detach(internal);
+    for (size_t i = 0; i < 2; i++) {
+        if (lists[i]) {
+            lists[i]->is_detached = true;
+        }
+    }
+}
+
+/* Whether only keys outside the plan refer to an inode or attribute list now, so that it no longer
+ * belongs to the undone keys. With `by`, the plan lacks the keys to which others have renamed a
+ * file, and those may be inside. */
+static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
+{
+    const struct undo_record *name = internal->referrer;
+    return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
+           !undo_is_gone(internal) && !internal->is_current_target &&
+           !undo_is_in_scope(undo, internal->key) &&
+           (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
+}
+
+void undo_avoid_reused(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (belongs_outside(undo, record) && undo_would_change(record)) {
+            undo_spare(record);
+        }
+    }
+    avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */
+    avoid_role(&undo->plan, UNDO_INODE);
+}

@@ -1,0 +1,115 @@
+/* Searches for the names through which a user reaches an internal record. A scan makes the
+ * references in its keys known to the cache of tickets, so reading the record again then succeeds
+ * if there is such a name. Administrators are never denied, and never get here.
+ *
+ * The present is searched once, for other links to detached inodes. The past is searched for the
+ * name that a changed record had before that change, under every rule that the user can see. */
+#include "client/history/undo_private.h"
+
+static bool needs_present_name(const struct undo *undo, const struct undo_record *record)
+{
+    return record->role == UNDO_INODE && record->is_detached && record->is_needed &&
+           !undo->plan.has_searched_links;
+}
+
+static bool needs_past_name(const struct undo_record *record)
+{
+    return record->lacks_past_name && !record->is_searched;
+}
+
+bool undo_choose_search(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (needs_present_name(undo, record) || needs_past_name(record)) {
+            undo->search_time = needs_past_name(record) ? record->time : 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+static int scan_names(struct undo *undo, struct span prefix)
+{
+    struct cairn_snapshot snapshot = { .id = undo->search_time ? undo->search_time : undo->snapshot,
+                                       .is_past = undo->search_time != 0 };
+    struct cairn_scan_options options = { .prefix = prefix.data,
+                                          .prefix_size = prefix.size,
+                                          .meta_only = true,
+                                          .references = true,
+                                          .consistency = CAIRN_SNAPSHOT,
+                                          .snapshot = &snapshot,
+                                          .timeout_ms = undo->options.timeout_ms };
+    struct core *core = undo->core;
+    struct cairn_entry entry;
+    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    if (status != 0) {
+        return status;
+    }
+    do {
+        status = core_scan_try(undo->scan, &entry);
+    } while (status == 1);
+    if (status == ERR_BUSY) {
+        status = core_scan_fetch(undo->scan, undo_fetched, undo, core->now_us);
+        return status ? status : UNDO_WAITS;
+    }
+    core_scan_close(undo->scan);
+    undo->scan = NULL;
+    return status == ERR_NO_HISTORY || status == ERR_DENIED ? 0 : status;
+}
+
+static int search_present(struct undo *undo)
+{
+    int status = scan_names(undo, span_of(NULL, 0));
+    if (status != 0) {
+        return status;
+    }
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (needs_present_name(undo, record)) {
+            record->is_read = record->counter->is_read = false;
+        }
+    }
+    undo->plan.has_searched_links = true;
+    return 0;
+}
+
+static void on_rules(void *arg, int status, struct cairn_history_report *report)
+{
+    struct undo *undo = arg;
+    undo->request = 0;
+    undo->error = status;
+    undo->rules = status == 0 ? report : NULL;
+    undo_resume(undo);
+}
+
+static int search_past(struct undo *undo)
+{
+    if (!undo->rules) {
+        struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST,
+                                              .timeout_ms = undo->options.timeout_ms };
+        int status = core_history_submit(undo->core, &list, on_rules, undo, undo->core->now_us,
+                                         &undo->request);
+        return status ? status : UNDO_WAITS;
+    }
+    for (; undo->at < undo->rules->rule_count; undo->at++) {
+        const struct cairn_history_rule *rule = &undo->rules->rules[undo->at];
+        int status = scan_names(undo, span_of(rule->prefix, rule->prefix_size));
+        if (status != 0) {
+            return status;
+        }
+    }
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (needs_past_name(record) && record->time == undo->search_time) {
+            record->is_searched = true;
+            record->is_read = false;
+        }
+    }
+    return 0;
+}
+
+int undo_search_names(struct undo *undo)
+{
+    return undo->search_time != 0 ? search_past(undo) : search_present(undo);
+}

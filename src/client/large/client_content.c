@@ -1,0 +1,185 @@
+/* The cairn_content_… functions of cairn.h (large values): wrappers of large/content.c, and the
+ * loops that make them blocking.
+ *
+ * The mount and the HTTP gateway use the cairn_content_try_… forms, which return ERR_BUSY instead
+ * of waiting. The command line uses the blocking forms, which step the handle and repeat the call
+ * until it succeeds or fails with another error. A blocking write that fails may have changed part
+ * of the content, but other clients see no change before a store. The caller frees a content with
+ * cairn_content_close. */
+#include "client/client_private.h"
+#include "client/large/content.h"
+
+struct cairn_content {
+    struct cairn *cairn;
+    struct core_content *content;
+};
+
+uint64_t cairn_value_bytes_max(const struct cairn *cairn)
+{
+    return core_value_bytes_max(cairn->core);
+}
+
+int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size,
+                       const struct cairn_result *from, struct cairn_content **out)
+{
+    struct cairn_content *content = MEM_TRY_NEW(NULL, struct cairn_content);
+    bool is_reference = from && from->meta.attributes.form == CAIRN_LARGE;
+    int status =
+        !content ? ERR_NO_MEMORY
+        : key_size > LIMIT_KEY_BYTES
+            ? ERR_KEY_TOO_LONG
+            : core_content_open(cairn->core, span_of(key, key_size),
+                                from ? span_of(from->value, from->value_size) : span_of(NULL, 0),
+                                is_reference, &content->content);
+    if (status) {
+        mem_free(content);
+        return status;
+    }
+    content->cairn = cairn;
+    *out = content;
+    return 0;
+}
+
+void cairn_content_close(struct cairn_content *content)
+{
+    if (content) {
+        sockets_touch(content->cairn->sockets);
+        core_content_close(content->content);
+        mem_free(content);
+    }
+}
+
+uint64_t cairn_content_size(const struct cairn_content *content)
+{
+    return core_content_size(content->content);
+}
+
+int cairn_content_compare(const struct cairn_content *content, const struct cairn_result *found)
+{
+    return core_content_compare(content->content, span_of(found->value, found->value_size),
+                                found->meta.attributes.form == CAIRN_LARGE);
+}
+
+int cairn_content_rename(struct cairn_content *content, const void *key, size_t key_size)
+{
+    return core_content_rename(content->content, span_of(key, key_size));
+}
+
+int64_t cairn_content_try_read(struct cairn_content *content, uint64_t offset, void *out,
+                               size_t size)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_content_read(content->content, offset, out, size);
+}
+
+int64_t cairn_content_try_write(struct cairn_content *content, uint64_t offset, const void *data,
+                                size_t size)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_content_write(content->content, offset, data, size);
+}
+
+int cairn_content_try_resize(struct cairn_content *content, uint64_t size)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_content_resize(content->content, size);
+}
+
+void cairn_content_fetch(struct cairn_content *content, void (*moved)(void *arg), void *arg)
+{
+    sockets_touch(content->cairn->sockets);
+    core_content_fetch(content->content, moved, arg);
+}
+
+int cairn_content_submit(struct cairn_content *content, const struct cairn_request *put,
+                         cairn_done done, void *arg)
+{
+    sockets_touch(content->cairn->sockets);
+    return core_content_store(content->content, put, done, arg);
+}
+
+static void content_moved(void *arg)
+{
+    *(bool *)arg = true;
+}
+
+/* Waits for progress. Returns 0 if the caller should try again, or the wait hook's error. */
+static int wait_for_content(struct cairn_content *content)
+{
+    bool is_done = false;
+    int status = 0;
+    cairn_content_fetch(content, content_moved, &is_done);
+    while (!is_done && status == 0) {
+        status = client_turn(content->cairn, &is_done);
+    }
+    core_content_fetch(content->content, NULL, NULL);
+    return status;
+}
+
+int64_t cairn_content_read(struct cairn_content *content, uint64_t offset, void *out, size_t size)
+{
+    size_t filled = 0;
+    while (filled < size) {
+        int64_t got = cairn_content_try_read(content, offset + filled, (uint8_t *)out + filled,
+                                             size - filled);
+        if (got == 0) {
+            break;
+        }
+        if (got == ERR_BUSY) {
+            got = wait_for_content(content);
+        }
+        if (got < 0) {
+            return got;
+        }
+        filled += (size_t)got;
+    }
+    return (int64_t)filled;
+}
+
+int cairn_content_write(struct cairn_content *content, uint64_t offset, const void *data,
+                        size_t size)
+{
+    size_t written = 0;
+    while (written < size) {
+        int64_t taken = cairn_content_try_write(content, offset + written,
+                                                (const uint8_t *)data + written, size - written);
+        if (taken == ERR_BUSY) {
+            taken = wait_for_content(content);
+        }
+        if (taken < 0) {
+            return (int)taken;
+        }
+        written += (size_t)taken;
+    }
+    return 0;
+}
+
+int cairn_content_resize(struct cairn_content *content, uint64_t size)
+{
+    int status;
+    while ((status = cairn_content_try_resize(content, size)) == ERR_BUSY) {
+        status = wait_for_content(content);
+        if (status) {
+            return status;
+        }
+    }
+    return status;
+}
+
+int cairn_content_store(struct cairn_content *content, const struct cairn_request *put,
+                        struct cairn_result *result)
+{
+    struct client_waiting waiting = { .results = result };
+    memset(result, 0, sizeof *result);
+    int status = cairn_content_submit(content, put, client_done_one, &waiting);
+    while (status == 0 && !waiting.is_done) {
+        status = client_turn(content->cairn, &waiting.is_done);
+        if (status) {
+            core_content_forget(content->content);
+        }
+    }
+    if (status) {
+        result->status = status;
+    }
+    return result->status;
+}

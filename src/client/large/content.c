@@ -1,0 +1,1185 @@
+/* Reads and writes a value by byte ranges. See content.h for the interface, and base/reference.h
+ * for chunks, references and uploads.
+ *
+ * The value is divided into *cells* of one chunk each. A cell passes through these states:
+ *
+ *   stored ──read, or changed in part──▶ loading ──▶ resident ──written──▶ dirty
+ *      ▲                                              │    ▲                 │
+ *      └───────────────────evicted────────────────────┘    └──sent as chunk──┘
+ *
+ * A cell with neither a chunk nor bytes in memory reads as zeroes. The last cell may have a *tail*:
+ * bytes after its chunk that are stored in the reference, so an append sends only what it adds.
+ *
+ * A small value is stored inline, like any other value. For a large one, full cells are sent while
+ * the caller writes further ones. Their chunk numbers belong to an upload that is registered with
+ * the key's partition (store/large/store_large.c). Finally the reference is put (*published*), which
+ * makes the new value visible.
+ *
+ * Invariants
+ * C1  A chunk is written once. A cell that changes again gets a new chunk number.
+ * C2  ERR_BUSY is returned only while a request is in flight whose completion calls `moved`.
+ * C3  A callback may close the content, so the content is not touched after a callback.
+ * C4  If a cell has bytes in memory, they are valid. A loading cell gets its buffer only when the
+ *     chunk has arrived. */
+#include "client/large/content.h"
+
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "base/level.h"
+#include "base/reference.h"
+#include "client/core_private.h"
+#include "client/files/names.h"
+
+enum {
+    AHEAD_CELLS = 6,     /* read ahead during sequential reads */
+    CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
+    SENDING_MAX = 4,     /* chunk writes in flight */
+    SPARE_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
+    NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
+    PATIENCE =
+        4, /* timeout factor for chunks, which queue behind much other data */
+};
+
+enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
+
+struct cell {
+    uint8_t key[CHUNK_KEY_BYTES]; /* of its chunk, if stored > 0 */
+    uint32_t stored;              /* bytes of the chunk that are in use; 0 if there is no chunk */
+    uint32_t checksum;            /* of the chunk */
+    uint32_t size;
+    uint8_t *bytes; /* a buffer of chunk_bytes; NULL if not resident */
+    uint64_t used;  /* content->uses at the last access, for LRU eviction */
+    uint8_t state;
+    bool is_dirty;
+};
+
+/* A request in flight: a chunk read or write, a reservation, or a hard link lookup. */
+struct transfer {
+    struct list link;
+    struct core_content *content;
+    uint32_t cell, number, checksum, size;
+    uint64_t request;
+    bool is_stale_read;
+};
+
+struct core_content {
+    struct core *core;
+    uint32_t chunk_bytes;
+    uint64_t size;
+    struct cell *cells;
+    uint32_t count;
+    size_t capacity;
+    struct buf tail;    /* the last cell's bytes after `stored`, unless that cell is resident */
+    uint32_t *resident; /* indexes of the cells that have bytes in memory */
+    uint32_t resident_count, resident_capacity;
+    uint64_t uses, next_read;
+    uint32_t last_written;
+    uint64_t base_sum,
+        sent_sum; /* sum_value of the record that this is based on, and of the last put */
+    bool has_base; /* based on a stored value, so more appends are likely */
+    uint8_t upload[REFERENCE_UPLOAD_BYTES];
+    uint32_t next_number, granted;
+    bool is_asking;
+    struct list transfers;
+    uint32_t sending;
+    int error;
+    bool is_lost; /* the cluster has discarded the upload; the error is permanent */
+    bool is_opening;
+    bool is_called; /* inside a call, which returns errors directly instead of calling back */
+    void (*moved)(void *arg);
+    void *moved_arg;
+    /* Set while a store is in progress. */
+    cairn_done done;
+    void *done_arg;
+    struct cairn_request request;
+    struct buf ancestors; /* a copy of the request's */
+    struct buf key;
+    struct buf
+        inode_key; /* the linked inode's key, if `key` is known to be a hard link */
+    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    bool is_publishing;
+    uint64_t publishing; /* request id of the final put */
+};
+
+static void pump(struct core_content *content);
+
+/* --- Opening and closing */
+
+/* Returns the key under which the value will be stored. */
+static struct span target(const struct core_content *content)
+{
+    return buf_span(content->inode_key.size > 0 ? &content->inode_key : &content->key);
+}
+
+static void begin_upload(struct core_content *content)
+{
+    struct core *core = content->core;
+    uint8_t number[8];
+    put_u64(number, ++core->uploads);
+    put_u64(content->upload, hash_key(core->upload_seed[0], span_of(number, sizeof number)));
+    put_u64(content->upload + 8, hash_key(core->upload_seed[1], span_of(number, sizeof number)));
+    content->next_number = content->granted = 0;
+}
+
+static bool make_cells(struct core_content *content, uint32_t count)
+{
+    size_t capacity = mem_try_grow(content->core->gate, &content->cells, content->capacity, count,
+                                   sizeof content->cells[0]);
+    if (capacity == 0 && count > 0) {
+        return false;
+    }
+    content->capacity = capacity ? capacity : content->capacity;
+    if (count > content->count) {
+        memset(content->cells + content->count, 0,
+               (count - content->count) * sizeof content->cells[0]);
+    }
+    content->count = count;
+    return true;
+}
+
+static int take_reference(struct core_content *content, struct span value)
+{
+    struct reference reference;
+    if (!reference_unpack(value, &reference)) {
+        return ERR_PROTOCOL;
+    }
+    content->chunk_bytes = reference.chunk_bytes;
+    uint64_t count = (reference.size + reference.chunk_bytes - 1) / reference.chunk_bytes;
+    if (count > UINT32_MAX || !make_cells(content, (uint32_t)count) ||
+        !buf_try_reserve(&content->tail, content->core->gate, reference.tail.size)) {
+        return ERR_NO_MEMORY;
+    }
+    for (uint32_t i = 0; i < content->count; i++) {
+        struct cell *cell = &content->cells[i];
+        struct reference_piece piece = { 0 };
+        if (i < reference.count) {
+            reference_piece(&reference, i, &piece);
+        }
+        bool is_last = i + 1 == content->count;
+        cell->size = is_last ? (uint32_t)(reference.size - (uint64_t)i * reference.chunk_bytes)
+                             : reference.chunk_bytes;
+        if (!reference_piece_is_hole(&piece)) {
+            memcpy(cell->key, piece.key, sizeof cell->key);
+            cell->stored = piece.size;
+            cell->checksum = piece.checksum;
+        }
+    }
+    buf_append_span(&content->tail, reference.tail);
+    content->size = reference.size;
+    return 0;
+}
+
+/* Returns a hash of a record's value. It is never 0. */
+static uint64_t sum_value(struct span value, bool is_reference)
+{
+    return hash_key(is_reference, value) | 1;
+}
+
+int core_content_open(struct core *core, struct span key, struct span value, bool is_reference,
+                      struct core_content **out)
+{
+    struct core_content *content = MEM_TRY_NEW(core->gate, struct core_content);
+    if (!content) {
+        return ERR_NO_MEMORY;
+    }
+    content->core = core;
+    content->chunk_bytes = core->chunk_bytes;
+    content->last_written = UINT32_MAX;
+    list_init(&content->transfers);
+    begin_upload(content);
+    int status = !buf_try_reserve(&content->key, core->gate, key.size) ? ERR_NO_MEMORY
+                 : is_reference ? take_reference(content, value)
+                                : 0;
+    if (status == 0) {
+        buf_append_span(&content->key, key);
+    }
+    content->is_opening = true;
+    for (size_t at = 0; status == 0 && !is_reference && at < value.size;) {
+        int64_t taken = core_content_write(content, at, value.data + at, value.size - at);
+        status = taken > 0 ? 0 : taken == 0 ? ERR_NO_MEMORY : (int)taken;
+        at += taken > 0 ? (size_t)taken : 0;
+    }
+    content->is_opening = false;
+    content->base_sum = sum_value(value, is_reference);
+    content->has_base = is_reference || value.size > 0;
+    if (status != 0) {
+        core_content_close(content);
+        return status;
+    }
+    *out = content;
+    return 0;
+}
+
+/* Asks the cluster to free the upload's unreferenced chunks. If the request is lost, the cluster
+ * frees them after an hour. */
+static void give_up_upload(struct core_content *content)
+{
+    uint8_t value[UPLOAD_BYTES] = { 0 };
+    if (content->granted == 0 || content->key.size == 0) {
+        return;
+    }
+    memcpy(value, content->upload, sizeof content->upload);
+    struct core_question question = { .verb = CAIRN_PUT,
+                                      .space = CAIRN__V1__SPACE__UPLOADS,
+                                      .key = target(content),
+                                      .value = span_of(value, sizeof value) };
+    call_submit_question(content->core, &question, NULL, NULL, NULL);
+}
+
+void core_content_close(struct core_content *content)
+{
+    if (!content) {
+        return;
+    }
+    struct list *taken;
+    while ((taken = list_take_first(&content->transfers))) {
+        struct transfer *transfer = container_of(taken, struct transfer, link);
+        core_abandon(content->core, transfer->request);
+        mem_free(transfer);
+    }
+    if (content->is_publishing) {
+        core_abandon(content->core, content->publishing);
+    }
+    give_up_upload(content);
+    for (uint32_t i = 0; i < content->resident_count; i++) {
+        mem_free(content->cells[content->resident[i]].bytes);
+    }
+    mem_free(content->resident);
+    mem_free(content->cells);
+    buf_fini(&content->tail);
+    buf_fini(&content->key);
+    buf_fini(&content->inode_key);
+    buf_fini(&content->ancestors);
+    mem_free(content);
+}
+
+uint64_t core_content_size(const struct core_content *content)
+{
+    return content->size;
+}
+
+/* --- Cells */
+
+static void evict_cell(struct core_content *content, uint32_t place)
+{
+    struct cell *cell = &content->cells[content->resident[place]];
+    mem_free(cell->bytes);
+    cell->bytes = NULL;
+    content->resident[place] = content->resident[--content->resident_count];
+}
+
+static uint32_t place_of(const struct core_content *content, uint32_t index)
+{
+    uint32_t place = 0;
+    while (content->resident[place] != index) {
+        place++;
+    }
+    return place;
+}
+
+/* Evicts the least recently used clean cell if CLEAN_CELLS_MAX of them are resident. */
+static void evict_clean(struct core_content *content)
+{
+    uint32_t clean = 0, oldest = 0;
+    for (uint32_t i = 0; i < content->resident_count; i++) {
+        const struct cell *cell = &content->cells[content->resident[i]];
+        if (!cell->is_dirty && cell->state == CELL_IDLE) {
+            const struct cell *best = &content->cells[content->resident[oldest]];
+            oldest = clean == 0 || cell->used < best->used ? i : oldest;
+            clean++;
+        }
+    }
+    if (clean >= CLEAN_CELLS_MAX) {
+        evict_cell(content, oldest);
+    }
+}
+
+/* Gives a cell a zeroed buffer. Returns false if out of memory. */
+static bool make_resident(struct core_content *content, uint32_t index)
+{
+    struct cell *cell = &content->cells[index];
+    evict_clean(content);
+    size_t capacity =
+        mem_try_grow(content->core->gate, &content->resident, content->resident_capacity,
+                     content->resident_count + 1, sizeof content->resident[0]);
+    uint8_t *bytes =
+        capacity > 0 ? mem_try_zalloc(content->core->gate, content->chunk_bytes) : NULL;
+    if (!bytes) {
+        return false;
+    }
+    content->resident_capacity = (uint32_t)capacity;
+    content->resident[content->resident_count++] = index;
+    cell->bytes = bytes;
+    cell->used = ++content->uses;
+    return true;
+}
+
+static bool is_last(const struct core_content *content, uint32_t index)
+{
+    return index + 1 == content->count;
+}
+
+/* Returns whether the value is stored as chunks: it has chunks already, is too large to be inline,
+ * or is an existing value of more than one chunk, for which chunks make the next change cheaper. */
+static bool is_chunked(const struct core_content *content)
+{
+    const struct core *core = content->core;
+    bool is_known = !core->topology || core->topology->feature_level >= LEVEL_LARGE;
+    uint64_t most = content->has_base && is_known ? core->chunk_bytes : core->whole_bytes;
+    if (content->size > most) {
+        return true;
+    }
+    for (uint32_t i = 0; i < content->count; i++) {
+        if (content->cells[i].stored > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Transfers */
+
+static void fail(struct core_content *content, int status)
+{
+    /* C2: the nodes stayed busy until the deadline */
+    status = status == ERR_BUSY ? ERR_TIMEOUT : status;
+    content->error = content->error ? content->error : status;
+}
+
+static const char chunks_limit[] = "1048576 chunks (1 TiB), or the nodes' --value-bytes if less";
+
+static int refuse_size(struct core_content *content, const char *limit)
+{
+    core_set_error(content->core, ERR_VALUE_TOO_LARGE, limit);
+    return ERR_VALUE_TOO_LARGE;
+}
+
+static struct transfer *begin_transfer(struct core_content *content, uint32_t cell)
+{
+    struct transfer *transfer = MEM_TRY_NEW(content->core->gate, struct transfer);
+    if (!transfer) {
+        fail(content, ERR_NO_MEMORY);
+        return NULL;
+    }
+    transfer->content = content;
+    transfer->cell = cell;
+    list_append(&content->transfers, &transfer->link);
+    return transfer;
+}
+
+static void end_transfer(struct transfer *transfer)
+{
+    list_remove(&transfer->link);
+    mem_free(transfer);
+}
+
+/* Submits the transfer. On failure, records the error, frees the transfer and returns false. */
+static bool submit(struct transfer *transfer, struct core_question *question, cairn_done done)
+{
+    struct core_content *content = transfer->content;
+    question->timeout_ms = content->core->timeout_ms * PATIENCE;
+    int status = call_submit_question(content->core, question, done, transfer, &transfer->request);
+    if (status != 0) {
+        fail(content, status);
+        end_transfer(transfer);
+    }
+    return status == 0;
+}
+
+/* Returns the pending error and clears it, unless the upload is lost. A retry then continues where
+ * the failed call stopped. */
+static int take_error(struct core_content *content)
+{
+    int error = content->error;
+    content->error = content->is_lost ? error : 0;
+    return error;
+}
+
+static void finish_store(struct core_content *content, struct cairn_result *result)
+{
+    cairn_done done = content->done;
+    content->done = NULL;
+    done(content->done_arg, result);
+}
+
+/* Calls the waiting callback, if any. The content may be freed afterwards (C3). */
+static void notify(struct core_content *content)
+{
+    if (content->is_called) {
+        return;
+    }
+    void (*moved)(void *arg) = content->moved;
+    content->moved = NULL;
+    if (content->done && content->error) {
+        struct cairn_result result = { .status = take_error(content) };
+        finish_store(content, &result);
+    } else if (moved) {
+        moved(content->moved_arg);
+    }
+}
+
+static void load(struct core_content *content, uint32_t index, bool is_stale);
+
+static void loaded(void *arg, struct cairn_result *result)
+{
+    struct transfer *transfer = arg;
+    struct core_content *content = transfer->content;
+    uint32_t index = transfer->cell;
+    struct cell *cell = &content->cells[index];
+    bool is_stale = transfer->is_stale_read;
+    end_transfer(transfer);
+    cell->state = CELL_IDLE;
+    if (result->status == ERR_NOT_FOUND && is_stale) {
+        /* that replica does not have the chunk yet */
+        load(content, index, false);
+        if (cell->state != CELL_LOADING) {
+            notify(content);
+        }
+        return;
+    }
+    bool is_whole = result->status == 0 && result->value_size >= cell->stored &&
+                    hash_crc32c(0, result->value, result->value_size) == cell->checksum;
+    if (!is_whole) {
+        fail(content, result->status == 0               ? ERR_CORRUPT
+                      : result->status == ERR_NOT_FOUND ? ERR_SNAPSHOT_LOST
+                                                        : result->status);
+    } else if (!make_resident(content, index)) {
+        fail(content, ERR_NO_MEMORY);
+    } else {
+        memcpy(cell->bytes, result->value, cell->stored);
+        if (is_last(content, index) && content->tail.size > 0) {
+            memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
+        }
+    }
+    notify(content);
+}
+
+/* Starts reading a cell's chunk. Chunks never change, so a stale read from any replica is
+ * correct. */
+static void load(struct core_content *content, uint32_t index, bool is_stale)
+{
+    struct cell *cell = &content->cells[index];
+    CHECK(!cell->bytes && cell->state == CELL_IDLE);
+    struct transfer *transfer = begin_transfer(content, index);
+    if (!transfer) {
+        return;
+    }
+    transfer->is_stale_read = is_stale;
+    struct core_question question = { .verb = CAIRN_GET,
+                                      .space = CAIRN__V1__SPACE__CHUNKS,
+                                      .is_stale_read = is_stale,
+                                      .key = span_of(cell->key, sizeof cell->key) };
+    cell->state = submit(transfer, &question, loaded) ? CELL_LOADING : CELL_IDLE;
+}
+
+/* --- Sending */
+
+static void named(void *arg, struct cairn_result *result)
+{
+    struct transfer *transfer = arg;
+    struct core_content *content = transfer->content;
+    char key[CAIRN_CONTENT_KEY_BYTES];
+    int status = result->status == ERR_NOT_FOUND ? 0 : result->status;
+    end_transfer(transfer);
+    content->is_asking = false;
+    buf_clear(&content->inode_key);
+    if (result->status == 0 && result->meta.attributes.form == CAIRN_NAME) {
+        cairn_content_key(&result->meta, key);
+        status = buf_try_reserve(&content->inode_key, content->core->gate, strlen(key))
+                     ? 0
+                     : ERR_NO_MEMORY;
+        buf_append(&content->inode_key, key, status == 0 ? strlen(key) : 0);
+    }
+    if (status == 0) {
+        pump(content);
+    } else {
+        fail(content, status);
+        notify(content);
+    }
+}
+
+/* The key is a hard link (names.c). Looks up its linked inode, to which the upload must belong. */
+static void find_inode_key(struct core_content *content)
+{
+    struct transfer *transfer = begin_transfer(content, 0);
+    struct cairn_request ask = { .verb = CAIRN_GET_META,
+                                 .key = content->key.data,
+                                 .key_size = content->key.size,
+                                 .attributes.form = CAIRN_NAME };
+    if (!transfer) {
+        return;
+    }
+    content->is_asking = true;
+    int status = core_submit(content->core, &ask, named, transfer, content->core->now_us,
+                             &transfer->request);
+    if (status != 0) {
+        content->is_asking = false;
+        fail(content, status);
+        end_transfer(transfer);
+    }
+}
+
+static void granted(void *arg, struct cairn_result *result)
+{
+    struct transfer *transfer = arg;
+    struct core_content *content = transfer->content;
+    uint32_t wanted = transfer->number;
+    end_transfer(transfer);
+    content->is_asking = false;
+    if (result->status == 0) {
+        content->granted = wanted;
+        pump(content);
+    } else if (result->status == ERR_LINKED) {
+        find_inode_key(content);
+        if (content->error) {
+            notify(content);
+        }
+    } else {
+        content->is_lost = result->status == ERR_ABORTED;
+        fail(content, result->status);
+        notify(content);
+    }
+}
+
+/* Reserves chunk numbers, so that the key's partition knows the most chunks to expect. */
+static void ask_for_numbers(struct core_content *content)
+{
+    uint8_t value[UPLOAD_BYTES];
+    struct transfer *transfer = begin_transfer(content, 0);
+    if (!transfer) {
+        return;
+    }
+    transfer->number = content->granted ? content->granted * 2 : NUMBERS_FIRST;
+    memcpy(value, content->upload, sizeof content->upload);
+    put_u32(value + REFERENCE_UPLOAD_BYTES, content->granted);
+    put_u64(value + REFERENCE_UPLOAD_BYTES + 4, content->size);
+    put_u32(value + REFERENCE_UPLOAD_BYTES + 12, transfer->number);
+    struct core_question question = { .verb = CAIRN_PUT,
+                                      .space = CAIRN__V1__SPACE__UPLOADS,
+                                      .key = target(content),
+                                      .value = span_of(value, sizeof value) };
+    content->is_asking = submit(transfer, &question, granted);
+}
+
+static void sent(void *arg, struct cairn_result *result)
+{
+    struct transfer *transfer = arg;
+    struct core_content *content = transfer->content;
+    struct cell *cell = transfer->cell < content->count ? &content->cells[transfer->cell] : NULL;
+    content->sending--;
+    if (result->status != 0) {
+        content->is_lost = content->is_lost || result->status == ERR_ABORTED;
+        fail(content, result->status);
+    }
+    if (cell && cell->state == CELL_SENDING) {
+        cell->state = CELL_IDLE;
+        cell->is_dirty = cell->is_dirty || result->status != 0;
+        if (!cell->is_dirty && result->status == 0) { /* C1 */
+            memcpy(cell->key, content->upload, REFERENCE_UPLOAD_BYTES);
+            put_u32(cell->key + REFERENCE_UPLOAD_BYTES, transfer->number);
+            cell->stored = transfer->size;
+            cell->checksum = transfer->checksum;
+            /* A new value that is only being written does not need its full cells again. */
+            if (!content->has_base && content->next_read == 0 &&
+                !is_last(content, transfer->cell)) {
+                evict_cell(content, place_of(content, transfer->cell));
+            }
+        }
+    }
+    end_transfer(transfer);
+    pump(content);
+}
+
+static void send(struct core_content *content, uint32_t index)
+{
+    struct cell *cell = &content->cells[index];
+    struct transfer *transfer = begin_transfer(content, index);
+    if (!transfer) {
+        return;
+    }
+    uint8_t key[CHUNK_KEY_BYTES];
+    memcpy(key, content->upload, REFERENCE_UPLOAD_BYTES);
+    transfer->number = content->next_number++;
+    put_u32(key + REFERENCE_UPLOAD_BYTES, transfer->number);
+    transfer->size = cell->size;
+    transfer->checksum = hash_crc32c(0, cell->bytes, cell->size);
+    struct core_question question = { .verb = CAIRN_PUT,
+                                      .space = CAIRN__V1__SPACE__CHUNKS,
+                                      .key = span_of(key, sizeof key),
+                                      .value = span_of(cell->bytes, cell->size) };
+    if (submit(transfer, &question, sent)) {
+        cell->state = CELL_SENDING;
+        cell->is_dirty = false;
+        content->sending++;
+    }
+}
+
+/* Returns whether a dirty cell may be sent now. It must be full and not the one being written,
+ * except during a store, which sends all cells. */
+static bool may_send(const struct core_content *content, uint32_t index)
+{
+    const struct cell *cell = &content->cells[index];
+    return cell->is_dirty && cell->state == CELL_IDLE &&
+           (content->done ||
+            (cell->size == content->chunk_bytes && index != content->last_written));
+}
+
+static void publish(struct core_content *content);
+
+static void pump(struct core_content *content)
+{
+    bool is_waiting = false;
+    if (content->error == 0 && content->key.size > 0 && is_chunked(content)) {
+        for (uint32_t i = 0; i < content->resident_count; i++) {
+            uint32_t index = content->resident[i];
+            if (!may_send(content, index) || content->error != 0) {
+                continue;
+            }
+            is_waiting = true;
+            if (content->next_number == content->granted) {
+                if (!content->is_asking) {
+                    ask_for_numbers(content);
+                }
+                break;
+            }
+            if (content->sending == SENDING_MAX) {
+                break;
+            }
+            send(content, index);
+        }
+    }
+    if (content->done && content->error == 0 && !is_waiting && content->sending == 0 &&
+        !content->is_publishing) {
+        publish(content);
+        if (content->error == 0) {
+            return;
+        }
+    }
+    notify(content);
+}
+
+/* --- Publishing */
+
+static uint64_t link_offset(const struct core_content *content)
+{
+    return name_link_offset(content->core, name_read_number(target(content)));
+}
+
+static void published(void *arg, struct cairn_result *result)
+{
+    struct core_content *content = arg;
+    content->is_publishing = false;
+    if (content->inode_key.size > 0) {
+        result->meta.version = name_version_at_link(link_offset(content), result->meta.version);
+    }
+    if (result->status == 0) {
+        content->has_base = true;
+        content->base_sum = content->sent_sum;
+        if (!is_chunked(content)) {
+            give_up_upload(content); /* the value was truncated and stored inline */
+        }
+        begin_upload(content);
+    }
+    finish_store(content, result);
+}
+
+/* Turns a short, dirty last cell into the tail, so that it is stored in the reference. */
+static void make_tail(struct core_content *content)
+{
+    struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
+    if (last && last->is_dirty && last->state == CELL_IDLE && last->stored == 0 &&
+        last->size <= REFERENCE_TAIL_MAX && last->size < content->chunk_bytes &&
+        buf_try_reserve(&content->tail, content->core->gate, last->size)) {
+        buf_append(&content->tail, last->bytes, last->size);
+        last->is_dirty = false;
+        evict_cell(content, place_of(content, content->count - 1));
+    }
+}
+
+static bool pack_reference(const struct core_content *content, struct buf *out)
+{
+    const struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
+    uint32_t count = content->count;
+    count -= last && last->stored == 0 && content->tail.size == last->size;
+    struct reference reference = { .chunk_bytes = content->chunk_bytes,
+                                   .size = content->size,
+                                   .upload = content->next_number ? content->upload : NULL,
+                                   .used = content->next_number,
+                                   .count = count,
+                                   .tail = buf_span(&content->tail) };
+    size_t size = REFERENCE_HEAD_BYTES + (size_t)count * REFERENCE_PIECE_BYTES + content->tail.size;
+    if (!buf_try_reserve(out, content->core->gate, size)) {
+        return false;
+    }
+    CHECK(count == 0 || content->cells);
+    reference_pack_head(buf_extend(out, REFERENCE_HEAD_BYTES), &reference);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct cell *cell = &content->cells[i];
+        struct reference_piece piece = { .size = cell->size, .checksum = cell->checksum };
+        if (cell->stored > 0) {
+            memcpy(piece.key, cell->key, sizeof piece.key);
+            piece.size = cell->stored;
+        }
+        reference_pack_piece(buf_extend(out, REFERENCE_PIECE_BYTES), &piece);
+    }
+    buf_append_span(out, reference.tail);
+    return true;
+}
+
+/* Packs the whole value for an inline put. No cell may have a chunk. False if out of memory. */
+static bool pack_whole(const struct core_content *content, struct buf *out)
+{
+    if (!buf_try_reserve(out, content->core->gate, content->size + 1)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < content->count; i++) {
+        const struct cell *cell = &content->cells[i];
+        uint8_t *at = buf_extend(out, cell->size);
+        if (cell->bytes) {
+            memcpy(at, cell->bytes, cell->size);
+            continue;
+        }
+        memset(at, 0, cell->size);
+        if (is_last(content, i)) {
+            memcpy(at, content->tail.data ? content->tail.data : at, content->tail.size);
+        }
+    }
+    return true;
+}
+
+static void publish(struct core_content *content)
+{
+    struct buf value = { 0 };
+    bool has_chunks = is_chunked(content);
+    if (!(has_chunks ? pack_reference : pack_whole)(content, &value)) {
+        fail(content, ERR_NO_MEMORY);
+        buf_fini(&value);
+        return;
+    }
+    struct cairn_request request = content->request;
+    request.key = target(content).data;
+    request.key_size = target(content).size;
+    if (content->inode_key.size > 0 && request.condition == CAIRN_ALWAYS) {
+        request.condition = CAIRN_IF_PRESENT; /* do not recreate an inode whose last link is gone */
+    }
+    if (content->inode_key.size > 0) {
+        request.version = name_version_at_inode(link_offset(content), request.version);
+    }
+    request.ancestors = (const uint64_t *)(const void *)content->ancestors.data;
+    request.ancestor_count = content->ancestors.size / ANCESTOR_BYTES;
+    request.value = value.data;
+    request.value_size = value.size;
+    int status = value.size > LIMIT_VALUE_BYTES
+                     ? refuse_size(content, "8 MiB for the value, or for the list of its chunks")
+                     : call_submit_put(content->core, &request, has_chunks, published, content,
+                                       &content->publishing);
+    content->is_publishing = status == 0;
+    content->sent_sum = sum_value(buf_span(&value), has_chunks);
+    buf_fini(&value);
+    if (status != 0) {
+        fail(content, status);
+    }
+}
+
+int core_content_store(struct core_content *content, const struct cairn_request *request,
+                       cairn_done done, void *arg)
+{
+    struct span key = span_of(request->key, request->key_size);
+    if (request->verb != CAIRN_PUT || content->done || content->key.size == 0 ||
+        !identity_is_sound(request) || (key.size > 0 && !span_equal(key, buf_span(&content->key)))) {
+        return ERR_USAGE;
+    }
+    if (!core_check_claim(content->core, request->claim)) {
+        return ERR_USAGE;
+    }
+    struct span ancestors = ancestors_of_caller(request);
+    buf_clear(&content->ancestors);
+    if (ancestors.size > 0 &&
+        !buf_try_reserve(&content->ancestors, content->core->gate, ancestors.size)) {
+        return ERR_NO_MEMORY;
+    }
+    buf_append_span(&content->ancestors, ancestors);
+    core_copy_claim(content->core, request->claim, content->claim);
+    content->request = *request;
+    content->request.claim = content->claim;
+    content->done = done;
+    content->done_arg = arg;
+    content->last_written = UINT32_MAX;
+    if (is_chunked(content)) {
+        make_tail(content);
+    }
+    content->is_called = true;
+    pump(content);
+    content->is_called = false;
+    if (content->error) {
+        content->done = NULL;
+        return take_error(content);
+    }
+    return 0;
+}
+
+/* Returns whether the reference `value` is at least as long and has the same chunks in all cells
+ * but the last. The last cell cannot be compared without reading it. */
+static bool is_continued(const struct core_content *content, struct span value)
+{
+    struct reference reference;
+    if (!reference_unpack(value, &reference) || reference.size < content->size ||
+        reference.chunk_bytes != content->chunk_bytes) {
+        return false;
+    }
+    for (uint32_t i = 0; i + 1 < content->count; i++) {
+        const struct cell *cell = &content->cells[i];
+        struct reference_piece piece = { 0 };
+        if (i < reference.count) {
+            reference_piece(&reference, i, &piece);
+        }
+        bool is_same = cell->stored > 0 ? memcmp(cell->key, piece.key, sizeof cell->key) == 0
+                                        : !cell->bytes && reference_piece_is_hole(&piece);
+        if (!is_same) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int core_content_compare(const struct core_content *content, struct span value, bool is_reference)
+{
+    uint64_t sum = sum_value(value, is_reference);
+    return sum == content->sent_sum                       ? CAIRN_CONTENT_SENT
+           : sum == content->base_sum                     ? CAIRN_CONTENT_SAME
+           : is_reference && is_continued(content, value) ? CAIRN_CONTENT_GROWN
+                                                          : CAIRN_CONTENT_OTHER;
+}
+
+int core_content_rename(struct core_content *content, struct span key)
+{
+    if (span_equal(buf_span(&content->key), key)) {
+        return 0;
+    }
+    if (content->granted > 0 || content->is_asking || content->done) {
+        return ERR_BUSY;
+    }
+    buf_clear(&content->key);
+    buf_clear(&content->inode_key);
+    if (!buf_try_reserve(&content->key, content->core->gate, key.size)) {
+        return ERR_NO_MEMORY;
+    }
+    buf_append_span(&content->key, key);
+    return 0;
+}
+
+void core_content_forget(struct core_content *content)
+{
+    if (content->is_publishing) {
+        core_abandon(content->core, content->publishing);
+        content->is_publishing = false;
+    }
+    content->done = NULL;
+}
+
+/* --- Reading */
+
+static int busy(const struct core_content *content)
+{
+    CHECK(!list_is_empty(&content->transfers) || content->is_publishing); /* C2 */
+    return ERR_BUSY;
+}
+
+/* Loads the cell at `index` and, during sequential reads, the following ones. */
+static void load_ahead(struct core_content *content, uint32_t index, bool is_in_order)
+{
+    uint32_t end = index + (is_in_order ? AHEAD_CELLS : 1);
+    for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
+        struct cell *cell = &content->cells[i];
+        cell->used = ++content->uses; /* so that cells already read are evicted before these */
+        if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE) {
+            load(content, i, true);
+        }
+    }
+}
+
+static void copy_out(struct core_content *content, uint32_t index, uint32_t from, uint8_t *out,
+                     uint32_t size)
+{
+    struct cell *cell = &content->cells[index];
+    cell->used = ++content->uses;
+    if (cell->bytes) {
+        memcpy(out, cell->bytes + from, size);
+        return;
+    }
+    memset(out, 0, size);
+    if (is_last(content, index) && content->tail.size > 0) {
+        uint32_t behind = from + size - cell->stored; /* end of the range, relative to the tail */
+        uint32_t begin = from > cell->stored ? from - cell->stored : 0;
+        if (from + size > cell->stored && begin < content->tail.size) {
+            uint32_t end = behind < content->tail.size ? behind : (uint32_t)content->tail.size;
+            memcpy(out + (cell->stored + begin - from), content->tail.data + begin, end - begin);
+        }
+    }
+}
+
+int64_t core_content_read(struct core_content *content, uint64_t offset, void *out, size_t size)
+{
+    if (offset >= content->size || size == 0) {
+        return 0;
+    }
+    uint32_t index = (uint32_t)(offset / content->chunk_bytes);
+    uint32_t from = (uint32_t)(offset % content->chunk_bytes);
+    struct cell *cell = &content->cells[index];
+    uint32_t most = cell->size - from;
+    most = size < most ? (uint32_t)size : most;
+    bool is_in_order = offset == content->next_read;
+    bool needs_chunk = cell->stored > 0 && from < cell->stored;
+    if (needs_chunk && (is_in_order || !cell->bytes)) {
+        load_ahead(content, index, is_in_order);
+    }
+    if (content->error) {
+        return take_error(content);
+    }
+    if (needs_chunk && !cell->bytes) {
+        return busy(content);
+    }
+    copy_out(content, index, from, out, most);
+    content->next_read = offset + most;
+    return most;
+}
+
+void core_content_fetch(struct core_content *content, void (*moved)(void *arg), void *arg)
+{
+    content->moved = moved;
+    content->moved_arg = arg;
+}
+
+/* --- Writing */
+
+/* Returns whether this write can go into the tail, after the last cell's chunk. */
+static bool may_be_tail(const struct core_content *content, uint32_t index, uint32_t from,
+                        uint32_t size)
+{
+    const struct cell *cell = &content->cells[index];
+    return is_last(content, index) && !cell->is_dirty && cell->state == CELL_IDLE &&
+           from >= cell->stored && from + size - cell->stored <= REFERENCE_TAIL_MAX &&
+           content->tail.size == cell->size - cell->stored;
+}
+
+static bool write_tail(struct core_content *content, uint32_t index, uint32_t from,
+                       const uint8_t *data, uint32_t size)
+{
+    struct cell *cell = &content->cells[index];
+    size_t at = from - cell->stored, end = at + size;
+    if (end > content->tail.size) {
+        size_t more = end - content->tail.size;
+        if (!buf_try_reserve(&content->tail, content->core->gate, more)) {
+            return false;
+        }
+        memset(buf_extend(&content->tail, more), 0, more);
+    }
+    memcpy(content->tail.data + at, data, size);
+    if (cell->bytes) {
+        evict_cell(content, place_of(content, index));
+    }
+    cell->size = from + size > cell->size ? from + size : cell->size;
+    return true;
+}
+
+/* Returns whether too many written cells are waiting to be sent. */
+static bool is_crowded(const struct core_content *content)
+{
+    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + SPARE_CELLS;
+    for (uint32_t i = 0; i < content->resident_count; i++) {
+        const struct cell *cell = &content->cells[content->resident[i]];
+        dirty += cell->is_dirty || cell->state == CELL_SENDING;
+    }
+    return dirty >= most && !content->is_opening;
+}
+
+/* Makes a cell resident and dirty so that it can be changed. is_replaced means that all its bytes
+ * will be overwritten. Returns 0, ERR_BUSY or another error. */
+static int open_cell(struct core_content *content, uint32_t index, bool is_replaced)
+{
+    struct cell *cell = &content->cells[index];
+    if (!cell->is_dirty && is_crowded(content)) {
+        content->last_written = UINT32_MAX;
+        return ERR_BUSY; /* the caller calls pump */
+    }
+    if (cell->state == CELL_LOADING) {
+        return ERR_BUSY;
+    }
+    if (!cell->bytes && cell->stored > 0 && !is_replaced) {
+        load(content, index, true);
+        return content->error ? take_error(content) : ERR_BUSY;
+    }
+    if (!cell->bytes) {
+        if (!make_resident(content, index)) {
+            return ERR_NO_MEMORY;
+        }
+        CHECK(cell->bytes);
+        if (is_last(content, index) && content->tail.size > 0) {
+            memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
+        }
+    }
+    if (is_last(content, index)) {
+        buf_clear(&content->tail);
+    }
+    cell->is_dirty = true;
+    cell->stored = 0;
+    cell->used = ++content->uses;
+    return 0;
+}
+
+/* Sends what can be sent while a write waits for a cell to load or for dirty cells to drain.
+ * Returns ERR_BUSY, or a pending error. */
+static int wait_for_room(struct core_content *content)
+{
+    content->is_called = true;
+    pump(content);
+    content->is_called = false;
+    return content->error ? take_error(content) : busy(content);
+}
+
+/* Pads the last cell with zeroes to the full chunk size, before cells are added after it. */
+static int fill_last(struct core_content *content)
+{
+    struct cell *last = content->count > 0 ? &content->cells[content->count - 1] : NULL;
+    if (!last || (last->size == content->chunk_bytes && content->tail.size == 0)) {
+        return 0;
+    }
+    bool is_hole = last->stored == 0 && !last->bytes && content->tail.size == 0;
+    int status = is_hole ? 0 : open_cell(content, content->count - 1, false);
+    if (status == 0) {
+        content->size += content->chunk_bytes - last->size;
+        last->size = content->chunk_bytes;
+    }
+    return status;
+}
+
+static int grow(struct core_content *content, uint64_t size)
+{
+    uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
+    if (count > LIMIT_UPLOAD_CHUNKS) {
+        return refuse_size(content, chunks_limit);
+    }
+    while (content->size < size) {
+        if (content->count < count) {
+            int status = fill_last(content);
+            uint32_t old = content->count;
+            if (status != 0) {
+                return status;
+            }
+            if (!make_cells(content, (uint32_t)count)) {
+                return ERR_NO_MEMORY;
+            }
+            for (uint32_t i = old; i < content->count; i++) {
+                content->cells[i].size = content->chunk_bytes;
+            }
+            content->cells[content->count - 1].size =
+                (uint32_t)(size - (count - 1) * content->chunk_bytes);
+            content->size = size;
+        } else {
+            struct cell *last = &content->cells[content->count - 1];
+            bool is_hole = last->stored == 0 && !last->bytes && content->tail.size == 0;
+            int status = is_hole ? 0 : open_cell(content, content->count - 1, false);
+            if (status != 0) {
+                return status;
+            }
+            last->size += (uint32_t)(size - content->size);
+            content->size = size;
+        }
+    }
+    return 0;
+}
+
+static void cut(struct core_content *content, uint64_t size)
+{
+    uint32_t count = (uint32_t)((size + content->chunk_bytes - 1) / content->chunk_bytes);
+    if (count < content->count) {
+        buf_clear(&content->tail);
+    }
+    for (uint32_t i = content->resident_count; i > 0; i--) {
+        if (content->resident[i - 1] >= count) {
+            evict_cell(content, i - 1);
+        }
+    }
+    content->count = count;
+    content->size = size;
+    struct cell *last = count > 0 ? &content->cells[count - 1] : NULL;
+    if (!last) {
+        return;
+    }
+    last->size = (uint32_t)(size - (uint64_t)(count - 1) * content->chunk_bytes);
+    if (last->bytes) {
+        memset(last->bytes + last->size, 0, content->chunk_bytes - last->size);
+    }
+    last->stored = last->stored < last->size ? last->stored : last->size;
+    size_t behind = last->size - last->stored;
+    content->tail.size = content->tail.size < behind ? content->tail.size : behind;
+}
+
+int core_content_resize(struct core_content *content, uint64_t size)
+{
+    if (content->done) {
+        return busy(content);
+    }
+    if (size < content->size) {
+        uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
+        for (uint32_t i = count > 0 ? (uint32_t)count - 1 : 0; i < content->count; i++) {
+            if (content->cells[i].state != CELL_IDLE) {
+                return busy(content); /* the transfer's callback still needs this cell */
+            }
+        }
+        cut(content, size);
+        return 0;
+    }
+    int status = grow(content, size);
+    return status == ERR_BUSY ? wait_for_room(content) : status;
+}
+
+int64_t core_content_write(struct core_content *content, uint64_t offset, const void *data,
+                           size_t size)
+{
+    if (content->done) {
+        return busy(content);
+    }
+    if (content->key.size == 0 && !content->is_opening) {
+        return ERR_USAGE;
+    }
+    uint32_t from = (uint32_t)(offset % content->chunk_bytes);
+    uint32_t most = content->chunk_bytes - from;
+    most = size < most ? (uint32_t)size : most;
+    if (most == 0) {
+        return 0;
+    }
+    /* A write that starts beyond the end first extends the value with zeroes. */
+    int status = offset > content->size ? core_content_resize(content, offset) : 0;
+    uint32_t index = (uint32_t)(offset / content->chunk_bytes);
+    if (status == 0 && index == content->count) {
+        status = fill_last(content);
+        if (status == ERR_BUSY) {
+            return wait_for_room(content);
+        }
+        status = status != 0                       ? status
+                 : index >= LIMIT_UPLOAD_CHUNKS    ? refuse_size(content, chunks_limit)
+                 : !make_cells(content, index + 1) ? ERR_NO_MEMORY
+                                                   : 0;
+    }
+    if (status != 0) {
+        return status;
+    }
+    struct cell *cell = &content->cells[index];
+    if (may_be_tail(content, index, from, most)) {
+        if (!write_tail(content, index, from, data, most)) {
+            return ERR_NO_MEMORY;
+        }
+    } else {
+        status = open_cell(content, index, from == 0 && most >= cell->size);
+        if (status != 0) {
+            return status == ERR_BUSY ? wait_for_room(content) : status;
+        }
+        memcpy(cell->bytes + from, data, most);
+        cell->size = from + most > cell->size ? from + most : cell->size;
+        content->last_written = index;
+    }
+    content->size = offset + most > content->size ? offset + most : content->size;
+    return most;
+}

@@ -1,0 +1,229 @@
+/* The functions of cairn.h for transactions, loads (streamed transactions) and read snapshots.
+ *
+ * They wrap txn/txn.c and snapshot/snapshot.c, and add the waiting. If the program's wait hook
+ * gives up during a commit, the transaction is abandoned but may still commit; cairn_txn_outcome
+ * finds out by outcome->id. The caller frees an outcome's reads with cairn_outcome_free.
+ * cairn_load_commit and cairn_load_abandon free the load whatever the result, and
+ * cairn_snapshot_close frees the snapshot. */
+#include "client/client_private.h"
+
+/* --- Transactions */
+
+int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction *transaction,
+                             cairn_done_transaction done, void *arg)
+{
+    struct core_txn *txn;
+    sockets_touch(cairn->sockets);
+    return core_transact(cairn->core, transaction, done, arg, sockets_now_us(), &txn);
+}
+
+struct waiting_txn {
+    bool is_done;
+    struct cairn_outcome *outcome;
+};
+
+static void transaction_done(void *arg, struct cairn_outcome *outcome)
+{
+    struct waiting_txn *waiting = arg;
+    waiting->is_done = true;
+    *waiting->outcome = *outcome;
+    outcome->reads = NULL; /* the waiting caller owns the reads now */
+}
+
+/* Returns the outcome's status, or why the wait hook gave up. */
+static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
+                                const struct waiting_txn *waiting)
+{
+    while (!waiting->is_done) {
+        int status = client_turn(cairn, &waiting->is_done);
+        if (status) {
+            core_txn_abandon(cairn->core, txn, waiting->outcome->id);
+            waiting->outcome->status = status;
+            break;
+        }
+    }
+    return waiting->outcome->status;
+}
+
+int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transaction,
+                   struct cairn_outcome *outcome)
+{
+    struct waiting_txn waiting = { .outcome = outcome };
+    struct core_txn *txn;
+    memset(outcome, 0, sizeof *outcome);
+    sockets_touch(cairn->sockets);
+    outcome->status =
+        core_transact(cairn->core, transaction, transaction_done, &waiting, sockets_now_us(), &txn);
+    return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
+}
+
+int cairn_transact_ranges(struct cairn *cairn, const struct cairn_transaction *transaction,
+                          const struct cairn_range *const *ranges, size_t range_count,
+                          struct cairn_outcome *outcome)
+{
+    struct cairn_transaction whole = *transaction;
+    whole.ranges = ranges;
+    whole.range_count = range_count;
+    return cairn_transact(cairn, &whole, outcome);
+}
+
+/* --- Loads */
+
+struct cairn_load {
+    struct cairn *cairn;
+    struct core_txn *txn;
+    bool has_moved;
+};
+
+static void load_moved(void *arg)
+{
+    ((struct cairn_load *)arg)->has_moved = true;
+}
+
+int cairn_load_open(struct cairn *cairn, struct cairn_load **out)
+{
+    struct cairn_load *load = MEM_TRY_NEW(NULL, struct cairn_load);
+    sockets_touch(cairn->sockets);
+    int status = load ? core_load_open(cairn->core, load_moved, load, sockets_now_us(), &load->txn)
+                      : ERR_NO_MEMORY;
+    if (status) {
+        mem_free(load);
+        return status;
+    }
+    load->cairn = cairn;
+    *out = load;
+    return 0;
+}
+
+/* Adds one item and sends any piece that is ready. Blocks only while too much is in flight. */
+static int load_add(struct cairn_load *load, const struct cairn_request *write,
+                    const struct cairn_check *check, const struct cairn_range *range)
+{
+    struct cairn *cairn = load->cairn;
+    int status;
+    while ((status = range ? core_load_range(load->txn, range, sockets_now_us())
+                           : core_load_add(load->txn, write, check, sockets_now_us())) ==
+           CORE_LOAD_WAITS) {
+        load->has_moved = false;
+        status = client_turn(cairn, &load->has_moved);
+        if (status) {
+            return status;
+        }
+    }
+    if (status == 1) {
+        sockets_touch(cairn->sockets);
+        sockets_step(cairn->sockets);
+        sockets_poll(cairn->sockets, 0);
+        sockets_step(cairn->sockets);
+        status = 0;
+    }
+    return status;
+}
+
+int cairn_load_write(struct cairn_load *load, const struct cairn_request *write)
+{
+    return load_add(load, write, NULL, NULL);
+}
+
+int cairn_load_check(struct cairn_load *load, const struct cairn_check *check)
+{
+    return load_add(load, NULL, check, NULL);
+}
+
+int cairn_load_range(struct cairn_load *load, const struct cairn_range *range)
+{
+    return load_add(load, NULL, NULL, range);
+}
+
+int cairn_load_flush(struct cairn_load *load)
+{
+    int status;
+    sockets_touch(load->cairn->sockets);
+    while ((status = core_load_flush(load->txn, sockets_now_us())) == CORE_LOAD_WAITS) {
+        load->has_moved = false;
+        status = client_turn(load->cairn, &load->has_moved);
+        if (status) {
+            break;
+        }
+    }
+    return status;
+}
+
+int cairn_load_commit(struct cairn_load *load, uint32_t timeout_ms, struct cairn_outcome *outcome)
+{
+    struct cairn *cairn = load->cairn;
+    struct waiting_txn waiting = { .outcome = outcome };
+    memset(outcome, 0, sizeof *outcome);
+    sockets_touch(cairn->sockets);
+    int status =
+        core_load_commit(load->txn, timeout_ms, transaction_done, &waiting, sockets_now_us());
+    if (status) {
+        core_txn_abandon(cairn->core, load->txn, outcome->id);
+    } else {
+        status = wait_for_transaction(cairn, load->txn, &waiting);
+    }
+    mem_free(load);
+    return status;
+}
+
+void cairn_load_abandon(struct cairn_load *load)
+{
+    char id[CAIRN_TXN_ID_BYTES];
+    core_txn_abandon(load->cairn->core, load->txn, id);
+    mem_free(load);
+}
+
+int cairn_txn_outcome(struct cairn *cairn, const char *id)
+{
+    struct cairn_result result = { 0 };
+    struct client_waiting waiting = { .results = &result };
+    uint64_t request;
+    sockets_touch(cairn->sockets);
+    int status =
+        core_txn_outcome(cairn->core, id, client_done_one, &waiting, sockets_now_us(), &request);
+    if (status == 0) {
+        status = client_wait_for(cairn, &waiting.is_done, request);
+    }
+    return status ? status : result.status;
+}
+
+/* --- Snapshots */
+
+int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_snapshot **out)
+{
+    struct cairn_result result = { 0 };
+    struct client_waiting waiting = { .results = &result };
+    uint64_t request;
+    struct cairn_snapshot *snapshot = MEM_TRY_NEW(NULL, struct cairn_snapshot);
+    if (!snapshot) {
+        return ERR_NO_MEMORY;
+    }
+    sockets_touch(cairn->sockets);
+    int status = core_snapshot_open(cairn->core, timeout_ms, client_done_one, &waiting,
+                                    sockets_now_us(), &request);
+    if (status == 0) {
+        status = client_wait_for(cairn, &waiting.is_done, request);
+    }
+    status = status ? status : result.status;
+    if (status) {
+        mem_free(snapshot);
+        /* older nodes lack the verb */
+        return status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
+    }
+    *snapshot = (struct cairn_snapshot){ .cairn = cairn, .id = result.meta.version };
+    *out = snapshot;
+    return 0;
+}
+
+void cairn_snapshot_close(struct cairn_snapshot *snapshot)
+{
+    if (!snapshot || snapshot->is_past) {
+        mem_free(snapshot);
+        return;
+    }
+    struct sockets *sockets = snapshot->cairn->sockets;
+    core_snapshot_close(snapshot->cairn->core, snapshot->id, sockets_now_us());
+    sockets_touch(sockets);
+    sockets_step(sockets); /* send the release now, because the program may exit next */
+    mem_free(snapshot);
+}

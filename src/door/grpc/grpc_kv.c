@@ -1,0 +1,324 @@
+/* The gRPC service cairn.v1.KV: Get, Put, Delete and Scan (proto/service.proto).
+ *
+ * grpc.c finds the methods in grpc_kv_methods. Each uses the client library as the user who sent
+ * the call, and ends the call from its completion callback. Errors become gRPC statuses through
+ * grpc_fail, and a failed condition also returns the key's current version in the trailer
+ * cairn-version. A scan's state belongs to the call and is freed by scan_end, also when the client
+ * disconnects. */
+#include <stdlib.h>
+
+#include "base/err.h"
+#include "base/hlc.h"
+#include "base/mem.h"
+#include "door/door_private.h"
+#include "door/grpc/grpc.h"
+#include "proto/service.pb-c.h"
+
+enum { SCAN_BYTES = 256 << 10 }; /* a scan pauses when this much output is unsent */
+
+_Static_assert((int)CAIRN__V1__CONSISTENCY__STALE == (int)CAIRN_STALE &&
+                   (int)CAIRN__V1__CONSISTENCY__LEASE == (int)CAIRN_LEASE &&
+                   (int)CAIRN__V1__CONDITION__ABSENT == (int)CAIRN_IF_ABSENT &&
+                   (int)CAIRN__V1__CONDITION__VERSION == (int)CAIRN_IF_VERSION &&
+                   (int)CAIRN__V1__CONDITION__PRESENT == (int)CAIRN_IF_PRESENT &&
+                   (int)CAIRN__V1__ACK__ALL == (int)CAIRN_ACK_ALL,
+               "the messages' numbers are the library's");
+
+/* --- Attributes */
+
+static struct cairn_attributes attributes_of(const Cairn__V1__Attributes *from)
+{
+    struct cairn_attributes to = { 0 };
+
+    if (from) {
+        to = (struct cairn_attributes){ .mask = from->mask,
+                                        .mode = from->mode,
+                                        .uid = from->uid,
+                                        .gid = from->gid,
+                                        .flags = from->flags,
+                                        .mtime_us = from->mtime_us,
+                                        .expires_at_us = from->expires_at_us };
+    }
+    if (from && from->ttl_ms != 0) {
+        to.mask |= CAIRN_ATTR_TTL;
+        to.expires_at_us = from->ttl_ms < UINT64_MAX / 1000 ? from->ttl_ms * 1000 : UINT64_MAX;
+    }
+    return to;
+}
+
+void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
+               Cairn__V1__Attributes *attributes)
+{
+    const struct cairn_attributes *own = &from->attributes;
+
+    cairn__v1__meta__init(to);
+    cairn__v1__attributes__init(attributes);
+    to->version = from->version;
+    to->time = hlc_from_us(from->time_us);
+    to->size = from->size;
+    if (own->mask) {
+        attributes->mask = own->mask;
+        attributes->mode = own->mode;
+        attributes->uid = own->uid;
+        attributes->gid = own->gid;
+        attributes->flags = own->flags;
+        attributes->mtime_us = own->mtime_us;
+        attributes->expires_at_us = own->expires_at_us;
+        to->attributes = attributes;
+    }
+}
+
+/* --- Get */
+
+/* Refuses SNAPSHOT and PAST: the library would take max_staleness_ms for a pointer. Returns false
+ * after ending the call. */
+static bool check_consistency(struct grpc_call *call, Cairn__V1__Consistency consistency)
+{
+    if (consistency == CAIRN__V1__CONSISTENCY__SNAPSHOT ||
+        consistency == CAIRN__V1__CONSISTENCY__PAST) {
+        grpc_fail(call, ERR_USAGE, "this method cannot read a snapshot; use cairn.v1.Snapshots");
+        return false;
+    }
+    return true;
+}
+
+static void get_done(void *arg, struct cairn_result *result)
+{
+    struct grpc_call *call = arg;
+    Cairn__V1__GetResponse answer = CAIRN__V1__GET_RESPONSE__INIT;
+    Cairn__V1__Meta meta;
+    Cairn__V1__Attributes attributes;
+
+    const char *detail = NULL;
+    int status = result->status ? result->status
+                                : exchange_check_room(call->exchange, result->value_size, &detail);
+    if (status) {
+        grpc_fail(call, status, detail);
+        return;
+    }
+    grpc_meta(&result->meta, &meta, &attributes);
+    answer.meta = &meta;
+    answer.value = (ProtobufCBinaryData){ result->value_size, (uint8_t *)(uintptr_t)result->value };
+    answer.staleness_ms = result->staleness_ms;
+    grpc_answer(call, &answer.base);
+}
+
+static void get_run(struct grpc_call *call)
+{
+    const Cairn__V1__GetRequest *params = (const Cairn__V1__GetRequest *)call->request;
+    struct cairn_request request = {
+        .verb = params->meta_only ? CAIRN_GET_META : CAIRN_GET,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
+    };
+    if (check_consistency(call, params->consistency)) {
+        grpc_submit(call, &request, get_done);
+    }
+}
+
+/* --- Put and delete */
+
+static void fail_write(struct grpc_call *call, const struct cairn_result *result)
+{
+    if (result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED) {
+        buf_printf(&call->exchange->trailers, "cairn-version: %llu\r\n",
+                   (unsigned long long)result->meta.version); /* the key's current version */
+    }
+    grpc_fail(call, result->status, NULL);
+}
+
+static void put_done(void *arg, struct cairn_result *result)
+{
+    struct grpc_call *call = arg;
+    Cairn__V1__PutResponse answer = CAIRN__V1__PUT_RESPONSE__INIT;
+
+    if (result->status) {
+        fail_write(call, result);
+        return;
+    }
+    answer.version = result->meta.version;
+    answer.time = hlc_from_us(result->meta.time_us);
+    grpc_answer(call, &answer.base);
+}
+
+static void put_run(struct grpc_call *call)
+{
+    const Cairn__V1__PutRequest *params = (const Cairn__V1__PutRequest *)call->request;
+    struct cairn_request request = {
+        .verb = CAIRN_PUT,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .value = params->value.data,
+        .value_size = params->value.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .attributes = attributes_of(params->attributes),
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
+    };
+    grpc_submit(call, &request, put_done);
+}
+
+static void delete_done(void *arg, struct cairn_result *result)
+{
+    struct grpc_call *call = arg;
+    Cairn__V1__DeleteResponse answer = CAIRN__V1__DELETE_RESPONSE__INIT;
+
+    if (result->status) {
+        fail_write(call, result);
+        return;
+    }
+    answer.existed = result->existed;
+    grpc_answer(call, &answer.base);
+}
+
+static void delete_run(struct grpc_call *call)
+{
+    const Cairn__V1__DeleteRequest *params = (const Cairn__V1__DeleteRequest *)call->request;
+    struct cairn_request request = {
+        .verb = CAIRN_DELETE,
+        .key = params->key.data,
+        .key_size = params->key.len,
+        .condition = (enum cairn_condition)params->condition,
+        .version = params->version,
+        .ack = (enum cairn_ack)params->ack,
+        .fence = params->fence,
+    };
+    grpc_submit(call, &request, delete_done);
+}
+
+/* --- Scan */
+
+struct scan {
+    struct cairn_scan *scan;
+    bool is_fetching;
+};
+
+static void scan_end(struct grpc_call *call, int status)
+{
+    struct scan *scan = call->state;
+    bool has_room = status != CAIRN_BUSY || exchange_has_room(call->exchange, SCAN_BYTES);
+
+    cairn_scan_close(scan->scan);
+    mem_free(scan);
+    if (status) {
+        grpc_fail(call, status, has_room ? NULL : exchange_no_room_text);
+    } else {
+        grpc_end(call, GRPC_OK, NULL);
+    }
+}
+
+static void send_entry(struct grpc_call *call, const struct cairn_entry *entry)
+{
+    Cairn__V1__Entry message = CAIRN__V1__ENTRY__INIT;
+    Cairn__V1__Meta meta;
+    Cairn__V1__Attributes attributes;
+
+    message.key = (ProtobufCBinaryData){ entry->key_size, (uint8_t *)(uintptr_t)entry->key };
+    message.value = (ProtobufCBinaryData){ entry->value_size, (uint8_t *)(uintptr_t)entry->value };
+    if (entry->meta.version) {
+        grpc_meta(&entry->meta, &meta, &attributes);
+        message.meta = &meta;
+    }
+    grpc_send(call, &message.base);
+}
+
+static void scan_fetched(void *arg, int status);
+
+/* Sends entries until the next page must be fetched, SCAN_BYTES are unsent, or the scan ends. */
+static void scan_on(struct grpc_call *call)
+{
+    struct scan *scan = call->state;
+    struct cairn_entry entry;
+    int status = 1;
+
+    if (!exchange_has_room(call->exchange, SCAN_BYTES)) {
+        scan_end(call, CAIRN_BUSY);
+        return;
+    }
+    while (status == 1 && call->exchange->built.size < SCAN_BYTES) {
+        status = cairn_scan_try(scan->scan, &entry);
+        if (status == 1) {
+            send_entry(call, &entry);
+        }
+    }
+    if (status == CAIRN_BUSY && !(status = cairn_scan_fetch(scan->scan, scan_fetched, call))) {
+        scan->is_fetching = true;
+        door_wake(call->exchange->door);
+    } else if (status != 1) {
+        scan_end(call, status);
+    }
+}
+
+static void scan_fetched(void *arg, int status)
+{
+    struct grpc_call *call = arg;
+
+    ((struct scan *)call->state)->is_fetching = false;
+    if (status) {
+        scan_end(call, status);
+    } else {
+        scan_on(call);
+    }
+}
+
+static void scan_drained(struct grpc_call *call)
+{
+    if (!((struct scan *)call->state)->is_fetching) {
+        scan_on(call);
+    }
+}
+
+static void scan_gone(struct grpc_call *call)
+{
+    scan_end(call, CAIRN_CANCELLED);
+}
+
+static void scan_run(struct grpc_call *call)
+{
+    const Cairn__V1__KeyRange *params = (const Cairn__V1__KeyRange *)call->request;
+    struct cairn_scan_options options = {
+        .prefix = params->prefix.data,
+        .prefix_size = params->prefix.len,
+        .from = params->from.data,
+        .from_size = params->from.len,
+        .to = params->to.data,
+        .to_size = params->to.len,
+        .reverse = params->reverse,
+        .limit = params->limit,
+        .keys_only = params->keys_only,
+        .meta_only = params->meta_only,
+        .consistency = (enum cairn_consistency)params->consistency,
+        .max_staleness_ms = params->max_staleness_ms,
+        .timeout_ms = call->timeout_ms,
+    };
+    if (!check_consistency(call, params->consistency)) {
+        return;
+    }
+    struct scan *scan = MEM_NEW(struct scan);
+    int status = cairn_scan_open(call->exchange->principal->cairn, &options, &scan->scan);
+
+    if (status) {
+        mem_free(scan);
+        grpc_fail(call, status, NULL);
+        return;
+    }
+    call->state = scan;
+    scan_on(call);
+}
+
+const struct grpc_method grpc_kv_methods[] = {
+    { .path = "/cairn.v1.KV/Get", .request = &cairn__v1__get_request__descriptor, .run = get_run },
+    { .path = "/cairn.v1.KV/Put", .request = &cairn__v1__put_request__descriptor, .run = put_run },
+    { .path = "/cairn.v1.KV/Delete",
+      .request = &cairn__v1__delete_request__descriptor,
+      .run = delete_run },
+    { .path = "/cairn.v1.KV/Scan",
+      .request = &cairn__v1__key_range__descriptor,
+      .run = scan_run,
+      .on_drained = scan_drained,
+      .on_gone = scan_gone },
+    { 0 },
+};

@@ -1,0 +1,417 @@
+/* The verbs promise and hold, which serve cache leases. A "holder" is a client that caches the
+ * contents of directories under a lease. replica/cache_leases.h has the rules, and
+ * docs/internals/cache-leases.md an overview.
+ *
+ * Each holder has one promise request waiting here, as a long poll. The request renews the lease
+ * and acknowledges earlier recalls. Its answer carries the next recalls.
+ *
+ * A hold request adds directories to the lease. Its answer waits until every entry that was already
+ * in this node's logs is committed or replaced, because no recall was sent for those entries.
+ *
+ * A *recall* asks a holder to drop a name from its cache, and a *reign* identifies one
+ * uninterrupted lease. The client is client/cache/lease_holder.c. request.c calls the handlers
+ * in verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
+ * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
+ * unknown holder or an old reign fails with ERR_NOT_FOUND, and the client repeats it after its next
+ * renewal.
+ *
+ * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
+ * directories, and takes every successful response for a renewal. */
+#include "base/level.h"
+#include "replica/cache_leases.h"
+#include "request/request_private.h"
+
+struct promising {
+    struct holder_question question;
+    struct request *request;
+};
+
+struct holding {
+    ProtobufCBinaryData grants;
+    size_t count;
+    struct unsettled {
+        uint32_t group;
+        uint64_t index;
+    } of[]; /* per group, the last entry not yet known to be committed */
+};
+
+static int check_level(const struct request *request, const char **text)
+{
+    *text = NULL;
+    if (request->host->groups->topology->feature_level < LEVEL_PROMISE) {
+        *text = "cache leases require a newer version of Cairn; upgrade all nodes";
+        return ERR_UNSUPPORTED;
+    }
+    return 0;
+}
+
+/* --- The verb promise */
+
+/* Returns the number of nodes whose lease a holder can do without. Every majority of every group
+ * still includes a node from which it has a lease. */
+static uint32_t count_spare(const struct request *request)
+{
+    const struct groups *groups = request->host->groups;
+    uint32_t spare = LIMIT_NODES;
+    for (size_t i = 1; i < groups->topology->partition_count; i++) {
+        uint32_t of = (uint32_t)groups->topology->partitions[i].replica_count / 2;
+        spare = of < spare ? of : spare;
+    }
+    for (size_t i = 1; i < groups->count; i++) { /* a group may have fewer members than planned */
+        const struct replica *replica = groups->replicas[i];
+        uint32_t of = replica ? (uint32_t)replica_raft(replica)->config.replica_count / 2 : spare;
+        spare = of < spare ? of : spare;
+    }
+    return spare;
+}
+
+static uint64_t rights_of(const struct request *request)
+{
+    return request_is_judged(request) ? rights_mark(request->origin->principal->user, RIGHTS_READ)
+                                      : 0;
+}
+
+static void leave_holder(struct request *request)
+{
+    struct promising *promising = request->promising;
+    if (promising && promising->question.holder) {
+        promising->question.holder->seen_us = env_now_us(request->host->env);
+        promising->question.holder->question = NULL;
+        promising->question.holder = NULL;
+    }
+}
+
+/* Tells a client of 0.1.0 to drop everything, by a recall that is never settled. It takes the
+ * response for a renewal, so it gets only one. */
+static int end_released_holder(const struct request *request, struct holder *holder,
+                               struct buf *names)
+{
+    if (holder->knows_end ||
+        !buf_try_reserve(names, env_gate(request->host->env, MEM_REQUEST), 8)) {
+        return ERR_BUSY;
+    }
+    put_u64(buf_extend(names, 8), CACHE_LEASE_HASH_ALL);
+    holder->until_us = request->started_us + CACHE_LEASE_US;
+    holder->knows_end = true;
+    return 0;
+}
+
+/* The number of that recall. The client shifts it left by 6 bits. */
+static const uint64_t end_number = UINT64_MAX >> 8;
+
+static void promise_answer(struct request *request)
+{
+    struct cache_leases *cache_leases = request->host->cache_leases;
+    struct holder *holder = request->promising->question.holder;
+    Cairn__V1__PromiseResponse response = CAIRN__V1__PROMISE_RESPONSE__INIT;
+    struct buf recalls = { 0 };
+    const char *text;
+    int status = 0;
+    if (!holder) {
+        request_fail(request, ERR_UNAVAILABLE, NULL);
+        return;
+    }
+    /* The user's rights may have changed while the request waited. */
+    if (request_judge_asker(request, &text) != 0 || rights_of(request) != holder->rights) {
+        holder_hand_back(cache_leases, holder);
+    }
+    if (!holder->is_ending) {
+        status = holder_take_recalls(cache_leases, holder, &recalls) ? 0 : ERR_NO_MEMORY;
+    } else if (holder->sequence == 0) {
+        status = end_released_holder(request, holder, &recalls);
+    }
+    *(holder->sequence == 0 ? &response.names : &response.recalls) =
+        (ProtobufCBinaryData){ recalls.size, recalls.data };
+    response.ends = holder->is_ending;
+    response.reign = holder->reign;
+    response.asked = holder->knows_end ? end_number : holder->sent;
+    response.settled = holder_settled(cache_leases, holder, false);
+    response.spare = count_spare(request);
+    request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
+    leave_holder(request);
+    if (status != 0) {
+        request_fail(request, status, NULL);
+    } else {
+        request_answer(request, 0, 0, &response.base, NULL, 0);
+    }
+    buf_fini(&recalls);
+}
+
+/* Returns the holder's waiting promise request. */
+static struct request *request_of(const struct holder *holder)
+{
+    return container_of(holder->question, struct promising, question)->request;
+}
+
+/* Takes the acknowledgements of a request. Returns false if they end the holder. */
+static bool take_acknowledgements(struct cache_leases *cache_leases, struct holder *holder,
+                                  const Cairn__V1__PromiseRequest *asked)
+{
+    if (asked->ends || (holder->knows_end && asked->dropped == end_number)) { /* H6 */
+        holder_end(cache_leases, holder);
+        return false;
+    }
+    /* A mute must not take effect while the client is still dropping the name. */
+    for (size_t at = 0; at + 8 <= asked->muted.len && asked->dropped >= asked->heard; at += 8) {
+        uint64_t name = get_u64(asked->muted.data + at);
+        holder_mute(cache_leases, holder, cache_leases_mute(name, CACHE_LEASE_ADDS));
+        holder_mute(cache_leases, holder, cache_leases_mute(name, CACHE_LEASE_REMOVES));
+    }
+    if (holder_owed_us(cache_leases, holder) > CACHE_LEASE_SLOW_US) {
+        holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
+    }
+    holder->sent = asked->heard < holder->sent ? asked->heard : holder->sent;
+    holder_dropped(cache_leases, holder, asked->dropped);
+    return true;
+}
+
+static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest *asked,
+                       struct holder **out)
+{
+    struct cache_leases *cache_leases = request->host->cache_leases;
+    struct holder *holder = cache_leases_find(cache_leases, asked->holder);
+    uint64_t reign = asked->reign;
+    if (holder && asked->sequence < holder->sequence) {
+        return ERR_CANCELLED; /* it comes from an earlier connection */
+    }
+    if (holder && holder->question) { /* the client has given up the waiting request */
+        request_fail(request_of(holder), ERR_CANCELLED, NULL);
+    }
+    if (holder && holder->reign == reign && !take_acknowledgements(cache_leases, holder, asked)) {
+        reign = 0;
+    }
+    int status = asked->ends ? ERR_CANCELLED : request->host->record_lease(request->host->ctx);
+    if (status == 0) {
+        status = cache_leases_renew(cache_leases, asked->holder, reign, rights_of(request), out);
+    }
+    if (status == 0) {
+        (*out)->sequence = asked->sequence;
+    }
+    return status;
+}
+
+static void promise_start(struct request *request, const struct frame *frame)
+{
+    const char *text;
+    int status = check_level(request, &text);
+    const Cairn__V1__PromiseRequest *asked = message_unpack(&cairn__v1__promise_request__descriptor,
+                                                            &request->allocator, frame->message);
+    request->promising = asked ? request_try_alloc(request, sizeof *request->promising) : NULL;
+    if (!asked || !request->promising) {
+        request_fail_unpack(request);
+        return;
+    }
+    struct holder *holder = NULL;
+    *request->promising = (struct promising){ .request = request };
+    status = status == 0 ? renew_lease(request, asked, &holder) : status;
+    if (status != 0) {
+        request_fail(request, status, text);
+        return;
+    }
+    request->promising->question.holder = holder;
+    holder->question = &request->promising->question;
+    uint64_t latest_us = request->started_us + CACHE_LEASE_WAIT_US;
+    request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
+    if (asked->at_once || asked->reign != holder->reign || holder_has_news(holder)) {
+        promise_answer(request);
+    }
+}
+
+void requests_notify_holders(struct requests *requests)
+{
+    struct cache_leases *cache_leases = requests->host.cache_leases;
+    while (cache_leases && !list_is_empty(&cache_leases->news)) {
+        const struct holder *holder =
+            container_of(list_take_first(&cache_leases->news), struct holder, in_news);
+        if (holder->question && holder_has_news(holder)) {
+            promise_answer(request_of(holder));
+        }
+    }
+}
+
+const struct request_verb verb_promise = {
+    .start = promise_start,
+    .expire = promise_answer,
+    .drop = leave_holder,
+};
+
+/* --- The verb hold */
+
+static bool is_settled(const struct request *request, const struct unsettled *unsettled)
+{
+    const struct replica *replica = groups_find(request->host->groups, unsettled->group);
+    const struct raft *raft = replica ? replica_raft(replica) : NULL;
+    return !raft || raft->commit >= unsettled->index || raft->last_index < unsettled->index;
+}
+
+static void hold_check(struct request *request)
+{
+    struct holding *holding = request->holding;
+    while (holding->count > 0 && is_settled(request, &holding->of[holding->count - 1])) {
+        holding->count--;
+    }
+    if (holding->count > 0) {
+        request_park(request);
+        return;
+    }
+    Cairn__V1__HoldResponse response = CAIRN__V1__HOLD_RESPONSE__INIT;
+    response.grants = holding->grants;
+    request->started_us = env_now_us(request->host->env);
+    request_answer(request, 0, 0, &response.base, NULL, 0);
+}
+
+/* Records the log entries that are uncommitted and may still become visible. Returns false if out
+ * of memory. */
+static bool note_logs(struct request *request)
+{
+    const struct groups *groups = request->host->groups;
+    size_t count = 0;
+    for (int pass = 0; pass < 2; pass++) {
+        if (pass == 1) {
+            request->holding = request_try_alloc(request, sizeof *request->holding +
+                                                              count * sizeof *request->holding->of);
+        }
+        if (pass == 1 && !request->holding) {
+            return false;
+        }
+        for (size_t i = 1; i < groups->count; i++) {
+            const struct raft *raft =
+                groups->replicas[i] ? replica_raft(groups->replicas[i]) : NULL;
+            if (raft && raft->last_index > raft->commit && pass == 0) {
+                count++;
+            } else if (raft && raft->last_index > raft->commit) {
+                request->holding->of[request->holding->count++] =
+                    (struct unsettled){ (uint32_t)i, raft->last_index };
+            }
+        }
+    }
+    return true;
+}
+
+/* Copies the key ranges that the user may list into the holder. Returns false if out of memory. */
+static bool note_readable(const struct request *request, struct holder *holder)
+{
+    const struct rights_ranges *ranges = &request->origin->principal->user->listed;
+    size_t size = 0;
+    for (size_t i = 0; i < ranges->count; i++) {
+        size += 6 + ranges->items[i].prefix.size + ranges->items[i].end.size;
+    }
+    buf_clear(&holder->readable);
+    if (!buf_try_reserve(&holder->readable, env_gate(request->host->env, MEM_REQUEST), size)) {
+        return false;
+    }
+    for (size_t i = 0; i < ranges->count; i++) {
+        cache_lease_append_item(&holder->readable,
+                                (struct cache_lease_item){ 0, ranges->items[i].prefix });
+        cache_lease_append_item(&holder->readable,
+                                (struct cache_lease_item){ 0, ranges->items[i].end });
+    }
+    return true;
+}
+
+/* Carries out one item. A tree lease needs the right to list the whole tree, because the user can
+ * read internal keys with tickets that say nothing about their directories. */
+static int change_lease(const struct request *request, struct holder *holder,
+                        struct cache_lease_item item, bool *is_partial)
+{
+    if ((item.kind & (CACHE_LEASE_RETURN - 1)) >= CACHE_LEASE_KINDS ||
+        !cache_lease_is_directory(item.path)) {
+        return ERR_BAD_REQUEST;
+    }
+    const struct rights_user *user =
+        request_is_judged(request) ? request->origin->principal->user : NULL;
+    *is_partial = user && item.kind <= CACHE_LEASE_TREE && !rights_list(user, item.path);
+    if (*is_partial && (item.kind == CACHE_LEASE_TREE || !rights_list_some(user, item.path))) {
+        return ERR_DENIED;
+    }
+    if (*is_partial && holder->readable.size == 0 && !note_readable(request, holder)) {
+        return ERR_NO_MEMORY;
+    }
+    return holder_change(request->host->cache_leases, holder, item, *is_partial);
+}
+
+/* For a client of 0.1.0, to which one refusal fails the whole request. */
+static int change_directories(const struct request *request, struct holder *holder,
+                              ProtobufCBinaryData list, uint8_t kind)
+{
+    struct span rest = span_of(list.data, list.len);
+    struct cache_lease_item item = { .kind = kind };
+    bool is_partial;
+    int status = 0;
+    while (status == 0 && cache_lease_next_directory(&rest, &item.path)) {
+        status = change_lease(request, holder, item, &is_partial);
+    }
+    return status == 0 && rest.size > 0 ? ERR_BAD_REQUEST : status;
+}
+
+static int change_leases(struct request *request, const Cairn__V1__HoldRequest *asked,
+                         ProtobufCBinaryData *grants)
+{
+    struct holder *holder = cache_leases_find(request->host->cache_leases, asked->holder);
+    if (!holder || holder->reign != asked->reign || asked->sequence < holder->sequence ||
+        holder->rights != rights_of(request)) {
+        return ERR_NOT_FOUND;
+    }
+    if (holder->sequence == 0) {
+        int status = change_directories(request, holder, asked->left, CACHE_LEASE_RETURN);
+        return status != 0
+                   ? status
+                   : change_directories(request, holder, asked->folders, CACHE_LEASE_DIRECTORY);
+    }
+    holder->sequence = asked->sequence;
+    if (asked->exempt) {
+        holder->session = (struct session_id){ asked->exempt->id_high, asked->exempt->id_low };
+        holder->exempt_from = asked->exempt->number;
+    }
+    grants->data = request_try_alloc(request, CACHE_LEASE_DIRECTORIES_MAX);
+    if (!grants->data) {
+        return ERR_NO_MEMORY;
+    }
+    struct span rest = span_of(asked->items.data, asked->items.len);
+    struct cache_lease_item item;
+    while (grants->len < CACHE_LEASE_DIRECTORIES_MAX && cache_lease_next_item(&rest, &item)) {
+        bool is_partial;
+        int status = change_lease(request, holder, item, &is_partial);
+        if (status == ERR_BAD_REQUEST) {
+            return status;
+        }
+        grants->data[grants->len++] = status != 0  ? CACHE_LEASE_REFUSED
+                                      : is_partial ? CACHE_LEASE_PARTIAL
+                                                   : CACHE_LEASE_GRANTED;
+    }
+    return rest.size > 0 ? ERR_BAD_REQUEST : 0;
+}
+
+static void hold_start(struct request *request, const struct frame *frame)
+{
+    const char *text;
+    int status = check_level(request, &text);
+    const Cairn__V1__HoldRequest *asked =
+        message_unpack(&cairn__v1__hold_request__descriptor, &request->allocator, frame->message);
+    if (!asked) {
+        request_fail_unpack(request);
+        return;
+    }
+    ProtobufCBinaryData grants = { 0 };
+    status = status == 0 ? change_leases(request, asked, &grants) : status;
+    if (status == 0 && !note_logs(request)) {
+        status = ERR_NO_MEMORY;
+    }
+    if (status != 0) {
+        request_fail(request, status, text);
+        return;
+    }
+    request->holding->grants = grants;
+    hold_check(request);
+}
+
+static void hold_expire(struct request *request)
+{
+    request_fail(request, ERR_UNAVAILABLE, NULL);
+}
+
+const struct request_verb verb_hold = {
+    .start = hold_start,
+    .look_again = hold_check,
+    .expire = hold_expire,
+};

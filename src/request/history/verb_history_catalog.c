@@ -1,0 +1,370 @@
+/* The catalog: the cluster's rules and named snapshots, stored as one key of the control group.
+ *
+ * Only the coordinator changes it (verb_history_admin.c). It edits the unpacked copy and stores the
+ * result on the condition that the record is unchanged.
+ *
+ * Invariants
+ *
+ * C1 Every change of the rules or snapshots raises the generation. A new snapshot takes the new
+ *    generation as its id, so ids are never reused.
+ * C2 The edit that completes a request records the request's token. A retry that finds its token
+ *    changes nothing and succeeds.
+ * C3 A snapshot with the time 0 is pending. It is invisible to clients, but its name is reserved. */
+#include <stdio.h>
+
+#include "base/check.h"
+#include "request/history/verb_history_private.h"
+
+enum {
+    TOKENS_MAX = 1024, /* a retry is recognized until this many other changes have been made */
+    SKEWS_MAX = 32,    /* beyond it, the two oldest periods are merged */
+};
+
+static const char catalog_key[] = "history";
+
+int catalog_load(struct catalog *catalog, const struct request_host *host, struct replica *control)
+{
+    struct record record = { 0 };
+    struct err err;
+    int status = store_get(replica_store(control), span_of_string(catalog_key), &record, &err);
+    if (status == ERR_NOT_FOUND) {
+        record = (struct record){ 0 };
+    } else if (status != 0) {
+        return status;
+    }
+    if (catalog->message && !catalog->is_edited && catalog->version == record.version) {
+        return 0;
+    }
+    arena_reset(&catalog->arena);
+    catalog->arena.gate = env_gate(host->env, MEM_REQUEST);
+    ProtobufCAllocator allocator = message_allocator(&catalog->arena);
+    catalog->message =
+        message_unpack(&cairn__v1__history_catalog__descriptor, &allocator, record.value);
+    catalog->version = record.version;
+    catalog->is_edited = false;
+    return catalog->message ? 0 : catalog->arena.has_refused ? ERR_NO_MEMORY : ERR_CORRUPT;
+}
+
+void catalog_fini(struct catalog *catalog)
+{
+    arena_fini(&catalog->arena);
+}
+
+HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena)
+{
+    HistoryCatalog shallow = *catalog->message;
+    shallow.n_tokens = shallow.n_skews_us = 0;
+    size_t size = protobuf_c_message_get_packed_size(&shallow.base);
+    uint8_t *packed = arena_try_alloc(arena, size + 1);
+    if (!packed) {
+        return NULL;
+    }
+    protobuf_c_message_pack(&shallow.base, packed);
+    ProtobufCAllocator allocator = message_allocator(arena);
+    return message_unpack(&cairn__v1__history_catalog__descriptor, &allocator,
+                          span_of(packed, size));
+}
+
+struct blob *catalog_make_command(const struct catalog *catalog, const struct request_host *host)
+{
+    struct mem_gate *gate = env_gate(host->env, MEM_REQUEST);
+    size_t size = protobuf_c_message_get_packed_size(&catalog->message->base);
+    uint8_t *packed = mem_try_alloc(gate, size + 1);
+    if (!packed) {
+        return NULL;
+    }
+    protobuf_c_message_pack(&catalog->message->base, packed);
+    struct command command = {
+        .type = COMMAND_PUT,
+        .feature_level = (uint16_t)host->groups->topology->feature_level,
+        .condition = catalog->version ? CONDITION_VERSION : CONDITION_ABSENT,
+        .condition_version = catalog->version,
+        .key = span_of_string(catalog_key),
+        .value = span_of(packed, size),
+    };
+    struct blob *blob = command_try_pack(&command, gate);
+    mem_free(packed);
+    return blob;
+}
+
+/* --- Lookups */
+
+/* Returns the position of the first rule whose prefix is not less than `prefix`. */
+static size_t locate_rule(const struct catalog *catalog, struct span prefix)
+{
+    size_t at = 0;
+    while (at < catalog->message->n_rules &&
+           span_compare(span_of_field(catalog->message->rules[at]->prefix), prefix) < 0) {
+        at++;
+    }
+    return at;
+}
+
+HistoryRule *catalog_find_rule(const struct catalog *catalog, struct span prefix)
+{
+    size_t at = locate_rule(catalog, prefix);
+    HistoryRule *rule = at < catalog->message->n_rules ? catalog->message->rules[at] : NULL;
+    return rule && span_equal(span_of_field(rule->prefix), prefix) ? rule : NULL;
+}
+
+NamedSnapshot *catalog_find_snapshot(const struct catalog *catalog, const char *name)
+{
+    for (size_t i = 0; i < catalog->message->n_snapshots; i++) {
+        if (strcmp(catalog->message->snapshots[i]->name, name) == 0) {
+            return catalog->message->snapshots[i];
+        }
+    }
+    return NULL;
+}
+
+bool catalog_has_token(const struct catalog *catalog, uint64_t token)
+{
+    for (size_t i = catalog->message->n_tokens; i > 0; i--) {
+        if (catalog->message->tokens[i - 1] == token) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Judging requests */
+
+/* Trimming begins at once, so a typing error such as 1M for a month could not be corrected. The
+ * rule's present size is not considered: it is measured too low while a partition is silent. */
+static bool lowers_limits(const HistoryRule *rule, const HistoryRequest *asked)
+{
+    bool is_smaller =
+        asked->max_bytes != 0 && (rule->max_bytes == 0 || asked->max_bytes < rule->max_bytes);
+    return asked->action == HISTORY_ACTION(KEEP) && (is_smaller || asked->keep_us < rule->keep_us);
+}
+
+static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
+{
+    char text[ACCESS_TEXT_BYTES];
+    struct span prefix = span_of_field(asked->prefix);
+    const HistoryRule *rule = catalog_find_rule(catalog, prefix);
+    if (rule && lowers_limits(rule, asked) && !asked->is_forced) {
+        return err_set(err, ERR_CONDITION_FAILED,
+                       "lowering the limits of the rule for \"%.100s\" may discard history at "
+                       "once; set force to do that",
+                       access_escape_quoted(prefix, text));
+    }
+    if (rule) {
+        return CATALOG_APPLIES;
+    }
+    if (asked->action == HISTORY_ACTION(STOP)) {
+        return err_set(err, ERR_NOT_FOUND, "no history rule has the prefix \"%s\"",
+                       access_escape_quoted(prefix, text));
+    }
+    if (catalog->message->n_rules >= HISTORY_RULES_MAX) {
+        return err_set(err, ERR_LIMIT,
+                       "a cluster can have %d history rules; remove one, or use a shorter prefix",
+                       HISTORY_RULES_MAX);
+    }
+    return CATALOG_APPLIES;
+}
+
+static int judge_create(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
+{
+    const NamedSnapshot *snapshot = catalog_find_snapshot(catalog, asked->name);
+    if (snapshot && snapshot->time == 0) {
+        return CATALOG_WAITS; /* C3 */
+    }
+    if (snapshot) {
+        return err_set(err, ERR_EXISTS, "a snapshot named %s already exists", asked->name);
+    }
+    if (catalog->message->n_snapshots >= HISTORY_HOLDS_MAX) {
+        return err_set(err, ERR_LIMIT, "a cluster can have %d named snapshots; remove one first",
+                       HISTORY_HOLDS_MAX);
+    }
+    return CATALOG_APPLIES;
+}
+
+static int judge_remove(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
+{
+    const NamedSnapshot *snapshot = catalog_find_snapshot(catalog, asked->name);
+    if (!snapshot || snapshot->time == 0) {
+        return err_set(err, ERR_NOT_FOUND, "there is no snapshot named %s", asked->name);
+    }
+    if (!asked->is_admin && strcmp(snapshot->user, asked->user) != 0) {
+        return err_set(err, ERR_DENIED,
+                       "only its creator or an administrator may remove the snapshot %s",
+                       asked->name);
+    }
+    return CATALOG_APPLIES;
+}
+
+int catalog_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
+{
+    if (catalog_has_token(catalog, asked->token)) {
+        return CATALOG_WAITS; /* C2 */
+    }
+    return asked->action == HISTORY_ACTION(SNAPSHOT_CREATE)   ? judge_create(catalog, asked, err)
+           : asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE) ? judge_remove(catalog, asked, err)
+                                                              : judge_rule(catalog, asked, err);
+}
+
+/* --- Edits */
+
+/* Replaces the array at *array by a copy with `item` at position `at`. */
+static bool insert(struct catalog *catalog, void *array, size_t *count, size_t at, const void *item,
+                   size_t item_size)
+{
+    uint8_t *old, *grown = arena_try_alloc(&catalog->arena, (*count + 1) * item_size);
+    catalog->is_edited = true;
+    if (!grown) {
+        return false;
+    }
+    memcpy((void *)&old, array, sizeof old);
+    if (*count > 0) {
+        memcpy(grown, old, at * item_size);
+        memcpy(grown + (at + 1) * item_size, old + at * item_size, (*count - at) * item_size);
+    }
+    memcpy(grown + at * item_size, item, item_size);
+    memcpy(array, (void *)&grown, sizeof grown);
+    ++*count;
+    return true;
+}
+
+static void erase(void *items, size_t *count, size_t at, size_t item_size)
+{
+    uint8_t *item = (uint8_t *)items + at * item_size;
+    CHECK(at < *count);
+    memmove(item, item + item_size, (--*count - at) * item_size);
+}
+
+static uint64_t next_generation(struct catalog *catalog)
+{
+    catalog->is_edited = true;
+    return ++catalog->message->generation; /* C1 */
+}
+
+static bool add_token(struct catalog *catalog, uint64_t token)
+{
+    HistoryCatalog *all = catalog->message;
+    if (all->n_tokens >= TOKENS_MAX) {
+        erase(all->tokens, &all->n_tokens, 0, sizeof token);
+    }
+    return insert(catalog, (void *)&all->tokens, &all->n_tokens, all->n_tokens, &token,
+                  sizeof token);
+}
+
+static bool keep(struct catalog *catalog, const HistoryRequest *asked)
+{
+    HistoryCatalog *all = catalog->message;
+    struct span prefix = span_of_field(asked->prefix);
+    HistoryRule *rule = catalog_find_rule(catalog, prefix);
+    next_generation(catalog);
+    if (!rule) {
+        rule = arena_try_alloc(&catalog->arena, sizeof *rule);
+        if (!rule || !insert(catalog, (void *)&all->rules, &all->n_rules,
+                             locate_rule(catalog, prefix), (void *)&rule, sizeof(void *))) {
+            return false;
+        }
+        cairn__v1__history_rule__init(rule);
+        rule->prefix = asked->prefix;
+    }
+    rule->keep_us = asked->keep_us;
+    rule->max_bytes = asked->max_bytes;
+    return true;
+}
+
+static bool add_pending(struct catalog *catalog, const HistoryRequest *asked)
+{
+    HistoryCatalog *all = catalog->message;
+    NamedSnapshot *snapshot = arena_try_alloc(&catalog->arena, sizeof *snapshot);
+    if (!snapshot) {
+        return false;
+    }
+    cairn__v1__named_snapshot__init(snapshot);
+    snapshot->id = next_generation(catalog);
+    snapshot->name = asked->name;
+    snapshot->user = asked->user;
+    snapshot->prefix = asked->prefix;
+    snapshot->token = asked->token;
+    return insert(catalog, (void *)&all->snapshots, &all->n_snapshots, all->n_snapshots,
+                  (void *)&snapshot, sizeof(void *));
+}
+
+void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snapshot)
+{
+    HistoryCatalog *all = catalog->message;
+    size_t at = 0;
+    while (at < all->n_snapshots && all->snapshots[at] != snapshot) {
+        at++;
+    }
+    erase((void *)all->snapshots, &all->n_snapshots, at, sizeof(void *));
+    next_generation(catalog);
+}
+
+bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked)
+{
+    HistoryCatalog *all = catalog->message;
+    if (asked->action == HISTORY_ACTION(SNAPSHOT_CREATE)) {
+        return add_pending(catalog, asked);
+    }
+    if (asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE)) {
+        catalog_remove_snapshot(catalog, catalog_find_snapshot(catalog, asked->name));
+    } else if (asked->action == HISTORY_ACTION(STOP)) {
+        erase((void *)all->rules, &all->n_rules, locate_rule(catalog, span_of_field(asked->prefix)),
+              sizeof(void *));
+        next_generation(catalog);
+    } else if (!keep(catalog, asked)) {
+        return false;
+    }
+    return add_token(catalog, asked->token);
+}
+
+bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
+                             uint64_t date_us)
+{
+    CHECK(snapshot->time == 0 && time != 0);
+    snapshot->time = time;
+    snapshot->created_us = date_us;
+    next_generation(catalog);
+    return add_token(catalog, snapshot->token);
+}
+
+bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
+{
+    enum { NAME_BYTES = 32 };
+    HistoryCatalog *all = catalog->message;
+    HistoryRequest asked = CAIRN__V1__HISTORY_REQUEST__INIT;
+    const struct history_rule_state *rule;
+    const struct history_hold_state *hold;
+    catalog->is_edited = true;
+    for (size_t i = 0; (rule = store_history_rule(store, i)); i++) {
+        asked.prefix = field_of_span(rule->rule.prefix);
+        asked.keep_us = rule->rule.keep_us;
+        asked.max_bytes = rule->rule.max_bytes;
+        if (!keep(catalog, &asked)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; (hold = store_history_hold(store, i)); i++) {
+        asked.prefix = field_of_span(hold->hold.prefix);
+        asked.name = arena_try_alloc(&catalog->arena, NAME_BYTES);
+        if (!asked.name || !add_pending(catalog, &asked)) {
+            return false;
+        }
+        NamedSnapshot *snapshot = all->snapshots[all->n_snapshots - 1];
+        snprintf(asked.name, NAME_BYTES, "recovered-%llu", (unsigned long long)hold->hold.id);
+        snapshot->id = hold->hold.id;
+        snapshot->time = hold->hold.time;
+        snapshot->created_us = hlc_to_us(hold->hold.time);
+    }
+    return true;
+}
+
+bool catalog_add_skew(struct catalog *catalog, uint64_t from_us, uint64_t until_us)
+{
+    HistoryCatalog *all = catalog->message;
+    if (all->n_skews_us >= 2 * (size_t)SKEWS_MAX) {
+        erase(all->skews_us, &all->n_skews_us, 1, sizeof from_us);
+        erase(all->skews_us, &all->n_skews_us, 1, sizeof from_us);
+    }
+    return insert(catalog, (void *)&all->skews_us, &all->n_skews_us, all->n_skews_us, &from_us,
+                  sizeof from_us) &&
+           insert(catalog, (void *)&all->skews_us, &all->n_skews_us, all->n_skews_us, &until_us,
+                  sizeof until_us);
+}

@@ -1,0 +1,267 @@
+/* Declarations that are private to the files which administer history. The design is in
+ * docs/internals/history-snapshots.md.
+ *
+ *   verb_history.c          a client's request: rights, routing, LIST and PURGE
+ *   verb_history_resolve.c  turns points into commit times, and watches the clocks for that
+ *   verb_history_catalog.c  the catalog of rules and named snapshots, and its changes
+ *   verb_history_admin.c    the coordinator: writes the catalog, pushes it, and creates snapshots
+ *   verb_history_fanout.c   sends one step to all nodes and collects the answers
+ *   verb_history_step.c     a node's part in such a step
+ *   verb_history_trim.c     each primary trims its own partition's history
+ *
+ * The *coordinator* is the node that has the primary of the control group. */
+#ifndef REQUEST_VERB_HISTORY_PRIVATE_H
+#define REQUEST_VERB_HISTORY_PRIVATE_H
+
+#include "proto/history.pb-c.h"
+#include "request/request_private.h"
+#include "store/history/store_history.h"
+
+typedef Cairn__V1__HistoryRequest HistoryRequest;
+typedef Cairn__V1__HistoryReport HistoryReport;
+typedef Cairn__V1__HistoryCatalog HistoryCatalog;
+typedef Cairn__V1__HistoryRule HistoryRule;
+typedef Cairn__V1__NamedSnapshot NamedSnapshot;
+typedef Cairn__V1__HistoryStepRequest StepRequest;
+typedef Cairn__V1__HistoryStepResponse StepResponse;
+
+#define HISTORY_ACTION(name) CAIRN__V1__HISTORY_REQUEST__ACTION__##name
+#define HISTORY_STEP(name) CAIRN__V1__HISTORY_STEP_REQUEST__STEP__##name
+
+static inline struct span span_of_field(ProtobufCBinaryData field)
+{
+    return span_of(field.data, field.len);
+}
+
+static inline ProtobufCBinaryData field_of_span(struct span span)
+{
+    return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
+}
+
+/* --- verb_history_fanout.c */
+
+/* One attempt to perform a step in every partition. Its owner embeds it, zeroed. */
+struct survey {
+    /* Called from a timer, once for each survey_begin that is not stopped. */
+    void (*done)(struct survey *survey);
+    /* These are valid from `done` until the next survey_begin or survey_stop. */
+    bool is_complete; /* the step has succeeded in every partition that was wanted */
+    uint32_t missing; /* otherwise a group in which it has not; 0 if that is not known */
+    uint64_t time;    /* the latest time in the answers */
+    const StepResponse *answers[LIMIT_NODES]; /* those that cover a partition */
+    size_t answer_count;
+    /* Private. */
+    struct env *env;
+    struct env_timer timer;
+    struct request *request; /* holds the forwards and the answers' memory */
+    struct request_origin self;
+    bool is_open;
+    bool *is_wanted; /* by group; cleared when it is covered */
+    size_t group_count, wanted_count, awaited_count;
+};
+
+struct survey_plan {
+    const StepRequest *message;
+    const HistoryCatalog *catalog; /* the payload; may be NULL */
+    uint64_t timeout_us;
+    uint32_t only_group;   /* 0: all partitions are wanted */
+    const uint64_t *nodes; /* the ids of the nodes to ask; NULL: all */
+    size_t node_count;
+};
+
+/* Stops the previous attempt and begins one. Without memory it ends as incomplete. */
+void survey_begin(struct survey *survey, struct requests *requests, const struct survey_plan *plan);
+/* Must be called before the survey's memory is freed. It is harmless on an idle survey. */
+void survey_stop(struct survey *survey);
+
+/* --- verb_history_catalog.c */
+
+/* The unpacked catalog. Zeroed means not loaded. */
+struct catalog {
+    struct arena arena;
+    HistoryCatalog *message;
+    uint64_t version; /* of its record; 0 if there is none */
+    bool is_edited;   /* it differs from the record, and may borrow from requests */
+};
+
+/* Brings it up to date with the control group's store, and discards edits. Returns 0,
+ * ERR_NO_MEMORY or an error of the store. */
+int catalog_load(struct catalog *catalog, const struct request_host *host, struct replica *control);
+void catalog_fini(struct catalog *catalog);
+/* Returns a copy in the arena that has only the generation, the rules and the snapshots, or NULL if
+ * out of memory. */
+HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena);
+/* Returns the command that stores it if the record is unchanged, or NULL if out of memory. */
+struct blob *catalog_make_command(const struct catalog *catalog, const struct request_host *host);
+
+/* These return NULL if there is none. A pending snapshot has the time 0. */
+HistoryRule *catalog_find_rule(const struct catalog *catalog, struct span prefix);
+NamedSnapshot *catalog_find_snapshot(const struct catalog *catalog, const char *name);
+/* Whether the request with this token has taken effect. */
+bool catalog_has_token(const struct catalog *catalog, uint64_t token);
+
+enum { CATALOG_APPLIES = 0, CATALOG_WAITS = 1 };
+/* Returns CATALOG_APPLIES if the request calls for an edit, CATALOG_WAITS if it does not call for
+ * one now, or the error with which it fails. */
+int catalog_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
+
+/* The edits return false if out of memory. The catalog must then be loaded again. */
+bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked);
+bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
+                             uint64_t date_us);
+void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snapshot);
+/* Fills an empty catalog with the policy of a partition. The snapshots get new names. */
+bool catalog_adopt(struct catalog *catalog, const struct store_replica *store);
+bool catalog_add_skew(struct catalog *catalog, uint64_t from_us, uint64_t until_us);
+
+/* --- The state of a node */
+
+/* What verb_history_resolve.c knows about the clocks. The offsets are added to the monotonic clock
+ * to get a date. */
+struct history_clock {
+    int64_t latest_us;      /* offset of the latest possible date; 0: not known yet */
+    uint64_t in_step_us;    /* monotonic: when the log's time was last seen not to be ahead */
+    uint64_t jumped_us;     /* monotonic: when the date last jumped forward; 0: never */
+    int64_t before_jump_us; /* the offset before that jump */
+};
+
+struct paused_group {
+    uint32_t group;
+    uint64_t term;
+};
+
+struct history_pause {
+    uint64_t id; /* 0: writes are not paused */
+    uint64_t began_us;
+    struct env_timer timer;
+    struct paused_group *groups;
+    size_t count;
+};
+
+struct history_trimmer {
+    struct list proposals; /* of the current round */
+    bool has_read;         /* a round has looked into a store since the last tick */
+    bool has_failed;       /* one of them has, so the next round waits for the tick */
+    struct env_timer timer;
+    uint64_t date_us;   /* the earliest that the date could be at the last tick; 0: unknown */
+    uint64_t latest_us; /* the latest that it could be */
+    int64_t offset_us;  /* of that date from the monotonic clock; 0: not known yet */
+    uint64_t jump_us, jumped_us; /* the sum of its forward jumps, and when the last one was seen */
+    uint64_t log_offset_us, log_jumped_us; /* likewise for the log's time */
+    bool is_needed;                        /* a replica here has had a policy */
+    uint32_t sampled;                      /* the group that was last asked for one */
+    bool is_freeing; /* trims for space until the rules have only goal_bytes */
+    uint64_t goal_bytes;
+    uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
+    uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
+    /* The earliest `since` of the logs that were read in this period of time and in the last. */
+    uint64_t spared[2], spared_period;
+    struct survey survey; /* of GROWN */
+    bool is_reporting;
+    uint64_t mark, reported_mark;
+};
+
+/* Enforces the rules' limits on size. */
+struct history_sizer {
+    bool is_due;
+    HistoryCatalog *limited; /* the rules that have a limit, in `arena`; NULL while idle */
+    struct arena arena;
+    struct survey survey;
+    uint64_t mark;       /* a sum over the last measurement */
+    bool has_progressed; /* it differs from the one before */
+    size_t turn;
+};
+
+enum admin_phase { ADMIN_IDLE, ADMIN_WRITING, ADMIN_SURVEYING, ADMIN_RESTING };
+
+struct history_admin {
+    struct requests *requests;
+    struct catalog catalog;
+    struct history_clock clock;
+    struct history_pause pause;
+    struct history_trimmer trimmer;
+    /* The rest is used only on the coordinator. */
+    struct list changes; /* the struct history_request that change the catalog, oldest first */
+    struct history_sizer sizer;
+    enum admin_phase phase;
+    struct env_timer timer;
+    struct replica *control; /* while WRITING */
+    struct replica_write write;
+    struct survey survey;
+    /* Every partition has the generation `pushed`. It is forgotten when one of the others changes. */
+    uint64_t pushed, term, epoch;
+    uint64_t pushing;
+    struct {
+        uint64_t id;         /* of the pause */
+        uint64_t generation; /* the snapshots that are pending in it may get `time` */
+        uint64_t time;
+        bool is_valid;
+    } cut;
+};
+
+/* A client's request. It lives in the memory of its struct request. */
+struct history_request {
+    struct list link; /* in history_admin.changes */
+    struct request *request;
+    HistoryRequest *asked;
+    struct replica *control; /* while `read` is waiting */
+    struct replica_read read;
+    uint64_t unrouted_us; /* since when no coordinator is known; 0: one is */
+    struct survey survey;
+    uint32_t missing;       /* a group that has kept it waiting; 0: none */
+    HistoryCatalog *listed; /* what is being measured */
+    struct purging *purging;
+};
+
+static inline struct history_admin *history_of(const struct request *request)
+{
+    return request_owner(request)->history;
+}
+
+/* --- verb_history.c */
+
+/* Answers with the report, or with nothing but this rule or snapshot. They free the request. */
+void history_answer(struct request *request, const HistoryReport *report);
+void history_answer_snapshot(struct request *request, const NamedSnapshot *snapshot);
+/* Measures the partitions and answers with the rules and snapshots that the request asks for. */
+void history_list(struct history_request *history);
+/* Whether the request's user may see a rule or snapshot with this prefix. */
+bool history_may_see(const struct history_request *history, struct span prefix);
+
+/* --- verb_history_resolve.c */
+
+/* Answers a RESOLVE, at once or later. The catalog is loaded and current. */
+void history_resolve(struct history_request *history);
+void history_watch_clock(struct history_admin *admin, int64_t latest_us);
+/* Records in the catalog when the log's time runs ahead. Returns false if out of memory. */
+bool history_note_skew(struct history_admin *admin);
+/* The date by this node's corrected clock. */
+uint64_t history_date_us(const struct request_host *host);
+
+/* --- verb_history_admin.c */
+
+/* Queues a request that changes the catalog. The caller has confirmed the control group's primary. */
+void history_change(struct history_request *history);
+
+/* --- verb_history_step.c */
+
+enum { TRIM_PARTS = 1024 }; /* the unit of StepRequest.parts */
+
+/* Returns NULL if out of memory. */
+struct blob *history_make_command(const struct request_host *host, const struct history_step *step);
+/* The size that is shown for a rule and counts against its limit. */
+uint64_t history_rule_bytes(const struct history_rule_state *rule);
+/* Adds the results of a MEASURE to the catalog that was its payload. */
+void history_add_usage(HistoryCatalog *catalog, const struct survey *survey);
+void history_pause_init(struct history_admin *admin);
+void history_pause_fini(struct history_admin *admin);
+
+/* --- verb_history_trim.c */
+
+void history_trim_init(struct history_admin *admin);
+void history_trim(struct history_admin *admin, const struct history_view *view);
+/* Notes that a log after `since` was read from the store, which trimming for space then spares. */
+void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since);
+void history_trim_fini(struct history_admin *admin);
+
+#endif

@@ -1,0 +1,199 @@
+/* Turns a point in the past (base/point.h) into a commit time, on the coordinator.
+ *
+ * A date is a commit time only while the log's time follows the clocks. After a clock has jumped
+ * forward, the log's time stays ahead until the date has caught up with it (base/hlc.h). The writes
+ * of such a period have later times than their dates, so a read at one of these dates would miss
+ * them. Every node watches for this *skew*, the coordinator records the periods in the catalog, and
+ * dates within them are refused. */
+#include <stdio.h>
+
+#include "base/date.h"
+#include "base/point.h"
+#include "request/history/verb_history_private.h"
+
+enum {
+    /* A skew begins above this and ends below HLC_DATED_US, so that it does not flap. */
+    SKEW_US = 2 * HLC_DATED_US,
+    SKEW_SPARE_US = 60 * 1000 * 1000, /* added to its expected end, to update the catalog seldom */
+    /* A client's clock may be ahead by this much. Its request waits until the date has come. */
+    FUTURE_US = 1000 * 1000,
+    SURVEY_US = 2 * 1000 * 1000,
+};
+
+uint64_t history_date_us(const struct request_host *host)
+{
+    return hlc_wall(host->hlc, env_wall_us(host->env));
+}
+
+/* --- Skew */
+
+/* The latest that the date can have been at this monotonic time. */
+static uint64_t latest_date_us(const struct history_admin *admin, uint64_t at_us)
+{
+    return at_us + (uint64_t)admin->clock.latest_us;
+}
+
+/* By how much the log's time is certainly ahead of the date. */
+static uint64_t skew_us(const struct history_admin *admin)
+{
+    const struct request_host *host = &admin->requests->host;
+    uint64_t log_us = hlc_to_us(request_time(host));
+    uint64_t date_us = latest_date_us(admin, env_now_us(host->env));
+    return admin->clock.latest_us != 0 && log_us > date_us ? log_us - date_us : 0;
+}
+
+void history_watch_clock(struct history_admin *admin, int64_t latest_us)
+{
+    struct history_clock *clock = &admin->clock;
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    if (clock->latest_us == 0) {
+        clock->in_step_us = now_us;
+    } else if (latest_us > clock->latest_us + SKEW_US) {
+        clock->jumped_us = clock->in_step_us;
+        clock->before_jump_us = clock->latest_us;
+    } else if (clock->jumped_us != 0 && latest_us < clock->before_jump_us + SKEW_US) {
+        /* The date has jumped back, so the log's time has been ahead since it jumped forward. */
+        clock->in_step_us = clock->jumped_us;
+        clock->jumped_us = 0;
+    }
+    clock->latest_us = latest_us;
+    if (skew_us(admin) < HLC_DATED_US) {
+        clock->in_step_us = now_us;
+    }
+}
+
+bool history_note_skew(struct history_admin *admin)
+{
+    Cairn__V1__HistoryCatalog *all = admin->catalog.message;
+    uint64_t date_us = latest_date_us(admin, env_now_us(admin->requests->host.env));
+    uint64_t ahead_us = skew_us(admin), end_us = date_us + ahead_us * HLC_SLOWER;
+    uint64_t *until_us = all->n_skews_us > 0 ? &all->skews_us[all->n_skews_us - 1] : NULL;
+    if (admin->clock.latest_us == 0) {
+        return true;
+    }
+    if (until_us && *until_us > date_us + SKEW_US) { /* a recorded period lasts */
+        if (ahead_us < HLC_DATED_US || end_us > *until_us) {
+            *until_us = ahead_us < HLC_DATED_US ? date_us : end_us + SKEW_SPARE_US;
+            admin->catalog.is_edited = true;
+        }
+        return true;
+    }
+    if (ahead_us < SKEW_US || all->n_rules + all->n_snapshots == 0) {
+        return true;
+    }
+    return catalog_add_skew(&admin->catalog, latest_date_us(admin, admin->clock.in_step_us),
+                            end_us + SKEW_SPARE_US);
+}
+
+/* Returns whether the date lies in a period of skew, and if so sets *from_us to its beginning. */
+static bool find_skew(const struct history_admin *admin, uint64_t date_us, uint64_t *from_us)
+{
+    const Cairn__V1__HistoryCatalog *all = admin->catalog.message;
+    for (size_t i = 0; i + 1 < all->n_skews_us; i += 2) {
+        *from_us = all->skews_us[i];
+        if (date_us >= *from_us && date_us < all->skews_us[i + 1]) {
+            return true;
+        }
+    }
+    *from_us = latest_date_us(admin, admin->clock.in_step_us); /* one that is not recorded yet */
+    return skew_us(admin) >= SKEW_US && date_us >= *from_us;
+}
+
+/* --- Points */
+
+static void answer_time(struct request *request, uint64_t time)
+{
+    HistoryReport report = CAIRN__V1__HISTORY_REPORT__INIT;
+    report.time = time;
+    history_answer(request, &report);
+}
+
+/* The time of the latest applied entry is enough for "now". Unlike a clock's reading, it is below
+ * the times of later writes even if the clocks differ. It is raised on an idle cluster, where
+ * trimming by age could soon pass it. */
+static void now_confirmed(struct survey *survey)
+{
+    struct history_request *history = container_of(survey, struct history_request, survey);
+    uint64_t recent = hlc_from_us(history_date_us(history->request->host) - SKEW_US);
+    history->missing = survey->missing;
+    if (survey->is_complete) {
+        answer_time(history->request, survey->time > recent ? survey->time : recent);
+    } else {
+        request_park(history->request);
+    }
+}
+
+static void resolve_now(struct history_request *history)
+{
+    StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
+    message.step = HISTORY_STEP(CONFIRM);
+    history->survey.done = now_confirmed;
+    survey_begin(&history->survey, request_owner(history->request),
+                 &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US });
+}
+
+static void resolve_name(struct history_request *history)
+{
+    struct request *request = history->request;
+    const NamedSnapshot *snapshot =
+        catalog_find_snapshot(&history_of(request)->catalog, history->asked->name);
+    struct err err;
+    if (snapshot && snapshot->time != 0 &&
+        history_may_see(history, span_of_field(snapshot->prefix))) {
+        history_answer_snapshot(request, snapshot);
+        return;
+    }
+    err_set(&err, ERR_NOT_FOUND, "there is no snapshot named %s", history->asked->name);
+    request_fail(request, err.code, err.text);
+}
+
+static void fail_future(struct request *request)
+{
+    char now[DATE_TEXT_BYTES];
+    struct err err;
+    err_set(&err, ERR_USAGE,
+            "%s is in the future: it is %s now, and a date without an offset is in UTC",
+            request->history->asked->name, date_format(history_date_us(request->host), now));
+    request_fail(request, err.code, err.text);
+}
+
+static void resolve_date(struct request *request, uint64_t date_us)
+{
+    uint64_t now_us = history_date_us(request->host), from_us;
+    char from[DATE_TEXT_BYTES];
+    struct err err;
+    if (date_us > now_us + FUTURE_US) {
+        fail_future(request);
+    } else if (find_skew(history_of(request), date_us, &from_us)) {
+        err_set(&err, ERR_NO_HISTORY,
+                "a wrong clock put commit times ahead of the date at %s; use an earlier date, a "
+                "named snapshot, or a transaction id from `cairn log`",
+                date_format(from_us, from));
+        request_fail(request, err.code, err.text);
+    } else if (date_us >= now_us) {
+        request_park(request);
+    } else {
+        answer_time(request, hlc_from_us(date_us + 1) - 1); /* the end of that microsecond */
+    }
+}
+
+void history_resolve(struct history_request *history)
+{
+    struct request *request = history->request;
+    uint64_t now_us = history_date_us(request->host);
+    struct point point = { POINT_NOW, 0 };
+    point_parse(history->asked->name, &point); /* verb_history.c has checked it */
+    if (point.kind == POINT_NOW || (point.kind == POINT_AGO && point.value == 0)) {
+        resolve_now(history);
+    } else if (point.kind == POINT_NAME) {
+        resolve_name(history);
+    } else if (point.kind == POINT_DATE) {
+        resolve_date(request, point.value);
+    } else if (point.kind == POINT_AGO) {
+        resolve_date(request, point.value < now_us ? now_us - point.value : 0);
+    } else if (hlc_to_us(point.value) > hlc_to_us(request_time(request->host)) + SKEW_US) {
+        fail_future(request);
+    } else {
+        answer_time(request, point.value);
+    }
+}

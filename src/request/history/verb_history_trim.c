@@ -1,0 +1,527 @@
+/* Decides when history is trimmed. Only rules are trimmed, never named snapshots.
+ *
+ * By age: each primary trims its own partition, in *rounds*. A round proposes one entry for each
+ * rule that has something due, and the next round begins when all have been applied. Nothing is
+ * proposed while nothing is due.
+ *
+ * For space: a node whose disk or store is full gives up an eighth of its primaries' history, oldest
+ * first. It then waits for a flush, which shows how much room that has made.
+ *
+ * By size: a rule's limit is for all partitions together, so that one busy key can use all of it.
+ * A node whose share has changed tells the coordinator (GROWN), whose *sizer* then measures all
+ * partitions and trims them.
+ *
+ * Invariants
+ *
+ * T1 Age is measured against the earliest that the date can be according to most clocks, never
+ *    against the log's time alone, which one wrong clock can move ahead.
+ * T2 A forward jump of that date is ignored until the rule's retention time has passed on the
+ *    monotonic clock. All changes from before the jump are then old enough in any case.
+ * T3 Trimming for space spares the period of a log that was read in the last SPARED_US, unless the
+ *    node has been short of space for SPARED_MOST_US. Every undo begins with a log. One that does
+ *    not fit fills the store until its staged writes expire, and must not thereby destroy the
+ *    versions that it was to restore. */
+#include "request/history/verb_history_private.h"
+
+enum {
+    SECOND_US = 1000 * 1000,
+    JUMP_US = 2 * SECOND_US,
+    ROUND_RULES_MAX = 8, /* entries of one round in one partition */
+    SPACE_PARTS = 8,
+    SPACE_LEAST_BYTES = 1 << 20,
+    SPACE_FLUSHES = 2, /* the first may have begun before the trimming */
+    SPACE_WAIT_US = 10 * SECOND_US,
+    SPARED_US = 180 * SECOND_US, /* at least, and at most twice as long */
+    SPARED_MOST_US = 600 * SECOND_US,
+    SPACE_REPORTED_US = 600 * SECOND_US, /* how long `cairn health` reports a trimming for space */
+    SURVEY_US = 2 * SECOND_US,
+};
+
+struct trim_proposal {
+    struct list link;
+    struct history_admin *admin;
+    struct replica *replica;
+    struct replica_write write;
+    bool is_trim;
+};
+
+/* Returns the group's replica if it is a primary that has applied its predecessors' entries. */
+static struct replica *find_primary(const struct request_host *host, uint32_t group)
+{
+    struct replica *replica = groups_find(host->groups, group);
+    return replica && replica_is_primary(replica) && !replica_is_damaged(replica) &&
+                   replica_applied(replica) >= replica_raft(replica)->noop_index &&
+                   store_history_generation(replica_store(replica)) != 0
+               ? replica
+               : NULL;
+}
+
+static void on_applied(struct replica_write *write, int status, const struct store_result *result)
+{
+    struct trim_proposal *proposal = container_of(write, struct trim_proposal, write);
+    struct history_trimmer *trimmer = &proposal->admin->trimmer;
+    const struct request_host *host = &proposal->admin->requests->host;
+    bool is_applied = status == 0 && result->status == 0;
+    host->counters->history_trimmed_bytes += is_applied && proposal->is_trim ? result->version : 0;
+    trimmer->has_failed |= !is_applied;
+    list_remove(&proposal->link);
+    mem_free(proposal);
+    if (list_is_empty(&trimmer->proposals) && !trimmer->has_failed) {
+        env_timer_start(host->env, &trimmer->timer, 1000);
+    }
+}
+
+static void propose(struct history_admin *admin, struct replica *replica,
+                    const struct history_step *step)
+{
+    const struct request_host *host = &admin->requests->host;
+    struct trim_proposal *proposal =
+        request_has_majority(host, replica_group(replica))
+            ? MEM_TRY_NEW(env_gate(host->env, MEM_REQUEST), struct trim_proposal)
+            : NULL;
+    struct blob *command = proposal ? history_make_command(host, step) : NULL;
+    if (!command) {
+        mem_free(proposal);
+        return;
+    }
+    *proposal = (struct trim_proposal){ .admin = admin,
+                                        .replica = replica,
+                                        .write = { .payload = command, .done = on_applied },
+                                        .is_trim = step->action == HISTORY_TRIM };
+    list_append(&admin->trimmer.proposals, &proposal->link);
+    replica_write(replica, &proposal->write);
+}
+
+/* --- By age */
+
+static uint64_t newest_time(const struct groups *groups)
+{
+    uint64_t newest = 0;
+    for (size_t i = 0; i < groups->count; i++) {
+        uint64_t time =
+            groups->replicas[i] ? store_replica_time(replica_store(groups->replicas[i])) : 0;
+        newest = time > newest ? time : newest;
+    }
+    return newest;
+}
+
+/* Notes the date and its jumps (T2). A node without witnesses cannot tell the time for which it was
+ * stopped from a jump, so it continues from its newest entry. */
+static void watch_date(struct history_admin *admin, const struct history_view *view)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    const struct request_host *host = &admin->requests->host;
+    uint64_t now_us = env_now_us(host->env);
+    uint64_t log_offset_us = hlc_to_us(request_time(host)) - now_us;
+    if (trimmer->log_offset_us != 0 &&
+        (int64_t)(log_offset_us - trimmer->log_offset_us) > JUMP_US) {
+        trimmer->log_jumped_us = now_us;
+    }
+    trimmer->log_offset_us = log_offset_us;
+    if (view->earliest_us == 0) {
+        trimmer->date_us = 0;
+        return;
+    }
+    if (trimmer->offset_us == 0) {
+        uint64_t newest_us = view->has_witnesses ? 0 : hlc_to_us(newest_time(host->groups));
+        trimmer->offset_us = newest_us ? (int64_t)(newest_us - now_us) : view->earliest_us;
+    }
+    int64_t jump_us = view->earliest_us - trimmer->offset_us;
+    if (jump_us > JUMP_US) {
+        trimmer->jump_us += (uint64_t)jump_us;
+        trimmer->jumped_us = now_us;
+    } else if (jump_us < -JUMP_US) {
+        trimmer->jump_us -=
+            (uint64_t)-jump_us < trimmer->jump_us ? (uint64_t)-jump_us : trimmer->jump_us;
+    }
+    trimmer->offset_us = view->earliest_us;
+    trimmer->date_us = now_us + (uint64_t)view->earliest_us; /* T1 */
+    trimmer->latest_us = now_us + (uint64_t)view->latest_us;
+}
+
+/* Returns the commit time up to which a rule's changes are too old; 0 if none is. The oldest of
+ * them has the commit time `oldest` and the date `wall_us`. */
+static uint64_t age_horizon(const struct history_admin *admin, uint64_t keep_us, uint64_t oldest,
+                            uint64_t wall_us)
+{
+    const struct history_trimmer *trimmer = &admin->trimmer;
+    const struct request_host *host = &admin->requests->host;
+    bool is_jump_old = env_now_us(host->env) - trimmer->jumped_us >= keep_us + JUMP_US;
+    uint64_t back_us = keep_us + (is_jump_old ? 0 : trimmer->jump_us);
+    if (trimmer->date_us <= back_us) {
+        return 0;
+    }
+    uint64_t limit_us = trimmer->date_us - back_us;
+    if (oldest <= hlc_from_us(limit_us)) {
+        return hlc_from_us(limit_us);
+    }
+    /* The log's time may have been ahead. Such changes go about a second at a time, when both their
+     * date and the log's time say that they are old. A date after the latest possible one is from a
+     * wrong clock. The log's time then decides alone, unless it has jumped within the retention
+     * time. */
+    bool is_steady = trimmer->log_jumped_us == 0 ||
+                     env_now_us(host->env) - trimmer->log_jumped_us >= keep_us + JUMP_US;
+    bool is_misdated = wall_us > trimmer->latest_us + JUMP_US;
+    bool is_old = (wall_us + SECOND_US <= limit_us || (is_misdated && is_steady)) &&
+                  hlc_to_us(oldest) + keep_us + SECOND_US <= hlc_to_us(request_time(host));
+    return is_old ? oldest + hlc_from_us(SECOND_US / 2) : 0;
+}
+
+/* --- For space */
+
+struct rule_totals {
+    uint64_t bytes, oldest;
+    uint32_t primaries;
+};
+
+/* Adds up what trimming could free in this node's primaries. */
+static struct rule_totals add_up_rules(const struct request_host *host)
+{
+    struct rule_totals totals = { .oldest = UINT64_MAX };
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = find_primary(host, group);
+        const struct history_rule_state *rule;
+        totals.primaries += replica != NULL;
+        for (size_t i = 0; replica && (rule = store_history_rule(replica_store(replica), i)); i++) {
+            uint64_t oldest, wall_us;
+            struct err err;
+            if (rule->bytes > 0 &&
+                store_history_oldest(replica_store(replica), i, &oldest, &wall_us, &err) == 0 &&
+                oldest != UINT64_MAX) {
+                totals.bytes += rule->bytes;
+                totals.oldest = oldest < totals.oldest ? oldest : totals.oldest;
+            }
+        }
+    }
+    return totals;
+}
+
+/* The commit time that lies `parts` / TRIM_PARTS of the way from `oldest` to now. Where changes are
+ * not spread evenly, a limit on the bytes prevents too much trimming, and further rounds make up
+ * for too little. */
+static uint64_t guess_horizon(const struct request_host *host, uint64_t oldest, uint32_t parts)
+{
+    uint64_t now = request_time(host);
+    return now > oldest ? oldest + (now - oldest) / TRIM_PARTS * parts : oldest;
+}
+
+static void age_spared(struct history_trimmer *trimmer, uint64_t now_us)
+{
+    uint64_t period = now_us / SPARED_US;
+    if (period != trimmer->spared_period) {
+        trimmer->spared[1] = period == trimmer->spared_period + 1 ? trimmer->spared[0] : UINT64_MAX;
+        trimmer->spared[0] = UINT64_MAX;
+        trimmer->spared_period = period;
+    }
+}
+
+void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since)
+{
+    struct history_trimmer *trimmer = &requests->history->trimmer;
+    const struct history_hold_state *hold;
+    for (size_t i = 0; (hold = store_history_hold(store, i)); i++) {
+        if (hold->hold.time == since) {
+            return; /* a named snapshot keeps that state, and may be very old */
+        }
+    }
+    age_spared(trimmer, env_now_us(requests->host.env));
+    trimmer->spared[0] = since < trimmer->spared[0] ? since : trimmer->spared[0];
+}
+
+/* Returns the latest commit time that may be trimmed for space (T3). */
+static uint64_t space_horizon(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    age_spared(trimmer, now_us);
+    if (trimmer->short_us != 0 && now_us - trimmer->short_us >= SPARED_MOST_US) {
+        return UINT64_MAX;
+    }
+    return trimmer->spared[0] < trimmer->spared[1] ? trimmer->spared[0] : trimmer->spared[1];
+}
+
+static void look_at_space(struct history_admin *admin, const struct history_view *view)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    const struct request_host *host = &admin->requests->host;
+    uint64_t now_us = env_now_us(host->env);
+    trimmer->short_us = !view->is_full ? 0 : trimmer->short_us ? trimmer->short_us : now_us;
+    host->counters->history_trimmed_early =
+        trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_REPORTED_US;
+    if (trimmer->is_freeing) {
+        trimmer->flushes = view->flushes;
+        trimmer->freed_us = now_us;
+        return;
+    }
+    if (!view->is_full || (trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_WAIT_US &&
+                           view->flushes < trimmer->flushes + SPACE_FLUSHES)) {
+        return;
+    }
+    struct rule_totals totals = add_up_rules(host);
+    uint64_t bytes = totals.bytes;
+    if (bytes == 0 || totals.oldest > space_horizon(admin)) {
+        return;
+    }
+    uint64_t share =
+        bytes / SPACE_PARTS > SPACE_LEAST_BYTES ? bytes / SPACE_PARTS : (uint64_t)SPACE_LEAST_BYTES;
+    trimmer->is_freeing = true;
+    trimmer->goal_bytes = bytes > share ? bytes - share : 0;
+    trimmer->flushes = view->flushes;
+    trimmer->freed_us = now_us;
+    host->counters->history_trims_for_space++;
+    LOG_WARN(host->logger,
+             "event=history_trimmed_for_space bytes=%llu left=%llu this node's disk or store is "
+             "nearly full, so the rules reach less far back in the whole cluster; named snapshots "
+             "are kept",
+             (unsigned long long)(bytes - trimmer->goal_bytes),
+             (unsigned long long)trimmer->goal_bytes);
+}
+
+/* Returns this round's trimming for space, with the time 0 if there is none. */
+static struct history_step plan_space(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    const struct request_host *host = &admin->requests->host;
+    struct rule_totals totals =
+        trimmer->is_freeing ? add_up_rules(host) : (struct rule_totals){ 0 };
+    struct history_step step = { .action = HISTORY_TRIM };
+    uint64_t horizon = space_horizon(admin);
+    trimmer->is_freeing =
+        totals.bytes > trimmer->goal_bytes && totals.primaries > 0 && totals.oldest <= horizon;
+    if (trimmer->is_freeing) {
+        step.time = guess_horizon(host, totals.oldest, TRIM_PARTS / SPACE_PARTS);
+        step.time = step.time < horizon ? step.time : horizon;
+        step.number = (totals.bytes - trimmer->goal_bytes) / totals.primaries + 1;
+    }
+    return step;
+}
+
+/* --- Rounds */
+
+static void trim_partition(struct history_admin *admin, struct replica *replica,
+                           const struct history_step *for_space)
+{
+    struct store_replica *store = replica_store(replica);
+    const struct history_rule_state *rule;
+    size_t count = 0;
+    admin->trimmer.has_read |= store_history_bytes(store) > 0;
+    if (store_history_has_garbage(store)) {
+        propose(admin, replica, &(struct history_step){ .action = HISTORY_SWEEP });
+    }
+    for (size_t i = 0; count < ROUND_RULES_MAX && (rule = store_history_rule(store, i)); i++) {
+        uint64_t oldest, wall_us;
+        struct err err;
+        if (store_history_oldest(store, i, &oldest, &wall_us, &err) != 0 || oldest == UINT64_MAX) {
+            continue;
+        }
+        struct history_step step = { .action = HISTORY_TRIM,
+                                     .time =
+                                         age_horizon(admin, rule->rule.keep_us, oldest, wall_us) };
+        step = step.time == 0 ? *for_space : step;
+        step.bytes = rule->rule.prefix;
+        step.generation = store_history_generation(store);
+        if (step.time >= oldest) {
+            propose(admin, replica, &step);
+            count++;
+        }
+    }
+}
+
+static void run_round(struct env_timer *timer)
+{
+    struct history_admin *admin = container_of(timer, struct history_admin, trimmer.timer);
+    const struct request_host *host = &admin->requests->host;
+    if (!list_is_empty(&admin->trimmer.proposals) || admin->requests->refusal != 0) {
+        return;
+    }
+    admin->trimmer.has_failed = false;
+    struct history_step for_space = plan_space(admin);
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = find_primary(host, group);
+        if (replica) {
+            trim_partition(admin, replica, &for_space);
+        }
+    }
+}
+
+/* --- By size, on each node */
+
+/* Returns a number that changes with the sizes of the limited rules in this node's primaries; 0 if
+ * they are empty. */
+static uint64_t mark_sizes(const struct request_host *host)
+{
+    uint64_t mark = 0;
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = find_primary(host, group);
+        const struct history_rule_state *rule;
+        for (size_t i = 0; replica && (rule = store_history_rule(replica_store(replica), i)); i++) {
+            mark += rule->rule.max_bytes > 0 ? history_rule_bytes(rule) * (2 * (i + group) + 1) : 0;
+        }
+    }
+    return mark;
+}
+
+static void growth_reported(struct survey *survey)
+{
+    struct history_trimmer *trimmer = container_of(survey, struct history_trimmer, survey);
+    trimmer->reported_mark = survey->answer_count > 0 ? trimmer->mark : trimmer->reported_mark;
+    trimmer->is_reporting = false;
+    survey_stop(survey);
+}
+
+static void report_growth(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    if (trimmer->is_reporting) {
+        return;
+    }
+    trimmer->mark = mark_sizes(&admin->requests->host);
+    if (trimmer->mark != 0 && trimmer->mark != trimmer->reported_mark) {
+        StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
+        message.step = HISTORY_STEP(GROWN);
+        trimmer->is_reporting = true;
+        trimmer->survey.done = growth_reported;
+        survey_begin(&trimmer->survey, admin->requests,
+                     &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US / 4 });
+    }
+}
+
+/* --- By size, on the coordinator */
+
+static void measure(struct history_admin *admin);
+
+static void stop_sizing(struct history_sizer *sizer)
+{
+    sizer->limited = NULL;
+    survey_stop(&sizer->survey);
+    arena_fini(&sizer->arena);
+}
+
+static void trimmed(struct survey *survey)
+{
+    struct history_admin *admin = container_of(survey, struct history_admin, sizer.survey);
+    bool goes_on = survey->is_complete && admin->sizer.has_progressed;
+    stop_sizing(&admin->sizer);
+    admin->sizer.is_due = true;
+    if (goes_on) {
+        measure(admin);
+    }
+}
+
+/* Trims one rule that is above its limit, to a tenth below it. The rules take turns. */
+static void measured(struct survey *survey)
+{
+    struct history_admin *admin = container_of(survey, struct history_admin, sizer.survey);
+    struct history_sizer *sizer = &admin->sizer;
+    const HistoryCatalog *limited = sizer->limited;
+    const HistoryRule *rule = NULL;
+    uint64_t total = 0;
+    history_add_usage(sizer->limited, survey);
+    sizer->is_due |= !survey->is_complete;
+    for (size_t i = 0; i < limited->n_rules; i++) {
+        const HistoryRule *next = limited->rules[(sizer->turn + i) % limited->n_rules];
+        rule = !rule && next->bytes > next->max_bytes && next->oldest != UINT64_MAX ? next : rule;
+        total += next->bytes + next->oldest;
+    }
+    sizer->turn++;
+    sizer->has_progressed = total != sizer->mark;
+    sizer->mark = total;
+    if (!rule) {
+        stop_sizing(sizer);
+        return;
+    }
+    double kept = 0.9 * (double)rule->max_bytes / (double)rule->bytes;
+    StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
+    message.step = HISTORY_STEP(TRIM);
+    message.id = limited->generation;
+    message.key = rule->prefix;
+    message.parts = (uint32_t)((1 - kept) * TRIM_PARTS);
+    message.time = guess_horizon(&admin->requests->host, rule->oldest, message.parts);
+    survey->done = trimmed;
+    survey_begin(survey, admin->requests,
+                 &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US });
+}
+
+static void measure(struct history_admin *admin)
+{
+    struct history_sizer *sizer = &admin->sizer;
+    const struct request_host *host = &admin->requests->host;
+    struct replica *control = groups_find(host->groups, 0);
+    if (!control || !replica_is_primary(control) ||
+        catalog_load(&admin->catalog, host, control) != 0) {
+        return;
+    }
+    sizer->arena.gate = env_gate(host->env, MEM_REQUEST);
+    HistoryCatalog *limited = catalog_copy(&admin->catalog, &sizer->arena);
+    size_t count = 0;
+    for (size_t i = 0; limited && i < limited->n_rules; i++) {
+        if (limited->rules[i]->max_bytes > 0) {
+            limited->rules[count++] = limited->rules[i];
+        }
+    }
+    sizer->is_due = !limited;
+    if (count == 0) {
+        stop_sizing(sizer);
+        return;
+    }
+    limited->n_rules = count;
+    limited->n_snapshots = 0;
+    sizer->limited = limited;
+    StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
+    message.step = HISTORY_STEP(MEASURE);
+    struct survey_plan plan = { .message = &message, .catalog = limited, .timeout_us = SURVEY_US };
+    sizer->survey.done = measured;
+    survey_begin(&sizer->survey, admin->requests, &plan);
+}
+
+/* --- The node */
+
+void history_trim_init(struct history_admin *admin)
+{
+    list_init(&admin->trimmer.proposals);
+    admin->trimmer.timer.fire = run_round;
+    admin->trimmer.spared[0] = admin->trimmer.spared[1] = UINT64_MAX;
+}
+
+/* All partitions get the same policy, so a cluster without history pays for one look per tick. */
+static bool is_needed(struct history_admin *admin)
+{
+    struct history_trimmer *trimmer = &admin->trimmer;
+    const struct groups *groups = admin->requests->host.groups;
+    for (size_t i = 0; !trimmer->is_needed && i < groups->count; i++) {
+        trimmer->sampled = (uint32_t)((trimmer->sampled + 1) % groups->count);
+        struct replica *replica = trimmer->sampled ? groups->replicas[trimmer->sampled] : NULL;
+        if (replica) {
+            trimmer->is_needed = store_history_generation(replica_store(replica)) != 0;
+            break;
+        }
+    }
+    return trimmer->is_needed || admin->sizer.is_due;
+}
+
+void history_trim(struct history_admin *admin, const struct history_view *view)
+{
+    watch_date(admin, view);
+    if (admin->requests->refusal != 0 || !is_needed(admin)) {
+        return;
+    }
+    look_at_space(admin, view);
+    run_round(&admin->trimmer.timer);
+    report_growth(admin);
+    if (admin->sizer.is_due && !admin->sizer.limited) {
+        measure(admin);
+    }
+}
+
+void history_trim_fini(struct history_admin *admin)
+{
+    struct list *link;
+    while ((link = list_take_first(&admin->trimmer.proposals))) {
+        struct trim_proposal *proposal = container_of(link, struct trim_proposal, link);
+        replica_write_forget(proposal->replica, &proposal->write);
+        mem_free(proposal);
+    }
+    env_timer_stop(admin->requests->host.env, &admin->trimmer.timer);
+    survey_stop(&admin->trimmer.survey);
+    stop_sizing(&admin->sizer);
+}

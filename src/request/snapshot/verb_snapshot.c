@@ -1,0 +1,596 @@
+/* The verb snapshot: takes or releases a read snapshot. This file has the coordinator's side of the
+ * protocol in snapshot.h.
+ *
+ * A request is forwarded to the coordinator and waits there for the next "round", which is one
+ * attempt to take a snapshot:
+ *
+ *   HOLDING ──all groups pinned──▶ KEEPING ──all primaries confirmed──▶ answer the waiting clients
+ *      └──── timeout, refusal or lost node ────┘──▶ void; another round begins after a pause
+ *
+ * The pauses are longer than the rounds, so writes are delayed for only a small part of the time,
+ * however many clients ask. A round that delayed no write needs no pause, so a client that takes
+ * one snapshot per statement on an idle cluster does not wait.
+ *
+ * request.c calls the handlers in verb_snapshot for clients (client/snapshot/snapshot.c). Each
+ * round is a request of the node itself, in whose memory the round's state lives. A client does not
+ * see a failed round. It waits for the next one, and gets ERR_BUSY if none succeeds before its
+ * deadline. */
+#include <stdlib.h>
+
+#include "base/level.h"
+#include "request/snapshot/snapshot_private.h"
+#include "store/txn/txn_cost.h"
+
+enum {
+    SLACK_LEAST_US = 5 * 1000, /* of a hold, beyond the time for the slowest link */
+    SLACK_MOST_US = 100 * 1000,
+    /* A group that takes longer to confirm has lost its primary. Distant nodes get more time: one
+     * round trip to the primary, and two to its followers if a read round is in flight. */
+    KEEP_US = 500 * 1000,
+    KEEP_ROUND_TRIPS = 3,
+    PAUSE_TIMES = 4, /* the pause, as a multiple of the hold's duration */
+    PAUSE_LEAST_US = 2 * 1000,
+    PAUSE_MOST_US = 1000 * 1000, /* well below a client's timeout */
+    /* The deadline of a round's requests. The timers of the two phases expire before it. */
+    ROUND_MS = (KEEP_US + (1 + KEEP_ROUND_TRIPS) * REQUEST_PAUSE_US_MAX) / 1000 + 500,
+};
+
+static const char none_text[] =
+    "no read snapshot could be taken in time; retry, and check `cairn health` if this persists";
+
+/* A client that waits for a snapshot. */
+struct snapshot_opening {
+    struct list link; /* in snapshots->openings, or in a round's readers */
+    struct request *request;
+};
+
+struct snapshot_round {
+    uint64_t id, began_us;
+    uint32_t hold_us; /* the hold's timeout */
+    uint64_t held_us; /* time from HOLD to KEEP; 0 before KEEP */
+    bool is_keeping;
+    bool has_delayed;  /* the round delayed a write or failed, so a pause follows */
+    uint64_t *holders; /* node id by group; 0 if not pinned yet */
+    size_t group_count, covered;
+    struct buf prepared, decided; /* ids of transactions */
+    struct list readers;
+    size_t asked; /* outstanding answers to KEEP */
+};
+
+/* --- Sending pin requests */
+
+static void taken_from(struct request *request, const struct frame *frame);
+
+/* Receives the answer to a request that this node sent to itself. */
+static void self_respond(struct request_origin *origin, const struct frame *frame,
+                         const struct conn_piece *pieces, size_t count)
+{
+    const struct snapshots *snapshots = container_of(origin, struct snapshots, self);
+    (void)pieces, (void)count;
+    if (snapshots->round && frame->request_id == snapshots->awaited) {
+        taken_from(snapshots->round, frame);
+    }
+}
+
+static size_t self_room(struct request_origin *origin)
+{
+    (void)origin;
+    return LIMIT_FRAME_BYTES;
+}
+
+static void self_abandon(struct request_origin *origin)
+{
+    (void)origin; /* pin requests write nothing */
+}
+
+static void ask_self(struct request *request, const Cairn__V1__PinRequest *message)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    size_t size = message_size(&message->base);
+    uint8_t *packed = request_try_alloc(request, size); /* on failure the round times out */
+    struct frame frame = { .type = FRAME_REQUEST,
+                           .verb = VERB_PIN,
+                           .request_id = ++snapshots->asked,
+                           .deadline_ms = ROUND_MS };
+    if (snapshots->round == request) {
+        snapshots->awaited = frame.request_id;
+    }
+    if (packed) {
+        message_pack(&message->base, packed);
+        frame.message = span_of(packed, size);
+        request_start(snapshots->requests, &snapshots->self, &frame);
+    }
+}
+
+/* Returns false if the node is not connected, or if out of memory. */
+static bool ask_peer(struct request *request, struct peer_link *link,
+                     const Cairn__V1__PinRequest *message)
+{
+    struct forward *forward =
+        link->peer.conn ? request_forward(request, link, 1, VERB_PIN, &message->base, NULL, 0)
+                        : NULL;
+    if (forward) {
+        forward->pin = message->step;
+    }
+    if (forward && message->step == CAIRN__V1__PIN_REQUEST__STEP__HOLD) {
+        round_trip_begin(&link->round_trip, forward->id, env_now_us(request->host->env));
+    }
+    return forward != NULL;
+}
+
+/* Sends the message to all connected nodes. This node comes last, because it may answer during the
+ * call. */
+static void ask_all(struct request *request, const Cairn__V1__PinRequest *message)
+{
+    const struct peer_links *links = request->host->links;
+    for (size_t i = 0; i < links->count; i++) {
+        ask_peer(request, links->items[i], message);
+    }
+    ask_self(request, message);
+}
+
+static bool is_holder(const struct snapshot_round *round, uint64_t node_id)
+{
+    for (size_t i = 0; i < round->group_count; i++) {
+        if (round->holders[i] == node_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Ending a round */
+
+static void begin_later(struct snapshots *snapshots, uint64_t pause_us)
+{
+    snapshots->is_pausing = true;
+    env_timer_start(snapshots->requests->host.env, &snapshots->timer, pause_us);
+}
+
+static void begin_round(struct snapshots *snapshots);
+
+static void end_round(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    const struct snapshot_round *round = request->round;
+    /* Each node ends its hold after hold_us at the latest. Any time beyond that is a stall of this
+     * node, and must not lengthen the pause, during which no client gets a snapshot. */
+    uint64_t held_us = round->held_us < round->hold_us ? round->held_us : round->hold_us;
+    uint64_t pause_us =
+        held_us * PAUSE_TIMES < PAUSE_MOST_US ? held_us * PAUSE_TIMES : PAUSE_MOST_US;
+    bool has_delayed = round->has_delayed;
+    snapshots->round = NULL;
+    if (has_delayed) {
+        begin_later(snapshots, pause_us > PAUSE_LEAST_US ? pause_us : PAUSE_LEAST_US);
+    } else {
+        env_timer_stop(request->host->env, &snapshots->timer);
+    }
+    request_answer(request, 0, 0, NULL, NULL, 0);
+    begin_round(snapshots);
+}
+
+/* Voids the round. Its clients wait for the next one. */
+static void fail_round(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    struct snapshot_round *round = request->round;
+    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
+    round->held_us = round->held_us ? round->held_us : round->hold_us;
+    round->has_delayed = true;
+    snapshots->round = NULL; /* ignore the answers to VOID */
+    message.step = CAIRN__V1__PIN_REQUEST__STEP__VOID;
+    message.id = round->id;
+    ask_all(request, &message);
+    while (!list_is_empty(&round->readers)) {
+        struct list *last = round->readers.prev;
+        list_remove(last);
+        list_prepend(&snapshots->openings, last);
+    }
+    snapshots->slack_us =
+        snapshots->slack_us * 2 < SLACK_MOST_US ? snapshots->slack_us * 2 : SLACK_MOST_US;
+    request->host->counters->snapshots_void++;
+    end_round(request);
+}
+
+static void succeed(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    struct snapshot_round *round = request->round;
+    Cairn__V1__SnapshotResponse response = CAIRN__V1__SNAPSHOT_RESPONSE__INIT;
+    struct list *link;
+    for (uint64_t reader = 0; (link = list_take_first(&round->readers)); reader++) {
+        response.id = round->id | reader << SNAPSHOT_NODE_BITS;
+        request_answer(container_of(link, struct snapshot_opening, link)->request, 0, 0,
+                       &response.base, NULL, 0);
+    }
+    snapshots->slack_us =
+        snapshots->slack_us / 2 > SLACK_LEAST_US ? snapshots->slack_us / 2 : SLACK_LEAST_US;
+    request->host->counters->snapshots++;
+    end_round(request);
+}
+
+/* --- KEEPING */
+
+static int compare_ids(const void *left, const void *right)
+{
+    return memcmp(left, right, TXN_ID_BYTES);
+}
+
+/* Moves the ids of the prepared transactions that are also decided to the front of round->prepared.
+ * Returns their size in bytes. */
+static size_t find_decided(struct snapshot_round *round)
+{
+    struct buf *prepared = &round->prepared;
+    size_t count = round->decided.size / TXN_ID_BYTES, found = 0;
+    if (count > 0) {
+        qsort(round->decided.data, count, TXN_ID_BYTES, compare_ids);
+    }
+    for (size_t at = 0; count > 0 && at < prepared->size; at += TXN_ID_BYTES) {
+        if (bsearch(prepared->data + at, round->decided.data, count, TXN_ID_BYTES, compare_ids)) {
+            memmove(prepared->data + found, prepared->data + at, TXN_ID_BYTES);
+            found += TXN_ID_BYTES;
+        }
+    }
+    return found;
+}
+
+/* Moves waiting clients to the round, up to SNAPSHOT_READERS. Returns their number. */
+static uint32_t take_readers(struct snapshots *snapshots, struct snapshot_round *round)
+{
+    uint32_t count = 0;
+    while (count < SNAPSHOT_READERS && !list_is_empty(&snapshots->openings)) {
+        struct list *link = list_take_first(&snapshots->openings);
+        struct request *request = container_of(link, struct snapshot_opening, link)->request;
+        if (request->origin) {
+            list_append(&round->readers, link);
+            count++;
+        } else {
+            /* the client is gone and would never release it */
+            request_fail(request, ERR_CANCELLED, NULL);
+        }
+    }
+    return count;
+}
+
+static void keep(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    struct snapshot_round *round = request->round;
+    const struct peer_links *links = request->host->links;
+    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
+    message.step = CAIRN__V1__PIN_REQUEST__STEP__KEEP;
+    message.id = round->id;
+    message.readers = take_readers(snapshots, round);
+    message.groups = request_try_alloc(request, round->group_count * sizeof *message.groups);
+    message.nodes.data = request_try_alloc(request, round->group_count * sizeof(uint64_t));
+    if (message.readers == 0 || !message.groups || !message.nodes.data) {
+        fail_round(request);
+        return;
+    }
+    for (uint32_t i = 1; i < round->group_count; i++) {
+        if (round->holders[i] != 0) {
+            message.groups[message.n_groups++] = i;
+            put_u64(message.nodes.data + message.nodes.len, round->holders[i]);
+            message.nodes.len += sizeof(uint64_t);
+        }
+    }
+    message.decided = (ProtobufCBinaryData){ find_decided(round), round->prepared.data };
+    round->is_keeping = true;
+    round->held_us = env_now_us(request->host->env) - round->began_us + 1;
+    env_timer_start(request->host->env, &snapshots->timer,
+                    KEEP_US + (uint64_t)KEEP_ROUND_TRIPS * request_pause_us(request->host, 0));
+    round->asked = 1; /* the coordinator always records the snapshot */
+    for (size_t i = 0; i < links->count; i++) {
+        struct peer_link *link = links->items[i];
+        if (is_holder(round, link->node_id)) {
+            round->asked++;
+            if (!ask_peer(request, link, &message)) {
+                fail_round(request);
+                return;
+            }
+        }
+    }
+    ask_self(request, &message);
+}
+
+/* --- HOLDING */
+
+/* Adds one node's pins to the round. Returns false if they are malformed, if a group is pinned
+ * twice, or if out of memory. */
+static bool take_pins(struct request *request, const Cairn__V1__PinResponse *response)
+{
+    struct snapshot_round *round = request->round;
+    struct mem_gate *gate = env_gate(request->host->env, MEM_REQUEST);
+    struct span prepared = span_of(response->prepared.data, response->prepared.len);
+    struct span decided = span_of(response->decided.data, response->decided.len);
+    if (!buf_try_reserve(&round->prepared, gate, prepared.size) ||
+        !buf_try_reserve(&round->decided, gate, decided.size) ||
+        prepared.size % TXN_ID_BYTES != 0 || decided.size % TXN_ID_BYTES != 0) {
+        return false;
+    }
+    buf_append_span(&round->prepared, prepared);
+    buf_append_span(&round->decided, decided);
+    for (size_t i = 0; i < response->n_groups; i++) {
+        uint32_t group = response->groups[i];
+        if (group >= round->group_count || round->holders[group] != 0) {
+            return false;
+        }
+        round->holders[group] = response->node_id;
+        round->covered++;
+    }
+    return true;
+}
+
+static void taken_from(struct request *request, const struct frame *frame)
+{
+    struct snapshot_round *round = request->round;
+    const Cairn__V1__PinResponse *response =
+        frame->status == 0 ? message_unpack(&cairn__v1__pin_response__descriptor,
+                                            &request->allocator, frame->message)
+                           : NULL;
+    if (round->is_keeping) {
+        round->has_delayed |= response && !response->nobody_waited;
+        if (!response) {
+            fail_round(request);
+        } else if (--round->asked == 0) {
+            succeed(request);
+        }
+        return;
+    }
+    if (!response || !take_pins(request, response)) {
+        fail_round(request);
+    } else if (round->covered == request->host->groups->topology->partition_count - 1) {
+        keep(request);
+    }
+}
+
+static void round_answered(struct forward *forward, const struct frame *frame)
+{
+    bool is_keeping = forward->request->round->is_keeping;
+    if (is_keeping == (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP)) {
+        taken_from(forward->request, frame);
+    } /* else a late answer to HOLD, from a node whose pins were not needed */
+}
+
+/* A node lost during HOLD is treated as the primary of no group. One lost during KEEP voids the
+ * round. */
+static void round_lost(struct forward *forward)
+{
+    if (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP) {
+        fail_round(forward->request);
+    }
+}
+
+static void round_drop(struct request *request)
+{
+    struct snapshot_round *round = request->round;
+    if (round) {
+        buf_fini(&round->prepared);
+        buf_fini(&round->decided);
+    }
+    if (snapshots_of(request)->round == request) {
+        snapshots_of(request)->round = NULL;
+    }
+    request->round = NULL;
+}
+
+static const struct request_verb verb_round = {
+    .answered = round_answered,
+    .lost = round_lost,
+    .expire = fail_round,
+    .drop = round_drop,
+};
+
+static uint64_t make_id(const struct request_host *host)
+{
+    uint64_t id = 0;
+    while (id == 0) {
+        id = env_random_u64(host->env) >> (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS);
+    }
+    return id << (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS) |
+           (host->node_id & ((1u << SNAPSHOT_NODE_BITS) - 1));
+}
+
+static uint32_t first_group(const struct request_host *host)
+{
+    return host->groups->topology->partitions[1].group;
+}
+
+static bool is_coordinator(const struct request_host *host)
+{
+    const struct replica *replica = groups_find(host->groups, first_group(host));
+    return replica && replica_is_primary(replica);
+}
+
+/* Routes the waiting requests again. Two coordinators would each refuse the other's HOLD, pause for
+ * the same time and collide again, until the requests of one expire. */
+static void hand_on_openings(struct snapshots *snapshots)
+{
+    struct list *link;
+    while ((link = list_take_first(&snapshots->openings))) {
+        request_park(container_of(link, struct snapshot_opening, link)->request);
+    }
+}
+
+/* Whether a large transaction is under way, as far as this node's replicas show. */
+static bool is_loading(const struct request_host *host)
+{
+    uint64_t cost = 0;
+    for (size_t i = 1; i < host->groups->count && cost < TXN_COST_TURN; i++) {
+        struct replica *replica = host->groups->replicas[i];
+        cost += replica ? txn_cost_of_staged(store_replica_txns(replica_store(replica))) : 0;
+    }
+    return cost >= TXN_COST_TURN;
+}
+
+static void begin_round(struct snapshots *snapshots)
+{
+    const struct request_host *host = &snapshots->requests->host;
+    if (snapshots->round || list_is_empty(&snapshots->openings)) {
+        return;
+    }
+    if (!is_coordinator(host)) {
+        hand_on_openings(snapshots);
+        return;
+    }
+    if (snapshots->is_pausing) {
+        return;
+    }
+    struct request *request = request_begin_own(snapshots->requests, &verb_round, ROUND_MS);
+    struct snapshot_round *round = request ? request_try_alloc(request, sizeof *round) : NULL;
+    uint64_t *holders =
+        round ? request_try_alloc(request, host->groups->count * sizeof *holders) : NULL;
+    if (!holders) {
+        begin_later(snapshots, SLACK_MOST_US);
+        if (request) {
+            request_answer(request, 0, 0, NULL, NULL, 0);
+        }
+        return;
+    }
+    *round = (struct snapshot_round){ .id = make_id(host),
+                                      .began_us = env_now_us(host->env),
+                                      .holders = holders,
+                                      .group_count = host->groups->count };
+    list_init(&round->readers);
+    request->round = round;
+    snapshots->round = request;
+    /* During a load, healthy nodes take longer than SLACK_LEAST_US to answer. Shorter holds would
+     * only fail, each with its pause. A hold still ends as soon as all nodes have answered. */
+    snapshots->slack_us = is_loading(host) ? SLACK_MOST_US : snapshots->slack_us;
+    round->hold_us = request_pause_us(host, snapshots->slack_us);
+    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
+    message.step = CAIRN__V1__PIN_REQUEST__STEP__HOLD;
+    message.id = round->id;
+    message.hold_us = round->hold_us;
+    env_timer_start(host->env, &snapshots->timer, round->hold_us);
+    ask_all(request, &message);
+}
+
+static void timer_fired(struct env_timer *timer)
+{
+    struct snapshots *snapshots = container_of(timer, struct snapshots, timer);
+    if (snapshots->round) {
+        fail_round(snapshots->round);
+    } else {
+        snapshots->is_pausing = false;
+        begin_round(snapshots);
+    }
+}
+
+struct snapshots *snapshots_new(struct requests *requests)
+{
+    struct snapshots *snapshots = MEM_NEW(struct snapshots);
+    snapshots->requests = requests;
+    snapshots->slack_us = SLACK_LEAST_US;
+    snapshots->timer.fire = timer_fired;
+    list_init(&snapshots->known);
+    list_init(&snapshots->openings);
+    request_origin_init(&snapshots->self, self_respond, self_room, self_abandon);
+    snapshots->self.is_node = true;
+    snapshot_hold_init(snapshots);
+    return snapshots;
+}
+
+void snapshots_free(struct snapshots *snapshots)
+{
+    if (!snapshots) {
+        return;
+    }
+    env_timer_stop(snapshots->requests->host.env, &snapshots->timer);
+    snapshot_hold_end(snapshots);
+    snapshots_forget_all(snapshots);
+    mem_free(snapshots);
+}
+
+/* --- Clients */
+
+/* Queues the request if this node is the coordinator, and forwards it otherwise. */
+static void open_snapshot(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    uint32_t first = first_group(request->host);
+    int status;
+    if (is_coordinator(request->host)) {
+        list_append(&snapshots->openings, &request->opening->link);
+        begin_round(snapshots);
+        return;
+    }
+    struct peer_link *link = request_link_to(request, first, &status);
+    Cairn__V1__SnapshotRequest message = CAIRN__V1__SNAPSHOT_REQUEST__INIT;
+    if (status != 0) {
+        request_fail_elsewhere(request, status, first);
+    } else if (!link ||
+               !request_forward(request, link, first, VERB_SNAPSHOT, &message.base, NULL, 0)) {
+        request_park(request);
+    }
+}
+
+/* Releases a snapshot without waiting for the nodes. A node that misses the message keeps its part
+ * until the snapshot expires. */
+static void give_back(struct request *request, uint64_t id)
+{
+    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
+    Cairn__V1__SnapshotResponse response = CAIRN__V1__SNAPSHOT_RESPONSE__INIT;
+    message.step = CAIRN__V1__PIN_REQUEST__STEP__DROP;
+    message.id = response.id = id;
+    ask_all(request, &message);
+    request_answer(request, 0, 0, &response.base, NULL, 0);
+}
+
+static void snapshot_start(struct request *request, const struct frame *frame)
+{
+    const Cairn__V1__SnapshotRequest *asked = message_unpack(
+        &cairn__v1__snapshot_request__descriptor, &request->allocator, frame->message);
+    if (request->host->groups->topology->feature_level < LEVEL_SNAPSHOT) {
+        request_fail(request, ERR_UNSUPPORTED,
+                     "read snapshots require a newer version of Cairn; upgrade all nodes");
+        return;
+    }
+    request->opening = asked ? request_try_alloc(request, sizeof *request->opening) : NULL;
+    if (!request->opening) {
+        request_fail_unpack(request);
+        return;
+    }
+    request->opening->request = request;
+    if (asked->id != 0) {
+        give_back(request, asked->id);
+    } else {
+        open_snapshot(request);
+    }
+}
+
+static void snapshot_answered(struct forward *forward, const struct frame *frame)
+{
+    if (request_is_elsewhere(frame->status)) {
+        request_park(forward->request);
+    } else {
+        request_answer_packed(forward->request, frame->status, 0, frame->message, NULL, 0);
+    }
+}
+
+static void snapshot_lost(struct forward *forward)
+{
+    request_park(forward->request);
+}
+
+static void snapshot_expire(struct request *request)
+{
+    request_fail(request, ERR_BUSY, none_text);
+}
+
+static void snapshot_drop(struct request *request)
+{
+    if (request->opening) {
+        list_remove(&request->opening->link);
+    }
+    request->opening = NULL;
+}
+
+const struct request_verb verb_snapshot = {
+    .start = snapshot_start,
+    .look_again = open_snapshot,
+    .answered = snapshot_answered,
+    .lost = snapshot_lost,
+    .expire = snapshot_expire,
+    .drop = snapshot_drop,
+};

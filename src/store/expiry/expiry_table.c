@@ -1,0 +1,255 @@
+/* The table of expiries and fences; see expiry_table.h. All entries are in a hash table by key.
+ * Those that expire are also in a binary heap by due time. */
+#include "store/expiry/expiry_table.h"
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/limits.h"
+
+enum { BUCKETS_FIRST = 16, PACKED_HEAD_BYTES = 10 };
+
+void expiry_table_init(struct expiry_table *table)
+{
+    *table = (struct expiry_table){ 0 };
+}
+
+void expiry_table_fini(struct expiry_table *table)
+{
+    for (size_t i = 0; i < table->bucket_count; i++) {
+        for (struct expiry *expiry = table->buckets[i], *next; expiry; expiry = next) {
+            next = expiry->next;
+            mem_free(expiry);
+        }
+    }
+    mem_free(table->buckets);
+    mem_free(table->heap);
+    expiry_table_init(table);
+}
+
+struct expiry *expiry_new(struct mem_gate *gate, struct span key)
+{
+    struct expiry *expiry = mem_try_zalloc(gate, sizeof *expiry + key.size);
+    if (expiry) {
+        expiry->due_us = expiry->latest_us = EXPIRY_NEVER;
+        expiry->key_size = key.size;
+        memcpy(expiry->key, key.data, key.size);
+    }
+    return expiry;
+}
+
+/* --- By key */
+
+static struct expiry **bucket_of(const struct expiry_table *table, uint64_t hash)
+{
+    return &table->buckets[hash & (table->bucket_count - 1)];
+}
+
+static bool grow(struct expiry_table *table, struct mem_gate *gate)
+{
+    size_t count = table->bucket_count ? table->bucket_count * 4 : BUCKETS_FIRST;
+    struct expiry **buckets = mem_try_zalloc(gate, count * sizeof *buckets), **old = table->buckets;
+    size_t old_count = table->bucket_count;
+    if (!buckets) {
+        return false;
+    }
+    table->buckets = buckets;
+    table->bucket_count = count;
+    for (size_t i = 0; i < old_count; i++) {
+        for (struct expiry *expiry = old[i], *next; expiry; expiry = next) {
+            next = expiry->next;
+            expiry->next = *bucket_of(table, expiry->hash);
+            *bucket_of(table, expiry->hash) = expiry;
+        }
+    }
+    mem_free(old);
+    return true;
+}
+
+bool expiry_table_reserve(struct expiry_table *table, struct mem_gate *gate, size_t count)
+{
+    size_t capacity = mem_try_grow(gate, &table->heap, table->heap_capacity,
+                                   table->heap_count + count, sizeof *table->heap);
+    table->heap_capacity = capacity ? capacity : table->heap_capacity;
+    bool has_buckets = table->count + count <= table->bucket_count || grow(table, gate) ||
+                       table->bucket_count > 0; /* if it cannot grow, the chains get longer */
+    return capacity != 0 && has_buckets;
+}
+
+struct expiry *expiry_table_find(const struct expiry_table *table, struct span key)
+{
+    if (table->count == 0) {
+        return NULL;
+    }
+    uint64_t hash = hash_key(0, key);
+    struct expiry *expiry = *bucket_of(table, hash);
+    while (expiry && (expiry->hash != hash || !span_equal(expiry_key(expiry), key))) {
+        expiry = expiry->next;
+    }
+    return expiry;
+}
+
+/* The cursor counts with its bits reversed, as in Redis's SCAN. The buckets into which one bucket
+ * splits when the table grows are then adjacent, so none is skipped. */
+const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor)
+{
+    if (table->count == 0) {
+        *cursor = 0;
+        return NULL;
+    }
+    const struct expiry *first = *bucket_of(table, *cursor);
+    uint64_t bit = table->bucket_count / 2;
+    *cursor &= table->bucket_count - 1;
+    for (; *cursor & bit; bit /= 2) {
+        *cursor ^= bit;
+    }
+    *cursor |= bit;
+    return first;
+}
+
+/* --- By time */
+
+static void heap_set(struct expiry_table *table, size_t at, struct expiry *expiry)
+{
+    table->heap[at] = expiry;
+    expiry->heap_at = at;
+}
+
+/* Puts `expiry` into the free heap position `at`, or sifts it down from there. */
+static void heap_sink(struct expiry_table *table, size_t at, struct expiry *expiry)
+{
+    for (size_t child = 2 * at + 1; child < table->heap_count; child = 2 * at + 1) {
+        child += child + 1 < table->heap_count &&
+                 table->heap[child + 1]->due_us < table->heap[child]->due_us;
+        if (table->heap[child]->due_us >= expiry->due_us) {
+            break;
+        }
+        heap_set(table, at, table->heap[child]);
+        at = child;
+    }
+    heap_set(table, at, expiry);
+}
+
+static void heap_settle(struct expiry_table *table, size_t at, struct expiry *expiry)
+{
+    while (at > 0 && table->heap[(at - 1) / 2]->due_us > expiry->due_us) {
+        heap_set(table, at, table->heap[(at - 1) / 2]);
+        at = (at - 1) / 2;
+    }
+    heap_sink(table, at, expiry);
+}
+
+static void heap_add(struct expiry_table *table, struct expiry *expiry)
+{
+    CHECK(table->heap_count < table->heap_capacity);
+    heap_settle(table, table->heap_count++, expiry);
+}
+
+static void heap_take(struct expiry_table *table, const struct expiry *expiry)
+{
+    size_t at = expiry->heap_at;
+    CHECK(at < table->heap_count && table->heap[at] == expiry);
+    struct expiry *last = table->heap[--table->heap_count];
+    if (last != expiry) {
+        heap_settle(table, at, last);
+    }
+}
+
+void expiry_table_visit(const struct expiry_table *table, uint64_t by_us,
+                        bool (*visit)(void *ctx, const struct expiry *expiry), void *ctx)
+{
+    /* Walks the heap in preorder without a stack. Nothing is due below an entry that is not due. */
+    size_t at = 0;
+    while (at < table->heap_count) {
+        bool is_due = table->heap[at]->due_us <= by_us;
+        if (is_due && !visit(ctx, table->heap[at])) {
+            return;
+        }
+        if (is_due && 2 * at + 1 < table->heap_count) {
+            at = 2 * at + 1;
+            continue;
+        }
+        while (at > 0 && (at % 2 == 0 || at + 1 >= table->heap_count)) {
+            at = (at - 1) / 2;
+        }
+        if (at == 0) {
+            return;
+        }
+        at++;
+    }
+}
+
+uint64_t expiry_due_us(const struct expiry *expiry, int64_t date_us)
+{
+    int64_t due_us = (int64_t)expiry->expires_at_us - date_us;
+    due_us += expiry->is_exact || due_us > INT64_MAX - EXPIRY_MARGIN_US ? 0 : EXPIRY_MARGIN_US;
+    uint64_t dated_us = due_us > 0 ? (uint64_t)due_us : 0;
+    return dated_us < expiry->latest_us ? dated_us : expiry->latest_us;
+}
+
+void expiry_table_date(struct expiry_table *table, int64_t date_us)
+{
+    for (size_t i = 0; i < table->heap_count; i++) {
+        struct expiry *expiry = table->heap[i];
+        expiry->due_us = expiry->is_dated ? expiry_due_us(expiry, date_us) : expiry->due_us;
+    }
+    for (size_t i = table->heap_count / 2; i-- > 0;) {
+        heap_sink(table, i, table->heap[i]); /* bottom-up heap construction */
+    }
+}
+
+/* --- Adding and removing */
+
+void expiry_table_remove(struct expiry_table *table, struct expiry *expiry)
+{
+    struct expiry **at = bucket_of(table, expiry->hash);
+    while (*at != expiry) {
+        CHECK(*at != NULL);
+        at = &(*at)->next;
+    }
+    *at = expiry->next;
+    table->count--;
+    if (expiry->due_us != EXPIRY_NEVER) {
+        heap_take(table, expiry);
+    }
+    mem_free(expiry);
+}
+
+void expiry_table_put(struct expiry_table *table, struct expiry *expiry)
+{
+    struct expiry *old = expiry_table_find(table, expiry_key(expiry));
+    if (old) {
+        expiry_table_remove(table, old);
+    }
+    expiry->hash = hash_key(0, expiry_key(expiry));
+    expiry->next = *bucket_of(table, expiry->hash);
+    *bucket_of(table, expiry->hash) = expiry;
+    table->count++;
+    if (expiry->due_us != EXPIRY_NEVER) {
+        heap_add(table, expiry);
+    }
+}
+
+/* --- The value of COMMAND_EXPIRE */
+
+void expiry_pack(struct buf *out, const struct expiry *expiry)
+{
+    uint8_t *at = buf_extend(out, PACKED_HEAD_BYTES + expiry->key_size);
+    put_u64(at, expiry->index);
+    put_u16(at + 8, (uint16_t)expiry->key_size);
+    memcpy(at + PACKED_HEAD_BYTES, expiry->key, expiry->key_size);
+}
+
+bool expiry_next(struct span *rest, uint64_t *index, struct span *key)
+{
+    struct reader reader = reader_of(*rest);
+    uint64_t found = reader_u64(&reader);
+    size_t size = reader_u16(&reader);
+    struct span bytes = reader_span(&reader, size);
+    if (reader.bad || size == 0 || size > LIMIT_KEY_BYTES) {
+        return false;
+    }
+    *index = found;
+    *key = bytes;
+    *rest = span_of(reader.at, reader.left);
+    return true;
+}

@@ -1,0 +1,117 @@
+/* Packs the values of COMMAND_HISTORY; command_history.h has the layouts. history_table.c unpacks a
+ * policy. */
+#include "store/history/command_history.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/reference.h"
+
+enum { POLICY_HEAD_BYTES = 25, ITEM_HEAD_BYTES = 18 };
+
+_Static_assert(HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES ==
+                   HISTORY_OFFER_CHUNKS * CHUNK_KEY_BYTES,
+               "an offer is the largest step");
+_Static_assert(POLICY_HEAD_BYTES + (HISTORY_RULES_MAX + HISTORY_HOLDS_MAX) *
+                                       (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) <=
+                   LIMIT_VALUE_BYTES,
+               "a policy fits one entry");
+
+static int compare_rules(const void *a, const void *b)
+{
+    const struct history_rule *left = a, *right = b;
+    return span_compare(left->prefix, right->prefix);
+}
+
+static int compare_holds(const void *a, const void *b)
+{
+    const struct history_hold *left = a, *right = b;
+    int order = span_compare(left->prefix, right->prefix);
+    return order != 0 ? order : (left->id > right->id) - (left->id < right->id);
+}
+
+static void pack_item(struct buf *out, uint64_t first, uint64_t second, struct span prefix)
+{
+    CHECK(prefix.size <= LIMIT_KEY_BYTES);
+    uint8_t *head = buf_extend(out, ITEM_HEAD_BYTES);
+    put_u64(head, first);
+    put_u64(head + 8, second);
+    put_u16(head + 16, (uint16_t)prefix.size);
+    buf_append_span(out, prefix);
+}
+
+bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, struct buf *out)
+{
+    CHECK(policy->rule_count <= HISTORY_RULES_MAX && policy->hold_count <= HISTORY_HOLDS_MAX);
+    size_t size = POLICY_HEAD_BYTES;
+    for (size_t i = 0; i < policy->rule_count; i++) {
+        size += ITEM_HEAD_BYTES + policy->rules[i].prefix.size;
+    }
+    for (size_t i = 0; i < policy->hold_count; i++) {
+        size += ITEM_HEAD_BYTES + policy->holds[i].prefix.size;
+    }
+    if (!buf_try_reserve(out, gate, size)) {
+        return false;
+    }
+    if (policy->rule_count > 1) {
+        qsort(policy->rules, policy->rule_count, sizeof *policy->rules, compare_rules);
+    }
+    if (policy->hold_count > 1) {
+        qsort(policy->holds, policy->hold_count, sizeof *policy->holds, compare_holds);
+    }
+    uint8_t *head = buf_extend(out, POLICY_HEAD_BYTES);
+    head[0] = HISTORY_POLICY;
+    put_u64(head + 1, policy->generation);
+    put_u64(head + 9, policy->base);
+    put_u32(head + 17, (uint32_t)policy->rule_count);
+    put_u32(head + 21, (uint32_t)policy->hold_count);
+    for (size_t i = 0; i < policy->rule_count; i++) {
+        const struct history_rule *rule = &policy->rules[i];
+        pack_item(out, rule->keep_us, rule->max_bytes, rule->prefix);
+    }
+    for (size_t i = 0; i < policy->hold_count; i++) {
+        const struct history_hold *hold = &policy->holds[i];
+        pack_item(out, hold->id, hold->time, hold->prefix);
+    }
+    return true;
+}
+
+struct span history_step_pack(const struct history_step *step, uint8_t room[HISTORY_STEP_BYTES_MAX])
+{
+    CHECK(step->action != HISTORY_POLICY);
+    CHECK(step->bytes.size <= HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES);
+    room[0] = (uint8_t)step->action;
+    put_u64(room + 1, step->time);
+    put_u64(room + 9, step->number);
+    put_u64(room + 17, step->generation);
+    if (step->bytes.size > 0) {
+        memcpy(room + HISTORY_STEP_HEAD_BYTES, step->bytes.data, step->bytes.size);
+    }
+    return span_of(room, HISTORY_STEP_HEAD_BYTES + step->bytes.size);
+}
+
+bool history_step_unpack(struct span value, struct history_step *out)
+{
+    if (value.size < HISTORY_STEP_HEAD_BYTES || value.size > HISTORY_STEP_BYTES_MAX) {
+        return false;
+    }
+    size_t size = value.size - HISTORY_STEP_HEAD_BYTES;
+    *out = (struct history_step){ .action = (enum history_action)value.data[0],
+                                  .time = get_u64(value.data + 1),
+                                  .number = get_u64(value.data + 9),
+                                  .generation = get_u64(value.data + 17),
+                                  .bytes = span_of(value.data + HISTORY_STEP_HEAD_BYTES, size) };
+    switch (value.data[0]) {
+    case HISTORY_TRIM:
+        return size <= LIMIT_KEY_BYTES;
+    case HISTORY_PURGE:
+        return size > 0 && size <= LIMIT_KEY_BYTES;
+    case HISTORY_SWEEP:
+    case HISTORY_GAP:
+        return size == 0;
+    case HISTORY_OFFER:
+        return size % CHUNK_KEY_BYTES == 0;
+    default:
+        return false;
+    }
+}

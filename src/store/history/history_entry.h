@@ -1,0 +1,96 @@
+/* The entries that history has in a replica's state, and their keys.
+ * docs/internals/history-store.md has the layouts. Nothing here allocates. */
+#ifndef STORE_HISTORY_ENTRY_H
+#define STORE_HISTORY_ENTRY_H
+
+#include "store/history/store_history.h"
+
+/* The kinds of state. All are from STORE_STATE_BULK on, so a node's start does not read them. */
+enum {
+    HISTORY_JOURNAL = STORE_STATE_BULK, /* by position: the change, and the record it replaced */
+    HISTORY_WHOLE,        /* by key and time: the changes whose entry has the whole old value */
+    HISTORY_ABBREVIATED,  /* the same for the other changes */
+    HISTORY_DELETED,      /* by key, in order: the keys with history that may be absent */
+    HISTORY_DELETED_LONG, /* the ends of those keys that are too long for HISTORY_DELETED */
+    HISTORY_PIN,          /* by chunk: how many entries name it */
+    HISTORY_ARRIVAL,      /* by key: its large value was moved here from another key */
+};
+
+enum {
+    HISTORY_STAMP_BYTES = 12,      /* commit time and home, big-endian */
+    HISTORY_SHORT_KEY_BYTES = 480, /* a key this long or longer has its end replaced by a hash */
+};
+
+struct history_position {
+    uint16_t size;
+    uint8_t bytes[HISTORY_POSITION_BYTES_MAX];
+};
+
+static inline struct span history_position_span(const struct history_position *position)
+{
+    return span_of(position->bytes, position->size);
+}
+
+static inline uint64_t history_position_time(struct span position)
+{
+    return __builtin_bswap64(get_u64(position.data));
+}
+
+void history_position_make(uint64_t time, uint32_t home, struct span key,
+                           struct history_position *out);
+/* Makes a position that is after all changes up to `time`, and before all later ones. */
+void history_position_after(uint64_t time, struct history_position *out);
+void history_position_copy(struct span position, struct history_position *out);
+
+/* Room for a key of the state. The functions below return spans that point into it. */
+struct history_key {
+    uint8_t bytes[STORE_STATE_KEY_BYTES];
+};
+
+/* The kind, then `rest`. */
+struct span history_key_plain(uint8_t kind, struct span rest, struct history_key *room);
+/* The kind, then the user's key in its short form. */
+struct span history_key_short(uint8_t kind, struct span key, struct history_key *room);
+/* The key of a change in HISTORY_WHOLE or HISTORY_ABBREVIATED. Without its last HISTORY_STAMP_BYTES
+ * it is the prefix of all changes of that user's key. */
+struct span history_key_index(uint8_t kind, struct span position, struct history_key *room);
+/* The position of the change that such a key names. Returns false if it is malformed. */
+bool history_key_position(struct span index_key, struct history_position *out);
+
+enum history_entry_flags {
+    ENTRY_ABBREVIATED = 1, /* the old value is the beginning of the next whole one */
+    ENTRY_PURGED = 2,
+};
+
+/* A journal entry, unpacked. */
+struct history_entry {
+    struct history_change change; /* packing ignores old_version, old_attributes and is_purged */
+    uint8_t flags;
+    uint64_t began;       /* when the old version, or the key's absence, became current */
+    uint64_t chunk_bytes; /* in the chunks that the change released */
+    uint32_t value_size;  /* of the old record's value, which for a large value is its reference */
+    /* The old record; version 0 if the key was absent. Its value is what the entry stores of it:
+     * with ENTRY_ABBREVIATED only the head of a reference, and with ENTRY_PURGED nothing. */
+    struct record old;
+};
+
+size_t history_entry_size(const struct history_entry *entry);
+void history_entry_pack(const struct history_entry *entry, uint8_t *out);
+/* Verifies all but the old value, so its cost does not depend on that. Returns false if the entry
+ * is damaged. *out borrows from both arguments. */
+bool history_entry_unpack(struct span position, struct span packed, struct history_entry *out);
+/* The bytes that a rule is charged for the entry. */
+uint64_t history_entry_cost(const struct history_entry *entry);
+
+/* Whether the entry keeps the chunks of a large value from being freed. */
+static inline bool history_entry_pins(const struct history_entry *entry)
+{
+    return entry->flags == 0 && entry->old.attributes.form != FORM_INLINE;
+}
+
+/* History treats two kinds of record as absent: those below INTERNAL_LOCKS, and distributed locks
+ * (client/lock/lock.c), which have an expiry and begin with a holder's line. */
+bool history_is_lock_table(struct span key);
+bool history_is_lock(const struct attributes *attributes, struct span value);
+
+#endif

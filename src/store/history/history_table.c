@@ -1,0 +1,710 @@
+/* Builds, stores and queries a replica's history policy; see history_table.h.
+ *
+ * The stored form, with sizes in bytes. A position or a prefix is preceded by its size in 2 bytes:
+ *   generation 8, bytes 8, newest 8, gap 8 + 8, end of the sweep 8, start of the next sweep 8,
+ *   rule count 4, hold count 4, position of the sweep
+ *   each rule: keep_us 8, max_bytes 8, prefix, bytes 8, shared bytes 8, position
+ *   each hold: id 8, time 8, prefix, bytes 8, time of installation 8 */
+#include "store/history/history_table.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/internal_key.h"
+
+enum { TABLE_HEAD_BYTES = 64, ITEM_HEAD_BYTES = 18, SIZE_BYTES = 2 };
+
+/* --- Building */
+
+/* A table that is being filled in order. */
+struct builder {
+    struct history_table *table;
+    struct table_hold **listed; /* room for the scopes' lists of holds */
+    uint8_t *text;              /* room for prefixes */
+};
+
+static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t rules,
+                          size_t holds, size_t text_bytes)
+{
+    struct history_table *table = mem_try_alloc(
+        gate, sizeof *table + rules * sizeof *table->rules + holds * sizeof *table->holds +
+                  (rules + holds) * sizeof *table->scopes + holds * sizeof(struct table_hold *) +
+                  text_bytes);
+    if (!table) {
+        return false;
+    }
+    *table = (struct history_table){ .sweep.next_after = UINT64_MAX };
+    table->rules = (struct table_rule *)(table + 1);
+    table->holds = (struct table_hold *)(table->rules + rules);
+    table->scopes = (struct history_scope *)(table->holds + holds);
+    builder->table = table;
+    builder->listed = (struct table_hold **)(table->scopes + rules + holds);
+    builder->text = (uint8_t *)(builder->listed + holds);
+    return true;
+}
+
+static struct span copy_prefix(struct builder *builder, struct span prefix)
+{
+    struct span copy = span_of(builder->text, prefix.size);
+    if (prefix.size > 0) {
+        memcpy(builder->text, prefix.data, prefix.size);
+    }
+    builder->text += prefix.size;
+    return copy;
+}
+
+static int compare_holds(const struct history_hold *a, const struct history_hold *b)
+{
+    int order = span_compare(a->prefix, b->prefix);
+    return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
+}
+
+/* These return false unless the item follows the previous one in the order of a policy. */
+static bool add_rule(struct builder *builder, const struct table_rule *rule)
+{
+    struct history_table *table = builder->table;
+    struct table_rule *added = &table->rules[table->rule_count++];
+    *added = *rule;
+    added->state.rule.prefix = copy_prefix(builder, rule->state.rule.prefix);
+    added->state.since = history_position_time(history_position_span(&rule->trimmed));
+    return table->rule_count == 1 ||
+           span_compare(added[-1].state.rule.prefix, added->state.rule.prefix) < 0;
+}
+
+static bool add_hold(struct builder *builder, const struct table_hold *hold)
+{
+    struct history_table *table = builder->table;
+    struct table_hold *added = &table->holds[table->hold_count++];
+    *added = *hold;
+    added->state.hold.prefix = copy_prefix(builder, hold->state.hold.prefix);
+    return table->hold_count == 1 || compare_holds(&added[-1].state.hold, &added->state.hold) < 0;
+}
+
+static bool is_in_gap(const struct history_table *table, uint64_t time)
+{
+    return table->gap_after < time && time < table->gap_before;
+}
+
+static bool is_in_time(const struct table_hold *hold)
+{
+    return hold->state.hold.time == 0 || hold->state.hold.time >= hold->installed;
+}
+
+static void judge_holds(struct history_table *table)
+{
+    for (size_t i = 0; i < table->hold_count; i++) {
+        struct table_hold *hold = &table->holds[i];
+        hold->state.is_complete = is_in_time(hold) && !is_in_gap(table, hold->state.hold.time);
+    }
+}
+
+/* Pending holds first, then by descending time. */
+static int compare_listed(const void *a, const void *b)
+{
+    const struct history_hold *left = &(*(struct table_hold *const *)a)->state.hold;
+    const struct history_hold *right = &(*(struct table_hold *const *)b)->state.hold;
+    uint64_t left_rank = left->time - 1, right_rank = right->time - 1; /* 0 wraps around */
+    return left_rank != right_rank ? (left_rank < right_rank) - (left_rank > right_rank)
+                                   : (left->id < right->id) - (left->id > right->id);
+}
+
+static void list_holds(struct builder *builder, struct history_scope *scope,
+                       struct table_hold *holds, size_t count)
+{
+    bool is_sorted = true;
+    scope->holds = builder->listed;
+    while (count-- > 0) {
+        if (!is_in_time(&holds[count])) {
+            continue;
+        }
+        struct table_hold **place = &scope->holds[scope->hold_count++];
+        *place = &holds[count];
+        scope->pending_count += holds[count].state.hold.time == 0;
+        is_sorted = is_sorted && (place == scope->holds || compare_listed(place - 1, place) < 0);
+    }
+    if (!is_sorted) {
+        qsort(scope->holds, scope->hold_count, sizeof(struct table_hold *), compare_listed);
+    }
+    builder->listed += scope->hold_count;
+}
+
+/* Returns `scope` or the first of its parents whose prefix begins the key. */
+static const struct history_scope *enclosing(const struct history_scope *scope, struct span key)
+{
+    while (scope && !span_has_prefix(key, scope->prefix)) {
+        scope = scope->parent;
+    }
+    return scope;
+}
+
+static void mark_first_byte(struct history_table *table, struct span prefix)
+{
+    if (prefix.size == 0) {
+        memset(table->first_bytes, 0xff, sizeof table->first_bytes);
+    } else {
+        table->first_bytes[prefix.data[0] / 64] |= 1ull << (prefix.data[0] % 64);
+    }
+}
+
+/* Merges the rules and holds, which are sorted by prefix, into scopes. */
+static void builder_finish(struct builder *builder)
+{
+    struct history_table *table = builder->table;
+    struct table_rule *rule = table->rules, *rules_end = rule + table->rule_count;
+    struct table_hold *hold = table->holds, *holds_end = hold + table->hold_count;
+    while (rule < rules_end || hold < holds_end) {
+        bool has_rule = rule < rules_end &&
+                        (hold == holds_end ||
+                         span_compare(rule->state.rule.prefix, hold->state.hold.prefix) <= 0);
+        struct span prefix = has_rule ? rule->state.rule.prefix : hold->state.hold.prefix;
+        struct history_scope *scope = &table->scopes[table->scope_count++];
+        *scope = (struct history_scope){
+            .prefix = prefix,
+            .parent = enclosing(scope == table->scopes ? NULL : scope - 1, prefix),
+            .rule = has_rule ? rule++ : NULL,
+        };
+        struct table_hold *first = hold;
+        while (hold < holds_end && span_equal(hold->state.hold.prefix, prefix)) {
+            hold++;
+        }
+        list_holds(builder, scope, first, (size_t)(hold - first));
+        mark_first_byte(table, prefix);
+        mark_first_byte(table, span_of_string(INTERNAL_PREFIX));
+    }
+    judge_holds(table);
+}
+
+struct history_table *history_table_new(struct mem_gate *gate)
+{
+    struct builder builder;
+    return builder_begin(&builder, gate, 0, 0, 0) ? builder.table : NULL;
+}
+
+/* --- Changing the policy */
+
+static struct span read_sized(struct reader *reader, size_t size_max)
+{
+    size_t size = reader_u16(reader);
+    reader->bad = reader->bad || size > size_max;
+    return reader->bad ? span_of(NULL, 0) : reader_span(reader, size);
+}
+
+static struct history_rule read_rule(struct reader *reader)
+{
+    struct history_rule rule;
+    rule.keep_us = reader_u64(reader);
+    rule.max_bytes = reader_u64(reader);
+    rule.prefix = read_sized(reader, LIMIT_KEY_BYTES);
+    return rule;
+}
+
+static struct history_hold read_hold(struct reader *reader)
+{
+    struct history_hold hold;
+    hold.id = reader_u64(reader);
+    hold.time = reader_u64(reader);
+    hold.prefix = read_sized(reader, LIMIT_KEY_BYTES);
+    return hold;
+}
+
+void history_table_next_sweep(struct history_table *table)
+{
+    struct history_sweep *sweep = &table->sweep;
+    sweep->at.size = 0;
+    if (sweep->next_after != UINT64_MAX) {
+        history_position_after(sweep->next_after, &sweep->at);
+        sweep->until = table->newest;
+        sweep->next_after = UINT64_MAX;
+    }
+}
+
+/* Changes of the prefix after `time` may have become garbage. */
+static void request_sweep(struct history_table *table, struct span prefix, uint64_t time)
+{
+    if (table->newest <= time || table->sweep.next_after <= time) {
+        return;
+    }
+    for (size_t i = 0; i < table->rule_count; i++) {
+        const struct history_rule_state *rule = &table->rules[i].state;
+        if (rule->since <= time && span_has_prefix(prefix, rule->rule.prefix)) {
+            return; /* that rule still needs them, and its trimming will examine them */
+        }
+    }
+    table->sweep.next_after = time;
+}
+
+static bool change_rules(struct builder *builder, const struct history_table *old,
+                         struct reader *reader, size_t count, uint64_t time)
+{
+    const struct table_rule *known = old->rules, *end = known + old->rule_count;
+    for (size_t i = 0; i < count; i++) {
+        struct history_rule given = read_rule(reader);
+        struct table_rule rule = { 0 };
+        while (known < end && span_compare(known->state.rule.prefix, given.prefix) < 0) {
+            known++;
+        }
+        if (known < end && span_equal(known->state.rule.prefix, given.prefix)) {
+            rule = *known;
+        } else {
+            history_position_after(time, &rule.trimmed);
+        }
+        rule.state.rule = given;
+        if (!add_rule(builder, &rule)) {
+            return false;
+        }
+    }
+    for (known = old->rules; known < end; known++) {
+        const struct history_table *table = builder->table;
+        bool stays = false;
+        for (size_t i = 0; i < table->rule_count && !stays; i++) {
+            stays = span_equal(table->rules[i].state.rule.prefix, known->state.rule.prefix);
+        }
+        if (!stays) {
+            request_sweep(builder->table, known->state.rule.prefix, known->state.since - 1);
+        }
+    }
+    return true;
+}
+
+/* The hold is removed, or stops being pending. */
+static void release_hold(struct history_table *table, const struct table_hold *hold)
+{
+    const struct history_hold *given = &hold->state.hold;
+    request_sweep(table, given->prefix, given->time != 0 ? given->time : hold->installed);
+}
+
+/* Handles an old hold that the entry does not list. */
+static bool pass_hold(struct builder *builder, const struct table_hold *hold, bool is_delta)
+{
+    if (!is_delta) {
+        release_hold(builder->table, hold);
+    }
+    return !is_delta || add_hold(builder, hold);
+}
+
+static bool change_holds(struct builder *builder, const struct history_table *old,
+                         struct reader *reader, size_t count, bool is_delta, uint64_t time)
+{
+    const struct table_hold *known = old->holds, *end = known + old->hold_count;
+    bool is_sound = true;
+    for (size_t i = 0; i < count && is_sound; i++) {
+        struct history_hold given = read_hold(reader);
+        struct table_hold hold = { .state.hold = given, .installed = time };
+        int order = 1;
+        while (known < end && (order = compare_holds(&known->state.hold, &given)) < 0) {
+            is_sound = pass_hold(builder, known++, is_delta) && is_sound;
+        }
+        if (order == 0) {
+            hold = *known++;
+            bool gets_time = hold.state.hold.time == 0 && given.time != 0;
+            if (gets_time || given.time == HISTORY_HOLD_REMOVED) {
+                release_hold(builder->table, &hold);
+                hold.state.hold.time = given.time;
+            }
+        }
+        is_sound = is_sound && (given.time == HISTORY_HOLD_REMOVED || add_hold(builder, &hold));
+    }
+    while (known < end && is_sound) {
+        is_sound = pass_hold(builder, known++, is_delta);
+    }
+    return is_sound && builder->table->hold_count <= HISTORY_HOLDS_MAX;
+}
+
+int history_table_change(const struct history_table *old, struct span value, uint64_t time,
+                         struct mem_gate *gate, struct history_table **out)
+{
+    if (!old) {
+        struct history_table *none = history_table_new(gate);
+        int rc = none ? history_table_change(none, value, time, gate, out) : ERR_NO_MEMORY;
+        mem_free(none);
+        return rc;
+    }
+    struct reader reader = reader_of(value);
+    reader_u8(&reader);
+    uint64_t generation = reader_u64(&reader);
+    uint64_t base = reader_u64(&reader);
+    size_t rules = reader_u32(&reader);
+    size_t holds = reader_u32(&reader);
+    *out = NULL;
+    if (reader.bad || rules > HISTORY_RULES_MAX || holds > HISTORY_HOLDS_MAX) {
+        return ERR_BAD_REQUEST;
+    }
+    if (generation <= old->generation || (base != 0 && base != old->generation)) {
+        return 0;
+    }
+    size_t holds_max = holds, text_bytes = reader.left;
+    for (size_t i = 0; base != 0 && i < old->hold_count; i++, holds_max++) {
+        text_bytes += old->holds[i].state.hold.prefix.size;
+    }
+    struct builder builder;
+    if (!builder_begin(&builder, gate, rules, holds_max, text_bytes)) {
+        return ERR_NO_MEMORY;
+    }
+    struct history_table *table = builder.table;
+    table->generation = generation;
+    table->bytes = old->bytes;
+    table->newest = old->newest;
+    table->gap_after = old->gap_after;
+    table->gap_before = old->gap_before;
+    table->sweep = old->sweep;
+    if (!change_rules(&builder, old, &reader, rules, time) ||
+        !change_holds(&builder, old, &reader, holds, base != 0, time) || reader.bad ||
+        reader.left != 0) {
+        mem_free(table);
+        return ERR_BAD_REQUEST;
+    }
+    builder_finish(&builder);
+    if (table->sweep.at.size == 0) {
+        history_table_next_sweep(table);
+    }
+    *out = table;
+    return 0;
+}
+
+void history_table_add_gap(struct history_table *table, uint64_t after, uint64_t before)
+{
+    if (table->gap_before == 0 || after < table->gap_after) {
+        table->gap_after = after;
+    }
+    table->gap_before = before;
+    judge_holds(table);
+}
+
+/* --- The stored form */
+
+static uint8_t *write_u64(uint8_t *at, uint64_t value)
+{
+    put_u64(at, value);
+    return at + 8;
+}
+
+static uint8_t *write_sized(uint8_t *at, struct span bytes)
+{
+    put_u16(at, (uint16_t)bytes.size);
+    memcpy(at + SIZE_BYTES, bytes.data, bytes.size);
+    return at + SIZE_BYTES + bytes.size;
+}
+
+struct blob *history_table_pack(const struct history_table *table, struct mem_gate *gate)
+{
+    size_t size = TABLE_HEAD_BYTES + SIZE_BYTES + table->sweep.at.size;
+    for (size_t i = 0; i < table->rule_count; i++) {
+        const struct table_rule *rule = &table->rules[i];
+        size +=
+            ITEM_HEAD_BYTES + rule->state.rule.prefix.size + 16 + SIZE_BYTES + rule->trimmed.size;
+    }
+    for (size_t i = 0; i < table->hold_count; i++) {
+        size += ITEM_HEAD_BYTES + table->holds[i].state.hold.prefix.size + 16;
+    }
+    struct blob *blob = blob_try_new(gate, size);
+    if (!blob) {
+        return NULL;
+    }
+    uint8_t *at = write_u64(write_u64(blob->data, table->generation), table->bytes);
+    at = write_u64(write_u64(write_u64(at, table->newest), table->gap_after), table->gap_before);
+    at = write_u64(write_u64(at, table->sweep.until), table->sweep.next_after);
+    put_u32(at, (uint32_t)table->rule_count);
+    put_u32(at + 4, (uint32_t)table->hold_count);
+    at = write_sized(at + 8, history_position_span(&table->sweep.at));
+    for (size_t i = 0; i < table->rule_count; i++) {
+        const struct history_rule_state *state = &table->rules[i].state;
+        at = write_u64(write_u64(at, state->rule.keep_us), state->rule.max_bytes);
+        at = write_u64(write_sized(at, state->rule.prefix), state->bytes);
+        at = write_u64(at, state->shared_bytes);
+        at = write_sized(at, history_position_span(&table->rules[i].trimmed));
+    }
+    for (size_t i = 0; i < table->hold_count; i++) {
+        const struct history_hold_state *state = &table->holds[i].state;
+        at = write_u64(write_u64(at, state->hold.id), state->hold.time);
+        at = write_u64(write_sized(at, state->hold.prefix), state->bytes);
+        at = write_u64(at, table->holds[i].installed);
+    }
+    CHECK(at == blob->data + size);
+    return blob;
+}
+
+static bool unpack_items(struct builder *builder, struct reader *reader, size_t rules, size_t holds)
+{
+    for (size_t i = 0; i < rules; i++) {
+        struct table_rule rule = { .state.rule = read_rule(reader) };
+        rule.state.bytes = reader_u64(reader);
+        rule.state.shared_bytes = reader_u64(reader);
+        history_position_copy(read_sized(reader, HISTORY_POSITION_BYTES_MAX), &rule.trimmed);
+        if (rule.trimmed.size < HISTORY_STAMP_BYTES || !add_rule(builder, &rule)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < holds; i++) {
+        struct table_hold hold = { .state.hold = read_hold(reader) };
+        hold.state.bytes = reader_u64(reader);
+        hold.installed = reader_u64(reader);
+        if (!add_hold(builder, &hold)) {
+            return false;
+        }
+    }
+    return !reader->bad && reader->left == 0;
+}
+
+int history_table_unpack(struct span packed, struct history_table **out)
+{
+    if (packed.size < TABLE_HEAD_BYTES) {
+        return ERR_CORRUPT;
+    }
+    size_t rules = get_u32(packed.data + TABLE_HEAD_BYTES - 8);
+    size_t holds = get_u32(packed.data + TABLE_HEAD_BYTES - 4);
+    if (rules > HISTORY_RULES_MAX || holds > HISTORY_HOLDS_MAX) {
+        return ERR_CORRUPT;
+    }
+    struct builder builder;
+    if (!builder_begin(&builder, NULL, rules, holds, packed.size)) {
+        return ERR_NO_MEMORY;
+    }
+    struct history_table *table = builder.table;
+    struct reader reader = reader_of(packed);
+    table->generation = reader_u64(&reader);
+    table->bytes = reader_u64(&reader);
+    table->newest = reader_u64(&reader);
+    table->gap_after = reader_u64(&reader);
+    table->gap_before = reader_u64(&reader);
+    table->sweep.until = reader_u64(&reader);
+    table->sweep.next_after = reader_u64(&reader);
+    reader_u64(&reader); /* the counts */
+    history_position_copy(read_sized(&reader, HISTORY_POSITION_BYTES_MAX), &table->sweep.at);
+    if (!unpack_items(&builder, &reader, rules, holds)) {
+        mem_free(table);
+        return ERR_CORRUPT;
+    }
+    builder_finish(&builder);
+    *out = table;
+    return 0;
+}
+
+uint64_t history_table_digest(const struct history_table *table)
+{
+    uint64_t digest = hash_u64(table->generation) + table->bytes;
+    digest = hash_u64(hash_u64(digest) + table->gap_after) + table->gap_before;
+    digest = hash_key(digest + table->sweep.next_after, history_position_span(&table->sweep.at));
+    for (size_t i = 0; i < table->rule_count; i++) {
+        const struct table_rule *rule = &table->rules[i];
+        digest = hash_u64(digest) + rule->state.shared_bytes;
+        digest = hash_key(digest + rule->state.bytes, history_position_span(&rule->trimmed));
+    }
+    for (size_t i = 0; i < table->hold_count; i++) {
+        const struct table_hold *hold = &table->holds[i];
+        digest = hash_u64(digest + hold->state.hold.time) + hold->installed + hold->state.bytes;
+    }
+    return digest;
+}
+
+/* --- Which scopes apply */
+
+/* Every write comes here, and most differ from a prefix after a few bytes, so it compares them
+ * without a call. */
+static const struct history_scope *innermost(const struct history_table *table, struct span key)
+{
+    const struct history_scope *found = NULL; /* the last scope that is not above the key */
+    size_t low = 0, high = table->scope_count, shared = 0;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2, at = 0;
+        struct span prefix = table->scopes[middle].prefix;
+        size_t size = prefix.size < key.size ? prefix.size : key.size;
+        while (at < size && prefix.data[at] == key.data[at]) {
+            at++;
+        }
+        if (at < size ? prefix.data[at] < key.data[at] : prefix.size <= key.size) {
+            found = &table->scopes[middle];
+            shared = at;
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    /* A prefix of the key also begins every string between itself and the key. */
+    while (found && found->prefix.size > shared) {
+        found = found->parent;
+    }
+    return found;
+}
+
+/* Returns the directory of linked inodes or of extended attributes if the key is in it, or else an
+ * empty span. */
+static struct span shared_directory(struct span key)
+{
+    struct span links = span_of_string(INTERNAL_LINKS), xattrs = span_of_string(INTERNAL_XATTRS);
+    return span_has_prefix(key, links)    ? links
+           : span_has_prefix(key, xattrs) ? xattrs
+                                          : span_of(NULL, 0);
+}
+
+static struct history_cover all_scopes(const struct history_table *table)
+{
+    return table->scope_count == 0
+               ? (struct history_cover){ 0 }
+               : (struct history_cover){ table->scopes, &table->scopes[table->scope_count - 1] };
+}
+
+struct history_cover history_table_cover(const struct history_table *table, struct span key)
+{
+    uint8_t first = key.data[0];
+    if (!(table->first_bytes[first / 64] >> (first % 64) & 1) ||
+        (first == '.' && history_is_lock_table(key))) {
+        return (struct history_cover){ 0 };
+    }
+    return first == '.' && shared_directory(key).size > 0
+               ? all_scopes(table)
+               : (struct history_cover){ .first = innermost(table, key) };
+}
+
+/* Whether all keys below `to` are at most those with the prefix. An empty `to` is open. */
+static bool ends_within(struct span to, struct span prefix)
+{
+    if (to.size > 0 && span_has_prefix(to, prefix)) {
+        return true;
+    }
+    while (prefix.size > 0 && prefix.data[prefix.size - 1] == UINT8_MAX) {
+        prefix.size--;
+    }
+    if (prefix.size == 0) {
+        return true; /* no key follows those with the prefix */
+    }
+    uint8_t end[LIMIT_KEY_BYTES];
+    memcpy(end, prefix.data, prefix.size);
+    end[prefix.size - 1]++;
+    return to.size > 0 && span_compare(to, span_of(end, prefix.size)) <= 0;
+}
+
+static struct history_cover cover_range(const struct history_table *table, struct span from,
+                                        struct span to)
+{
+    struct span shared = shared_directory(from);
+    if (shared.size > 0 && ends_within(to, shared)) {
+        return all_scopes(table);
+    }
+    const struct history_scope *scope = innermost(table, from);
+    while (scope && !ends_within(to, scope->prefix)) {
+        scope = scope->parent;
+    }
+    return (struct history_cover){ .first = scope };
+}
+
+#define FOR_SCOPES(scope, cover)                                                                   \
+    for (const struct history_scope *(scope) = (cover)->first; (scope);                            \
+         (scope) = history_cover_next((cover), (scope)))
+
+uint64_t history_table_since(const struct history_table *table, struct span from, struct span to)
+{
+    struct history_cover cover = cover_range(table, from, to);
+    uint64_t since = UINT64_MAX;
+    FOR_SCOPES(scope, &cover)
+    {
+        since = scope->rule && scope->rule->state.since < since ? scope->rule->state.since : since;
+    }
+    return since;
+}
+
+/* Returns the index of the scope's first hold whose time is before `time`. */
+static size_t first_hold_before(const struct history_scope *scope, uint64_t time)
+{
+    size_t low = scope->pending_count, high = scope->hold_count;
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+        if (scope->holds[middle]->state.hold.time >= time) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+bool history_holds_need(const struct history_cover *cover, uint64_t began, uint64_t time)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        for (size_t i = 0; i < scope->pending_count; i++) {
+            if (scope->holds[i]->installed < time) {
+                return true;
+            }
+        }
+        size_t at = first_hold_before(scope, time);
+        if (at < scope->hold_count && scope->holds[at]->state.hold.time >= began) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool history_table_covers(const struct history_table *table, struct span from, struct span to,
+                          uint64_t time)
+{
+    if (time == UINT64_MAX || is_in_gap(table, time)) {
+        return false;
+    }
+    struct history_cover cover = cover_range(table, from, to);
+    FOR_SCOPES(scope, &cover)
+    {
+        if (scope->rule && scope->rule->state.since <= time) {
+            return true;
+        }
+    }
+    /* The holds that answer for `time` are those that need a version which is current only then. */
+    return history_holds_need(&cover, time, time + 1);
+}
+
+/* --- What a change is needed for */
+
+static bool rule_needs(const struct table_rule *rule, struct span position)
+{
+    return rule && span_compare(position, history_position_span(&rule->trimmed)) > 0;
+}
+
+bool history_rules_need(const struct history_cover *cover, struct span position)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        if (rule_needs(scope->rule, position)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool history_cover_has_holds(const struct history_cover *cover)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        if (scope->hold_count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void history_rules_charge(const struct history_cover *cover, struct span position, int64_t bytes)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        if (rule_needs(scope->rule, position)) {
+            scope->rule->state.bytes += (uint64_t)bytes;
+            scope->rule->state.shared_bytes += cover->last ? (uint64_t)bytes : 0;
+        }
+    }
+}
+
+void history_holds_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
+                          uint64_t bytes)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        for (size_t i = 0; i < scope->pending_count; i++) {
+            /* Only a key's first change after the installation, as if that were the hold's time. */
+            struct table_hold *hold = scope->holds[i];
+            hold->state.bytes += began <= hold->installed && hold->installed < time ? bytes : 0;
+        }
+        for (size_t i = first_hold_before(scope, time);
+             i < scope->hold_count && scope->holds[i]->state.hold.time >= began; i++) {
+            scope->holds[i]->state.bytes += bytes;
+        }
+    }
+}

@@ -1,0 +1,104 @@
+/* A replica's history policy in memory: its rules and holds, how far each has been trimmed, and what
+ * it keeps. The table decides which changes are needed. It is replicated: only log entries change
+ * it, and each flush stores it in the replica's state (store_history.c).
+ *
+ * A *scope* is a prefix that has a rule, holds, or both. A change is needed by
+ *   a rule          if its position is after the rule's;
+ *   a pending hold  if it is later than the hold's installation;
+ *   any other hold  if the version that it replaces was current at the hold's time. */
+#ifndef STORE_HISTORY_TABLE_H
+#define STORE_HISTORY_TABLE_H
+
+#include "store/history/history_entry.h"
+
+struct table_rule {
+    struct history_rule_state state;
+    struct history_position trimmed; /* the last change that it has given up */
+};
+
+struct table_hold {
+    struct history_hold_state state;
+    uint64_t installed; /* the time of the entry that brought it */
+};
+
+struct history_scope {
+    struct span prefix;
+    const struct history_scope *parent; /* the longest other scope that contains it, or NULL */
+    struct table_rule *rule;            /* may be NULL */
+    /* Pending holds first, then the others by descending time. A hold that was installed after its
+     * time needs nothing, and is not listed. */
+    struct table_hold **holds;
+    size_t pending_count, hold_count;
+};
+
+/* The work of HISTORY_SWEEP. A new request waits for the running pass instead of restarting it. */
+struct history_sweep {
+    struct history_position at; /* the last change examined; size 0: no pass is running */
+    uint64_t until;             /* where the running pass ends */
+    uint64_t next_after;        /* where the next pass begins; UINT64_MAX: there is none */
+};
+
+struct history_table {
+    uint64_t first_bytes[4]; /* a bit for each byte with which a kept key may begin */
+    struct history_scope *scopes;
+    size_t scope_count;
+    uint64_t generation;
+    struct table_rule *rules;
+    struct table_hold *holds;
+    size_t rule_count, hold_count;
+    uint64_t bytes;                 /* of all entries */
+    uint64_t newest;                /* the latest time that was ever recorded */
+    uint64_t gap_after, gap_before; /* the times between these are lost; 0 and 0: none */
+    struct history_sweep sweep;
+    bool is_dirty; /* local: it has changed since the last freeze */
+};
+
+/* Tables are single allocations; free them with mem_free. Returns NULL if out of memory. */
+struct history_table *history_table_new(struct mem_gate *gate);
+/* Builds the table that results from the value of a HISTORY_POLICY entry with the timestamp `time`.
+ * `old` may be NULL. *out is NULL if the entry is to be ignored. Returns 0, ERR_BAD_REQUEST or
+ * ERR_NO_MEMORY. */
+int history_table_change(const struct history_table *old, struct span value, uint64_t time,
+                         struct mem_gate *gate, struct history_table **out);
+
+/* Returns NULL if out of memory. */
+struct blob *history_table_pack(const struct history_table *table, struct mem_gate *gate);
+/* Returns 0, ERR_CORRUPT or ERR_NO_MEMORY. */
+int history_table_unpack(struct span packed, struct history_table **out);
+uint64_t history_table_digest(const struct history_table *table);
+
+/* Adds the times between the two to the gap. */
+void history_table_add_gap(struct history_table *table, uint64_t after, uint64_t before);
+/* Ends the running pass of the sweep, and begins the next one if there is any. */
+void history_table_next_sweep(struct history_table *table);
+
+/* The scopes that cover a key: `first` and its parents. For linked inodes and extended attributes
+ * they are all scopes, from `first` to `last`. */
+struct history_cover {
+    const struct history_scope *first; /* NULL: the key is not kept */
+    const struct history_scope *last;  /* NULL: follow the parents */
+};
+
+struct history_cover history_table_cover(const struct history_table *table, struct span key);
+
+static inline const struct history_scope *history_cover_next(const struct history_cover *cover,
+                                                             const struct history_scope *scope)
+{
+    return !cover->last ? scope->parent : scope == cover->last ? NULL : scope + 1;
+}
+
+/* The earliest time from which a rule has all changes of [from, to), or UINT64_MAX. */
+uint64_t history_table_since(const struct history_table *table, struct span from, struct span to);
+bool history_table_covers(const struct history_table *table, struct span from, struct span to,
+                          uint64_t time);
+
+bool history_rules_need(const struct history_cover *cover, struct span position);
+/* `began` is when the replaced version became current, and `time` is that of the change. */
+bool history_holds_need(const struct history_cover *cover, uint64_t began, uint64_t time);
+bool history_cover_has_holds(const struct history_cover *cover);
+/* Add to the bytes of the rules, and of the holds, that need the change. */
+void history_rules_charge(const struct history_cover *cover, struct span position, int64_t bytes);
+void history_holds_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
+                          uint64_t bytes);
+
+#endif

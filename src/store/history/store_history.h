@@ -1,0 +1,152 @@
+/* A replica's history: the old versions of keys, and the journal of their changes.
+ * docs/internals/history-store.md describes the design, and command_history.h the log entries that
+ * control it.
+ *
+ * All times are commit times. The state "at" a time includes the changes that have that time. The
+ * functions answer from what the replica has applied, so before a read at T the caller must wait
+ * until the replica has applied an entry later than T and has settled what was prepared before T.
+ *
+ * Spans are borrowed until the end of the turn, unless a function says otherwise. Besides the
+ * errors named, reads may return ERR_CORRUPT, ERR_IO and ERR_NO_MEMORY. */
+#ifndef STORE_STORE_HISTORY_H
+#define STORE_STORE_HISTORY_H
+
+#include "store/history/command_history.h"
+#include "store/store.h"
+
+/* The commit that made a change. The records that it wrote have the same `time`. */
+struct history_origin {
+    uint64_t time;
+    uint64_t wall_us; /* the date to show */
+    uint32_t home;    /* the group that decided it */
+    struct span user, claim;
+};
+
+/* --- The policy */
+
+/* The generation of the policy in effect; 0: the replica never had one. */
+uint64_t store_history_generation(const struct store_replica *replica);
+/* Whether the policy has any rule or hold. */
+bool store_history_is_on(const struct store_replica *replica);
+/* Whether a rule or a hold covers the key, so that its changes may be recorded. */
+bool store_history_keeps(const struct store_replica *replica, struct span key);
+
+struct history_rule_state {
+    struct history_rule rule;
+    uint64_t since; /* the earliest time that this rule can answer */
+    uint64_t bytes; /* of the changes that it keeps, with the chunks that they replaced */
+    uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
+};
+
+struct history_hold_state {
+    struct history_hold hold;
+    uint64_t bytes;   /* of the versions that it keeps, approximately; holds share versions */
+    bool is_complete; /* it was installed before its time, which is not in a gap */
+};
+
+/* These return the rule or hold with this index, in the order of the packed policy, or NULL after
+ * the last. The result is valid until the replica applies another entry. */
+const struct history_rule_state *store_history_rule(const struct store_replica *replica,
+                                                    size_t index);
+const struct history_hold_state *store_history_hold(const struct store_replica *replica,
+                                                    size_t index);
+/* The size of all history, with each change counted once. It includes garbage. */
+uint64_t store_history_bytes(const struct store_replica *replica);
+
+/* --- What the primary should propose */
+
+/* Deletes are admitted to a full store, but that of a kept key adds to it. Returns ERR_STORE_FULL
+ * for such a packed delete once only the spare space is left, which flushes need. Otherwise 0. */
+int store_history_admit_delete(const struct store_replica *replica, const struct blob *command);
+
+/* Sets *time to the least `time` for which a HISTORY_TRIM of this rule makes progress, or to
+ * UINT64_MAX if there is nothing to trim. *wall_us is the date of that change. */
+int store_history_oldest(struct store_replica *replica, size_t rule_index, uint64_t *time,
+                         uint64_t *wall_us, struct err *err);
+/* Whether HISTORY_SWEEP has work to do. */
+bool store_history_has_garbage(const struct store_replica *replica);
+/* Returns 1 if this hold keeps an old value of the key, which a purge does not erase, else 0. */
+int store_history_holds_value(struct store_replica *replica, size_t hold_index, struct span key,
+                              struct err *err);
+
+/* --- Completeness
+ *
+ * A range is [from, to), and an empty bound is open. It must lie within the prefix of one rule or
+ * hold. Every rule and hold also covers .cairn-links/ and .cairn-xattrs/. */
+
+/* The earliest time from which a rule has all changes of the range; UINT64_MAX: there is no rule.
+ * The journal is complete for (since, until] if `since` is at least that and there is no gap. */
+uint64_t store_history_since(const struct store_replica *replica, struct span from, struct span to);
+uint64_t store_history_key_since(const struct store_replica *replica, struct span key);
+/* Whether the partition may have lost changes in (since, until]; see HISTORY_GAP. */
+bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until);
+/* Whether the range can be read at `time`: by a rule, by a hold with that time, or by a pending hold
+ * that is not younger. The journal then has at least each key's first change after `time`. */
+bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,
+                          uint64_t time);
+bool store_history_covers_key(const struct store_replica *replica, struct span key, uint64_t time);
+
+/* --- Reading the past
+ *
+ * Distributed locks and the keys below .cairn-locks/ are absent at all times. */
+
+/* Like store_get, at `time`. Returns ERR_NO_HISTORY unless the key is covered, and ERR_PURGED if
+ * the value was purged. Without `wants_value` a purged version is returned too, and out->value may
+ * have only a size (see record_size). */
+int store_history_get(struct store_replica *replica, struct span key, uint64_t time,
+                      bool wants_value, struct record *out, struct err *err);
+
+/* Like store_cursor_open, at `time`. Returns ERR_NO_HISTORY unless the range is covered.
+ * store_cursor_next fails with ERR_PURGED at a purged value, except after store_cursor_keys_only;
+ * values may then have only a size. store_cursor_hide_due has no effect. */
+int store_history_cursor(struct store_replica *replica, uint64_t time, struct span from,
+                         struct span to, bool reverse, struct store_cursor **out, struct err *err);
+/* Makes that cursor also return the keys that it examines and finds absent at its time, with a
+ * zeroed record (version 0). Otherwise one step may pass over any number of them, which blocks the
+ * loop. store_cursor_next then needs a record. */
+void store_history_cursor_show_absent(struct store_cursor *cursor);
+
+/* --- The journal */
+
+/* The same numbers as enum cairn_log_kind. */
+enum history_kind {
+    HISTORY_CREATE = 1,
+    HISTORY_UPDATE,
+    HISTORY_ATTRIBUTES,
+    HISTORY_DELETE,
+    HISTORY_EXPIRE,
+};
+
+/* A position names a change. Positions of all partitions compare with span_compare: by commit time,
+ * then by home, then by key (approximately, for keys of 480 bytes or more). */
+enum { HISTORY_POSITION_BYTES_MAX = 492 };
+
+struct history_change {
+    enum history_kind kind;
+    struct span position, key;
+    struct span other_key; /* of a rename, else empty */
+    struct history_origin origin;
+    uint64_t version, size; /* of the record after the change; 0 if it is absent */
+    uint64_t old_size;
+    uint64_t old_version;             /* 0 if the key was absent */
+    struct attributes old_attributes; /* of that version */
+    bool is_purged;                   /* the value that the change replaced */
+};
+
+struct journal_query {
+    struct span from, to;  /* the range of keys */
+    struct span key;       /* if not empty, only this key; other keys' changes then cost nothing */
+    uint64_t since, until; /* the commit times (since, until] */
+    struct span after;     /* if not empty, continue behind this position */
+    bool reverse;          /* newest first */
+    size_t examine_max;    /* the most entries to look at, whether or not they match; not 0 */
+};
+
+/* Calls `visit` for each matching change, until that returns false. It does not check completeness.
+ * Returns 0 at the end of the query. Returns 1 if it stopped earlier, and sets *last to the position
+ * of the last entry that it examined, which includes one for which `visit` returned false. */
+int store_journal_walk(struct store_replica *replica, const struct journal_query *query,
+                       bool (*visit)(void *ctx, const struct history_change *change), void *ctx,
+                       struct span *last, struct err *err);
+
+#endif

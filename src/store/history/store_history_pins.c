@@ -1,0 +1,234 @@
+/* Keeps the chunks of old large values. A *pin* counts the entries of this partition's history that
+ * name a chunk (H4), wherever that chunk is stored.
+ *
+ * A chunk that loses its reference gets a note as usual (store_large.c). Before the note's primary
+ * drops the chunk, it *offers* it to the partitions that may have pinned it (request/large/verb_large.c).
+ * A partition with a pin *adopts* the chunk, which is then not dropped. When an adopted chunk loses
+ * its last pin, that partition writes a new note, and the same begins again. So nothing polls, and
+ * the last partition to need a chunk frees it.
+ *
+ * Only the key's own partition can have pinned a chunk, unless the reference was moved from another
+ * key. HISTORY_ARRIVAL marks such keys, and their notes are *wide*: they are offered to all
+ * partitions. No pin appears after an offer, because a pin is made from a present reference. The
+ * exception is the old key of a move that is not settled yet, so such a partition refuses offers.
+ *
+ * A pin's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in 1. */
+#include "store/history/store_history_private.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+
+enum { PIN_BYTES = 5, PIN_ADOPTED = 1, PIN_WIDE = 2 };
+
+struct pin {
+    uint32_t count; /* 0: there is none */
+    uint8_t flags;
+};
+
+struct pin_change {
+    uint8_t chunk[CHUNK_KEY_BYTES];
+    struct pin before, after;
+};
+
+static struct span pin_key(const uint8_t *chunk, struct history_key *room)
+{
+    return history_key_plain(HISTORY_PIN, span_of(chunk, CHUNK_KEY_BYTES), room);
+}
+
+static struct span pin_pack(struct pin pin, uint8_t room[PIN_BYTES])
+{
+    put_u32(room, pin.count);
+    room[4] = pin.flags;
+    return span_of(room, PIN_BYTES);
+}
+
+static int pin_read(struct store_replica *replica, const uint8_t *chunk, struct pin *out,
+                    struct err *err)
+{
+    struct history_key room;
+    struct span value;
+    int rc = store_state_get(replica, pin_key(chunk, &room), &value, err);
+    CHECK(rc != 0 || value.size == PIN_BYTES);
+    *out = rc == 0 ? (struct pin){ get_u32(value.data), value.data[4] } : (struct pin){ 0 };
+    return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+static void pin_write(struct store_replica *replica, const struct pin_change *change)
+{
+    struct history_key room;
+    uint8_t packed[PIN_BYTES];
+    struct span key = pin_key(change->chunk, &room);
+    if (change->before.count > 0) {
+        store_state_drop(replica, key,
+                         record_content_checksum(key, pin_pack(change->before, packed)));
+    }
+    if (change->after.count > 0) {
+        store_state_add(replica, key, pin_pack(change->after, packed), NULL);
+    }
+}
+
+/* --- Counting */
+
+int history_pins_add(struct store_replica *replica, struct pin_plan *plan, struct span packed,
+                     struct err *err)
+{
+    struct reference reference;
+    if (!reference_unpack(packed, &reference)) {
+        return err_set(err, ERR_CORRUPT, "a malformed reference to a large value");
+    }
+    size_t capacity = mem_try_grow(history_gate(replica), &plan->changes, plan->capacity,
+                                   plan->count + reference.count + 1, sizeof *plan->changes);
+    if (capacity == 0) {
+        return history_refuse_starved(err);
+    }
+    plan->capacity = capacity;
+    for (uint32_t i = 0; i < reference.count; i++) {
+        struct reference_piece piece;
+        reference_piece(&reference, i, &piece);
+        if (!reference_piece_is_hole(&piece)) {
+            memcpy(plan->changes[plan->count++].chunk, piece.key, CHUNK_KEY_BYTES);
+        }
+    }
+    return 0;
+}
+
+/* By upload and number, so that a note has few ranges. */
+static int compare_changes(const void *a, const void *b)
+{
+    const struct pin_change *left = a, *right = b;
+    int order = memcmp(left->chunk, right->chunk, REFERENCE_UPLOAD_BYTES);
+    uint32_t left_number = get_u32(left->chunk + REFERENCE_UPLOAD_BYTES);
+    uint32_t right_number = get_u32(right->chunk + REFERENCE_UPLOAD_BYTES);
+    return order != 0 ? order : (left_number > right_number) - (left_number < right_number);
+}
+
+/* Merges the changes of the same chunk, and computes the new counts. */
+static int merge_changes(struct store_replica *replica, struct pin_plan *plan, int step,
+                         struct err *err)
+{
+    size_t count = 0;
+    qsort(plan->changes, plan->count, sizeof *plan->changes, compare_changes);
+    for (size_t i = 0; i < plan->count; i++) {
+        if (count == 0 || compare_changes(&plan->changes[count - 1], &plan->changes[i]) != 0) {
+            struct pin_change *first = &plan->changes[count++];
+            memmove(first->chunk, plan->changes[i].chunk, CHUNK_KEY_BYTES);
+            int rc = pin_read(replica, first->chunk, &first->before, err);
+            if (rc != 0) {
+                return rc;
+            }
+            first->after = first->before;
+        }
+        struct pin *pin = &plan->changes[count - 1].after;
+        if (step < 0 && pin->count == 0) {
+            err_set(err, ERR_CORRUPT, "history names a chunk that has no pin");
+            return store_read_failed(replica, ERR_CORRUPT, true, err);
+        }
+        pin->count += (uint32_t)step;
+    }
+    plan->count = count;
+    return 0;
+}
+
+int history_pins_plan(struct store_replica *replica, struct pin_plan *plan, int step,
+                      uint64_t index, struct err *err)
+{
+    int rc = plan->count > 0 ? merge_changes(replica, plan, step, err) : 0;
+    if (rc != 0) {
+        return rc;
+    }
+    struct chunk_ranges freed = { .gate = history_gate(replica) };
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct pin_change *change = &plan->changes[i];
+        if (change->after.count == 0 && (change->after.flags & PIN_ADOPTED)) {
+            store_large_add_range(&freed, change->chunk,
+                                  get_u32(change->chunk + REFERENCE_UPLOAD_BYTES), 1);
+            plan->is_note_wide = plan->is_note_wide || (change->after.flags & PIN_WIDE);
+        }
+    }
+    struct note_name name = { .index = index, .is_wide = plan->is_note_wide };
+    return store_large_plan_note(replica, &name, &freed, &plan->note, err);
+}
+
+void history_pins_install(struct store_replica *replica, struct pin_plan *plan, uint64_t index)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        pin_write(replica, &plan->changes[i]);
+    }
+    struct note_name name = { .index = index, .is_wide = plan->is_note_wide };
+    store_large_install_note(replica, &name, &plan->note);
+}
+
+void history_pins_fini(struct pin_plan *plan)
+{
+    mem_free(plan->changes);
+    blob_unref(plan->note);
+}
+
+/* --- Offers */
+
+/* Whether a prepared transaction will move a large value away from one of this partition's keys. */
+static bool has_unsettled_move(const struct store_replica *replica)
+{
+    LIST_FOR(link, &replica->txns->prepared)
+    {
+        struct span items = container_of(link, struct txn_prepared, link)->part.items;
+        struct batch_item item;
+        struct reference reference;
+        while (batch_next(&items, &item)) {
+            if (batch_writes(&item) && item.condition == BATCH_IF_VALUE &&
+                reference_unpack(item.expected, &reference)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+int history_apply_offer(struct store_replica *replica, const struct history_step *step,
+                        struct store_result *result, struct err *err)
+{
+    size_t count = step->bytes.size / CHUNK_KEY_BYTES;
+    bool is_wide = step->number != 0;
+    if (is_wide && has_unsettled_move(replica)) {
+        result->status = ERR_BUSY;
+        return 0;
+    }
+    if (!store_state_reserve(replica, count)) {
+        return history_refuse_starved(err);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct pin_change change;
+        memcpy(change.chunk, step->bytes.data + i * CHUNK_KEY_BYTES, CHUNK_KEY_BYTES);
+        int rc = pin_read(replica, change.chunk, &change.before, err);
+        if (rc != 0) {
+            return rc; /* damage, which stops the replica */
+        }
+        if (change.before.count > 0) {
+            change.after = change.before;
+            change.after.flags |= PIN_ADOPTED | (is_wide ? PIN_WIDE : 0);
+            pin_write(replica, &change);
+            result->version |= 1ull << i;
+        }
+    }
+    return 0;
+}
+
+int store_note_needs_offer(struct store_replica *replica, const struct large_item *note,
+                           struct span chunks, struct err *err)
+{
+    if (!store_history_is_on(replica)) {
+        return 0;
+    }
+    if (store_note_is_wide(note)) {
+        return 1;
+    }
+    for (size_t at = 0; at < chunks.size; at += CHUNK_KEY_BYTES) {
+        struct pin pin;
+        int rc = pin_read(replica, chunks.data + at, &pin, err);
+        if (rc != 0 || pin.count > 0) {
+            return rc != 0 ? rc : 1;
+        }
+    }
+    return 0;
+}

@@ -1,0 +1,331 @@
+/* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and holds have
+ * left, and HISTORY_PURGE for the old values of one key.
+ *
+ * Each log entry is one *step*. A step first collects a bounded number of journal entries and
+ * allocates all memory, and then changes them. It goes from old to new, which keeps H2. The bounds
+ * are constants, because all replicas must stop at the same entry. */
+#include "store/history/store_history_private.h"
+
+#include "base/check.h"
+
+enum {
+    STEP_ENTRIES = 512, /* examined in one step */
+    STEP_CHUNKS = 4096, /* a step ends with the entry that brings it above this many pins */
+};
+
+struct victim {
+    struct history_found found;
+    uint64_t cost;
+    bool stays;          /* something else still needs it, so only the rule's bytes change */
+    struct blob *purged; /* what replaces it in a purge; owned */
+};
+
+struct step {
+    struct store_replica *replica;
+    uint64_t index;
+    struct state_seeker seeker;
+    struct victim *victims;
+    size_t count, capacity, examined;
+    struct pin_plan pins;
+    struct history_position at; /* the last entry examined */
+};
+
+static int step_begin(struct step *step, struct store_replica *replica, uint64_t index,
+                      const struct history_position *after, struct err *err)
+{
+    *step = (struct step){ .replica = replica, .index = index, .at = *after };
+    return store_state_seeker_open(replica, true, &step->seeker, err);
+}
+
+static void step_end(struct step *step)
+{
+    for (size_t i = 0; i < step->count; i++) {
+        blob_unref(step->victims[i].purged);
+    }
+    mem_free(step->victims);
+    history_pins_fini(&step->pins);
+    store_state_seeker_close(&step->seeker);
+}
+
+static bool step_is_full(const struct step *step)
+{
+    return step->examined >= STEP_ENTRIES || step->pins.count >= STEP_CHUNKS;
+}
+
+/* Moves to the next journal entry. Returns ERR_NOT_FOUND if there is none up to `until`. */
+static int step_next(struct step *step, uint64_t until, struct history_found *found,
+                     struct err *err)
+{
+    int rc =
+        history_journal_next(&step->seeker, history_position_span(&step->at), false, found, err);
+    if (rc != 0 || found->entry.change.origin.time > until) {
+        return rc != 0 ? rc : ERR_NOT_FOUND;
+    }
+    history_position_copy(found->entry.change.position, &step->at);
+    step->examined++;
+    return 0;
+}
+
+static int step_add(struct step *step, const struct history_found *found, bool stays,
+                    struct err *err)
+{
+    size_t capacity = mem_try_grow(history_gate(step->replica), &step->victims, step->capacity,
+                                   step->count + 1, sizeof *step->victims);
+    if (capacity == 0) {
+        return history_refuse_starved(err);
+    }
+    step->capacity = capacity;
+    step->victims[step->count++] = (struct victim){ .found = *found,
+                                                    .cost = history_entry_cost(&found->entry),
+                                                    .stays = stays };
+    if (stays || !history_entry_pins(&found->entry)) {
+        return 0;
+    }
+    int rc = store_state_verify_item(&step->seeker, &found->item, err);
+    return rc == 0 ? history_pins_add(step->replica, &step->pins, found->entry.old.value, err) : rc;
+}
+
+/* After this, the step needs no more memory. */
+static int step_reserve(struct step *step, struct err *err)
+{
+    int rc = history_pins_plan(step->replica, &step->pins, -1, step->index, err);
+    size_t changes = step->count * (2 + HISTORY_DELETED_CHANGES) + step->pins.count + 1;
+    return rc == 0 && !store_state_reserve(step->replica, changes) ? history_refuse_starved(err)
+                                                                   : rc;
+}
+
+/* Fails only if the replica is damaged, which stops it. */
+static int step_remove(struct step *step, struct err *err)
+{
+    struct store_replica *replica = step->replica;
+    int rc = 0;
+    replica->history->is_dirty = true;
+    history_pins_install(replica, &step->pins, step->index);
+    for (size_t i = 0; i < step->count && rc == 0; i++) {
+        const struct victim *victim = &step->victims[i];
+        const struct history_change *change = &victim->found.entry.change;
+        if (victim->stays) {
+            continue;
+        }
+        struct history_key room;
+        bool is_whole = !(victim->found.entry.flags & ENTRY_ABBREVIATED);
+        store_state_drop(replica, victim->found.item.key, victim->found.item.checksum);
+        store_state_remove_empty(replica,
+                                 history_key_index(is_whole ? HISTORY_WHOLE : HISTORY_ABBREVIATED,
+                                                   change->position, &room));
+        replica->history->bytes -= victim->cost;
+        rc = is_whole ? history_deleted_tidy(&step->seeker, change->key, change->position, err) : 0;
+    }
+    return rc;
+}
+
+static bool is_held(const struct history_cover *cover, const struct history_entry *entry)
+{
+    return history_holds_need(cover, entry->began, entry->change.origin.time);
+}
+
+/* --- Trimming */
+
+static struct table_rule *find_rule(const struct history_table *table, struct span prefix)
+{
+    for (size_t i = 0; i < table->rule_count; i++) {
+        if (span_equal(table->rules[i].state.rule.prefix, prefix)) {
+            return &table->rules[i];
+        }
+    }
+    return NULL;
+}
+
+static bool cover_has_rule(const struct history_cover *cover, const struct table_rule *rule)
+{
+    const struct history_scope *scope = cover->first;
+    while (scope && scope->rule != rule) {
+        scope = history_cover_next(cover, scope);
+    }
+    return scope != NULL;
+}
+
+/* Advances rule->trimmed with each entry, so that the rule does not count as needing it. */
+static int collect_trimmed(struct step *step, struct table_rule *rule,
+                           const struct history_step *asked, uint64_t *bytes,
+                           uint64_t *shared_bytes, struct err *err)
+{
+    int rc = 0;
+    while (rc == 0 && !step_is_full(step) && (asked->number == 0 || *bytes < asked->number)) {
+        struct history_found found;
+        rc = step_next(step, asked->time, &found, err);
+        if (rc != 0) {
+            break;
+        }
+        const struct history_change *change = &found.entry.change;
+        struct history_cover cover = history_table_cover(step->replica->history, change->key);
+        history_position_copy(change->position, &rule->trimmed);
+        if (cover_has_rule(&cover, rule)) {
+            *bytes += history_entry_cost(&found.entry);
+            *shared_bytes += cover.last ? history_entry_cost(&found.entry) : 0;
+            rc = step_add(
+                step, &found,
+                history_rules_need(&cover, change->position) || is_held(&cover, &found.entry), err);
+        }
+    }
+    return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+int history_apply_trim(struct store_replica *replica, uint64_t index,
+                       const struct history_step *asked, struct store_result *result,
+                       struct err *err)
+{
+    struct table_rule *rule = find_rule(replica->history, asked->bytes);
+    if (!rule) {
+        return 0;
+    }
+    struct history_position before = rule->trimmed;
+    struct step step;
+    int rc = step_begin(&step, replica, index, &before, err);
+    if (rc != 0) {
+        return rc;
+    }
+    uint64_t bytes = 0, shared_bytes = 0;
+    rc = collect_trimmed(&step, rule, asked, &bytes, &shared_bytes, err);
+    rc = rc == 0 ? step_reserve(&step, err) : rc;
+    if (rc == 0) {
+        CHECK(bytes <= rule->state.bytes && shared_bytes <= rule->state.shared_bytes);
+        rule->state.bytes -= bytes;
+        rule->state.shared_bytes -= shared_bytes;
+        rule->state.since = history_position_time(history_position_span(&rule->trimmed));
+        result->version = bytes;
+        rc = step_remove(&step, err);
+    } else {
+        rule->trimmed = before;
+    }
+    step_end(&step);
+    return rc;
+}
+
+/* --- Sweeping */
+
+int history_apply_sweep(struct store_replica *replica, uint64_t index, struct err *err)
+{
+    struct history_table *table = replica->history;
+    if (table->sweep.at.size == 0) {
+        return 0;
+    }
+    struct step step;
+    int rc = step_begin(&step, replica, index, &table->sweep.at, err);
+    if (rc != 0) {
+        return rc;
+    }
+    while (rc == 0 && !step_is_full(&step)) {
+        struct history_found found;
+        rc = step_next(&step, table->sweep.until, &found, err);
+        if (rc != 0) {
+            break;
+        }
+        struct history_cover cover = history_table_cover(table, found.entry.change.key);
+        if (!history_rules_need(&cover, found.entry.change.position) &&
+            !is_held(&cover, &found.entry)) {
+            rc = step_add(&step, &found, false, err);
+        }
+    }
+    bool is_done = rc == ERR_NOT_FOUND;
+    rc = rc == 0 || is_done ? step_reserve(&step, err) : rc;
+    if (rc == 0) {
+        table->sweep.at = step.at;
+        if (is_done) {
+            history_table_next_sweep(table);
+        }
+        rc = step_remove(&step, err);
+    }
+    step_end(&step);
+    return rc;
+}
+
+/* --- Purging */
+
+static struct history_entry purged_entry(const struct history_entry *entry)
+{
+    struct history_entry purged = *entry;
+    purged.flags |= ENTRY_PURGED;
+    purged.chunk_bytes = 0;
+    purged.old.value = span_of(NULL, 0);
+    return purged;
+}
+
+static int add_purged(struct step *step, const struct history_found *found, struct err *err)
+{
+    int rc = step_add(step, found, false, err);
+    if (rc != 0) {
+        return rc;
+    }
+    struct history_entry purged = purged_entry(&found->entry);
+    struct blob *packed = blob_try_new(history_gate(step->replica), history_entry_size(&purged));
+    if (!packed) {
+        return history_refuse_starved(err);
+    }
+    history_entry_pack(&purged, packed->data);
+    step->victims[step->count - 1].purged = packed;
+    return 0;
+}
+
+/* Returns ERR_NOT_FOUND if it has reached `until`. */
+static int collect_purged(struct step *step, const struct history_cover *cover, uint64_t until,
+                          struct err *err)
+{
+    int rc = 0;
+    for (; rc == 0 && !step_is_full(step); step->examined++) {
+        struct history_found found;
+        rc = history_index_find_any(&step->seeker, history_position_span(&step->at), false,
+                                    &step->at, err);
+        if (rc != 0 || history_position_time(history_position_span(&step->at)) > until) {
+            return rc != 0 ? rc : ERR_NOT_FOUND;
+        }
+        rc = history_journal_get(&step->seeker, history_position_span(&step->at), &found, err);
+        if (rc == 0 && found.entry.old.version != 0 && !(found.entry.flags & ENTRY_PURGED) &&
+            !is_held(cover, &found.entry)) {
+            rc = add_purged(step, &found, err);
+        }
+    }
+    return rc;
+}
+
+static void install_purged(struct step *step, const struct history_cover *cover)
+{
+    struct store_replica *replica = step->replica;
+    replica->history->is_dirty = true;
+    history_pins_install(replica, &step->pins, step->index);
+    for (size_t i = 0; i < step->count; i++) {
+        struct victim *victim = &step->victims[i];
+        const struct state_item *item = &victim->found.item;
+        struct history_entry purged = purged_entry(&victim->found.entry);
+        uint64_t freed = victim->cost - history_entry_cost(&purged);
+        history_rules_charge(cover, purged.change.position, -(int64_t)freed);
+        replica->history->bytes -= freed;
+        store_state_drop(replica, item->key, item->checksum);
+        store_state_add(replica, item->key, blob_span(victim->purged), victim->purged);
+        victim->purged = NULL;
+    }
+}
+
+int history_apply_purge(struct store_replica *replica, uint64_t index,
+                        const struct history_step *asked, struct store_result *result,
+                        struct err *err)
+{
+    struct history_cover cover = history_table_cover(replica->history, asked->bytes);
+    struct history_position after;
+    history_position_make(asked->number, UINT32_MAX, asked->bytes, &after);
+    struct step step;
+    int rc = step_begin(&step, replica, index, &after, err);
+    if (rc != 0) {
+        return rc;
+    }
+    rc = collect_purged(&step, &cover, asked->time, err);
+    bool is_done = rc == ERR_NOT_FOUND;
+    rc = rc == 0 || is_done ? step_reserve(&step, err) : rc;
+    if (rc == 0) {
+        install_purged(&step, &cover);
+        result->version = step.count;
+        result->time = is_done ? 0 : history_position_time(history_position_span(&step.at));
+    }
+    step_end(&step);
+    return rc;
+}

@@ -1,0 +1,75 @@
+/* `cairn health`: prints one line of advice for each problem, and reports the overall state in its
+ * exit code. The diagnosis itself is in health/troubles.h.
+ *
+ * main calls ctl_health through the command table. The exit code is 0 for ok, 1 for degraded and 5
+ * for down, and monitoring scripts rely on it. A cluster whose status cannot be loaded counts as
+ * down. The command waits up to 3 seconds for an election to finish, so that a failover is not
+ * reported as an outage. */
+#include <stdio.h>
+#include <time.h>
+
+#include "tools/cluster/ctl_cluster.h"
+
+enum {
+    ELECTION_MS = 3000, /* time for an election, or for a primary without a majority to step down */
+    POLL_MS = 100
+};
+
+static const int exit_codes[] = { [HEALTH_OK] = 0, [HEALTH_DEGRADED] = 1, [HEALTH_DOWN] = 5 };
+
+static int64_t now_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Loads the status. While an election may be in progress, reloads it for up to ELECTION_MS. */
+static int load_settled(struct ctl *ctl, json_t **cluster)
+{
+    struct timespec pause = { 0, POLL_MS * 1000000 };
+    for (int64_t end_ms = now_ms() + ELECTION_MS;;) {
+        int exit_code = cluster_load(ctl, cluster);
+        if (exit_code || cluster_is_settled(*cluster) || now_ms() >= end_ms) {
+            return exit_code;
+        }
+        json_decref(*cluster);
+        nanosleep(&pause, NULL);
+    }
+}
+
+static void print_health(enum health health, const json_t *troubles, const json_t *cluster)
+{
+    size_t i;
+    json_t *trouble;
+    size_t nodes = json_array_size(json_object_get(cluster, "members"));
+    printf("%s: %zu node%s, %zu partitions\n", health_name(health), nodes, nodes == 1 ? "" : "s",
+           json_array_size(json_object_get(cluster, "partitions")) - 1);
+    json_array_foreach(troubles, i, trouble)
+    {
+        const char *node = json_string_value(json_object_get(trouble, "node"));
+        printf("%s%s%s; %s\n", node ? node : "", node ? ": " : "", cluster_text(trouble, "trouble"),
+               cluster_text(trouble, "do"));
+    }
+}
+
+int ctl_health(struct ctl *ctl)
+{
+    json_t *cluster = NULL, *troubles = json_array();
+    enum health health = HEALTH_DOWN;
+    if (load_settled(ctl, &cluster) == 0) {
+        health = troubles_of_cluster(cluster, time(NULL), troubles);
+    } else { /* the cause is already on standard error */
+        troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
+                     "start the nodes, or pass other addresses with --endpoints");
+    }
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles),
+                       ctl->output == CTL_JSON);
+    } else if (cluster) {
+        print_health(health, troubles, cluster);
+    }
+    json_decref(troubles);
+    json_decref(cluster);
+    return exit_codes[health];
+}

@@ -1,0 +1,242 @@
+/* The commands that change the cluster: node drain and remove, topology plan, apply and pause, and
+ * partition move. Each sends an admin request. Those that wait then poll the cluster's status until
+ * the replicas have moved.
+ *
+ * An admin request asks the control group, the Raft group that stores the cluster's membership and
+ * placement, to make a change. main calls the commands through the command table, and each returns
+ * the exit code. All go through ctl_change_cluster, which retries temporary errors until --timeout
+ * and returns the node's reply as text that the caller frees. The cluster moves the replicas by
+ * itself, so interrupting a waiting command does not stop the moves. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+
+#include "tools/cli/ctl.h"
+#include "tools/cluster/ctl_cluster.h"
+#include "tools/cli/ctl_outage.h"
+#include "tools/dev/dev_process.h"
+
+enum { POLL_US = 500 * 1000 };
+
+/* Returns the number of replicas on the node, or -1 if it is not a member of the cluster. Sets
+ * *is_up if the node answered; otherwise its count is unknown and 0 is returned. */
+static long long count_replicas(const json_t *status, const char *name, bool *is_up)
+{
+    size_t i;
+    json_t *member;
+    bool is_member = false;
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        is_member |= strcmp(cluster_text(member, "name"), name) == 0;
+    }
+    const json_t *node = cluster_node(status, name);
+    *is_up = node != NULL;
+    return !is_member ? -1 : (long long)json_array_size(json_object_get(node, "groups"));
+}
+
+/* Prints what may be delaying the moves: paused rebalancing, or an unreachable node other than
+ * `except`. *printed holds the previous text, so that the same text is not printed twice in a
+ * row. */
+static void report_blockers(const json_t *status, const char *except, struct buf *printed)
+{
+    struct buf text = { 0 };
+    size_t i;
+    json_t *member;
+    if (cluster_is_paused(status)) {
+        buf_printf(&text, "%s\n", cluster_paused_text);
+    }
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        const char *name = cluster_text(member, "name");
+        if (strcmp(name, except) != 0 && !cluster_node(status, name) &&
+            !json_is_true(json_object_get(member, "leaving"))) {
+            buf_printf(&text,
+                       "the moves may be waiting for %s, which does not answer: start it, or run "
+                       "`cairn node remove %s`\n",
+                       name, name);
+        }
+    }
+    if (!span_equal(buf_span(&text), buf_span(printed)) && text.size > 0) {
+        fwrite(text.data, 1, text.size, stderr);
+    }
+    buf_fini(printed);
+    *printed = text;
+}
+
+/* Whether another command has cancelled the drain or removal of the node. */
+static bool is_cancelled(const json_t *status, const char *name, bool leaves)
+{
+    size_t i;
+    json_t *member;
+    json_array_foreach(json_object_get(status, "members"), i, member)
+    {
+        if (strcmp(cluster_text(member, "name"), name) == 0) {
+            return cluster_number(member, "weight") > 0 ||
+                   (leaves && !json_is_true(json_object_get(member, "leaving")));
+        }
+    }
+    return false;
+}
+
+/* Waits until the node holds no replicas or, if `leaves` is set, has left the cluster. If `name` is
+ * "", waits until all moves have finished. Returns an exit code. */
+static int wait_for_moves(struct ctl *ctl, const char *name, bool leaves)
+{
+    struct buf blockers = { 0 };
+    int exit_code;
+    json_t *status;
+    for (long long before = -1; (exit_code = cluster_load(ctl, &status)) == 0; usleep(POLL_US)) {
+        bool is_up;
+        size_t lost, moving = cluster_count_moving(status);
+        long long held = count_replicas(status, name, &is_up);
+        bool is_done = name[0] ? held < 0 || (held == 0 && is_up && !leaves)
+                               : moving == 0 && cluster_count_orphans(status, &lost) == 0 &&
+                                     cluster_count_unseen(status) == 0;
+        long long left = is_up ? held : (long long)moving;
+        if (!is_done) {
+            report_blockers(status, name, &blockers);
+        }
+        bool was_cancelled = is_cancelled(status, name, leaves);
+        json_decref(status);
+        if (was_cancelled) {
+            exit_code = ctl_fail(CAIRN_FAILED,
+                                 "another command cancelled the request: %s stays "
+                                 "in service",
+                                 name);
+        }
+        if (is_done || was_cancelled) {
+            break;
+        }
+        if (left != before && is_up) {
+            fprintf(stderr, "%s holds %lld replicas\n", name, left);
+        } else if (left != before && left > 0) {
+            fprintf(stderr, "%lld partitions still have to move\n", left);
+        }
+        before = left;
+    }
+    buf_fini(&blockers);
+    return exit_code;
+}
+
+/* Whether to retry the request. These errors pass once a new primary is elected or a concurrent
+ * change has finished. After an unknown outcome, every request except a move is safe to repeat. */
+static bool may_try_again(int status, unsigned what)
+{
+    bool is_move = (what & (CAIRN_CHANGE_FORCED - 1)) == CAIRN_PARTITION_MOVE;
+    return status == CAIRN_UNAVAILABLE || status == CAIRN_BUSY ||
+           (status == CAIRN_UNKNOWN_OUTCOME && !is_move);
+}
+
+int ctl_change_cluster(struct ctl *ctl, const char *subject, unsigned what, char **text)
+{
+    bool may_have_happened = false;
+    long long end_ms = process_now_ms() + ctl->timeout_ms;
+    int status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    while (may_try_again(status, what) && process_now_ms() < end_ms) {
+        may_have_happened |= status == CAIRN_UNKNOWN_OUTCOME;
+        usleep(POLL_US);
+        status = cairn_change_node(ctl_open(ctl), subject, what, text);
+    }
+    if (may_have_happened && may_try_again(status, what)) {
+        return ctl_fail(CAIRN_UNKNOWN_OUTCOME,
+                        "the change may or may not have been applied, because a majority of the "
+                        "control group is unreachable; run the command again when the nodes are "
+                        "back");
+    }
+    return status ? outage_fail(ctl, status) : 0;
+}
+
+static unsigned forced(const struct ctl *ctl)
+{
+    return ctl_flag(ctl, "force") ? CAIRN_CHANGE_FORCED : 0;
+}
+
+/* Sends an admin request about a node. Unless `done` is NULL, waits for the moves and then prints
+ * the node's name followed by `done`. */
+static int change_node(struct ctl *ctl, const char *name, unsigned what, const char *done)
+{
+    char *text = NULL;
+    int exit_code = ctl_change_cluster(ctl, name, what, &text);
+    if (exit_code) {
+        return exit_code;
+    }
+    fprintf(stderr, "%s\n", text ? text : "");
+    if (done) {
+        exit_code = wait_for_moves(ctl, name, (what & ~CAIRN_CHANGE_FORCED) == CAIRN_NODE_REMOVE);
+    }
+    if (exit_code == 0 && ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s*, s:s?, s:b}", "node", name[0] ? name : NULL, "told", text,
+                                 "waited", done != NULL),
+                       ctl->output == CTL_JSON);
+    } else if (exit_code == 0 && done) {
+        printf("%s %s\n", name, done);
+    }
+    free(text);
+    return exit_code;
+}
+
+int ctl_node_drain(struct ctl *ctl)
+{
+    if (ctl_flag(ctl, "undo")) {
+        return change_node(ctl, ctl->argv[0], CAIRN_NODE_FILL, NULL);
+    }
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_DRAIN | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "holds nothing");
+}
+
+int ctl_node_remove(struct ctl *ctl)
+{
+    return change_node(ctl, ctl->argv[0], CAIRN_NODE_REMOVE | forced(ctl),
+                       ctl_flag(ctl, "no-wait") ? NULL : "has left the cluster");
+}
+
+int ctl_topology_pause(struct ctl *ctl)
+{
+    return change_node(ctl, "", ctl_flag(ctl, "undo") ? CAIRN_BALANCE_RESUME : CAIRN_BALANCE_PAUSE,
+                       NULL);
+}
+
+/* Sends an admin request whose subject is the command's arguments, joined by `between`. */
+static int change_with_arguments(struct ctl *ctl, unsigned what, const char *between, bool waits)
+{
+    struct buf words = { 0 };
+    char *text = NULL;
+    for (int i = 0; i < ctl->argc; i++) {
+        buf_printf(&words, "%s%s", i ? between : "", ctl->argv[i]);
+    }
+    buf_append(&words, "", 1);
+    int exit_code = ctl_change_cluster(ctl, (const char *)words.data,
+                                       what | (ctl_is_json(ctl) ? CAIRN_CHANGE_JSON : 0), &text);
+    buf_fini(&words);
+    if (exit_code) {
+        return exit_code;
+    }
+    json_t *plan = ctl_is_json(ctl) && text ? json_loads(text, 0, NULL) : NULL;
+    if (ctl_is_json(ctl)) { /* an older node answers with plain text */
+        ctl_print_json(plan ? plan : json_pack("{s:s?}", "told", text), ctl->output == CTL_JSON);
+    } else {
+        printf("%s\n", text ? text : "");
+    }
+    free(text);
+    fflush(stdout);
+    return waits ? wait_for_moves(ctl, "", false) : 0;
+}
+
+int ctl_topology_plan(struct ctl *ctl)
+{
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_PLAN, ",", false);
+}
+
+int ctl_topology_apply(struct ctl *ctl)
+{
+    return change_with_arguments(ctl, CAIRN_TOPOLOGY_APPLY | forced(ctl), ",",
+                                 ctl_flag(ctl, "wait"));
+}
+
+int ctl_partition_move(struct ctl *ctl)
+{
+    return change_with_arguments(ctl, CAIRN_PARTITION_MOVE, " ", ctl_flag(ctl, "wait"));
+}

@@ -1,0 +1,326 @@
+/* `cairn history …` and `cairn snapshot …`: retention rules and named snapshots. Purging is in
+ * ctl_purge.c. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/units.h"
+#include "tools/history/ctl_past.h"
+
+enum { DURATION_BYTES = 24, LIMITS_BYTES = DURATION_BYTES + UNITS_TEXT_BYTES + 8 };
+
+static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
+{
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } units[] = { { 86400000, "d" }, { 3600000, "h" }, { 60000, "m" }, { 1000, "s" }, { 1, "ms" } };
+    size_t at = 0;
+    while (us / 1000 % units[at].ms != 0) {
+        at++;
+    }
+    snprintf(out, DURATION_BYTES, "%" PRIu64 "%s", us / 1000 / units[at].ms, units[at].name);
+    return out;
+}
+
+static json_t *date_json(uint64_t time_us)
+{
+    char date[PAST_DATE_BYTES];
+    ctl_format_time((int64_t)time_us, date);
+    return json_string(date);
+}
+
+static json_t *rule_json(const struct cairn_history_rule *rule)
+{
+    json_t *object = json_object();
+    ctl_json_bytes(object, "prefix", rule->prefix, rule->prefix_size);
+    json_object_set_new(object, "keep_ms", json_integer((json_int_t)(rule->keep_us / 1000)));
+    json_object_set_new(object, "max_bytes",
+                        rule->max_bytes ? json_integer((json_int_t)rule->max_bytes) : json_null());
+    json_object_set_new(object, "bytes", json_integer((json_int_t)rule->bytes));
+    json_object_set_new(object, "since", rule->since_us ? date_json(rule->since_us) : json_null());
+    return object;
+}
+
+static json_t *snapshot_json(const struct cairn_named_snapshot *snapshot)
+{
+    json_t *object = json_pack("{s:s}", "name", snapshot->name);
+    ctl_json_bytes(object, "prefix", snapshot->prefix, snapshot->prefix_size);
+    json_object_set_new(object, "created_at", date_json(snapshot->created_us));
+    ctl_json_bytes(object, "user", snapshot->user, strlen(snapshot->user));
+    json_object_set_new(object, "bytes", json_integer((json_int_t)snapshot->bytes));
+    json_object_set_new(object, "incomplete", json_boolean(snapshot->is_incomplete));
+    return object;
+}
+
+static struct cairn_history_request request_for(enum cairn_history_verb verb, const char *prefix)
+{
+    return (struct cairn_history_request){ .verb = verb,
+                                           .prefix = prefix,
+                                           .prefix_size = strlen(prefix) };
+}
+
+/* --- Rules */
+
+/* Formats "30d" or "30d, up to 1 GiB". */
+static const char *format_limits(uint64_t keep_us, uint64_t max_bytes, char out[LIMITS_BYTES])
+{
+    char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES];
+    snprintf(out, LIMITS_BYTES, "%s%s%s", format_duration(keep_us, kept),
+             max_bytes ? ", up to " : "", max_bytes ? units_format_bytes(max_bytes, size) : "");
+    return out;
+}
+
+static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
+{
+    const char *duration = ctl_option(ctl, "for"), *bytes = ctl_option(ctl, "bytes");
+    uint64_t keep_ms;
+    if (!duration) {
+        return ctl_usage("say how long to keep old versions, with a unit, such as --for 30d, 12h "
+                         "or 52w; `cairn history stop` removes a rule");
+    }
+    /* Elsewhere a plain number means seconds and M minutes, but here people mean days and months. */
+    if (!units_parse_ms(duration, 0, &keep_ms) || keep_ms == 0 || units_ms_warning(duration, 0)) {
+        return ctl_usage("--for: \"%s\" is not a number above 0 with a unit (s, min, h, d or w), "
+                         "such as 30d; `cairn history stop` removes a rule",
+                         duration);
+    }
+    if (!ctl_parse_life_ms("--for", duration, &keep_ms) ||
+        (bytes && !ctl_parse_bytes("--bytes", bytes, &request->max_bytes))) {
+        return CTL_USAGE_EXIT;
+    }
+    request->keep_us = keep_ms * 1000;
+    return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
+}
+
+/* Copies the limits of the rule that `request` changes; all zero if there is none. */
+static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
+                     struct cairn_history_rule *out)
+{
+    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *catalog;
+    *out = (struct cairn_history_rule){ 0 };
+    int status = cairn_history_call(ctl_open(ctl), &list, &catalog);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        if (span_equal(span_of(rule->prefix, rule->prefix_size),
+                       span_of(request->prefix, request->prefix_size))) {
+            out->keep_us = rule->keep_us;
+            out->max_bytes = rule->max_bytes;
+        }
+    }
+    free(catalog);
+    return 0;
+}
+
+int ctl_history_keep(struct ctl *ctl)
+{
+    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
+    struct cairn_history_rule old;
+    char room[PAST_KEY_TEXT_BYTES], before[LIMITS_BYTES], after[LIMITS_BYTES];
+    int exit_code = read_limits(ctl, &request);
+    exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old);
+    if (exit_code) {
+        return exit_code;
+    }
+    const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
+    format_limits(old.keep_us, old.max_bytes, before);
+    format_limits(request.keep_us, request.max_bytes, after);
+    request.is_forced = ctl_flag(ctl, "force");
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl->cairn, &request, &report);
+    if (status == CAIRN_CONDITION_FAILED) {
+        return ctl_fail(status,
+                        "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
+                        "once; add --force to do that",
+                        prefix, before, after);
+    }
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    if (ctl_is_json(ctl) && report->rule_count > 0) {
+        ctl_print_json(rule_json(&report->rules[0]), ctl->output == CTL_JSON);
+    } else if (old.keep_us != 0 && strcmp(before, after) != 0) {
+        printf("keeping the history of %s for %s (before: %s)\n", prefix, after, before);
+    } else {
+        printf("keeping the history of %s for %s\n", prefix, after);
+    }
+    free(report);
+    return 0;
+}
+
+static void print_rules(const struct cairn_history_report *report)
+{
+    printf("%8s %10s %10s  %-20s  %s\n", "KEEP", "LIMIT", "USED", "SINCE", "PREFIX");
+    for (size_t i = 0; i < report->rule_count; i++) {
+        const struct cairn_history_rule *rule = &report->rules[i];
+        char prefix[PAST_KEY_TEXT_BYTES], kept[DURATION_BYTES], since[PAST_DATE_BYTES];
+        char limit[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
+        printf("%8s %10s %10s  %-20s  %s\n", format_duration(rule->keep_us, kept),
+               rule->max_bytes ? units_format_bytes(rule->max_bytes, limit) : "-",
+               units_format_bytes(rule->bytes, used), past_date_since(rule->since_us, since),
+               past_prefix(rule->prefix, rule->prefix_size, prefix));
+    }
+}
+
+/* A listing succeeds even if some partitions do not answer. Only its rules show that. */
+static void warn_if_partial(const struct cairn_history_report *report)
+{
+    if (report->rule_count > 0 && report->rules[0].since == 0) {
+        fflush(stdout);
+        fputs("cairn: some partitions did not answer, so the sizes may be too low; try again, or "
+              "run `cairn health`\n",
+              stderr);
+    }
+}
+
+int ctl_history_list(struct ctl *ctl)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    if (ctl_is_json(ctl)) {
+        uint64_t count = 0;
+        for (size_t i = 0; i < report->rule_count; i++) {
+            past_json_add(ctl, rule_json(&report->rules[i]), &count);
+        }
+        past_json_end(ctl, count);
+    } else if (report->rule_count > 0) {
+        print_rules(report);
+    } else {
+        puts("no rules; add one with `cairn history keep PREFIX --for 30d`");
+    }
+    warn_if_partial(report);
+    free(report);
+    return 0;
+}
+
+int ctl_history_stop(struct ctl *ctl)
+{
+    struct cairn_history_request request = request_for(CAIRN_HISTORY_STOP, ctl->argv[0]);
+    struct cairn_history_report *report;
+    char room[PAST_KEY_TEXT_BYTES];
+    const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status == CAIRN_NOT_FOUND) {
+        return ctl_fail(status, "there is no rule for %s; `cairn history list` shows the rules",
+                        prefix);
+    }
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    free(report);
+    if (ctl_is_json(ctl)) {
+        json_t *object = json_object();
+        ctl_json_bytes(object, "stopped", request.prefix, request.prefix_size);
+        ctl_print_json(object, false);
+    } else {
+        printf("removed the rule for %s\n", prefix);
+    }
+    return 0;
+}
+
+/* --- Named snapshots */
+
+int ctl_snapshot_create(struct ctl *ctl)
+{
+    struct cairn_history_request request =
+        request_for(CAIRN_HISTORY_SNAPSHOT_CREATE, ctl->argc > 1 ? ctl->argv[1] : "");
+    struct cairn_history_report *report;
+    request.name = ctl->argv[0];
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status == CAIRN_EXISTS) {
+        return ctl_fail(status, "the snapshot %s exists; choose another name, or remove it first",
+                        request.name);
+    }
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    for (size_t i = 0; i < report->snapshot_count; i++) {
+        const struct cairn_named_snapshot *snapshot = &report->snapshots[i];
+        char prefix[PAST_KEY_TEXT_BYTES];
+        if (ctl_is_json(ctl)) {
+            ctl_print_json(snapshot_json(snapshot), ctl->output == CTL_JSON);
+        } else {
+            printf("created the snapshot %s of %s\n", snapshot->name,
+                   past_prefix(snapshot->prefix, snapshot->prefix_size, prefix));
+        }
+    }
+    free(report);
+    return 0;
+}
+
+static void print_snapshots(const struct cairn_history_report *report)
+{
+    int name_width = 4, user_width = 4;
+    for (size_t i = 0; i < report->snapshot_count; i++) {
+        int name = (int)strlen(report->snapshots[i].name);
+        int user = (int)strlen(report->snapshots[i].user);
+        name_width = name > name_width ? name : name_width;
+        user_width = user > user_width ? user : user_width;
+    }
+    printf("%-*s  %-20s  %-*s %10s  %s\n", name_width, "NAME", "CREATED", user_width, "USER",
+           "USED", "PREFIX");
+    for (size_t i = 0; i < report->snapshot_count; i++) {
+        const struct cairn_named_snapshot *snapshot = &report->snapshots[i];
+        char prefix[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES], user[PAST_AUTHOR_BYTES];
+        char used[UNITS_TEXT_BYTES];
+        printf("%-*s  %-20s  %-*s %10s  %s%s\n", name_width, snapshot->name,
+               past_date(snapshot->created_us, date), user_width,
+               past_author(snapshot->user, "", user), units_format_bytes(snapshot->bytes, used),
+               past_prefix(snapshot->prefix, snapshot->prefix_size, prefix),
+               snapshot->is_incomplete ? "  (incomplete: a recovery lost part of it)" : "");
+    }
+}
+
+int ctl_snapshot_list(struct ctl *ctl)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    if (ctl_is_json(ctl)) {
+        uint64_t count = 0;
+        for (size_t i = 0; i < report->snapshot_count; i++) {
+            past_json_add(ctl, snapshot_json(&report->snapshots[i]), &count);
+        }
+        past_json_end(ctl, count);
+    } else if (report->snapshot_count > 0) {
+        print_snapshots(report);
+    } else {
+        puts("no snapshots; create one with `cairn snapshot create NAME [PREFIX]`");
+    }
+    warn_if_partial(report);
+    free(report);
+    return 0;
+}
+
+int ctl_snapshot_remove(struct ctl *ctl)
+{
+    const char *name = ctl->argv[0];
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_SNAPSHOT_REMOVE, .name = name };
+    struct cairn_history_report *report;
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status == CAIRN_NOT_FOUND) {
+        char shown[100];
+        return ctl_fail(status, "there is no snapshot \"%s\"; `cairn snapshot list` shows them",
+                        ctl_escape(name, strlen(name), shown, sizeof shown));
+    }
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    free(report);
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:s}", "removed", name), false);
+    } else {
+        printf("removed the snapshot %s\n", name);
+    }
+    return 0;
+}

@@ -1,0 +1,347 @@
+/* `cairn log`: lists changes, newest first.
+ *
+ * JSON output has one element for each change. Text output groups the changes by transaction. A
+ * command such as `rm -r` makes hundreds of transactions, so the text also collects a *burst*:
+ * consecutive transactions of one author that follow each other closely, and that either all delete
+ * or all do not. A long burst is abridged, and ends with the command that undoes it. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/hlc.h"
+#include "client/history/undo.h"
+#include "tools/history/ctl_past.h"
+
+enum {
+    BURST_WHOLE_MAX = 20, /* a burst with more changes is abridged */
+    BURST_SHOWN = 8,      /* to this many */
+    BURST_GAP_US = 1000 * 1000,
+    KIND_RENAME = CAIRN_LOG_EXPIRE + 1,
+    LINE_BYTES = 2 * PAST_KEY_TEXT_BYTES + 80,
+};
+
+struct line {
+    struct cairn_commit commit;
+    uint64_t time_us;
+    char text[LINE_BYTES];
+};
+
+struct burst {
+    char author[PAST_AUTHOR_BYTES];
+    char by[CAIRN_CLAIM_BYTES_MAX + 1]; /* selects the author in `cairn undo --by`; may be "" */
+    int deletes;                        /* 1 or 0 once it is known, and -1 before */
+    uint64_t changes, transactions, kinds[KIND_RENAME + 1];
+    struct cairn_commit oldest;
+    uint64_t oldest_us;
+    struct line lines[BURST_WHOLE_MAX]; /* the newest changes */
+};
+
+struct listing {
+    struct ctl *ctl;
+    struct past_scope scope;
+    bool shows_all;
+    uint64_t count;
+    uint64_t since;             /* the commit time at which the listed period begins */
+    struct cairn_commit headed; /* the transaction whose heading was printed last */
+    struct burst burst;
+};
+
+static bool is_same_commit(struct cairn_commit a, struct cairn_commit b)
+{
+    return a.time == b.time && a.partition == b.partition;
+}
+
+static const char *kind_name(int kind)
+{
+    return kind == KIND_RENAME ? "rename" : cairn_log_kind_name((enum cairn_log_kind)kind);
+}
+
+static int kind_of(const struct cairn_log_entry *entry)
+{
+    return entry->other_key_size > 0 ? KIND_RENAME : (int)entry->kind;
+}
+
+static json_t *entry_json(const struct cairn_log_entry *entry)
+{
+    json_t *object = json_object();
+    char date[PAST_DATE_BYTES];
+    ctl_format_time((int64_t)entry->time_us, date);
+    json_object_set_new(object, "time", json_string(date));
+    past_json_change(object, entry->commit, entry->user, entry->claim);
+    json_object_set_new(object, "kind", json_string(cairn_log_kind_name(entry->kind)));
+    ctl_json_bytes(object, "key", entry->key, entry->key_size);
+    if (entry->other_key_size > 0) {
+        ctl_json_bytes(object, entry->kind == CAIRN_LOG_DELETE ? "renamed_to" : "renamed_from",
+                       entry->other_key, entry->other_key_size);
+    }
+    json_object_set_new(object, "version", json_integer((json_int_t)(entry->version & INT64_MAX)));
+    json_object_set_new(object, "size", json_integer((json_int_t)entry->size));
+    json_object_set_new(object, "old_size", json_integer((json_int_t)entry->old_size));
+    if (entry->is_purged) {
+        json_object_set_new(object, "purged", json_true());
+    }
+    return object;
+}
+
+static void format_line(const struct cairn_log_entry *entry, struct line *line)
+{
+    char key[PAST_KEY_TEXT_BYTES], other[PAST_KEY_TEXT_BYTES];
+    const char *purged = entry->is_purged ? "  (old value purged)" : "";
+    const char *kind = kind_name(kind_of(entry));
+    bool has_left = entry->kind == CAIRN_LOG_DELETE;
+    line->commit = entry->commit;
+    line->time_us = entry->time_us;
+    ctl_escape(entry->key, entry->key_size, key, sizeof key);
+    ctl_escape(entry->other_key, entry->other_key_size, other, sizeof other);
+    if (entry->other_key_size > 0) {
+        snprintf(line->text, sizeof line->text, "%-10s  %s -> %s%s", kind, has_left ? key : other,
+                 has_left ? other : key, purged);
+    } else {
+        snprintf(line->text, sizeof line->text, "%-10s  %s%s", kind, key, purged);
+    }
+}
+
+/* Prints the line, after a heading if it begins a transaction. */
+static void print_line(struct listing *listing, const struct line *line, const char *author)
+{
+    if (!is_same_commit(listing->headed, line->commit)) {
+        char id[CAIRN_COMMIT_ID_BYTES], date[PAST_DATE_BYTES];
+        cairn_commit_format(line->commit, id);
+        printf("%s  %s  %s\n", past_date(line->time_us, date), id, author);
+        listing->headed = line->commit;
+    }
+    printf("    %s\n", line->text);
+}
+
+static void print_undo_command(const struct listing *listing)
+{
+    const struct past_scope *scope = &listing->scope;
+    const struct burst *burst = &listing->burst;
+    bool needs_flag = scope->prefix.size > 0 && scope->prefix.data[scope->prefix.size - 1] != '/';
+    char id[CAIRN_COMMIT_ID_BYTES];
+    cairn_commit_format(burst->oldest, id);
+    printf("    to undo these and %s later changes: cairn undo %s",
+           burst->by[0] ? "this author's" : "all", needs_flag ? "--prefix " : "");
+    past_print_word(scope->text);
+    printf(" --to %s~", id);
+    if (burst->by[0]) {
+        fputs(" --by ", stdout);
+        past_print_word(burst->by);
+    }
+    putchar('\n');
+}
+
+static void print_abridged(struct listing *listing)
+{
+    const struct burst *burst = &listing->burst;
+    if (burst->transactions > 1) {
+        char date[PAST_DATE_BYTES];
+        printf("%s  %" PRIu64 " transactions  %s\n", past_date(burst->lines[0].time_us, date),
+               burst->transactions, burst->author);
+    }
+    for (size_t i = 0; i < BURST_SHOWN; i++) {
+        if (burst->transactions > 1) {
+            listing->headed = burst->lines[i].commit;
+        }
+        print_line(listing, &burst->lines[i], burst->author);
+    }
+    printf("    ... %" PRIu64 " changes in all (", burst->changes);
+    const char *separator = "";
+    for (int kind = CAIRN_LOG_CREATE; kind <= KIND_RENAME; kind++) {
+        if (burst->kinds[kind] > 0) {
+            printf("%s%" PRIu64 " %s", separator, burst->kinds[kind], kind_name(kind));
+            separator = ", ";
+        }
+    }
+    puts("); --all lists them");
+    if (burst->transactions > 1) {
+        print_undo_command(listing);
+    }
+}
+
+static void end_burst(struct listing *listing)
+{
+    struct burst *burst = &listing->burst;
+    if (burst->changes > BURST_WHOLE_MAX) {
+        print_abridged(listing);
+    } else {
+        for (size_t i = 0; i < burst->changes; i++) {
+            print_line(listing, &burst->lines[i], burst->author);
+        }
+    }
+    burst->changes = burst->transactions = 0;
+    memset(burst->kinds, 0, sizeof burst->kinds);
+}
+
+/* Changes of attributes fit any burst, because a mount updates the times of directories. */
+static void add_to_burst(struct listing *listing, const struct cairn_log_entry *entry,
+                         const char *author)
+{
+    struct burst *burst = &listing->burst;
+    int kind = kind_of(entry);
+    int deletes = kind == CAIRN_LOG_ATTRIBUTES ? -1 : kind == CAIRN_LOG_DELETE;
+    bool is_new = burst->changes == 0 || !is_same_commit(burst->oldest, entry->commit);
+    bool fits = strcmp(author, burst->author) == 0 &&
+                entry->time_us + BURST_GAP_US >= burst->oldest_us &&
+                (deletes < 0 || burst->deletes < 0 || deletes == burst->deletes);
+    if (is_new && (!fits || burst->changes == 0)) {
+        end_burst(listing);
+        snprintf(burst->author, sizeof burst->author, "%s", author);
+        snprintf(burst->by, sizeof burst->by, "%s", entry->user[0] ? entry->user : entry->claim);
+        burst->deletes = -1;
+    }
+    if (burst->changes < BURST_WHOLE_MAX) {
+        format_line(entry, &burst->lines[burst->changes]);
+    }
+    burst->deletes = burst->deletes < 0 ? deletes : burst->deletes;
+    burst->changes++;
+    burst->transactions += is_new;
+    burst->kinds[kind]++;
+    burst->oldest = entry->commit;
+    burst->oldest_us = entry->time_us;
+}
+
+static void show(struct listing *listing, const struct cairn_log_entry *entry)
+{
+    struct span other = span_of(entry->other_key, entry->other_key_size);
+    char author[PAST_AUTHOR_BYTES];
+    if (undo_key_is_copy(span_of(entry->key, entry->key_size))) {
+        return;
+    }
+    if (ctl_is_json(listing->ctl)) {
+        past_json_add(listing->ctl, entry_json(entry), &listing->count);
+        return;
+    }
+    /* A rename is one line, which the entry of its new key prints. A transaction's listing has no
+     * scope that says whether that key is kept, so it shows both entries. */
+    if (entry->kind == CAIRN_LOG_DELETE && other.size > 0 &&
+        !ctl_option(listing->ctl, "transaction") && past_scope_has(&listing->scope, other)) {
+        return;
+    }
+    listing->count++;
+    past_author(entry->user, entry->claim, author);
+    if (listing->shows_all) {
+        struct line line;
+        format_line(entry, &line);
+        print_line(listing, &line, author);
+    } else {
+        add_to_burst(listing, entry, author);
+    }
+}
+
+static int read_time(struct ctl *ctl, const char *option, uint64_t *time)
+{
+    const char *when = ctl_option(ctl, option);
+    struct past_point point = { 0 };
+    int exit_code = when ? past_resolve(ctl, when, &point) : 0;
+    *time = point.time;
+    return exit_code;
+}
+
+static int read_options(struct ctl *ctl, struct cairn_log_options *options)
+{
+    const char *limit = ctl_option(ctl, "limit"), *id = ctl_option(ctl, "transaction");
+    if (id && (ctl->argc > 0 || ctl_option(ctl, "since") || ctl_option(ctl, "until"))) {
+        return ctl_usage("--transaction cannot be combined with a key, --since or --until");
+    }
+    if (id && !cairn_commit_parse(id, &options->commit)) {
+        return ctl_usage("--transaction needs an id as `cairn log` prints it");
+    }
+    if (!id && ctl->argc == 0) {
+        return ctl_usage("name a key or a prefix; `cairn history list` shows what is kept");
+    }
+    if (limit && !ctl_parse_u64("--limit", limit, &options->limit)) {
+        return CTL_USAGE_EXIT;
+    }
+    int exit_code = read_time(ctl, "since", &options->since);
+    return exit_code ? exit_code : read_time(ctl, "until", &options->until);
+}
+
+/* Shows the changes in (after, options->until]. */
+static int read_log(struct listing *listing, const struct cairn_log_options *options,
+                    uint64_t after)
+{
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    int status = cairn_log_open(ctl_open(listing->ctl), options, &log);
+    if (status != 0) {
+        return status;
+    }
+    while ((status = cairn_log_next(log, &entry)) == 1) {
+        if (entry.commit.time > after) {
+            show(listing, &entry);
+        }
+    }
+    listing->since = cairn_log_since(log);
+    cairn_log_close(log);
+    return status;
+}
+
+static void explain_nothing(const struct listing *listing, const struct cairn_log_options *options)
+{
+    char date[PAST_DATE_BYTES];
+    fprintf(stderr, "cairn: no changes%s", options->key_size > 0 ? " of this key" : "");
+    if (options->since == 0 && options->commit.time == 0) {
+        fprintf(stderr, " since its history begins, at %s",
+                past_date_since(hlc_to_us(listing->since), date));
+    }
+    fputc('\n', stderr);
+}
+
+/* If the history begins after --since, the kept changes are still what the user wants to see. The
+ * command fails after them, because a script must know that the list is not complete. */
+static int list(struct listing *listing, const struct cairn_log_options *options)
+{
+    struct ctl *ctl = listing->ctl;
+    int status = read_log(listing, options, 0);
+    bool is_short = status == CAIRN_NO_HISTORY && options->since != 0 && listing->count == 0;
+    if (is_short) {
+        struct cairn_log_options kept = *options;
+        kept.since = 0;
+        status = read_log(listing, &kept, options->since);
+    }
+    end_burst(listing);
+    if ((status == 0 && !is_short) || listing->count > 0) {
+        past_json_end(ctl, listing->count);
+    }
+    fflush(stdout);
+    if (status != 0) {
+        return past_fail(ctl, status, &listing->scope);
+    }
+    if (is_short) {
+        char date[PAST_DATE_BYTES];
+        return ctl_fail(CAIRN_NO_HISTORY,
+                        "no history is kept before %s, so earlier changes are not shown",
+                        past_date_since(hlc_to_us(listing->since), date));
+    }
+    if (listing->count == 0 && !ctl_is_json(ctl)) {
+        explain_nothing(listing, options);
+    }
+    return 0;
+}
+
+int ctl_log(struct ctl *ctl)
+{
+    struct past_scope scope = past_scope_of(ctl, ctl->argc > 0 ? ctl->argv[0] : "");
+    bool shows_all = ctl_flag(ctl, "all") || ctl_option(ctl, "transaction");
+    struct cairn_log_options options = { .prefix = scope.prefix.data,
+                                         .prefix_size = scope.prefix.size,
+                                         .key = scope.key.data,
+                                         .key_size = scope.key.size,
+                                         .by = ctl_option(ctl, "by"),
+                                         .newest_first = true,
+                                         .folds = !shows_all && !ctl_is_json(ctl) };
+    int exit_code = read_options(ctl, &options);
+    if (exit_code) {
+        return exit_code;
+    }
+    struct listing *listing = calloc(1, sizeof *listing);
+    if (!listing) {
+        return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
+    }
+    listing->ctl = ctl;
+    listing->scope = scope;
+    listing->shows_all = shows_all;
+    exit_code = list(listing, &options);
+    free(listing);
+    return exit_code;
+}

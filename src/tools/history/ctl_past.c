@@ -1,0 +1,244 @@
+/* Points in the past, and output that the history commands share. See ctl_past.h. */
+#include "tools/history/ctl_past.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "base/hlc.h"
+
+int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_RESOLVE, .name = when };
+    struct cairn_history_report *report;
+    char shown[100];
+    *out = (struct past_point){ 0 };
+    const char *warning = cairn_point_warning(when, cairn_local_zone);
+    if (warning) {
+        ctl_warn("\"%s\": %s", when, warning);
+    }
+    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    if (status == CAIRN_NOT_FOUND) { /* whose exit code would tell a script that a key is absent */
+        return ctl_fail(CAIRN_NO_HISTORY,
+                        "there is no snapshot \"%s\"; `cairn snapshot list` shows them",
+                        ctl_escape(when, strlen(when), shown, sizeof shown));
+    }
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    out->time = report->time;
+    out->date_us = hlc_to_us(report->time);
+    if (report->snapshot_count > 0) {
+        const struct cairn_named_snapshot *snapshot = &report->snapshots[0];
+        out->date_us = snapshot->created_us;
+        ctl_escape(snapshot->prefix, snapshot->prefix_size, out->prefix, sizeof out->prefix);
+    }
+    free(report);
+    return 0;
+}
+
+int past_open_time(struct ctl *ctl, uint64_t time)
+{
+    return cairn_snapshot_at(ctl_open(ctl), time, &ctl->snapshot);
+}
+
+int past_open(struct ctl *ctl)
+{
+    const char *when = ctl_option(ctl, "at");
+    struct past_point point;
+    if (!when) {
+        return 0;
+    }
+    if (ctl->consistency != CAIRN_LINEARIZABLE) {
+        return ctl_usage("--at cannot be combined with --consistency lease or stale");
+    }
+    int exit_code = past_resolve(ctl, when, &point);
+    int status = exit_code ? 0 : past_open_time(ctl, point.time);
+    return status ? ctl_fail_last(ctl, status) : exit_code;
+}
+
+struct past_scope past_scope_of(const struct ctl *ctl, const char *argument)
+{
+    struct span text = span_of_string(argument);
+    bool is_prefix = text.size == 0 || argument[text.size - 1] == '/' || ctl_flag(ctl, "prefix");
+    return is_prefix ? (struct past_scope){ .prefix = text, .text = argument }
+                     : (struct past_scope){ .key = text, .text = argument };
+}
+
+bool past_scope_has(const struct past_scope *scope, struct span key)
+{
+    return scope->key.size > 0 ? span_equal(key, scope->key) : span_has_prefix(key, scope->prefix);
+}
+
+int past_fail(struct ctl *ctl, int status, const struct past_scope *scope)
+{
+    int exit_code = ctl_fail_last(ctl, status);
+    char shown[PAST_KEY_TEXT_BYTES];
+    struct cairn_commit commit;
+    bool is_key_wrong =
+        scope->key.size > 0 &&
+        (status == CAIRN_DENIED || (status == CAIRN_NO_HISTORY && !past_is_kept(ctl, scope->key)));
+    if (!is_key_wrong) {
+        return exit_code;
+    }
+    ctl_escape(scope->key.data, scope->key.size, shown, sizeof shown);
+    if (cairn_commit_parse(shown, &commit)) {
+        fprintf(stderr,
+                "cairn: %s was taken as a key; for the transaction, run `cairn log --transaction "
+                "ID` or `cairn undo ID`\n",
+                shown);
+    } else {
+        fprintf(stderr, "cairn: %s was taken as one key; for a directory, write %s/\n", shown,
+                shown);
+    }
+    return exit_code;
+}
+
+struct cairn_history_report *past_catalog(struct ctl *ctl)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *report;
+    return cairn_history_call(ctl_open(ctl), &request, &report) == 0 ? report : NULL;
+}
+
+bool past_is_kept(struct ctl *ctl, struct span keys)
+{
+    struct cairn_history_report *catalog = past_catalog(ctl);
+    bool is_kept = !catalog;
+    for (size_t i = 0; !is_kept && i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        is_kept = span_has_prefix(keys, span_of(rule->prefix, rule->prefix_size));
+    }
+    free(catalog);
+    return is_kept;
+}
+
+static void explain_snapshot(const struct ctl *ctl, const struct cairn_named_snapshot *snapshot)
+{
+    struct span prefix = span_of(snapshot->prefix, snapshot->prefix_size);
+    bool is_named = false, is_inside = prefix.size == 0;
+    char shown[PAST_KEY_TEXT_BYTES];
+    for (size_t i = 0; i < ctl->given_count; i++) {
+        const char *value = ctl->given[i].value;
+        is_named = is_named || (value && strcmp(value, snapshot->name) == 0);
+    }
+    for (int i = 0; i < ctl->argc; i++) {
+        is_named = is_named || strcmp(ctl->argv[i], snapshot->name) == 0;
+        is_inside = is_inside || span_has_prefix(span_of_string(ctl->argv[i]), prefix);
+    }
+    if (is_named && !is_inside) {
+        fprintf(stderr, "cairn: the snapshot %s has only the keys that begin with %s\n",
+                snapshot->name, past_prefix(prefix.data, prefix.size, shown));
+    } else if (is_named && snapshot->is_incomplete) {
+        fprintf(stderr, "cairn: a recovery lost part of the snapshot %s\n", snapshot->name);
+    }
+}
+
+static bool overlaps_argument(const struct ctl *ctl, struct span prefix)
+{
+    for (int i = 0; i < ctl->argc; i++) {
+        struct span argument = span_of_string(ctl->argv[i]);
+        if (span_has_prefix(argument, prefix) || span_has_prefix(prefix, argument)) {
+            return true;
+        }
+    }
+    return ctl->argc == 0;
+}
+
+void past_explain(struct ctl *ctl)
+{
+    enum { RULES_SHOWN = 5 };
+    struct cairn_history_report *catalog = past_catalog(ctl);
+    for (size_t i = 0; catalog && i < catalog->snapshot_count; i++) {
+        explain_snapshot(ctl, &catalog->snapshots[i]);
+    }
+    for (size_t i = 0, shown = 0; catalog && i < catalog->rule_count && shown < RULES_SHOWN; i++) {
+        const struct cairn_history_rule *rule = &catalog->rules[i];
+        char prefix[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES];
+        if (rule->since != 0 && overlaps_argument(ctl, span_of(rule->prefix, rule->prefix_size))) {
+            fprintf(stderr, "cairn: the rule for %s reaches back to %s\n",
+                    past_prefix(rule->prefix, rule->prefix_size, prefix),
+                    past_date_since(rule->since_us, date));
+            shown++;
+        }
+    }
+    free(catalog);
+}
+
+const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES])
+{
+    char name[4 * CAIRN_CLAIM_BYTES_MAX + 1], claimed[sizeof name];
+    ctl_escape(user, strlen(user), name, sizeof name);
+    ctl_escape(claim, strlen(claim), claimed, sizeof claimed);
+    if (claim[0]) {
+        snprintf(out, PAST_AUTHOR_BYTES, "%s%s(%s)", name, user[0] ? " " : "", claimed);
+    } else {
+        snprintf(out, PAST_AUTHOR_BYTES, "%s", user[0] ? name : "-");
+    }
+    return out;
+}
+
+const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES])
+{
+    ctl_format_time((int64_t)time_us, out);
+    memcpy(strchr(out, '.'), "Z", 2);
+    return out;
+}
+
+const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES])
+{
+    return time_us ? past_date(time_us + 999999, out) : "unknown";
+}
+
+const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])
+{
+    return size == 0 ? "(all keys)" : ctl_escape(prefix, size, out, PAST_KEY_TEXT_BYTES);
+}
+
+void past_print_word(const char *text)
+{
+    bool is_plain = text[0] != '\0';
+    for (const char *at = text; *at; at++) {
+        is_plain = is_plain && (isalnum((unsigned char)*at) || strchr("_./:@%+,=-", *at));
+    }
+    if (is_plain) {
+        fputs(text, stdout);
+        return;
+    }
+    char shown[PAST_KEY_TEXT_BYTES];
+    ctl_escape(text, strlen(text), shown, sizeof shown);
+    /* Within $'…', the shell understands the escapes of ctl_escape. */
+    fputs(strpbrk(shown, "\\'") ? "$'" : "'", stdout);
+    for (const char *at = shown; *at; at++) {
+        printf("%s%c", *at == '\'' ? "\\" : "", *at);
+    }
+    putchar('\'');
+}
+
+void past_json_change(json_t *object, struct cairn_commit commit, const char *user,
+                      const char *claim)
+{
+    char id[CAIRN_COMMIT_ID_BYTES];
+    cairn_commit_format(commit, id);
+    json_object_set_new(object, "transaction", commit.time ? json_string(id) : json_null());
+    ctl_json_bytes(object, "user", user, strlen(user));
+    ctl_json_bytes(object, "claim", claim, strlen(claim));
+}
+
+void past_json_add(const struct ctl *ctl, json_t *element, uint64_t *count)
+{
+    if (ctl->output == CTL_JSON) {
+        fputs(*count == 0 ? "[\n  " : ",\n  ", stdout);
+        json_dumpf(element, stdout, 0);
+        json_decref(element);
+    } else {
+        ctl_print_json(element, false);
+    }
+    ++*count;
+}
+
+void past_json_end(const struct ctl *ctl, uint64_t count)
+{
+    if (ctl->output == CTL_JSON) {
+        puts(count == 0 ? "[]" : "\n]");
+    }
+}

@@ -1,0 +1,144 @@
+/* `cairn lock`: runs a command while holding a lock. docs/concepts/expiry.md describes what happens
+ * to the command when the lock is lost.
+ *
+ *   wait ──acquired──▶ run the command ──▶ release the lock ──▶ exit with the command's status
+ *    │                   └─ lock lost: SIGTERM, then SIGKILL when the lock expires ──▶ exit 125
+ *    └─ a signal arrives, or the lock cannot be acquired ──▶ exit 125
+ *
+ * main calls ctl_lock through the command table. The client library renews the lock, and job.h runs
+ * the command in its own process group. The command must not outlive the lock. Each turn of the
+ * loop therefore sets a deadline with job_keep, at which a separate process kills the command even
+ * if this one is paused or dead. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "tools/cli/ctl.h"
+#include "tools/lock/job.h"
+
+enum { OWN_FAILURE = 125, STEP_US = 100 * 1000 };
+
+struct locking {
+    struct ctl *ctl;
+    struct cairn_lock *lock;
+    bool is_held, is_over;
+    int status;
+};
+
+static void lock_changed(void *arg, int status)
+{
+    struct locking *locking = arg;
+    locking->is_held = status == 0;
+    locking->is_over = status != 0;
+    locking->status = status;
+}
+
+static int run_command(struct locking *locking, uint32_t ttl_ms)
+{
+    struct ctl *ctl = locking->ctl;
+    /* The library reports the lock as lost this long before another client can acquire it. */
+    uint32_t reserve_ms = ttl_ms / 10;
+    char fence[24];
+    bool is_ended = false;
+    snprintf(fence, sizeof fence, "%llu", (unsigned long long)cairn_lock_fence(locking->lock));
+    setenv("CAIRN_LOCK", ctl->argv[0], 1);
+    setenv("CAIRN_FENCE", fence, 1);
+    ctl_export_credentials(ctl);
+    if (!job_start(ctl->argv + 1)) {
+        ctl_fail(CAIRN_FAILED, "cannot start the command: %s", strerror(errno));
+        return OWN_FAILURE;
+    }
+    do {
+        if (!locking->is_over) {
+            job_keep(cairn_lock_left_ms(locking->lock) + reserve_ms);
+        } else if (!is_ended) {
+            fprintf(stderr, "cairn: lost the lock %s; terminating the command\n", ctl->argv[0]);
+            job_end(reserve_ms);
+            is_ended = true;
+        }
+        cairn_run(ctl_open(ctl), STEP_US);
+    } while (job_turn());
+    /* The guard (job.h) may have killed the command because this process was paused. */
+    bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
+    if (is_lost && !is_ended) {
+        fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
+    }
+    return is_lost ? OWN_FAILURE : job_status();
+}
+
+/* Prints why the lock could not be acquired. */
+static int refuse(struct locking *locking)
+{
+    const char *name = locking->ctl->argv[0];
+    if (locking->status == CAIRN_EXISTS) {
+        ctl_fail(locking->status, "the lock %s is held by another client", name);
+    } else if (locking->status == CAIRN_TIMEOUT) {
+        ctl_fail(locking->status, "timed out waiting for the lock %s, which another client holds",
+                 name);
+    } else if (locking->status == CAIRN_USAGE) {
+        ctl_fail(locking->status,
+                 "cannot lock %s: the key exists and is not a lock; choose "
+                 "another name",
+                 name);
+    } else {
+        ctl_fail_last(locking->ctl, locking->status);
+    }
+    return OWN_FAILURE;
+}
+
+static int take_options(struct ctl *ctl, struct cairn_lock_options *options)
+{
+    const char *ttl = ctl_option(ctl, "ttl"), *wait = ctl_option(ctl, "wait");
+    uint64_t ttl_ms = 10000, wait_ms = 0;
+    if (ctl->literal_from != 1 || ctl->argc < 2) {
+        return ctl_usage("lock: put the command after --: cairn lock NAME -- CMD…");
+    }
+    if ((ttl && !ctl_parse_life_ms("--ttl", ttl, &ttl_ms)) ||
+        (wait && !ctl_parse_life_ms("--wait", wait, &wait_ms))) {
+        return CTL_USAGE_EXIT;
+    }
+    if (ttl_ms < 1000 || ttl_ms > UINT32_MAX || wait_ms > UINT32_MAX) {
+        return ctl_usage("lock: --ttl must be at least 1s, and --ttl and --wait at most 49 days");
+    }
+    options->key = ctl->argv[0];
+    options->key_size = strlen(ctl->argv[0]);
+    options->is_shared = ctl_flag(ctl, "shared");
+    options->is_try = wait && wait_ms == 0;
+    options->ttl_ms = (uint32_t)ttl_ms;
+    options->timeout_ms = (uint32_t)wait_ms;
+    return 0;
+}
+
+int ctl_lock(struct ctl *ctl)
+{
+    struct cairn_lock_options options = { 0 };
+    struct locking locking = { .ctl = ctl };
+    char host[100] = "?", owner[180];
+    if (take_options(ctl, &options) != 0) {
+        return OWN_FAILURE;
+    }
+    gethostname(host, sizeof host - 1);
+    snprintf(owner, sizeof owner, "%s pid %d", host, (int)getpid());
+    options.owner = owner;
+    struct cairn *cairn = ctl_open(ctl);
+    job_take_signals();
+    int status = cairn_lock_begin(cairn, &options, lock_changed, &locking, &locking.lock);
+    if (status != 0) {
+        ctl_fail(status, "%s", cairn_error(status)->text);
+        return OWN_FAILURE;
+    }
+    while (!locking.is_held && !locking.is_over && job_signal() == 0) {
+        cairn_run(cairn, STEP_US);
+    }
+    int exit_code = OWN_FAILURE;
+    if (locking.is_held) {
+        exit_code = run_command(&locking, options.ttl_ms);
+    } else if (locking.is_over) {
+        refuse(&locking);
+    }
+    (void)cairn_unlock(locking.lock); /* if this fails, the lock expires after its TTL */
+    job_pass_interrupt();
+    return exit_code;
+}

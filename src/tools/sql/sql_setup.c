@@ -1,0 +1,209 @@
+/* `cairn sql setup URL`: the extension, the server and the table kv in one database, in one
+ * transaction. What exists is kept; only the server's endpoints and certificates are brought up to date. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "tools/cli/ctl.h"
+#include "tools/sql/libpq.h"
+#include "tools/sql/sql_preload.h"
+
+struct session {
+    struct libpq pq;
+    PGconn *connection;
+};
+
+static int fail_sql(struct session *session, const char *what)
+{
+    const char *text = session->pq.PQerrorMessage(session->connection);
+    return ctl_fail(CAIRN_FAILED, "%s: %.*s", what, (int)strcspn(text, "\n"), text);
+}
+
+static int run_sql(struct session *session, const char *statement)
+{
+    PGresult *result = session->pq.PQexec(session->connection, statement);
+    bool is_good = session->pq.PQresultStatus(result) == PGRES_COMMAND_OK;
+    session->pq.PQclear(result);
+    return is_good ? 0 : fail_sql(session, "PostgreSQL");
+}
+
+/* Number of rows of a query that only asks whether something exists; -1 after a message. */
+static int count_rows(struct session *session, const char *query)
+{
+    PGresult *result = session->pq.PQexec(session->connection, query);
+    int rows =
+        session->pq.PQresultStatus(result) == PGRES_TUPLES_OK ? session->pq.PQntuples(result) : -1;
+    session->pq.PQclear(result);
+    if (rows < 0) {
+        fail_sql(session, "PostgreSQL");
+    }
+    return rows;
+}
+
+static int setup_extension(struct session *session)
+{
+    int rows = count_rows(session, "SELECT 1 FROM pg_extension WHERE extname = 'cairn_fdw'");
+    if (rows < 0) {
+        return 1;
+    }
+    if (rows) {
+        printf("extension cairn_fdw: already exists\n");
+        return 0;
+    }
+    int exit_code = run_sql(session, "CREATE EXTENSION IF NOT EXISTS cairn_fdw");
+    if (exit_code == 0) {
+        printf("extension cairn_fdw: created\n");
+    }
+    return exit_code;
+}
+
+/* How the server is to be spoken to. An option without a value must not be there. */
+struct server_option {
+    const char *name, *value;
+};
+enum { SERVER_OPTIONS = 4 };
+
+/* "ADD name 'value', SET …, DROP …" of a server that exists, "name 'value', …" of a new one; false after a message. */
+static bool write_options(struct session *session, const struct server_option *options, bool exists,
+                          struct buf *out)
+{
+    for (size_t i = 0; i < SERVER_OPTIONS; i++) {
+        char query[200];
+        snprintf(query, sizeof query,
+                 "SELECT 1 FROM pg_foreign_server, pg_options_to_table(srvoptions) "
+                 "WHERE srvname = 'cairn' AND option_name = '%s'",
+                 options[i].name);
+        int rows = count_rows(session, query);
+        const char *value = options[i].value;
+        if (rows < 0) {
+            return false;
+        }
+        if (!value && !rows) {
+            continue;
+        }
+        char *literal = value ? session->pq.PQescapeLiteral(session->connection, value, strlen(value)) : NULL;
+        if (value && !literal) {
+            fail_sql(session, "PostgreSQL");
+            return false;
+        }
+        buf_printf(out, "%s%s %s %s", out->size ? ", " : "",
+                   !value   ? "DROP"
+                   : rows   ? "SET"
+                   : exists ? "ADD"
+                            : "",
+                   options[i].name, literal ? literal : "");
+        session->pq.PQfreemem(literal);
+    }
+    return true;
+}
+
+static int setup_server(struct session *session, const struct ctl *ctl)
+{
+    const struct server_option options[SERVER_OPTIONS] = {
+        { "endpoints", ctl->endpoints },
+        { "tls_ca", ctl->tls.ca },
+        { "tls_cert", ctl->tls.cert },
+        { "tls_key", ctl->tls.key },
+    };
+    int rows = count_rows(session, "SELECT 1 FROM pg_foreign_server WHERE srvname = 'cairn'");
+    struct buf text = { 0 };
+    if (rows < 0 || !write_options(session, options, rows > 0, &text)) {
+        buf_fini(&text);
+        return 1;
+    }
+    char *statement =
+        mem_printf(rows ? "ALTER SERVER cairn OPTIONS (%.*s)"
+                        : "CREATE SERVER cairn FOREIGN DATA WRAPPER cairn_fdw OPTIONS (%.*s)",
+                   (int)text.size, (const char *)text.data);
+    int exit_code = run_sql(session, statement);
+    if (exit_code == 0) {
+        printf("server cairn: %s, endpoints %s%s\n", rows ? "updated" : "created", ctl->endpoints,
+               ctl->tls.ca ? ", TLS" : "");
+    }
+    mem_free(statement);
+    buf_fini(&text);
+    return exit_code;
+}
+
+static int setup_table(struct session *session)
+{
+    int rows = count_rows(session, "SELECT 1 FROM pg_class WHERE oid = to_regclass('kv')");
+    if (rows < 0) {
+        return 1;
+    }
+    if (rows) {
+        printf("table kv: already exists, not changed\n");
+        return 0;
+    }
+    int exit_code = run_sql(
+        session,
+        "CREATE FOREIGN TABLE kv (key text COLLATE \"C\" NOT NULL, value text, version bigint, "
+        "modified_at timestamptz, expires_at timestamptz) SERVER cairn");
+    if (exit_code == 0) {
+        printf("table kv: created\n");
+    }
+    return exit_code;
+}
+
+static int setup_all(struct session *session, const struct ctl *ctl)
+{
+    int exit_code = setup_extension(session);
+    if (exit_code == 0) {
+        exit_code = setup_server(session, ctl);
+    }
+    if (exit_code == 0) {
+        exit_code = setup_table(session);
+    }
+    if (exit_code == 0 && !ctl_flag(ctl, "no-preload")) {
+        exit_code = sql_preload_add(&session->pq, session->connection);
+    }
+    return exit_code;
+}
+
+/* Connects without the database's preloaded libraries, which only a superuser may do. This reaches
+ * a database that refuses sessions because one of them is missing. If it fails too, the session
+ * keeps the first connection's error. */
+static void connect_without_preload(struct session *session, const char *url)
+{
+    const char *const names[] = { "dbname", "options", NULL };
+    const char *const values[] = { url, "-c session_preload_libraries=", NULL };
+    PGconn *connection = session->pq.PQconnectdbParams(names, values, 1);
+
+    if (session->pq.PQstatus(connection) == CONNECTION_OK) {
+        session->pq.PQfinish(session->connection);
+        session->connection = connection;
+    } else {
+        session->pq.PQfinish(connection);
+    }
+}
+
+int ctl_sql_setup(struct ctl *ctl)
+{
+    bool is_undo = ctl_flag(ctl, "undo-preload");
+    struct session session;
+    struct err err;
+    int status = libpq_load(&session.pq, &err);
+    if (status) {
+        return ctl_fail(status, "%s", err.text);
+    }
+    session.connection = session.pq.PQconnectdb(ctl->argv[0]);
+    if (is_undo && session.pq.PQstatus(session.connection) != CONNECTION_OK) {
+        connect_without_preload(&session, ctl->argv[0]);
+    }
+    if (session.pq.PQstatus(session.connection) != CONNECTION_OK) {
+        int exit_code = fail_sql(&session, "cannot connect to PostgreSQL");
+        session.pq.PQfinish(session.connection);
+        return exit_code;
+    }
+    int exit_code = run_sql(&session, "BEGIN");
+    if (exit_code == 0) {
+        exit_code = is_undo ? sql_preload_remove(&session.pq, session.connection)
+                            : setup_all(&session, ctl);
+    }
+    if (exit_code == 0) {
+        exit_code = run_sql(&session, "COMMIT");
+    }
+    session.pq.PQfinish(session.connection);
+    return exit_code;
+}

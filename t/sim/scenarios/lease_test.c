@@ -1,0 +1,465 @@
+/* What cache leases cost, on three simulated nodes without faults. Times are virtual, so the bounds
+ * hold on any machine. workload_cache.c checks that cached data is never stale. */
+#include "sim/scenarios/lease_test.h"
+
+#include <stdio.h>
+
+#include "base/check.h"
+#include "client/cache/cache.h"
+#include "node/node_private.h"
+#include "proto/client.pb-c.h"
+#include "proto/control.pb-c.h"
+#include "server/server.h"
+#include "sim/env/caller.h"
+#include "sim/scenarios/small_cluster.h"
+
+enum {
+    NODES = SMALL_CLUSTER_NODES,
+    MS = 1000,
+    SECOND_US = 1000 * MS,
+    FILES = 600,
+    CROWD = 500,
+    BURST = 2000,
+    SPREAD = 64,       /* keys that reach all 16 partitions */
+    QUICK_US = 50 * MS /* far below any wait for a lease */
+};
+
+struct client {
+    struct caller caller;
+    struct core_cache *cache;
+    struct cairn_kept entry;
+    int drops;
+};
+
+/* A group of puts. */
+struct puts {
+    struct scenario *scenario;
+    uint64_t begun_us, slowest_us;
+    int open, failed;
+};
+
+struct scenario {
+    struct small_cluster cluster;
+    struct caller writer;
+    uint32_t machines;
+    struct client holder, distant, crowd[CROWD];
+    struct cairn_kept files[FILES];
+    void (*ok)(void *ctx, bool passed, const char *name);
+    void *ctx;
+};
+
+static void run(struct scenario *scenario, uint64_t us)
+{
+    small_cluster_run(&scenario->cluster, us);
+}
+
+static void check(const struct scenario *scenario, bool passed, const char *name)
+{
+    scenario->ok(scenario->ctx, passed, name);
+}
+
+static struct node *node_at(const struct scenario *scenario, uint32_t i)
+{
+    return server_node(scenario->cluster.nodes[i].server);
+}
+
+static uint64_t count_recalls(const struct scenario *scenario)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < NODES; i++) {
+        count += node_at(scenario, i)->cache_leases.asked;
+    }
+    return count;
+}
+
+/* --- Clients */
+
+static struct caller_config config_of(struct scenario *scenario)
+{
+    uint32_t machine = NODES + scenario->machines;
+    return (struct caller_config){ .schedule = &scenario->cluster.schedule,
+                                   .network = &scenario->cluster.network,
+                                   .random = &scenario->cluster.random,
+                                   .machine = machine,
+                                   .seed = 7,
+                                   .endpoints = scenario->cluster.endpoints,
+                                   .timeout_ms = 5000 };
+}
+
+static void on_drop(void *arg, struct cairn_kept *entry)
+{
+    ((struct client *)arg)->drops++;
+}
+
+static bool on_dropped(void *arg, uint64_t ticket)
+{
+    return true;
+}
+
+static void on_put(void *arg, struct cairn_result *result)
+{
+    struct puts *puts = arg;
+    puts->open--;
+    puts->failed += result->status != 0;
+    puts->slowest_us = puts->scenario->cluster.schedule.now_us - puts->begun_us;
+}
+
+/* Submits puts of the keys PREFIX0, PREFIX1 and so on; with count 0, of the prefix itself. */
+static void begin_puts(struct scenario *scenario, struct puts *puts, struct caller *caller,
+                       const char *prefix, int count)
+{
+    *puts = (struct puts){ .scenario = scenario, .begun_us = scenario->cluster.schedule.now_us };
+    for (int i = 0; i < count || i == 0; i++) {
+        char key[64];
+        int size = count ? snprintf(key, sizeof key, "%s%d", prefix, i)
+                         : snprintf(key, sizeof key, "%s", prefix);
+        struct cairn_request put = { .verb = CAIRN_PUT, .key = key, .key_size = (size_t)size };
+        int status = core_submit(caller->core, &put, on_put, puts, caller_now_us(caller), NULL);
+        CHECK(status == 0);
+        puts->open++;
+    }
+    caller_rouse(caller);
+}
+
+/* Returns how long the slowest put took, or UINT64_MAX if one failed. */
+static uint64_t end_puts(struct puts *puts)
+{
+    while (puts->open > 0) {
+        run(puts->scenario, MS);
+    }
+    return puts->failed ? UINT64_MAX : puts->slowest_us;
+}
+
+static uint64_t put(struct scenario *scenario, struct caller *caller, const char *prefix, int count)
+{
+    struct puts puts;
+    begin_puts(scenario, &puts, caller, prefix, count);
+    return end_puts(&puts);
+}
+
+/* Opens a client in a new process, or in that of `first`. */
+static void open_client(struct scenario *scenario, struct client *client,
+                        const struct client *first)
+{
+    struct caller_config config = config_of(scenario);
+    if (first) {
+        caller_init_beside(&client->caller, &first->caller, &config);
+    } else {
+        caller_init(&client->caller, &config);
+        scenario->machines++;
+    }
+    struct cairn_keep_options options = { { on_drop, on_dropped }, client, on_drop, 0 };
+    int status = core_cache_open(client->caller.core, &options, &client->cache);
+    CHECK(status == 0);
+}
+
+static int acquire(struct client *client, const char *directory, enum cairn_keep_scope scope)
+{
+    caller_rouse(&client->caller);
+    return core_cache_acquire(client->cache, span_of_string(directory), scope, NULL, NULL,
+                              caller_now_us(&client->caller));
+}
+
+static bool hold(struct scenario *scenario, struct client *client, const char *directory,
+                 enum cairn_keep_scope scope)
+{
+    acquire(client, directory, scope);
+    run(scenario, 200 * MS);
+    return acquire(client, directory, scope) == CAIRN_KEEP_HELD;
+}
+
+static bool fill(struct client *client, const char *name)
+{
+    return core_cache_fill(client->cache, &client->entry, span_of_string(name),
+                           core_cache_turn(client->cache), 0, caller_now_us(&client->caller));
+}
+
+static bool is_cached(struct client *client, const struct cairn_kept *entry)
+{
+    return core_cache_left_us(client->cache, entry, caller_now_us(&client->caller)) > 0;
+}
+
+/* --- Scenarios */
+
+/* Creates a file, or with a slash at its end a directory, as a mount does. Returns false if the
+ * mount would have needed a lookup. */
+static bool create(struct scenario *scenario, struct cairn_kept *entry, const char *key)
+{
+    struct client *client = &scenario->holder;
+    struct span path = span_of_string(key), name = path;
+    bool is_directory = key[path.size - 1] == '/';
+    name.size -= is_directory;
+    bool is_known = core_cache_is_absent(client->cache, name, caller_now_us(&client->caller));
+    uint64_t turn = core_cache_turn(client->cache);
+    put(scenario, &client->caller, key, 0);
+    unsigned flags = CAIRN_KEEP_WRITTEN | (is_directory ? 0 : CAIRN_KEEP_NONE_BELOW);
+    uint64_t now_us = caller_now_us(&client->caller);
+    return is_known && core_cache_fill(client->cache, entry, name, turn, flags, now_us) &&
+           (!is_directory || core_cache_complete(client->cache, path, turn, now_us));
+}
+
+static uint64_t idle_bytes(struct scenario *scenario)
+{
+    struct cairn_stats before, after;
+    core_stats(scenario->holder.caller.core, &before);
+    run(scenario, 2 * SECOND_US);
+    core_stats(scenario->holder.caller.core, &after);
+    return after.bytes_sent - before.bytes_sent;
+}
+
+static void unpack_a_tree(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    bool is_known =
+        hold(scenario, client, "tree/", CAIRN_KEEP_TREE) &&
+        core_cache_complete(client->cache, span_of_string("tree/"), core_cache_turn(client->cache),
+                            caller_now_us(&client->caller));
+    uint64_t empty_bytes = idle_bytes(scenario);
+    for (int i = 0; i < FILES; i++) {
+        char key[64];
+        if (i % 10 == 0) {
+            snprintf(key, sizeof key, "tree/%d/", i / 10);
+        } else {
+            snprintf(key, sizeof key, "tree/%d/%d", i / 10, i);
+        }
+        is_known = create(scenario, &scenario->files[i], key) && is_known;
+    }
+    check(scenario, is_known && count_recalls(scenario) == 0,
+          "leases: unpacking a tree needs no lookup and no recall");
+    uint64_t full_bytes = idle_bytes(scenario);
+    for (int i = 0; i < FILES; i++) {
+        is_known = is_known && is_cached(client, &scenario->files[i]);
+    }
+    check(scenario, is_known && full_bytes < empty_bytes * 12 / 10,
+          "leases: the tree stays cached, and its renewals do not grow with it");
+    put(scenario, &scenario->writer, "tree/0/1", 0);
+    check(scenario, client->drops == 1 && !is_cached(client, &scenario->files[1]),
+          "leases: a foreign write drops one entry");
+}
+
+static void write_elsewhere(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    bool is_held = hold(scenario, client, "", CAIRN_KEEP_DIRECTORY);
+    put(scenario, &scenario->writer, "table/", SPREAD);
+    run(scenario, QUICK_US);
+    uint64_t recalls = count_recalls(scenario);
+    put(scenario, &scenario->writer, "table/", BURST);
+    check(scenario,
+          is_held && count_recalls(scenario) == recalls &&
+              acquire(client, "", CAIRN_KEEP_DIRECTORY) == CAIRN_KEEP_HELD,
+          "leases: a busy subdirectory stops causing recalls, and its parent stays leased");
+}
+
+static void stay_distant(struct scenario *scenario)
+{
+    struct client *client = &scenario->distant;
+    uint32_t machine = NODES + scenario->machines;
+    for (uint32_t i = 0; i < NODES; i++) {
+        scenario->cluster.network.latency_us[i][machine] = 20 * MS;
+        scenario->cluster.network.latency_us[machine][i] = 20 * MS;
+    }
+    open_client(scenario, client, NULL);
+    put(scenario, &client->caller, "distant", 0);
+    uint64_t granted = node_at(scenario, 0)->cache_leases.granted;
+    acquire(client, "far/", CAIRN_KEEP_DIRECTORY);
+    run(scenario, 2 * SECOND_US);
+    check(scenario,
+          acquire(client, "far/", CAIRN_KEEP_DIRECTORY) == ERR_UNAVAILABLE &&
+              node_at(scenario, 0)->cache_leases.granted == granted,
+          "leases: a distant client takes none");
+    core_cache_close(client->cache);
+}
+
+static void crowd_one_directory(struct scenario *scenario)
+{
+    struct client *crowd = scenario->crowd;
+    struct puts *greetings = mem_alloc(CROWD * sizeof *greetings), inside, outside;
+    for (int i = 0; i < CROWD; i++) {
+        open_client(scenario, &crowd[i], i > 0 ? &crowd[0] : NULL);
+        begin_puts(scenario, &greetings[i], &crowd[i].caller, "table/hello", 0);
+    }
+    for (int i = 0; i < CROWD; i++) {
+        end_puts(&greetings[i]);
+    }
+    mem_free(greetings);
+    for (int i = 0; i < CROWD; i++) {
+        acquire(&crowd[i], "crowd/", CAIRN_KEEP_DIRECTORY);
+        run(scenario, MS);
+    }
+    run(scenario, 100 * MS);
+    int holders = 0, drops = 0;
+    for (int i = 0; i < CROWD; i++) {
+        holders += fill(&crowd[i], "crowd/0");
+    }
+    check(scenario, holders == CACHE_LEASES_SHARERS_MAX,
+          "leases: of 500 clients, 256 get a lease on one directory");
+    uint64_t usual_us = put(scenario, &scenario->writer, "table/", BURST + SPREAD);
+    begin_puts(scenario, &inside, &scenario->writer, "crowd/", BURST);
+    begin_puts(scenario, &outside, &scenario->writer, "table/", SPREAD);
+    uint64_t inside_us = end_puts(&inside), outside_us = end_puts(&outside);
+    for (int i = 0; i < CROWD; i++) {
+        drops += crowd[i].drops;
+    }
+    check(scenario,
+          drops == holders && inside_us < usual_us + QUICK_US && outside_us < usual_us + QUICK_US,
+          "leases: a burst of writes to that directory stalls no partition");
+    run(scenario, QUICK_US);
+    uint64_t recalls = count_recalls(scenario);
+    put(scenario, &scenario->writer, "crowd/", SPREAD);
+    check(scenario, count_recalls(scenario) == recalls, "leases: the contended ones are returned");
+    for (int i = 0; i < CROWD; i++) {
+        core_cache_end(crowd[i].cache, caller_now_us(&crowd[i].caller));
+        caller_rouse(&crowd[i].caller);
+    }
+    run(scenario, QUICK_US);
+    for (int i = 1; i < CROWD; i++) {
+        caller_close(&crowd[i].caller);
+    }
+    run(scenario, QUICK_US);
+}
+
+static void stop_a_holder(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    struct puts inside;
+    bool is_held = hold(scenario, client, "stop/", CAIRN_KEEP_DIRECTORY) && fill(client, "stop/0");
+    env_sim_pause(client->caller.env, scenario->cluster.schedule.now_us + 3 * SECOND_US);
+    run(scenario, CACHE_LEASE_WAIT_US + CACHE_LEASES_OVERDUE_US + 2 * QUICK_US);
+    begin_puts(scenario, &inside, &scenario->writer, "stop/", SPREAD);
+    run(scenario, 10 * MS);
+    check(scenario, is_held && put(scenario, &scenario->writer, "table/", SPREAD) < QUICK_US,
+          "leases: writes that wait for a stopped holder do not hold up their partitions");
+    uint64_t first_us = end_puts(&inside);
+    run(scenario, CACHE_LEASE_WAIT_US); /* its leases expire at each node separately */
+    uint64_t second_us = put(scenario, &scenario->writer, "stop/", SPREAD);
+    check(scenario, first_us > QUICK_US && first_us < CACHE_LEASE_US && second_us < QUICK_US,
+          "leases: a stopped holder delays writers once");
+    run(scenario, 3 * SECOND_US);
+    check(scenario,
+          !is_cached(client, &client->entry) &&
+              !hold(scenario, client, "stop/", CAIRN_KEEP_DIRECTORY),
+          "leases: it gets no new lease at once");
+    run(scenario, CACHE_LEASE_PAUSE_US);
+    check(scenario, hold(scenario, client, "stop/", CAIRN_KEEP_DIRECTORY), "leases: but later");
+}
+
+/* Returns whether the node has a grace period at its next start. */
+static bool restart(struct scenario *scenario, bool is_planned)
+{
+    struct test_node *node = &scenario->cluster.nodes[0];
+    node->has_stopped = false;
+    if (is_planned) {
+        server_stop(node->server);
+    }
+    while (is_planned && !node->has_stopped) {
+        run(scenario, 10 * MS);
+    }
+    env_sim_kill(node->env, ENV_SIM_CRASH);
+    server_abandon(node->server);
+    env_sim_reap(node->env);
+    small_cluster_boot(&scenario->cluster, 0);
+    run(scenario, 300 * MS);
+    bool has_grace = lease_grace_is_active(&node_at(scenario, 0)->lease_grace);
+    run(scenario, 5 * SECOND_US);
+    return has_grace;
+}
+
+static void restart_a_node(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    run(scenario, 3 * SECOND_US);
+    bool is_filled = fill(client, "stop/0");
+    check(scenario, is_filled && restart(scenario, false) && is_cached(client, &client->entry),
+          "leases: a crashed node waits out its grace period, and caches stay valid");
+    check(scenario, !restart(scenario, true) && !is_cached(client, &client->entry),
+          "leases: a planned restart takes them back and needs no grace period");
+}
+
+static void on_users(void *arg, int status, const struct frame *frame)
+{
+    CHECK(status == 0);
+}
+
+/* From now on all clients may write everything, but read only "home/ada/". */
+static void restrict_reads(struct scenario *scenario)
+{
+    uint8_t hash[32] = { 1 }, list[256], message[300];
+    ProtobufCBinaryData readable = { strlen("home/ada/"), (uint8_t *)"home/ada/" }, all = { 0 };
+    Cairn__Control__User admin = CAIRN__CONTROL__USER__INIT, anonymous = CAIRN__CONTROL__USER__INIT;
+    Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
+    Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;
+    admin.name = "admin";
+    admin.is_admin = true;
+    admin.token_hash = (ProtobufCBinaryData){ sizeof hash, hash };
+    anonymous.name = "anonymous";
+    anonymous.n_reads = anonymous.n_writes = 1;
+    anonymous.reads = &readable;
+    anonymous.writes = &all;
+    users.n_users = 2;
+    users.users = (Cairn__Control__User *[]){ &admin, &anonymous };
+    request.is_change = true;
+    request.users = (ProtobufCBinaryData){ cairn__control__users__pack(&users, list), list };
+    struct span packed = span_of(message, cairn__v1__users_request__pack(&request, message));
+    int status = core_ask_any(scenario->writer.core, VERB_USERS, packed, on_users, NULL,
+                              caller_now_us(&scenario->writer), NULL);
+    CHECK(status == 0);
+    caller_rouse(&scenario->writer);
+}
+
+static void revoke_rights(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    bool is_filled = hold(scenario, client, "home/", CAIRN_KEEP_TREE) && fill(client, "home/bob/a");
+    restrict_reads(scenario);
+    run(scenario, CACHE_LEASE_WAIT_US + QUICK_US);
+    check(scenario, is_filled && !client->entry.name, "leases: a revoked right drops the cache");
+    run(scenario, SECOND_US / 2);
+    hold(scenario, client, "home/", CAIRN_KEEP_TREE);
+    check(scenario,
+          !fill(client, "home/bob/a") && !hold(scenario, client, "home/bob/", CAIRN_KEEP_TREE) &&
+              !hold(scenario, client, CAIRN_NAMES_FOLDER, CAIRN_KEEP_DIRECTORY),
+          "leases: there are none on unreadable or internal directories");
+    bool is_held = hold(scenario, client, "home/", CAIRN_KEEP_DIRECTORY);
+    uint64_t recalls = count_recalls(scenario);
+    bool is_hidden = put(scenario, &scenario->writer, "home/secret", 0) < QUICK_US &&
+                     count_recalls(scenario) == recalls;
+    is_filled = fill(client, "home/ada");
+    put(scenario, &scenario->writer, "home/ada/", 0);
+    check(scenario, is_held && is_hidden && is_filled && !client->entry.name,
+          "leases: only readable names are recalled");
+}
+
+void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
+{
+    struct scenario *scenario = MEM_NEW(struct scenario);
+    scenario->ok = ok;
+    scenario->ctx = ctx;
+    small_cluster_begin(&scenario->cluster, "leases");
+    struct caller_config config = config_of(scenario);
+    caller_init(&scenario->writer, &config);
+    scenario->machines++;
+    open_client(scenario, &scenario->holder, NULL);
+    run(scenario, 5 * SECOND_US);
+    put(scenario, &scenario->holder.caller, "table/", SPREAD);
+
+    unpack_a_tree(scenario);
+    write_elsewhere(scenario);
+    stay_distant(scenario);
+    crowd_one_directory(scenario);
+    stop_a_holder(scenario);
+    restart_a_node(scenario);
+    revoke_rights(scenario);
+
+    struct caller *callers[] = { &scenario->writer, &scenario->holder.caller,
+                                 &scenario->distant.caller, &scenario->crowd[0].caller };
+    for (size_t i = 0; i < sizeof callers / sizeof callers[0]; i++) {
+        caller_kill(callers[i]);
+    }
+    small_cluster_end(&scenario->cluster);
+    for (size_t i = 0; i < sizeof callers / sizeof callers[0]; i++) {
+        caller_fini(callers[i]);
+    }
+    schedule_fini(&scenario->cluster.schedule);
+    mem_free(scenario);
+}

@@ -1,0 +1,216 @@
+/* The workload for path lookups (VERB_LOOK). There are a few directories, and each session has its
+ * own key in each. It repeatedly puts and deletes that key, alone or in a transaction with its key
+ * in another directory. All sessions look up all directories.
+ *
+ *   L1  A successful lookup finds keys below a directory if one existed throughout the call.
+ *   L2  It finds none if none can have existed.
+ *   L3  A lookup of the session's own key is exact. */
+#include <stdio.h>
+
+#include "sim/workloads/workload_module.h"
+
+enum { FOLDERS = 12, NAME_BYTES = 40 };
+
+/* One session's key in one directory. The times are positions in real-time order, or 0 for "not
+ * so". After an unknown outcome the session uses a new name, because the old key may still
+ * change. */
+struct item {
+    uint64_t sure_since;  /* it exists, and no write is in flight */
+    uint64_t maybe_since; /* it may exist */
+    uint64_t gone_since;  /* when it was deleted */
+    bool is_there;        /* before the write in flight */
+    uint32_t name;
+};
+
+struct look_part {
+    struct item items[FOLDERS][WORKLOAD_SESSIONS_MAX];
+    bool is_haunted[FOLDERS]; /* a write with an unknown outcome may still apply */
+    uint32_t look_percent, txn_percent, delete_percent;
+};
+
+struct look_session {
+    uint32_t folders[2], count; /* of the write in flight */
+    bool is_delete, looks_at_own;
+    uint32_t looked;
+    uint64_t begin;
+};
+
+static struct item *item_of(const struct session *session, uint32_t folder)
+{
+    return &((struct look_part *)session->part->own)->items[folder][session->number];
+}
+
+static void name_folder(uint32_t folder, char name[NAME_BYTES])
+{
+    snprintf(name, NAME_BYTES, "look/%02u", folder);
+}
+
+static void name_item(const struct session *session, uint32_t folder, char name[NAME_BYTES])
+{
+    snprintf(name, NAME_BYTES, "look/%02u/%02u-%u", folder, session->number,
+             item_of(session, folder)->name);
+}
+
+/* --- Writing */
+
+static void note_written(struct session *session, enum linear_outcome outcome)
+{
+    struct look_part *part = session->part->own;
+    const struct look_session *own = session->own;
+    uint64_t now = session_place(session);
+    for (uint32_t i = 0; i < own->count; i++) {
+        struct item *item = item_of(session, own->folders[i]);
+        if (outcome == LINEAR_UNKNOWN) {
+            part->is_haunted[own->folders[i]] = true;
+            *item = (struct item){ .name = item->name + 1 };
+        } else if (outcome == LINEAR_OK && own->is_delete) {
+            *item = (struct item){ .name = item->name, .gone_since = now };
+        } else {
+            item->is_there = item->is_there || outcome == LINEAR_OK;
+            item->sure_since = item->is_there ? now : 0;
+            item->maybe_since = item->is_there ? item->maybe_since : 0;
+        }
+    }
+}
+
+static void hear_written(struct session *session, const struct cairn_result *result, size_t count)
+{
+    const struct look_session *own = session->own;
+    (void)count;
+    note_written(session,
+                 session_outcome(own->is_delete ? CAIRN_DELETE : CAIRN_PUT, result->status));
+}
+
+static void hear_transacted(struct session *session, const struct cairn_outcome *outcome)
+{
+    note_written(session, outcome->status == CAIRN_UNSUPPORTED
+                              ? LINEAR_NOTHING
+                              : session_outcome(CAIRN_PUT, outcome->status));
+}
+
+static void ask_write(struct session *session)
+{
+    struct look_part *part = session->part->own;
+    struct look_session *own = session->own;
+    struct random *random = &session->part->random;
+    char names[2][NAME_BYTES];
+    struct cairn_request requests[2] = { 0 };
+    uint64_t now = session_place(session);
+    own->is_delete = random_percent(random, part->delete_percent);
+    own->count = random_percent(random, part->txn_percent) ? 2 : 1;
+    own->folders[0] = (uint32_t)random_below(random, FOLDERS);
+    own->folders[1] = (own->folders[0] + 1 + (uint32_t)random_below(random, FOLDERS - 1)) % FOLDERS;
+    for (uint32_t i = 0; i < own->count; i++) {
+        struct item *item = item_of(session, own->folders[i]);
+        item->sure_since = 0;
+        if (!own->is_delete) {
+            item->maybe_since = item->maybe_since ? item->maybe_since : now;
+        }
+        name_item(session, own->folders[i], names[i]);
+        requests[i] = (struct cairn_request){ .verb = own->is_delete ? CAIRN_DELETE : CAIRN_PUT,
+                                              .key = names[i],
+                                              .key_size = strlen(names[i]) };
+    }
+    if (own->count == 1) {
+        session_call(session, requests, 1, hear_written);
+    } else {
+        session_transact(session,
+                         &(struct cairn_transaction){ .writes = requests, .write_count = 2 },
+                         hear_transacted);
+    }
+}
+
+/* --- Lookups */
+
+static void check_own(struct session *session, const struct cairn_look *found)
+{
+    const struct look_session *own = session->own;
+    const struct item *item = item_of(session, own->looked);
+    if (found->has_key != (item->sure_since != 0)) {
+        part_fail(session->part, "a look at the own key in look/%02u says that it is %s",
+                  own->looked, found->has_key ? "there" : "absent");
+    }
+}
+
+static void check_folder(struct session *session, const struct cairn_look *found)
+{
+    const struct look_part *part = session->part->own;
+    const struct look_session *own = session->own;
+    bool is_sure = false, is_possible = part->is_haunted[own->looked];
+    for (uint32_t i = 0; i < session->part->session_count; i++) {
+        const struct item *item = &part->items[own->looked][i];
+        is_sure = is_sure || (item->sure_since != 0 && item->sure_since < own->begin);
+        is_possible = is_possible || item->maybe_since != 0 || item->gone_since > own->begin;
+    }
+    if (!found->has_more && is_sure) {
+        part_fail(session->part, "a look at look/%02u finds nothing below, where something is",
+                  own->looked);
+    } else if (found->has_more && !is_possible) {
+        part_fail(session->part, "a look at look/%02u finds something below, where nothing is",
+                  own->looked);
+    }
+}
+
+static void hear_look(struct session *session, int status, const struct cairn_look *found)
+{
+    const struct look_session *own = session->own;
+    if (status == 0) {
+        (own->looks_at_own ? check_own : check_folder)(session, found);
+    }
+}
+
+static void ask_look(struct session *session)
+{
+    struct look_session *own = session->own;
+    char name[NAME_BYTES];
+    own->looked = (uint32_t)random_below(&session->part->random, FOLDERS);
+    own->looks_at_own = random_percent(&session->part->random, 20);
+    own->begin = session_place(session);
+    (own->looks_at_own ? (void)name_item(session, own->looked, name)
+                       : name_folder(own->looked, name));
+    session_look(session, span_of_string(name), hear_look);
+}
+
+static void look_ask(struct session *session)
+{
+    const struct look_part *part = session->part->own;
+    if (random_percent(&session->part->random, part->look_percent)) {
+        ask_look(session);
+    } else {
+        ask_write(session);
+    }
+}
+
+static bool look_ask_final(struct session *session)
+{
+    struct look_session *own = session->own;
+    if (own->count == UINT32_MAX) {
+        return false;
+    }
+    own->count = UINT32_MAX;
+    ask_look(session);
+    return true;
+}
+
+static void look_begin(struct part *part)
+{
+    struct look_part *own = part->own;
+    own->look_percent = (uint32_t)random_between(&part->random, 30, 80);
+    own->txn_percent = (uint32_t)random_below(&part->random, 50);
+    own->delete_percent = (uint32_t)random_between(&part->random, 40, 80);
+}
+
+static void look_judge(struct part *part)
+{
+    (void)part;
+}
+
+const struct workload_module workload_look = { .name = "look",
+                                               .part_bytes = sizeof(struct look_part),
+                                               .session_bytes = sizeof(struct look_session),
+                                               .pace = 1,
+                                               .begin = look_begin,
+                                               .ask = look_ask,
+                                               .ask_final = look_ask_final,
+                                               .judge = look_judge,
+                                               .fini = look_judge };
