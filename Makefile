@@ -134,7 +134,7 @@ test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(SIMFS_BINARY) 
 
 .PHONY: lint
 lint: all ## check the includes between layers, and that only src/env calls the operating system
-	@BUILD=$(abspath $(BUILD)) prove -It/lib t/001_lint.t
+	@BUILD=$(abspath $(BUILD)) prove -It/lib t/source/001_lint.t
 
 .PHONY: fmt
 fmt: ## format all C sources

@@ -44,13 +44,13 @@ fuzz_http: FUZZ_SAMPLES = t/fuzz/http
 # directory, and any file there fails the target. A process that is killed reports no leaks.
 SANITIZED_BUILD   := build/san-address-undefined
 SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
-SANITIZED_TESTS   ?= $(sort $(wildcard t/7[0-35]*.t t/15?_tls*.t))
+SANITIZED_TESTS   ?= $(sort $(wildcard t/http/7[0-35]*.t t/security/15?_tls*.t))
 SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
                      ASAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:handle_abort=1 \
                      UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
 
 .PHONY: check-sanitized
-check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan (SANITIZED_TESTS="t/700_http.t …")
+check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan (SANITIZED_TESTS="t/http/700_http.t …")
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED_BUILD) \
 	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
 	@ln -sfnT $(abspath $(BUILD))/pgext $(SANITIZED_BUILD)/pgext # PostgreSQL cannot load a sanitized one

@@ -2,13 +2,13 @@
 KILLS ?= 300
 .PHONY: kills
 kills: all $(TEST_PROGRAMS) ## kill primaries repeatedly and judge the failover time (KILLS=300)
-	@KILLS=$(KILLS) BUILD=$(abspath $(BUILD)) perl -It/lib t/260_failover.t 2>&1 | tee $(BUILD)/kills.log | grep -v '^1\.\.'
+	@KILLS=$(KILLS) BUILD=$(abspath $(BUILD)) perl -It/lib t/faults/260_failover.t 2>&1 | tee $(BUILD)/kills.log | grep -v '^1\.\.'
 	@line=$$(grep -o 'without a primary.*' $(BUILD)/kills.log | tail -1); \
 	if grep -q '^not ok' $(BUILD)/kills.log; then echo "FAILED: $$line"; exit 1; else echo "passed: $$line"; fi
 
 # The fault tests whose histories are judged, each for that long.
 FAULTS_SECONDS ?= 60
-FAULT_TESTS := $(sort $(wildcard t/26[1-9]_*.t t/53[02]_*.t))
+FAULT_TESTS := $(sort $(wildcard t/*/26[1-9]_*.t t/interfaces/53[02]_*.t))
 .PHONY: faults
 faults: all $(TEST_PROGRAMS) $(LINEAR_BINARY) ## inject faults into real processes and check the clients' histories (FAULTS_SECONDS=60 per test)
 	@FAULTS_SECONDS=$(FAULTS_SECONDS) BUILD=$(abspath $(BUILD)) prove -It/lib $(PROVE_FLAGS) $(FAULT_TESTS)

@@ -1,4 +1,4 @@
 # The extension's own tests.
 .PHONY: regress
 regress: all ## run the SQL regression tests against a temporary PostgreSQL and cairnd
-	@BUILD=$(abspath $(BUILD)) prove -v t/610_regress.t
+	@BUILD=$(abspath $(BUILD)) prove -v t/sql/610_regress.t

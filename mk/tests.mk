@@ -1,7 +1,7 @@
 # The test targets. t/README.md says what belongs in each.
 
-SYSTEM_TESTS := $(sort $(wildcard t/[0-9]*.t))
-numbered = $(foreach number,$(1),$(wildcard t/$(number)_*.t))
+SYSTEM_TESTS := $(sort $(wildcard t/*/[0-9]*.t))
+numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t))
 
 # What `make check` runs, longest first so that the jobs end together: released data (910), SQL (6xx),
 # TLS (152, 155), the mount (500), HTTP and gRPC (7xx), fixed seeds (05x), one value through several

@@ -25,7 +25,7 @@ struct route {
 
 #define READ_PARAMETERS "consistency, max_staleness_ms, at"
 
-/* t/750_api.t compares this table with openapi.json. */
+/* t/http/750_api.t compares this table with openapi.json. */
 static const struct route routes[] = {
     { "/v1/kv/", NULL, true, EXCHANGE_GET | EXCHANGE_HEAD, &rest_kv_read, "key, " READ_PARAMETERS },
     { "/v1/kv/", NULL, true, EXCHANGE_PUT | EXCHANGE_DELETE, &rest_kv_write, "key, ack" },

@@ -1,4 +1,4 @@
-# The clients of t/751_api_bank.t. Arguments: the duration in seconds, and the nodes' HTTP addresses.
+# The clients of t/http/751_api_bank.t. Arguments: the duration in seconds, and the nodes' HTTP addresses.
 #
 # Each of eight movers keeps a ledger of the transfers that it was told had committed. After a
 # failure it either repeats the transaction or asks for its outcome, at another node. Two auditors

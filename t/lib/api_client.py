@@ -1,4 +1,4 @@
-# The client of t/750_api.t. It prints "ok NAME" or "not ok NAME: RESULT" for each check, and
+# The client of t/http/750_api.t. It prints "ok NAME" or "not ok NAME: RESULT" for each check, and
 # "request ACTION" to have the test act on the cluster. Arguments: the path of `cairn`, and the HTTP
 # addresses of three nodes. Most checks run once over HTTP and once over gRPC.
 import base64

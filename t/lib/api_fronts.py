@@ -1,4 +1,4 @@
-# Two clients with one interface, for t/750_api.t and t/751_api_bank.t. call(ROUTE, **body) takes and
+# Two clients with one interface, for t/http/750_api.t and t/http/751_api_bank.t. call(ROUTE, **body) takes and
 # returns what the JSON API does; the gRPC client converts it from and to the generated messages,
 # which must be on PYTHONPATH. The gRPC method of a route comes from openapi.json.
 import base64

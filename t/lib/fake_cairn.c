@@ -667,7 +667,7 @@ void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)
 {
 }
 
-/* Users are for real clusters: t/153_users.t. */
+/* Users are for real clusters: t/security/153_users.t. */
 int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *arg)
 {
     return CAIRN_UNSUPPORTED;

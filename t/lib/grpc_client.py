@@ -1,4 +1,4 @@
-# The client of t/730_grpc.t, which calls a node with Google's gRPC library. It prints "ok NAME" or
+# The client of t/http/730_grpc.t, which calls a node with Google's gRPC library. It prints "ok NAME" or
 # "not ok NAME: RESULT" for each check. Arguments: HOST:PORT, and the directory with the Python code
 # that protoc generated.
 import http.client

@@ -1,4 +1,4 @@
-/* A client for t/300_history_space.t.
+/* A client for t/history/300_history_space.t.
  *
  *   history_space ENDPOINTS append KEY FIRST_BYTES COUNT BYTES
  *       Stores a value of FIRST_BYTES, and appends BYTES to it COUNT times, as a mount does. Then it

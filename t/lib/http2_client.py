@@ -1,4 +1,4 @@
-"""A small HTTP/2 client that leaves every frame to the test, for t/721_http2_streams.t.
+"""A small HTTP/2 client that leaves every frame to the test, for t/http/721_http2_streams.t.
 
 It obeys flow control and nothing else. Response headers are decoded by libnghttp2.
 """

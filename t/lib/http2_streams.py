@@ -1,4 +1,4 @@
-"""The client of t/721_http2_streams.t. Arguments: the HTTP port, and the pids of the other two nodes.
+"""The client of t/http/721_http2_streams.t. Arguments: the HTTP port, and the pids of the other two nodes.
 
 Prints "ok NAME" or "not ok NAME: what came" for each check.
 """

@@ -1,4 +1,4 @@
-/* Checks the library's value conditions on large values, and prints TAP. t/184_large_conditions.t
+/* Checks the library's value conditions on large values, and prints TAP. t/large/184_large_conditions.t
  * runs it.
  *
  *   large_conditions ENDPOINTS

@@ -1,4 +1,4 @@
-/* A client for the system tests of named snapshots (t/32x).
+/* A client for the system tests of named snapshots (t/history).
  *
  *   named_snapshots ENDPOINTS strict NAME COUNT
  *       Creates the snapshots NAME-0, NAME-1, … while another process writes 1, 2, 3, … to the keys

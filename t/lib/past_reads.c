@@ -1,5 +1,5 @@
 /* Checks reads of the past, the log of changes and diffs through cairn.h, and prints TAP.
- * t/310_past_reads.t and t/311_past_failover.t run it.
+ * t/history/310_past_reads.t and t/history/311_past_failover.t run it.
  *
  *   past_reads ENDPOINTS basic           gets, scans, logs, diffs and wrong input
  *   past_reads ENDPOINTS files           hard links, extended attributes and large values

@@ -1,4 +1,4 @@
-"""The client of t/770_request_memory.t. Arguments: native or http, the port, and the node's pid.
+"""The client of t/http/770_request_memory.t. Arguments: native or http, the port, and the node's pid.
 
 Prints "ok NAME" or "not ok NAME: what came" for each check. The verbs, routes and methods are read
 from the sources, so new ones are covered.

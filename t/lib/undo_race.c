@@ -1,5 +1,5 @@
 /* Checks what an undo does if another client writes between its plan and its commit. The undo's
- * progress callback, which runs just then, makes that write. t/331_undo.t runs it.
+ * progress callback, which runs just then, makes that write. t/history/331_undo.t runs it.
  *
  *   undo_race ENDPOINTS
  *

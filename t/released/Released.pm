@@ -1,7 +1,7 @@
 package Released;
 
 # Opens the data directories of a release, and runs the scripts and programs that were written for
-# it. t/released/record does this with the released build, and t/910_released.t with the current
+# it. t/released/record does this with the released build, and t/upgrade/910_released.t with the current
 # one. Both use this module, so that they do exactly the same.
 #
 #   Released::take_ports();                                    # must come first

@@ -1,4 +1,4 @@
-# The failover part of bench/figures: runs t/260_failover.t for a fixed time and collects the time
+# The failover part of bench/figures: runs t/faults/260_failover.t for a fixed time and collects the time
 # that it reports for each kill.
 package Figures::Failover;
 use strict;
@@ -25,7 +25,7 @@ sub measure {
         && symlink(abs_path("$run->{build}/t"), "$scratch/t")
         or die "cannot create links in $scratch: $!\n";
     my $pid = spawn($log, { BUILD => $scratch, KILLS => 1_000_000 },
-        $^X, '-It/lib', 't/260_failover.t');
+        $^X, '-It/lib', 't/faults/260_failover.t');
 
     # Stop right after a kill has been reported. Stopping at the deadline itself would tend to
     # discard a slow failover.
@@ -33,7 +33,7 @@ sub measure {
     my @times;
     while (1) {
         sleep 0.1;
-        die "t/260_failover.t failed; see $log\n" if Bench::Process::reap($pid);
+        die "t/faults/260_failover.t failed; see $log\n" if Bench::Process::reap($pid);
         my @all = times_in($log);
         next if @all == @times;
         @times = @all;

@@ -73,7 +73,7 @@ void rest_submit(struct exchange *exchange, const struct cairn_request *request,
 bool rest_parameter(struct exchange *exchange, const char *name, struct buf *out);
 
 /* Parses JSON that a client has sent, in bounded memory. Returns a new tree, or NULL with ERR_LIMIT
- * or ERR_USAGE in *err. Use it instead of jansson's parsers, which t/001_lint.t enforces. */
+ * or ERR_USAGE in *err. Use it instead of jansson's parsers, which t/source/001_lint.t enforces. */
 json_t *rest_json_parse(struct span text, struct err *err);
 /* Sets the member NAME to the bytes or, if they are not UTF-8, NAME_b64 to their base64. */
 void rest_json_bytes(json_t *object, const char *name, struct span bytes);

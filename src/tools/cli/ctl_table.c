@@ -3,7 +3,7 @@
  *
  * Rows are in the order in which help lists them, so the rows of a group must be adjacent. In
  * `details`, a line that begins with a space is printed as it is, and other lines are wrapped.
- * t/131_cli.t runs the examples of the first two groups in order.
+ * t/cli/131_input_and_messages.t runs the examples of the first two groups in order.
  *
  * main in ctl.c finds a row with ctl_find_command, which returns NULL for an unknown name. It
  * checks the arguments against the row and calls `run`, whose result is the exit code. The tables

@@ -1,6 +1,6 @@
 package Cairn::Lint;
 
-# The rules of the architecture, for t/001_lint.t. Each rule takes a tree, which is a checkout and
+# The rules of the architecture, for t/source/001_lint.t. Each rule takes a tree, which is a checkout and
 # its build directory, and returns one message for each violation. The rules read mk/layers.mk, the
 # sources' #include lines and the objects' symbols.
 use strict;

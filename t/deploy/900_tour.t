@@ -46,9 +46,9 @@ sub recipe { return (make('--dry-run', '--old-file=test-programs', 'MAKE=:', @_)
 my %targets = (
     run          => sub { recipe('run') =~ m{\Amk/deps\.sh\n:.* all\nmk/tour\.sh \Q$dir\E\n\z} },    # run by tour()
     stop         => sub { recipe('stop') =~ /dev down/ },                                            # run below
-    check        => sub { recipe('check') =~ m{prove .* t/010_kv\.t} },
-    'check-full' => sub { my $recipe = recipe('check-full'); !grep { index($recipe, $_) < 0 } glob 't/[0-9]*.t' },
-    install      => sub { read_page('t/905_packages.t') =~ /\@make, .*'install'/ },                  # run there
+    check        => sub { recipe('check') =~ m{prove .* t/cli/010_kv\.t} },
+    'check-full' => sub { my $recipe = recipe('check-full'); !grep { index($recipe, $_) < 0 } glob 't/*/[0-9]*.t' },
+    install      => sub { read_page('t/deploy/905_packages.t') =~ /\@make, .*'install'/ },                  # run there
 );
 
 # Splits a transcript into [command, output] pairs. Any node may be the primary; the pages say n2.

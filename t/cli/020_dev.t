@@ -43,7 +43,7 @@ my ($endpoints) = slurp("$dir/env") =~ /CAIRN_ENDPOINTS='([^']*)'/;
 is($endpoints, join(',', map { '127.0.0.1:' . ($first + $_) } 0 .. 2), 'the environment names all nodes');
 
 my ($url) = slurp("$dir/env") =~ /CAIRN_URL='([^']*)'/;
-is((run_command([ 'curl', '-sS', '-T', 't/020_dev.t', "$url/v1/kv/dev/file", '-w', '%{http_code}' ]))[1], '204', 'and its HTTP port');
+is((run_command([ 'curl', '-sS', '-T', 't/cli/020_dev.t', "$url/v1/kv/dev/file", '-w', '%{http_code}' ]))[1], '204', 'and its HTTP port');
 
 sub cairn { return run_command([ bin('cairn'), '--endpoints', $endpoints, @_ ], timeout => 30); }
 ($exit) = cairn('put', 'dev/key', 'value');

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that HTTP/2 serves the same as HTTP/1.1, on the same port: values, conditions, errors,
 # limits, and a node that stops while a connection is open. The client is curl, which sends one
-# request per connection here. t/730_grpc.t sends many at once.
+# request per connection here. t/http/730_grpc.t sends many at once.
 use strict;
 use warnings;
 use Test::More;

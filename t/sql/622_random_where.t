@@ -4,7 +4,7 @@
 # The queries also run after writes in the same transaction, from generic plans, and as joins. A
 # failure prints its seed.
 #
-#   SEED=n ROUNDS=n prove -v t/622_random_where.t
+#   SEED=n ROUNDS=n prove -v t/sql/622_random_where.t
 use strict;
 use warnings;
 use lib 't/lib';

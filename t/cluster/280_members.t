@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that a cluster's nodes come and go while it serves (t/906_three_machines.t runs the manual's own commands):
+# Shows that a cluster's nodes come and go while it serves (t/deploy/906_three_machines.t runs the manual's own commands):
 # three nodes become four and five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies,
 # one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.

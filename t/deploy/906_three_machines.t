@@ -39,7 +39,7 @@ sub read_steps {
     my (@steps, $section);
     for my $block (code_blocks($page)) {
         $section = ($block->{before} =~ /^#+ (.*)/mg)[-1] // $section;
-        next if $page eq $MONITORING && $block->{language} eq 'yaml';    # t/922_monitoring.t runs it
+        next if $page eq $MONITORING && $block->{language} eq 'yaml';    # t/deploy/922_monitoring.t runs it
         if ($block->{language} eq 'text' && @steps && !defined $steps[-1]{output}) {
             $steps[-1]{output} = $block->{text};
             next;

@@ -2,7 +2,7 @@
 # Checks the Debian packages of the build under test: their contents, that their programs run, and
 # that C programs build against their library. Also runs `make install` into a scratch directory.
 # If systemd is installed, it loads the units, without running them.
-# t/906_three_machines.t and `make deb-check` install the packages.
+# t/deploy/906_three_machines.t and `make deb-check` install the packages.
 use strict;
 use warnings;
 use Test::More;

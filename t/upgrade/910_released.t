@@ -6,14 +6,14 @@
 use strict;
 use warnings;
 use FindBin;
-use lib "$FindBin::Bin/released";
+use lib "$FindBin::Bin/../released";
 use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 use Released;
 
-my @releases = grep { -d } glob "$FindBin::Bin/released/*";
+my @releases = grep { -d } glob "$FindBin::Bin/../released/*";
 my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 
 sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
@@ -115,7 +115,7 @@ for my $release (@releases) {
     check_undo($again) if has_past("$release/killed");
     is(stop_all($again), 0, 'which they can stop, too');
 
-    my %came = Released::use_as_written($release, $clusters{clean}, $scratch, "$FindBin::Bin/../src/client");
+    my %came = Released::use_as_written($release, $clusters{clean}, $scratch, "$FindBin::Bin/../../src/client");
     is(missing(slurp("$release/members.out"), delete $came{'members.out'}), '', "$name: JSON has all members that it had");
     is(difference(slurp("$release/$_"), $came{$_}), '', "$name: " . s/\.out$//r . ' as people wrote them give what they gave') for sort keys %came;
     check_clients($release, $name, $clusters{clean}) if has_past("$release/clean");

@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Runs the simulator on the seeds that follow those of t/050_sim.t, on all cores: SIM_SEEDS of them
+# Runs the simulator on the seeds that follow those of t/sim/050_sim.t, on all cores: SIM_SEEDS of them
 # (276), or as many as fit into SIM_SECONDS (40). No seed may end in a violation.
 use strict;
 use warnings;

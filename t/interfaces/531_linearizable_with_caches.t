@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows that caching mounts stay linearizable beside other writers. Three current mounts, two of the
 # release c341629 (one with -o ac), one of 030688dd, SQL and the command line share some keys. Unlike
-# in t/530, they write so rarely that the mounts keep their leases, and most reads come from a cache.
+# in t/interfaces/530_linearizable.t, they write so rarely that the mounts keep their leases, and most reads come from a cache.
 #
 # SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
 use strict;

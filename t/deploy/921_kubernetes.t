@@ -258,7 +258,7 @@ sub follow {
     return (0, '', '');
 }
 
-# --- The page. t/920_compose.t runs its first two blocks.
+# --- The page. t/deploy/920_compose.t runs its first two blocks.
 
 my (undef, undef, $commands, $shown) = code_blocks($PAGE);
 my $output;

@@ -2,7 +2,7 @@
 # Shows that `cairn lock` admits one process at a time, even while a primary is killed. A holder
 # that is paused for too long loses the lock: its command is terminated and its late writes are
 # refused. The test also covers signals and exit statuses, and shows that no process of the command
-# outlives the lock, whichever process is killed. t/172_lock_terminal.t covers terminals.
+# outlives the lock, whichever process is killed. t/lock/172_lock_terminal.t covers terminals.
 use strict;
 use warnings;
 use Test::More;
