@@ -2,15 +2,13 @@
  * cairn_fdw.h for its parts. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/history/as_of.h"
-#include "pgext/connection.h"
+#include "pgext/hooks.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/plan/estimate.h"
-#include "pgext/txn/fdw_commit.h"
 #include "pgext/files/file_table.h"
-#include "pgext/lock/key_lock.h"
+#include "pgext/scan/lookahead.h"
 #include "pgext/plan/node_plan.h"
-#include "pgext/txn/reading.h"
-#include "pgext/txn/repeat.h"
+#include "pgext/txn/sharing.h"
 
 #include "utils/guc.h"
 
@@ -25,18 +23,12 @@ PG_FUNCTION_INFO_V1(cairn_fdw_handler);
 void _PG_init(void)
 {
     flat_table_init();
-    connection_init();
-    commit_init();
-    reading_init();
+    sharing_init();
     as_of_init();
-    key_lock_init();
-    repeat_init();
     lookahead_init();
     node_plan_init();
-    unique_init();
-    upsert_init();
-    copy_freeze_init();
     dump_loss_init();
+    hooks_install();
     /* After all settings are defined. Otherwise a misspelled one would be accepted and ignored. */
     MarkGUCPrefixReserved("cairn");
 }

@@ -72,17 +72,13 @@
 #include "client/cairn.h"
 #include "pgext/compat.h"
 
-/* Initializers of the modules. Each registers its hooks or fills in its FDW callbacks. */
-extern void lookahead_init(void);
-extern void unique_init(void);
+/* Initializers of the modules. Each fills in its FDW callbacks. */
 extern void plan_init(FdwRoutine *routine);
 extern void scan_init(FdwRoutine *routine);
 extern void modify_init(FdwRoutine *routine);
-extern void upsert_init(void);
 extern void row_lock_init(FdwRoutine *routine);
 extern void direct_init(FdwRoutine *routine);
 extern void truncate_init(FdwRoutine *routine);
 extern void import_init(FdwRoutine *routine);
-extern void copy_freeze_init(void);
 
 #endif

@@ -27,7 +27,6 @@
 #include "storage/latch.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
-#include "utils/inval.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
@@ -70,7 +69,7 @@ static void close_idle(struct connection *connection)
     }
 }
 
-static void invalidate(Datum arg, int cache_id, uint32 hash_value)
+void connection_invalidate(int cache_id, uint32 hash_value)
 {
     /* A new mapping can take precedence over any other, so all of them count as changed. */
     mapping_changes += cache_id == USERMAPPINGOID;
@@ -80,12 +79,6 @@ static void invalidate(Datum arg, int cache_id, uint32 hash_value)
             close_idle(each);
         }
     }
-}
-
-void connection_init(void)
-{
-    CacheRegisterSyscacheCallback(FOREIGNSERVEROID, invalidate, (Datum)0);
-    CacheRegisterSyscacheCallback(USERMAPPINGOID, invalidate, (Datum)0);
 }
 
 static struct credentials credentials_of(Oid server_id, Oid user_id)

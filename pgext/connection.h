@@ -57,7 +57,8 @@ struct connection {
     uint64 writes; /* keys written by this session, which row estimates may not include */
 };
 
-extern void connection_init(void);
+/* Call when a foreign server or a user mapping changes. Its connections close once they are idle. */
+extern void connection_invalidate(int cache_id, uint32 hash_value);
 /* Returns the role's connection to the server. The answer stays the same while that connection is
  * in use, even if a user mapping changes. */
 extern struct connection *connection_get(Oid server_id, Oid user_id);

@@ -13,12 +13,10 @@
 
 #include "commands/defrem.h"
 #include "foreign/foreign.h"
-#include "optimizer/plancat.h"
 #include "parser/parsetree.h"
 #include "utils/lsyscache.h"
 
 static FdwRoutine usual, flat = { .type = T_FdwRoutine };
-static get_relation_info_hook_type next_relation_info;
 
 static bool is_file_table(Oid relid)
 {
@@ -44,14 +42,11 @@ static void begin_scan(ForeignScanState *node, int eflags)
     }
 }
 
-static void relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOptInfo *rel)
+void flat_table_route(RelOptInfo *rel, Oid relid)
 {
     if (rel->fdwroutine != NULL && rel->fdwroutine->BeginForeignScan == begin_scan &&
         is_file_table(relid)) {
         rel->fdwroutine = &flat;
-    }
-    if (next_relation_info != NULL) {
-        next_relation_info(root, relid, is_parent, rel);
     }
 }
 
@@ -133,6 +128,4 @@ void flat_table_init(void)
     flat_scan_init(&flat);
     flat.PlanForeignModify = plan_modify;
     flat.ExecForeignInsert = refuse_row;
-    next_relation_info = get_relation_info_hook;
-    get_relation_info_hook = relation_info;
 }

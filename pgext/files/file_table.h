@@ -10,8 +10,9 @@
  * have one element for each of fdw_exprs, which are the arguments that select keys. */
 enum flat_private { FLAT_KINDS, FLAT_BRANCHES, FLAT_WANTED };
 
-/* Call before any other module installs a get_relation_info_hook. */
 extern void flat_table_init(void);
+/* Makes the planner use the callbacks of file tables for `rel`, if it is one. */
+extern void flat_table_route(RelOptInfo *rel, Oid relid);
 /* Call after all other modules have filled in the routine. */
 extern void flat_table_wrap(FdwRoutine *routine);
 

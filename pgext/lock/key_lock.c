@@ -267,30 +267,21 @@ void key_lock_release(const struct key_lock *lock)
 
 /* --- Following the resource owners */
 
-static void on_subtransaction(SubXactEvent event, SubTransactionId id, SubTransactionId parent,
-                              void *arg)
+void key_lock_subtransaction_end(bool is_commit)
 {
     int level = GetCurrentTransactionNestLevel();
 
     for (int i = held.count - 1; i >= 0 && held.locks[i].level >= level; i--) {
-        if (event == SUBXACT_EVENT_COMMIT_SUB) {
+        if (is_commit) {
             held.locks[i].level = level - 1;
-        } else if (event == SUBXACT_EVENT_ABORT_SUB) {
+        } else {
             held.key_count -= !held.locks[i].is_upgrade;
             held.count--;
         }
     }
 }
 
-static void on_transaction(XactEvent event, void *arg)
+void key_lock_transaction_end(void)
 {
-    if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE) {
-        held.count = held.key_count = held.ticket_count = held.ticket_next = 0;
-    }
-}
-
-void key_lock_init(void)
-{
-    RegisterXactCallback(on_transaction, NULL);
-    RegisterSubXactCallback(on_subtransaction, NULL);
+    held.count = held.key_count = held.ticket_count = held.ticket_next = 0;
 }

@@ -39,7 +39,8 @@ extern void key_lock_release(const struct key_lock *lock);
 /* Records that another client has changed the key. This session will keep a lock on it even in a
  * transaction that has too many. */
 extern void key_lock_note_conflict(const char *key, int size);
-/* Registers the transaction callbacks. */
-extern void key_lock_init(void);
+/* These only update the list of locks. PostgreSQL releases or passes on the locks themselves. */
+extern void key_lock_subtransaction_end(bool is_commit);
+extern void key_lock_transaction_end(void);
 
 #endif

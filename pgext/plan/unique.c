@@ -5,22 +5,18 @@
  * ten rows by key, treats DISTINCT on keys as free, and removes outer joins whose columns are
  * unused. The index is never scanned, because PostgreSQL builds index paths only for local tables.
  *
- * unique_init installs a get_relation_info hook when the library is loaded. The hook runs for every
- * table in a query and ignores those that are not Cairn's. The index exists only in the planner's
- * memory, and building it sends no request.
+ * The index exists only in the planner's memory, and building it sends no request.
  *
  * I1: Keys are equal only if their bytes are. A nondeterministic collation can treat different
  *     strings as equal, so a table with such a key column gets no index. */
 #include "pgext/cairn_fdw.h"
+#include "pgext/plan/unique.h"
 #include "pgext/plan/fdw_plan.h"
 #include "pgext/option.h"
 
 #include "catalog/pg_type.h"
-#include "optimizer/plancat.h"
 #include "utils/lsyscache.h"
 #include "utils/typcache.h"
-
-static get_relation_info_hook_type next_hook;
 
 static IndexOptInfo *make_index(const struct table *table, RelOptInfo *rel)
 {
@@ -48,20 +44,11 @@ static IndexOptInfo *make_index(const struct table *table, RelOptInfo *rel)
     return index;
 }
 
-static void relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOptInfo *rel)
+void unique_add_index(RelOptInfo *rel, Oid relid, bool is_parent)
 {
-    if (next_hook != NULL) {
-        next_hook(root, relid, is_parent, rel);
-    }
     if (!is_parent && plan_is_ours(rel)) { /* child tables may repeat a key */
         IndexOptInfo *index = make_index(plan_table(rel, relid), rel);
 
         rel->indexlist = index != NULL ? lappend(rel->indexlist, index) : rel->indexlist;
     }
-}
-
-void unique_init(void)
-{
-    next_hook = get_relation_info_hook;
-    get_relation_info_hook = relation_info;
 }

@@ -2,25 +2,20 @@
  *
  * The planner requires a unique index on the ON CONFLICT columns, and foreign tables have none
  * (error 42P10). If those columns are the table's key columns, the cluster itself enforces
- * uniqueness. So this hook removes them from the query before planning, and fdw_modify.c and
+ * uniqueness. So this file removes them from the query before planning, and fdw_modify.c and
  * conflict.c execute the clause.
  *
  * The library must be loaded before such a statement is planned. Any earlier use of a Cairn table
- * loads it, and so does session_preload_libraries.
- *
- * upsert_init installs the planner hook, which edits the Query in place. It leaves any other
- * conflict target unchanged, so PostgreSQL refuses that statement with its usual error. */
+ * loads it, and so does session_preload_libraries. */
 #include "pgext/cairn_fdw.h"
+#include "pgext/plan/upsert.h"
 #include "pgext/write/fdw_modify.h"
 #include "pgext/option.h"
 
 #include "access/relation.h"
 #include "access/table.h"
 #include "catalog/pg_class.h"
-#include "optimizer/planner.h"
 #include "parser/parsetree.h"
-
-static planner_hook_type next_planner;
 
 /* Returns true if the conflict target is exactly the key columns, with no expression, collation,
  * operator class or WHERE clause. */
@@ -48,7 +43,7 @@ static bool names_key(const OnConflictExpr *conflict, const struct table *table)
     return is_same && conflict->arbiterWhere == NULL;
 }
 
-static void accept_arbiter(Query *query)
+void upsert_accept_key_target(Query *query)
 {
     OnConflictExpr *conflict = query->onConflict;
     RangeTblEntry *target;
@@ -58,7 +53,7 @@ static void accept_arbiter(Query *query)
         Node *inner = lfirst_node(CommonTableExpr, cell)->ctequery;
 
         if (IsA(inner, Query)) {
-            accept_arbiter((Query *)inner);
+            upsert_accept_key_target((Query *)inner);
         }
     }
     if (conflict == NULL || conflict->arbiterElems == NIL) {
@@ -73,18 +68,4 @@ static void accept_arbiter(Query *query)
         }
         table_close(relation, NoLock);
     }
-}
-
-static PlannedStmt *plan_query(Query *query, const char *text, int cursor_options,
-                               ParamListInfo params)
-{
-    accept_arbiter(query);
-    return next_planner != NULL ? next_planner(query, text, cursor_options, params)
-                                : standard_planner(query, text, cursor_options, params);
-}
-
-void upsert_init(void)
-{
-    next_planner = planner_hook;
-    planner_hook = plan_query;
 }

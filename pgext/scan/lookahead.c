@@ -13,7 +13,7 @@
  * The loop is PostgreSQL's own, so outer, semi and anti joins, extra conditions and UPDATE … FROM
  * all work.
  *
- * lookahead_init installs the planner hook that offers this plan. fdw_scan.c registers each inner
+ * lookahead_add_paths offers this plan to the planner. fdw_scan.c registers each inner
  * scan with ahead_announce and removes it with ahead_forget. The prefetched results belong to the
  * inner scan and are freed at the next batch. A failed prefetch raises an error, as the lookup
  * itself would.
@@ -23,6 +23,7 @@
  *     finds the other.
  * I2: The first batch is small, because a LIMIT may need no more. */
 #include "pgext/scan/scan_state.h"
+#include "pgext/scan/lookahead.h"
 #include "pgext/connection.h"
 #include "pgext/plan/fdw_plan.h"
 #include "pgext/scan/key_set.h"
@@ -58,8 +59,6 @@ struct lookahead {
     bool is_over;
     uint64 batches;
 };
-
-static set_join_pathlist_hook_type next_hook;
 
 /* The running inner scans that have a lookahead number. */
 static dlist_head numbered_scans = DLIST_STATIC_INIT(numbered_scans);
@@ -133,14 +132,11 @@ static void add_loop(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer, 
     }
 }
 
-static void join_pathlist(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer,
-                          RelOptInfo *inner, JoinType type, JoinPathExtraData *extra)
+void lookahead_add_paths(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer,
+                         RelOptInfo *inner, JoinType type, JoinPathExtraData *extra)
 {
     ListCell *cell;
 
-    if (next_hook != NULL) {
-        next_hook(root, joinrel, outer, inner, type, extra);
-    }
     if ((type != JOIN_INNER && type != JOIN_LEFT && type != JOIN_SEMI && type != JOIN_ANTI) ||
         inner->reloptkind != RELOPT_BASEREL || !plan_is_ours(inner) ||
         outer->cheapest_total_path == NULL || outer->cheapest_total_path->param_info != NULL ||
@@ -432,6 +428,4 @@ static void explain(CustomScanState *node, List *ancestors, ExplainState *es)
 void lookahead_init(void)
 {
     RegisterCustomScanMethods(&scan_methods);
-    next_hook = set_join_pathlist_hook;
-    set_join_pathlist_hook = join_pathlist;
 }

@@ -17,7 +17,6 @@ static struct {
 } substitute;
 
 static const List *checked_tables; /* the range table of the attempt that is starting */
-static ExecutorCheckPerms_hook_type next_check; /* NULL until check_other_tables is installed */
 
 static TupleTableSlot *run_substitute(PlanState *node)
 {
@@ -34,18 +33,13 @@ void attempt_view_substitute(QueryDesc *query, void (*run)(void *arg), void *arg
 }
 
 /* Functions that run during the start, as for partition pruning, can check other tables. */
-static bool check_other_tables(COMPAT_CHECK_PARAMETERS)
+bool attempt_view_hides(const List *tables)
 {
-    return tables == checked_tables || next_check(COMPAT_CHECK_ARGUMENTS);
+    return checked_tables != NULL && tables == checked_tables;
 }
 
 void attempt_view_start(QueryDesc *attempt)
 {
-    /* Installed only now, so that it comes before the hooks of all preloaded libraries. */
-    if (next_check == NULL && ExecutorCheckPerms_hook != NULL) {
-        next_check = ExecutorCheckPerms_hook;
-        ExecutorCheckPerms_hook = check_other_tables;
-    }
     checked_tables = attempt->plannedstmt->rtable;
     PG_TRY();
     {

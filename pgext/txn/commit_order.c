@@ -15,87 +15,36 @@
  * I2: After step 3, any error has SQLSTATE 40003, so that no client repeats the transaction. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/txn/commit_order.h"
-#include "pgext/txn/fdw_commit.h"
 
 #include "access/xact.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "storage/predicate.h"
 #include "storage/proc.h"
-#include "tcop/utility.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
 /* The state of the current transaction. */
 static struct {
-    bool is_first_registered; /* commit_first is among the transaction callbacks */
     bool is_begun, is_applied;
     bool is_cancel_held;
     bool is_cancel_postponed;
     ErrorContextCallback context;
 } order;
 
-static ExecutorEnd_hook_type next_end;
-static ProcessUtility_hook_type next_utility;
-
 /* --- Before other wrappers */
-
-static void commit_first(XactEvent event, void *arg)
-{
-    if (event == XACT_EVENT_PRE_COMMIT) {
-        commit_writes();
-    }
-}
 
 static void note_use(struct connection *connection, void *arg)
 {
     *(bool *)arg |= connection->buffer != NULL || connection->reads != NULL;
 }
 
-/* PostgreSQL calls the newest callback first, and postgres_fdw registers its own at its first use.
- * So ours is registered again after each statement. fdw_commit.c has a permanent one as well, which
- * sends what other callbacks write. */
-static void move_to_front(void)
+bool commit_order_has_work(void)
 {
     bool is_used = false;
 
     connection_each(note_use, &is_used);
-    if (!is_used) {
-        return;
-    }
-    if (order.is_first_registered) {
-        UnregisterXactCallback(commit_first, NULL);
-    }
-    RegisterXactCallback(commit_first, NULL);
-    order.is_first_registered = true;
-}
-
-static void executor_end(QueryDesc *query)
-{
-    if (next_end != NULL) {
-        next_end(query);
-    } else {
-        standard_ExecutorEnd(query);
-    }
-    move_to_front();
-}
-
-static void process_utility(PlannedStmt *plan, const char *text, bool is_tree_read_only,
-                            ProcessUtilityContext context, ParamListInfo params,
-                            QueryEnvironment *environment, DestReceiver *dest,
-                            QueryCompletion *completion)
-{
-    (next_utility != NULL ? next_utility : standard_ProcessUtility)(
-        plan, text, is_tree_read_only, context, params, environment, dest, completion);
-    move_to_front();
-}
-
-void commit_order_init(void)
-{
-    next_end = ExecutorEnd_hook;
-    ExecutorEnd_hook = executor_end;
-    next_utility = ProcessUtility_hook;
-    ProcessUtility_hook = process_utility;
+    return is_used;
 }
 
 /* --- Before Cairn's commit */
@@ -191,9 +140,6 @@ void commit_order_transaction_end(void)
 {
     if (error_context_stack == &order.context) {
         error_context_stack = order.context.previous;
-    }
-    if (order.is_first_registered) {
-        UnregisterXactCallback(commit_first, NULL); /* it has been called for this event */
     }
     if (order.is_cancel_held && QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
         RESUME_CANCEL_INTERRUPTS();

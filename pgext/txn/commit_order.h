@@ -9,8 +9,9 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
 
-/* Installs the hooks that put Cairn's commit before those of other wrappers. */
-extern void commit_order_init(void);
+/* Returns true if the commit has anything to send or check. hooks.c then puts it before the commits
+ * of other wrappers. */
+extern bool commit_order_has_work(void);
 /* Runs PostgreSQL's own check of a SERIALIZABLE transaction, which can raise 40001, and lets
  * statement_timeout cover the commit. */
 extern void commit_order_begin(void);

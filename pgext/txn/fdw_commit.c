@@ -25,7 +25,6 @@
 #include "pgext/lock/key_lock.h"
 #include "pgext/option.h"
 #include "pgext/txn/recompute.h"
-#include "pgext/txn/repeat.h"
 #include "pgext/row/row.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
@@ -56,16 +55,11 @@ static void subtransaction_commit(struct connection *connection, void *arg)
     }
 }
 
-static void on_subtransaction(SubXactEvent event, SubTransactionId id, SubTransactionId parent,
-                              void *arg)
+void commit_subtransaction_end(bool is_commit)
 {
     int level = GetCurrentTransactionNestLevel();
 
-    if (event == SUBXACT_EVENT_ABORT_SUB) {
-        connection_each(subtransaction_abort, &level);
-    } else if (event == SUBXACT_EVENT_COMMIT_SUB) {
-        connection_each(subtransaction_commit, &level);
-    }
+    connection_each(is_commit ? subtransaction_commit : subtransaction_abort, &level);
 }
 
 static void refuse_prepare(struct connection *connection, void *arg)
@@ -91,32 +85,9 @@ static void refuse_prepare(struct connection *connection, void *arg)
     }
 }
 
-static void on_transaction(XactEvent event, void *arg)
+void commit_check_prepare(void)
 {
-    switch (event) {
-    case XACT_EVENT_PRE_COMMIT:
-        commit_writes();
-        break;
-    case XACT_EVENT_PRE_PREPARE:
-        connection_each(refuse_prepare, NULL);
-        break;
-    case XACT_EVENT_COMMIT:
-    case XACT_EVENT_ABORT:
-    case XACT_EVENT_PREPARE:
-        connection_transaction_end();
-        repeat_transaction_end();
-        commit_order_transaction_end();
-        break;
-    default: /* parallel workers never hold writes */
-        break;
-    }
-}
-
-void commit_init(void)
-{
-    RegisterXactCallback(on_transaction, NULL);
-    RegisterSubXactCallback(on_subtransaction, NULL);
-    commit_order_init();
+    connection_each(refuse_prepare, NULL);
 }
 
 struct cairn_request commit_request(const struct connection *connection,

@@ -1,7 +1,7 @@
 /* fdw_commit.h: sends the buffered writes before the local commit. commit.h has the internal
  * declarations.
  *
- * commit_init registers the transaction callbacks, which commit at PRE_COMMIT. repeat.c
+ * The transaction callbacks in hooks.c commit at PRE_COMMIT. repeat.c
  * commits earlier for an autocommit statement. A failure raises an error and so aborts the local
  * transaction; a conflict that no retry resolves is SQLSTATE 40001. The reverse does not hold: the
  * local commit can still fail after Cairn has applied the writes. */
@@ -11,7 +11,10 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/write/write_buffer.h"
 
-extern void commit_init(void);
+/* Passes the current subtransaction's writes on to its parent, or discards them. */
+extern void commit_subtransaction_end(bool is_commit);
+/* Raises feature_not_supported (0A000) if PREPARE TRANSACTION would have to include Cairn. */
+extern void commit_check_prepare(void);
 
 /* The state of a commit that is attempted again after conflicts. It starts zeroed. */
 struct commit_attempts {

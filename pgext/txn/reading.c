@@ -66,8 +66,6 @@ struct reading {
 
 static dlist_head pairs = DLIST_STATIC_INIT(pairs);
 static dlist_head readings = DLIST_STATIC_INIT(readings);
-static ExecutorStart_hook_type next_start;
-static ExecutorEnd_hook_type next_end;
 
 /* --- Pairs */
 
@@ -162,21 +160,14 @@ static void release_pairs(bool is_all)
     }
 }
 
-/* PostgreSQL reports no snapshot's end. But it releases a resource owner after each statement of the
- * client, and after each cursor and subtransaction. */
-static void on_resources(ResourceReleasePhase phase, bool is_commit, bool is_top, void *arg)
+void reading_release_unused(void)
 {
-    if (phase == RESOURCE_RELEASE_AFTER_LOCKS) {
-        release_pairs(false);
-    }
+    release_pairs(false);
 }
 
-static void on_transaction(XactEvent event, void *arg)
+void reading_transaction_end(void)
 {
-    if (event != XACT_EVENT_PRE_COMMIT && event != XACT_EVENT_PARALLEL_PRE_COMMIT &&
-        event != XACT_EVENT_PRE_PREPARE) {
-        release_pairs(true);
-    }
+    release_pairs(true);
 }
 
 /* --- Statements */
@@ -326,7 +317,7 @@ bool reading_sees_latest(const struct reading *reading)
            pair_find(reading->estate->es_snapshot) == NULL;
 }
 
-/* --- Executor hooks */
+/* --- The start and end of a statement */
 
 static bool calls_user_function(const PlannedStmt *plan)
 {
@@ -357,15 +348,10 @@ static bool is_cursor(const QueryDesc *query)
            list_member_ptr(ActivePortal->stmts, query->plannedstmt);
 }
 
-static void executor_start(QueryDesc *query, int flags)
+void reading_statement_start(QueryDesc *query)
 {
     dlist_iter walk;
 
-    if (next_start != NULL) {
-        next_start(query, flags);
-    } else {
-        standard_ExecutorStart(query, flags);
-    }
     dlist_foreach(walk, &readings)
     {
         struct reading *reading = dlist_container(struct reading, node, walk.cur);
@@ -385,27 +371,11 @@ static void executor_start(QueryDesc *query, int flags)
 
 /* A statement that writes is the outermost user of its snapshot. Its pair must be released at once,
  * because the next statement of a rule changes the snapshot, and expects no other reference. */
-static void executor_end(QueryDesc *query)
+void reading_statement_end(QueryDesc *query)
 {
     struct pair *pair = is_read_only(query) ? NULL : pair_find(query->estate->es_snapshot);
 
     if (pair != NULL) {
         pair_release(pair);
     }
-    if (next_end != NULL) {
-        next_end(query);
-    } else {
-        standard_ExecutorEnd(query);
-    }
-}
-
-void reading_init(void)
-{
-    sharing_init();
-    next_start = ExecutorStart_hook;
-    ExecutorStart_hook = executor_start;
-    next_end = ExecutorEnd_hook;
-    ExecutorEnd_hook = executor_end;
-    RegisterResourceReleaseCallback(on_resources, NULL);
-    RegisterXactCallback(on_transaction, NULL);
 }

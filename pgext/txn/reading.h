@@ -11,10 +11,10 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
 
+#include "executor/execdesc.h"
+
 struct reading;
 
-/* Installs the executor hooks and the callbacks that release snapshots. */
-extern void reading_init(void);
 /* Registers a scan that is about to begin. `is_single` says that the scan reads one key, once.
  * Returns the statement's read state, which lives as long as the statement. */
 extern struct reading *reading_join(struct connection *connection, EState *estate, bool is_single);
@@ -26,5 +26,13 @@ extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
 /* Returns true if the next read will see every write that has been committed by now, because no
  * snapshot has been taken for it yet. */
 extern bool reading_sees_latest(const struct reading *reading);
+
+/* Call after ExecutorStart. Decides whether the statement needs a snapshot; a cursor takes it now. */
+extern void reading_statement_start(QueryDesc *query);
+/* Call before ExecutorEnd. */
+extern void reading_statement_end(QueryDesc *query);
+/* Releases the read snapshots under which no further statement can run. */
+extern void reading_release_unused(void);
+extern void reading_transaction_end(void);
 
 #endif

@@ -2,7 +2,7 @@
  *
  * Row locks order the sessions of one PostgreSQL server. A writer that takes none, such as a mount,
  * is noticed only when the commit finds that a row has changed. If the statement is the whole
- * transaction, the client has seen nothing yet. So executor_run commits the writes itself, holds
+ * transaction, the client has seen nothing yet. So this file commits the writes itself, holds
  * the result back until that has succeeded, and otherwise undoes the statement and runs it again:
  *
  *   subtransaction ─▶ statement ─▶ deferred triggers ─▶ Cairn's commit ─▶ release ─▶ result
@@ -37,7 +37,6 @@
 #include "miscadmin.h"
 #include "tcop/pquery.h"
 #include "tcop/tcopprot.h"
-#include "tcop/utility.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/portal.h"
@@ -64,10 +63,6 @@ struct repeat {
     uint64 processed;
     struct commit_attempts commits;
 };
-
-static ExecutorRun_hook_type next_run;
-static ExecutorFinish_hook_type next_finish;
-static ProcessUtility_hook_type next_utility;
 
 /* The client's portal, while the innermost utility command is its EXECUTE; otherwise NULL. */
 static Portal execute_portal;
@@ -287,15 +282,6 @@ static bool attempt_in_subtransaction(struct repeat *repeat, Snapshot snapshot)
     return is_committed;
 }
 
-static void run_next(COMPAT_RUN_PARAMETERS)
-{
-    if (next_run != NULL) {
-        next_run(COMPAT_RUN_ARGUMENTS);
-    } else {
-        standard_ExecutorRun(COMPAT_RUN_ARGUMENTS);
-    }
-}
-
 static void attempt_until_committed(struct repeat *repeat, bool is_committed)
 {
     while (!is_committed) {
@@ -311,7 +297,7 @@ static void run_all_attempts(void *arg)
     attempt_until_committed(repeat, attempt_in_subtransaction(repeat, repeat->query->snapshot));
 }
 
-static void run_and_commit(COMPAT_RUN_PARAMETERS)
+void repeat_run_and_commit(ExecutorRun_hook_type run_next, COMPAT_RUN_PARAMETERS)
 {
     MemoryContext old = MemoryContextSwitchTo(query->estate->es_query_cxt);
     struct repeat repeat = { .query = query };
@@ -341,7 +327,7 @@ static void run_and_commit(COMPAT_RUN_PARAMETERS)
     MemoryContextSwitchTo(old);
 }
 
-/* --- The hooks */
+/* --- Choosing what to repeat */
 
 /* Returns true if the transaction is certain to end with the portal's statement.
  *
@@ -368,61 +354,31 @@ static bool is_whole_transaction(Portal portal)
                            : portal->sourceText == debug_query_string;
 }
 
-static void executor_run(COMPAT_RUN_PARAMETERS)
+enum repeat_scope repeat_choose(const QueryDesc *query, uint64 count)
 {
-    bool is_candidate = statement.running == query->estate && statement.is_alone &&
-                        statement.is_candidate && count == 0;
-
-    if (is_candidate && is_whole_transaction(ActivePortal)) {
-        run_and_commit(COMPAT_RUN_ARGUMENTS);
-        return;
+    if (statement.running != query->estate || !statement.is_alone || !statement.is_candidate ||
+        count != 0) {
+        return REPEAT_NOTHING;
     }
-    run_next(COMPAT_RUN_ARGUMENTS);
-    if (is_candidate && statement.is_alone && !statement.has_effects) {
+    return is_whole_transaction(ActivePortal) ? REPEAT_STATEMENT : REPEAT_EXPRESSIONS;
+}
+
+void repeat_save_expressions(const QueryDesc *query)
+{
+    if (statement.is_alone && !statement.has_effects) {
         recompute_save(query);
     }
 }
 
-/* Finishes the query, unless run_and_commit has already done so. */
-static void executor_finish(QueryDesc *query)
-{
-    if (query->estate->es_finished) {
-        return;
-    }
-    if (next_finish != NULL) {
-        next_finish(query);
-    } else {
-        standard_ExecutorFinish(query);
-    }
-}
-
-static void process_utility(PlannedStmt *plan, const char *text, bool is_read_only_tree,
-                            ProcessUtilityContext context, ParamListInfo params,
-                            QueryEnvironment *environment, DestReceiver *destination,
-                            QueryCompletion *completion)
+Portal repeat_utility_begin(const PlannedStmt *plan, bool is_top_level)
 {
     Portal outer = execute_portal;
-    bool is_execute = context == PROCESS_UTILITY_TOPLEVEL && IsA(plan->utilityStmt, ExecuteStmt);
 
-    execute_portal = is_execute ? ActivePortal : NULL;
-    PG_TRY();
-    {
-        (next_utility != NULL ? next_utility : standard_ProcessUtility)(
-            plan, text, is_read_only_tree, context, params, environment, destination, completion);
-    }
-    PG_FINALLY();
-    {
-        execute_portal = outer;
-    }
-    PG_END_TRY();
+    execute_portal = is_top_level && IsA(plan->utilityStmt, ExecuteStmt) ? ActivePortal : NULL;
+    return outer;
 }
 
-void repeat_init(void)
+void repeat_utility_end(Portal outer)
 {
-    next_utility = ProcessUtility_hook;
-    ProcessUtility_hook = process_utility;
-    next_run = ExecutorRun_hook;
-    ExecutorRun_hook = executor_run;
-    next_finish = ExecutorFinish_hook;
-    ExecutorFinish_hook = executor_finish;
+    execute_portal = outer;
 }

@@ -1,17 +1,15 @@
 /* copy_freeze.c: accepts COPY … FREEZE into a Cairn table, as `pgbench -i` sends it.
  *
  * FREEZE saves a later VACUUM of a local table. PostgreSQL refuses it for foreign tables, before it
- * calls the wrapper. A Cairn table has nothing to freeze, so this hook removes the option. The
+ * calls the wrapper. A Cairn table has nothing to freeze, so this file removes the option. The
  * TRUNCATE that FREEZE requires earlier in the transaction has loaded the library by then. */
 #include "pgext/cairn_fdw.h"
+#include "pgext/write/copy_freeze.h"
 #include "pgext/write/fdw_modify.h"
 
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
-#include "tcop/utility.h"
 #include "utils/lsyscache.h"
-
-static ProcessUtility_hook_type next_utility;
 
 /* Returns the position of FREEZE among the options of a COPY into a Cairn table, or else -1. */
 static int find_freeze(const Node *statement)
@@ -35,10 +33,7 @@ static int find_freeze(const Node *statement)
     return -1;
 }
 
-static void process_utility(PlannedStmt *plan, const char *text, bool is_read_only_tree,
-                            ProcessUtilityContext context, ParamListInfo params,
-                            QueryEnvironment *environment, DestReceiver *destination,
-                            QueryCompletion *completion)
+PlannedStmt *copy_freeze_remove(PlannedStmt *plan)
 {
     int freeze = find_freeze(plan->utilityStmt);
 
@@ -46,16 +41,8 @@ static void process_utility(PlannedStmt *plan, const char *text, bool is_read_on
         CopyStmt *copy;
 
         plan = copyObjectImpl(plan);
-        is_read_only_tree = false;
         copy = castNode(CopyStmt, plan->utilityStmt);
         copy->options = list_delete_nth_cell(copy->options, freeze);
     }
-    (next_utility != NULL ? next_utility : standard_ProcessUtility)(
-        plan, text, is_read_only_tree, context, params, environment, destination, completion);
-}
-
-void copy_freeze_init(void)
-{
-    next_utility = ProcessUtility_hook;
-    ProcessUtility_hook = process_utility;
+    return plan;
 }
