@@ -22,7 +22,7 @@ PG_FUNCTION_INFO_V1(cairn_fdw_handler);
  * shared by a fork. */
 void _PG_init(void)
 {
-    flat_table_init();
+    file_table_init();
     sharing_init();
     as_of_init();
     lookahead_init();
@@ -45,6 +45,6 @@ Datum cairn_fdw_handler(PG_FUNCTION_ARGS)
     import_init(routine);
     truncate_init(routine);
     row_lock_init(routine);
-    flat_table_wrap(routine);
+    file_table_wrap(routine);
     PG_RETURN_POINTER(routine);
 }

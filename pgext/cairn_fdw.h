@@ -39,7 +39,7 @@
  *   upsert.c        ON CONFLICT (key): what the planner must not see of it
  *   unique.c        tells the planner that keys are unique
  *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c and import_files.c guess the columns
- *   file_table.c    file tables (CSV, JSON lines, lines); README.md lists the other flat_ files
+ *   file_table.c    file tables (CSV, JSON lines, lines); README.md lists the other file_ files
  *   dump_loss.c     warns of what pg_dump leaves out
  *   copy_freeze.c   accepts COPY … FREEZE
  *   lookahead.c     joins that look keys up by hundreds

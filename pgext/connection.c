@@ -292,7 +292,7 @@ void connection_transaction_end(void)
     connection_each(end_one, NULL);
 }
 
-static void unpin(void *arg)
+static void allow_close(void *arg)
 {
     ((struct connection *)arg)->scans--;
 }
@@ -307,9 +307,9 @@ static MemoryContextCallback *on_reset(MemoryContextCallbackFunction function, v
     return callback;
 }
 
-void connection_pin(struct connection *connection)
+void connection_keep_open(struct connection *connection)
 {
-    on_reset(unpin, connection);
+    on_reset(allow_close, connection);
     connection->scans++;
 }
 

@@ -35,7 +35,7 @@ struct connection {
     struct connection *next; /* in the order of their creation */
     Oid server_id;
     struct credentials credentials;
-    Oid user_id; /* the role that used it last */
+    Oid user_id;    /* the role that used it last */
     Oid claimed_id; /* the role in the handle's claim, during this transaction; or InvalidOid */
     struct cairn *handle;
     struct WaitEventSet *waits;
@@ -43,18 +43,18 @@ struct connection {
     char *server_name;
     uint32 server_hash;
     uint64 endpoints_hash; /* identifies the cluster in row locks */
-    bool is_stale;      /* the options changed; reopen the handle when it is idle */
-    int scans;          /* number of open scans and other users of the handle */
-    int depth;          /* number of library calls on the stack */
-    ErrorData *pending; /* the error that the wait hook caught, not yet thrown again */
+    bool is_stale;         /* the options changed; reopen the handle when it is idle */
+    int scans;             /* number of open scans and other users of the handle */
+    int depth;             /* number of library calls on the stack */
+    ErrorData *pending;    /* the error that the wait hook caught, not yet thrown again */
     MemoryContext pending_context;
-    TimestampTz wait_until;      /* the wait hook's deadline; 0 for none */
-    struct write_buffer *buffer; /* NULL if this transaction has written nothing */
+    TimestampTz wait_until;          /* the wait hook's deadline; 0 for none */
+    struct write_buffer *buffer;     /* NULL if this transaction has written nothing */
     struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
     struct serial_reads *reads;      /* what a SERIALIZABLE transaction has read, or NULL */
     TimestampTz old_until; /* until then, assume that the cluster has no snapshots (reading.c) */
-    uint64 round_trips;          /* number of blocking calls, for EXPLAIN */
-    uint64 writes; /* keys written by this session, which row estimates may not include */
+    uint64 round_trips;    /* number of blocking calls, for EXPLAIN */
+    uint64 writes;         /* keys written by this session, which row estimates may not include */
 };
 
 /* Call when a foreign server or a user mapping changes. Its connections close once they are idle. */
@@ -70,7 +70,7 @@ extern bool connection_is_idle(const struct connection *connection);
 /* Closes the handle, which must be idle. The next connection_get opens it again. */
 extern void connection_close(struct connection *connection);
 /* Keeps the handle open until the current memory context is reset. */
-extern void connection_pin(struct connection *connection);
+extern void connection_keep_open(struct connection *connection);
 /* Makes the following writes claim the session's current role (cairn.h, "History"). */
 extern void connection_claim(struct connection *connection);
 /* Returns the result of cairn_status_json, palloc'd. */

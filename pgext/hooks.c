@@ -81,7 +81,7 @@ static PlannedStmt *on_planner(Query *query, const char *text, int cursor_option
 
 static void on_relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOptInfo *rel)
 {
-    flat_table_route(rel, relid); /* first, because the rows of a file table have no unique key */
+    file_table_route(rel, relid); /* first, because the rows of a file table have no unique key */
     if (next.relation_info != NULL) {
         next.relation_info(root, relid, is_parent, rel);
     }

@@ -145,7 +145,7 @@ Datum cairn_fdw_validator(PG_FUNCTION_ARGS)
         warn_of_value(option);
     }
     if (catalog == ForeignTableRelationId) {
-        (void)flat_options_parse(options);
+        (void)file_options_parse(options);
     }
     PG_RETURN_VOID();
 }
@@ -411,7 +411,7 @@ static bool parse_on_read_only(const char *value)
 
 static enum table_format parse_format(const char *value)
 {
-    if (strcmp(value, "raw") != 0 && strcmp(value, "json") != 0 && !flat_format_exists(value)) {
+    if (strcmp(value, "raw") != 0 && strcmp(value, "json") != 0 && !file_format_exists(value)) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("invalid value for option \"format\": \"%s\"", value),
                         errhint("Valid values are \"raw\", \"json\", \"csv\", \"jsonl\" and "
@@ -571,8 +571,8 @@ struct table *table_describe(Relation relation)
             table->ignores_read_only = parse_on_read_only(defGetString(option));
         }
     }
-    table->flat = flat_options_parse(foreign->options);
-    table->updatable &= table->flat == NULL;
+    table->file_options = file_options_parse(foreign->options);
+    table->updatable &= table->file_options == NULL;
     table->column_count = desc->natts;
     table->columns = palloc0(sizeof *table->columns * (desc->natts + 1));
     for (int i = 0; i < desc->natts; i++) {
@@ -580,8 +580,8 @@ struct table *table_describe(Relation relation)
             describe_column(table, TupleDescAttr(desc, i), key_orders);
         }
     }
-    if (table->flat != NULL) {
-        flat_describe_path(table);
+    if (table->file_options != NULL) {
+        file_describe_path(table);
     } else {
         describe_keys(table, key_orders);
         check_fields(table);
@@ -646,8 +646,8 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
             column->field = pstrdup(defGetString(option));
         }
     }
-    if (table->flat != NULL) {
-        flat_describe_role(table, column, has_role);
+    if (table->file_options != NULL) {
+        file_describe_role(table, column, has_role);
     } else if (column->role == ROLE_LINE) {
         ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
                         errmsg("role \"line\" of column \"%s\" of foreign table \"%s\" requires "
@@ -674,7 +674,7 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
     }
     if ((column->role == ROLE_VALUE && table->format == FORMAT_JSON) ||
         ((column->role == ROLE_FIELD || column->role == ROLE_DOCUMENT) &&
-         table->format == FORMAT_RAW && table->flat == NULL)) {
+         table->format == FORMAT_RAW && table->file_options == NULL)) {
         ereport(
             ERROR,
             (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),

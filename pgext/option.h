@@ -51,8 +51,8 @@ struct column {
     int32 typmod;
     Oid collation;
     bool forces_null, forces_not_null; /* csv: COPY's options force_null and force_not_null */
-    struct flat_value *notation; /* file tables: set during a scan, for numbers and times */
-    void *state; /* cached conversion functions (member.c) */
+    struct file_value *notation;       /* file tables: set during a scan, for numbers and times */
+    void *state;                       /* cached conversion functions (member.c) */
     bool has_default;     /* it is NOT NULL and has a default, which an absent member may read as */
     Const *absent;        /* that value, once it was needed (column_default.c) */
     ExprState *generator; /* the generated column's expression, once it was needed */
@@ -69,7 +69,7 @@ struct table {
     enum table_format format;
     /* NULL unless the rows are lines of files. `format` is then FORMAT_RAW, and the key is the path.
      * If no column shows the path, the key column is a hidden one after the last. */
-    const struct flat_options *flat;
+    const struct file_options *file_options;
     enum on_invalid on_invalid;
     /* ignore writes to version, modified_at and size instead of refusing them */
     bool ignores_read_only;

@@ -22,7 +22,7 @@
 enum { FIELDS_MAX = 100000 };
 enum { REREAD_FACTOR = 4, REREAD_BYTES_FREE = 4096 };
 
-/* Bits of flat_csv.classes. */
+/* Bits of file_csv.classes. */
 enum { ENDS_FIELD = 1, SPECIAL_IN_QUOTES = 2, PADDING = 4 };
 
 enum outcome { PARSED, NEEDS_TEXT, UNCLOSED, TEXT_AFTER_QUOTE, TOO_MANY_FIELDS };
@@ -34,13 +34,13 @@ struct parse {
     bool is_one_line;
 };
 
-void flat_csv_init(struct flat_csv *csv, const struct flat_options *options, struct flat_text *text)
+void file_csv_init(struct file_csv *csv, const struct file_options *options, struct file_text *text)
 {
-    *csv = (struct flat_csv){ .options = options, .text = text, .capacity = 32 };
+    *csv = (struct file_csv){ .options = options, .text = text, .capacity = 32 };
     csv->fields = palloc(sizeof *csv->fields * csv->capacity);
 }
 
-void flat_csv_set_delimiter(struct flat_csv *csv, char delimiter)
+void file_csv_set_delimiter(struct file_csv *csv, char delimiter)
 {
     csv->delimiter = delimiter;
     csv->is_padded = false;
@@ -54,7 +54,7 @@ void flat_csv_set_delimiter(struct flat_csv *csv, char delimiter)
 }
 
 /* These two stop at the end of the text, because a line feed follows it. */
-static inline const char *skip_to(const struct flat_csv *csv, const char *at, int class)
+static inline const char *skip_to(const struct file_csv *csv, const char *at, int class)
 {
     while ((csv->classes[(uint8)*at] & class) == 0) {
         at++;
@@ -62,7 +62,7 @@ static inline const char *skip_to(const struct flat_csv *csv, const char *at, in
     return at;
 }
 
-static inline const char *skip_padding(const struct flat_csv *csv, const char *at)
+static inline const char *skip_padding(const struct file_csv *csv, const char *at)
 {
     while ((csv->classes[(uint8)*at] & PADDING) != 0) {
         at++;
@@ -71,13 +71,13 @@ static inline const char *skip_padding(const struct flat_csv *csv, const char *a
 }
 
 /* Parses from after the opening quote to the end of the field. */
-static enum outcome parse_quoted(const struct flat_csv *csv, struct parse *parse,
-                                 struct flat_field *field)
+static enum outcome parse_quoted(const struct file_csv *csv, struct parse *parse,
+                                 struct file_field *field)
 {
     const char quote = csv->options->quote, escape = csv->options->escape;
     const char *at = parse->at;
 
-    *field = (struct flat_field){ .text = at, .is_quoted = true };
+    *field = (struct file_field){ .text = at, .is_quoted = true };
     for (;; at++) {
         parse->at = at = skip_to(csv, at, SPECIAL_IN_QUOTES);
         if (at == parse->end) {
@@ -100,11 +100,11 @@ static enum outcome parse_quoted(const struct flat_csv *csv, struct parse *parse
 }
 
 /* Parses up to the record's line end. */
-static enum outcome parse_record(struct flat_csv *csv, struct parse *parse)
+static enum outcome parse_record(struct file_csv *csv, struct parse *parse)
 {
     for (csv->count = 0;; parse->at++) {
         const char *start = parse->at, *first = skip_padding(csv, start);
-        struct flat_field *field;
+        struct file_field *field;
 
         if (csv->count == csv->capacity) {
             if (csv->count == FIELDS_MAX) {
@@ -125,7 +125,7 @@ static enum outcome parse_record(struct flat_csv *csv, struct parse *parse)
         } else {
             start = csv->is_padded ? first : start;
             parse->at = skip_to(csv, first, ENDS_FIELD);
-            *field = (struct flat_field){ .text = start, .size = (int)(parse->at - start) };
+            *field = (struct file_field){ .text = start, .size = (int)(parse->at - start) };
         }
         if (*parse->at != csv->delimiter) {
             bool may_continue = parse->at + (*parse->at == '\r') >= parse->end;
@@ -135,7 +135,7 @@ static enum outcome parse_record(struct flat_csv *csv, struct parse *parse)
     }
 }
 
-static const char *describe(enum outcome outcome, const struct flat_csv *csv, uint64 last_line,
+static const char *describe(enum outcome outcome, const struct file_csv *csv, uint64 last_line,
                             bool is_multiline)
 {
     switch (outcome) {
@@ -156,7 +156,7 @@ static const char *describe(enum outcome outcome, const struct flat_csv *csv, ui
 
 /* The text ends inside the quotes of the record at `start`. Returns true if the quote is a mistake:
  * the file ends with a line end, and each line after the first has the fields of a whole record. */
-static bool has_stray_quote(const struct flat_csv *csv, const char *start, const char *end)
+static bool has_stray_quote(const struct file_csv *csv, const char *start, const char *end)
 {
     int lines = 0, count = 1, size = 0;
 
@@ -179,13 +179,13 @@ static bool has_stray_quote(const struct flat_csv *csv, const char *start, const
 }
 
 /* Consumes the rest of the file as one record. */
-static void take_open_record(struct flat_csv *csv, const struct parse *parse,
-                             struct flat_line *record)
+static void take_open_record(struct file_csv *csv, const struct parse *parse,
+                             struct file_line *record)
 {
-    struct flat_text *text = csv->text;
+    struct file_text *text = csv->text;
     int lines = parse->line_breaks + (parse->end[-1] != '\n' && parse->end[-1] != '\r');
 
-    *record = (struct flat_line){
+    *record = (struct file_line){
         .text = text->data + text->at,
         .size = text->end - text->at,
         .number = text->line,
@@ -197,9 +197,9 @@ static void take_open_record(struct flat_csv *csv, const struct parse *parse,
     text->line += lines;
 }
 
-static bool read_record(struct flat_csv *csv, struct flat_line *record)
+static bool read_record(struct file_csv *csv, struct file_line *record)
 {
-    struct flat_text *text = csv->text;
+    struct file_text *text = csv->text;
     struct parse parse;
     enum outcome outcome;
     const char *start;
@@ -210,24 +210,24 @@ static bool read_record(struct flat_csv *csv, struct flat_line *record)
             .at = start,
             .end = text->data + text->end,
             .is_one_line =
-                csv->reread_bytes > REREAD_FACTOR * flat_text_position(text) + REREAD_BYTES_FREE,
+                csv->reread_bytes > REREAD_FACTOR * file_text_position(text) + REREAD_BYTES_FREE,
         };
         outcome = parse_record(csv, &parse);
-    } while (outcome == NEEDS_TEXT && flat_text_fill(text));
+    } while (outcome == NEEDS_TEXT && file_text_fill(text));
     if (outcome == UNCLOSED && parse.at == parse.end && !has_stray_quote(csv, start, parse.end)) {
         take_open_record(csv, &parse, record);
         return true;
     }
     if (outcome != PARSED) {
         csv->reread_bytes += parse.at - start;
-        flat_text_line(text, record);
+        file_text_line(text, record);
         if (record->problem == NULL) {
             record->problem =
                 describe(outcome, csv, record->number + parse.line_breaks, parse.line_breaks > 0);
         }
         return true;
     }
-    *record = (struct flat_line){ .text = start,
+    *record = (struct file_line){ .text = start,
                                   .size = (int)(parse.at - start),
                                   .number = text->line,
                                   .has_end = parse.at < parse.end };
@@ -237,33 +237,33 @@ static bool read_record(struct flat_csv *csv, struct flat_line *record)
     return start < parse.end;
 }
 
-bool flat_csv_next(struct flat_csv *csv, struct flat_line *record)
+bool file_csv_next(struct file_csv *csv, struct file_line *record)
 {
     /* With another marker for NULL, a line of delimiters is a row of empty strings. */
     const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
 
     do {
         if (csv->options->comment != NULL) {
-            flat_text_skip_comments(csv->text, csv->options->comment);
+            file_text_skip_comments(csv->text, csv->options->comment);
         }
         if (!read_record(csv, record)) {
             return false;
         }
-    } while (flat_line_has_only(record, blank + (csv->width > 0)));
+    } while (file_line_has_only(record, blank + (csv->width > 0)));
     return true;
 }
 
-void flat_csv_look_ahead(const struct flat_csv *csv, struct flat_csv *ahead, struct flat_text *text)
+void file_csv_look_ahead(const struct file_csv *csv, struct file_csv *ahead, struct file_text *text)
 {
     *text = *csv->text;
     text->is_complete = true; /* so it never reads, which would move the shared buffer */
-    flat_csv_init(ahead, csv->options, text);
+    file_csv_init(ahead, csv->options, text);
     ahead->fixed_delimiter = csv->fixed_delimiter;
-    flat_csv_set_delimiter(ahead, csv->delimiter);
+    file_csv_set_delimiter(ahead, csv->delimiter);
 }
 
 /* Excel reads and some programs write a first line such as `sep=;`, with or without quotes. */
-static char named_delimiter(const struct flat_line *line)
+static char named_delimiter(const struct file_line *line)
 {
     int quotes = line->size == 7 && line->text[0] == '"' && line->text[6] == '"';
 
@@ -279,15 +279,15 @@ struct position {
 };
 
 /* Consumes empty lines, comments and a `sep=` line. Returns the first empty line with a space. */
-static struct position skip_preamble(struct flat_csv *csv)
+static struct position skip_preamble(struct file_csv *csv)
 {
-    const struct flat_options *options = csv->options;
+    const struct file_options *options = csv->options;
     const char *blank =
-        options->delimiter == '\0' && options->null_size == 0 ? " " FLAT_CSV_DELIMITERS : " ";
+        options->delimiter == '\0' && options->null_size == 0 ? " " FILE_CSV_DELIMITERS : " ";
     struct position spaces = { 0 };
-    struct flat_line line;
+    struct file_line line;
 
-    while (flat_text_next(csv->text, options->comment, &line)) {
+    while (file_text_next(csv->text, options->comment, &line)) {
         char named;
 
         if (line.text == NULL) {
@@ -299,8 +299,8 @@ static struct position skip_preamble(struct flat_csv *csv)
         if (named != '\0' && named != options->quote) {
             csv->fixed_delimiter = named;
             spaces.line = 0;
-        } else if (!flat_line_has_only(&line, blank)) {
-            flat_text_unread(csv->text, &line);
+        } else if (!file_line_has_only(&line, blank)) {
+            file_text_unread(csv->text, &line);
             break;
         } else if (spaces.line == 0 && memchr(line.text, ' ', line.size) != NULL) {
             spaces.offset = csv->text->offset + (line.text - csv->text->data);
@@ -310,13 +310,13 @@ static struct position skip_preamble(struct flat_csv *csv)
     return spaces;
 }
 
-static char detect_delimiter(struct flat_csv *csv,
-                             int (*score)(void *arg, const struct flat_csv *csv), void *arg)
+static char detect_delimiter(struct file_csv *csv,
+                             int (*score)(void *arg, const struct file_csv *csv), void *arg)
 {
-    static const char usual[] = FLAT_CSV_DELIMITERS;
-    const struct flat_options *options = csv->options;
-    struct flat_text *text = csv->text;
-    struct flat_line line;
+    static const char usual[] = FILE_CSV_DELIMITERS;
+    const struct file_options *options = csv->options;
+    struct file_text *text = csv->text;
+    struct file_line line;
     int best = -1;
     /* A comma in a file with one column may be a decimal comma. */
     const char fallback = usual[options->quote == usual[0] ||
@@ -324,7 +324,7 @@ static char detect_delimiter(struct flat_csv *csv,
     char delimiter = fallback;
 
     for (const char *candidate = usual; *candidate != '\0'; candidate++) {
-        flat_csv_set_delimiter(csv, *candidate);
+        file_csv_set_delimiter(csv, *candidate);
         if (*candidate != options->quote && read_record(csv, &line)) {
             /* A delimiter that does not occur can only be the default. */
             bool is_possible = line.problem == NULL && (csv->count > 1 || *candidate == fallback);
@@ -334,18 +334,18 @@ static char detect_delimiter(struct flat_csv *csv,
                 best = points;
                 delimiter = *candidate;
             }
-            flat_text_unread(text, &line);
+            file_text_unread(text, &line);
         }
     }
     return delimiter;
 }
 
-void flat_csv_reopen(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
+void file_csv_reopen(struct file_csv *csv, int (*score)(void *arg, const struct file_csv *csv),
                      void *arg)
 {
     struct position spaces = skip_preamble(csv);
 
-    flat_csv_set_delimiter(csv, (char)(csv->fixed_delimiter != '\0'
+    file_csv_set_delimiter(csv, (char)(csv->fixed_delimiter != '\0'
                                            ? csv->fixed_delimiter
                                            : detect_delimiter(csv, score, arg)));
     /* Spaces do not show the delimiter, but without a header they may be the first row. */
@@ -356,15 +356,15 @@ void flat_csv_reopen(struct flat_csv *csv, int (*score)(void *arg, const struct 
     }
 }
 
-void flat_csv_open(struct flat_csv *csv, int (*score)(void *arg, const struct flat_csv *csv),
+void file_csv_open(struct file_csv *csv, int (*score)(void *arg, const struct file_csv *csv),
                    void *arg)
 {
     csv->fixed_delimiter = csv->options->delimiter;
     csv->width = 0;
-    flat_csv_reopen(csv, score, arg);
+    file_csv_reopen(csv, score, arg);
 }
 
-const char *flat_csv_value(const struct flat_csv *csv, const struct flat_field *field, int *size)
+const char *file_csv_value(const struct file_csv *csv, const struct file_field *field, int *size)
 {
     const char quote = csv->options->quote, escape = csv->options->escape;
     const char *end = field->text + field->size;
@@ -383,10 +383,10 @@ const char *flat_csv_value(const struct flat_csv *csv, const struct flat_field *
     return out;
 }
 
-char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *field)
+char *file_csv_name(const struct file_csv *csv, const struct file_field *field)
 {
     int size;
-    const char *name = flat_csv_value(csv, field, &size);
+    const char *name = file_csv_value(csv, field, &size);
 
     for (; size > 0 && name[0] == ' '; size--) {
         name++;
@@ -397,35 +397,35 @@ char *flat_csv_name(const struct flat_csv *csv, const struct flat_field *field)
     return pnstrdup(name, size);
 }
 
-const char **flat_csv_names(const struct flat_csv *csv)
+const char **file_csv_names(const struct file_csv *csv)
 {
     const char **names = palloc(sizeof *names * csv->count);
 
     for (int k = 0; k < csv->count; k++) {
-        names[k] = flat_csv_name(csv, &csv->fields[k]);
+        names[k] = file_csv_name(csv, &csv->fields[k]);
         names[k] = names[k][0] != '\0' ? names[k] : psprintf("column%d", k + 1);
     }
     return names;
 }
 
-int flat_csv_count_filled(const struct flat_csv *csv)
+int file_csv_count_filled(const struct file_csv *csv)
 {
     int count = 0;
 
     for (int k = 0; k < csv->count; k++) {
-        struct flat_line field = { .text = csv->fields[k].text, .size = csv->fields[k].size };
+        struct file_line field = { .text = csv->fields[k].text, .size = csv->fields[k].size };
 
-        count += !flat_line_has_only(&field, " ");
+        count += !file_line_has_only(&field, " ");
     }
     return count;
 }
 
-bool flat_csv_has_trailing_delimiter(const struct flat_csv *csv, int count)
+bool file_csv_has_trailing_delimiter(const struct file_csv *csv, int count)
 {
     return csv->count == count + 1 && csv->fields[count].size == 0 && !csv->fields[count].is_quoted;
 }
 
-bool flat_csv_has_padding(const struct flat_csv *csv)
+bool file_csv_has_padding(const struct file_csv *csv)
 {
     for (int k = 1; k < csv->count; k++) {
         if (csv->fields[k].text[csv->fields[k].is_quoted ? -2 : 0] != ' ') {
@@ -435,7 +435,7 @@ bool flat_csv_has_padding(const struct flat_csv *csv)
     return csv->count > 1 && csv->delimiter != ' ';
 }
 
-static bool is_total_word(const struct flat_field *field)
+static bool is_total_word(const struct file_field *field)
 {
     static const char *const words[] = { "total", "totals", "subtotal",    "grand total",  "sum",
                                          "summe", "gesamt", "gesamtsumme", "zwischensumme" };
@@ -449,9 +449,9 @@ static bool is_total_word(const struct flat_field *field)
     return false;
 }
 
-int flat_csv_total_label(const struct flat_csv *csv, const struct flat_line *record)
+int file_csv_total_label(const struct file_csv *csv, const struct file_line *record)
 {
-    const struct flat_field *field = csv->fields, *last = csv->fields + csv->count - 1;
+    const struct file_field *field = csv->fields, *last = csv->fields + csv->count - 1;
 
     while (field < last && field->size == 0) {
         field++;
@@ -466,7 +466,7 @@ int flat_csv_total_label(const struct flat_csv *csv, const struct flat_line *rec
     return (int)(skip_to(csv, field->text + field->size, ENDS_FIELD) + 1 - record->text);
 }
 
-bool flat_csv_looks_like_comment(const struct flat_line *record)
+bool file_csv_looks_like_comment(const struct file_line *record)
 {
     return record->size > 0 &&
            (record->text[0] == '#' || (record->size > 1 && memcmp(record->text, "//", 2) == 0));

@@ -48,7 +48,7 @@ static bool set_contains(const struct key_set *set, const char *key, int size)
     return key_set_find(set, key, size) >= 0;
 }
 
-double flat_estimate_bytes(const struct table *table, Oid user_id, const struct key_set *set)
+double file_estimate_bytes(const struct table *table, Oid user_id, const struct key_set *set)
 {
     struct connection *connection = connection_get(table->server_id, user_id);
     struct cairn_scan_options options;
@@ -63,7 +63,7 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
         return 0;
     }
     range = range_around(set);
-    options = flat_listing_options(&range);
+    options = file_listing_options(&range);
     options.limit = LISTED_KEYS_MAX;
     options.consistency = CAIRN_STALE;
     options.timeout_ms = LISTING_TIMEOUT_MS;
@@ -74,9 +74,9 @@ double flat_estimate_bytes(const struct table *table, Oid user_id, const struct 
         while ((status = connection_scan_next_quiet(connection, scan, &entry)) == 1) {
             listed++;
             if (set_contains(set, entry.key, (int)entry.key_size) &&
-                flat_has_file(table, entry.key, (int)entry.key_size)) {
+                file_is_in_table(table, entry.key, (int)entry.key_size)) {
                 bool is_link = entry.meta.attributes.form == CAIRN_NAME;
-                int ratio = flat_name_is_gzip(entry.key, (int)entry.key_size) ? GZIP_RATIO : 1;
+                int ratio = file_name_is_gzip(entry.key, (int)entry.key_size) ? GZIP_RATIO : 1;
 
                 bytes += is_link ? 0 : (double)entry.meta.size * ratio;
                 links += is_link;
@@ -126,22 +126,22 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *sample, int wa
     MemoryContext old = MemoryContextSwitchTo(context);
     const struct table *table = table_describe(relation);
     TupleTableSlot *slot = MakeSingleTupleTableSlot(RelationGetDescr(relation), &TTSOpsVirtual);
-    struct flat_source *source =
-        flat_source_new(table, connection_get(table->server_id, GetUserId()));
-    struct flat_pass pass = { .set = flat_key_set(table, NULL, 0), .curcid = FirstCommandId };
+    struct file_source *source =
+        file_source_new(table, connection_get(table->server_id, GetUserId()));
+    struct file_pass pass = { .set = file_key_set(table, NULL, 0), .curcid = FirstCommandId };
     ReservoirStateData reservoir;
-    struct flat_rows *rows;
+    struct file_rows *rows;
     List *columns = NIL;
     int64 seen = 0;
 
     for (int attnum = 1; attnum <= table->column_count; attnum++) {
         columns = lappend_int(columns, attnum);
     }
-    rows = flat_rows_new(table, source, RelationGetDescr(relation), columns);
+    rows = file_rows_new(table, source, RelationGetDescr(relation), columns);
     MemoryContextSwitchTo(old);
     reservoir_init_selection_state(&reservoir, wanted);
-    flat_rows_start(rows, &pass);
-    for (; flat_rows_next(rows, slot); seen++) {
+    file_rows_start(rows, &pass);
+    for (; file_rows_next(rows, slot); seen++) {
         int place = choose_place(&reservoir, (double)seen, wanted);
 
         if (place >= 0 && seen >= wanted) {
@@ -151,11 +151,11 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *sample, int wa
             sample[place] = ExecCopySlotHeapTuple(slot);
         }
     }
-    flat_rows_warn(rows);
+    file_rows_warn(rows);
     ereport(elevel,
             (errmsg("\"%s\": read " INT64_FORMAT " rows from " UINT64_FORMAT
                     " files; %d rows in sample",
-                    table->name, seen, flat_source_counts(source)->files, (int)Min(seen, wanted))));
+                    table->name, seen, file_source_counts(source)->files, (int)Min(seen, wanted))));
     ExecDropSingleTupleTableSlot(slot);
     MemoryContextDelete(context);
     *total_rows = (double)seen;
@@ -163,11 +163,11 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *sample, int wa
     return (int)Min(seen, wanted);
 }
 
-bool flat_analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber *total_pages)
+bool file_analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber *total_pages)
 {
     const struct table *table = table_describe(relation);
-    struct key_set set = flat_key_set(table, NULL, 0);
-    double pages = rint(flat_estimate_bytes(table, relation->rd_rel->relowner, &set) / BLCKSZ);
+    struct key_set set = file_key_set(table, NULL, 0);
+    double pages = rint(file_estimate_bytes(table, relation->rd_rel->relowner, &set) / BLCKSZ);
 
     *total_pages = (BlockNumber)Max(Min(pages, MaxBlockNumber), 1);
     *func = acquire_rows;

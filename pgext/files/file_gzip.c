@@ -12,11 +12,11 @@
 
 enum { GZIP_ONLY = 16 }; /* added to inflateInit2's window bits */
 
-struct flat_gzip {
-    struct flat_source *source;
+struct file_gzip {
+    struct file_source *source;
     z_stream stream;
     bool is_between_members;
-    Bytef input[FLAT_BLOCK_BYTES];
+    Bytef input[FILE_BLOCK_BYTES];
 };
 
 /* An error must not jump across zlib's frames. */
@@ -39,9 +39,9 @@ static void check_status(int status)
     }
 }
 
-struct flat_gzip *flat_gzip_new(struct flat_source *source, MemoryContext context)
+struct file_gzip *file_gzip_new(struct file_source *source, MemoryContext context)
 {
-    struct flat_gzip *gzip = MemoryContextAlloc(context, sizeof *gzip);
+    struct file_gzip *gzip = MemoryContextAlloc(context, sizeof *gzip);
 
     gzip->source = source;
     gzip->stream = (z_stream){ .zalloc = allocate, .zfree = release, .opaque = context };
@@ -49,26 +49,26 @@ struct flat_gzip *flat_gzip_new(struct flat_source *source, MemoryContext contex
     return gzip;
 }
 
-void flat_gzip_start(struct flat_gzip *gzip, const char *head, int size)
+void file_gzip_start(struct file_gzip *gzip, const char *head, int size)
 {
-    Assert(size <= FLAT_BLOCK_BYTES);
+    Assert(size <= FILE_BLOCK_BYTES);
     gzip->stream.next_in = memcpy(gzip->input, head, size);
     gzip->stream.avail_in = size;
     gzip->is_between_members = true;
 }
 
 /* Returns false at the end of the file. */
-static bool has_input(struct flat_gzip *gzip)
+static bool has_input(struct file_gzip *gzip)
 {
     if (gzip->stream.avail_in == 0) {
         gzip->stream.next_in = gzip->input;
         gzip->stream.avail_in =
-            flat_source_read(gzip->source, (char *)gzip->input, FLAT_BLOCK_BYTES);
+            file_source_read(gzip->source, (char *)gzip->input, FILE_BLOCK_BYTES);
     }
     return gzip->stream.avail_in > 0;
 }
 
-int flat_gzip_read(struct flat_gzip *gzip, char *out, int size, const char **failure)
+int file_gzip_read(struct file_gzip *gzip, char *out, int size, const char **failure)
 {
     z_stream *stream = &gzip->stream;
 

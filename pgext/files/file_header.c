@@ -24,19 +24,20 @@ static int map_by_position(const struct table *table, int *fields)
 }
 
 /* Returns the number of columns that the record names. */
-static int map_by_name(const struct table *table, const struct flat_csv *csv, int *fields)
+static int map_by_name(const struct table *table, const struct file_csv *csv, int *fields)
 {
     const char **wanted = palloc(sizeof *wanted * table->column_count);
 
     for (int i = 0; i < table->column_count; i++) {
         wanted[i] = table->columns[i].role == ROLE_FIELD ? table->columns[i].field : NULL;
     }
-    return flat_name_match(wanted, table->column_count, flat_csv_names(csv), csv->count, fields);
+    return header_name_match(wanted, table->column_count, file_csv_names(csv), csv->count, fields);
 }
 
 static bool uses_names(const struct table *table)
 {
-    return table->flat->header == HEADER_NAMES || table->flat->header == HEADER_MATCH;
+    return table->file_options->header == HEADER_NAMES ||
+           table->file_options->header == HEADER_MATCH;
 }
 
 static char *quote_start(const char *text, int size)
@@ -45,13 +46,13 @@ static char *quote_start(const char *text, int size)
 }
 
 /* Prefers the delimiter that shows the most column names, and then the right number of fields. */
-static int score_delimiter(void *arg, const struct flat_csv *csv)
+static int score_delimiter(void *arg, const struct file_csv *csv)
 {
     const struct table *table = arg;
     int *fields = palloc(sizeof *fields * (table->column_count + 1));
     int count = map_by_position(table, fields);
-    int score = count == csv->count || (table->flat->has_trailing_delimiter &&
-                                        flat_csv_has_trailing_delimiter(csv, count));
+    int score = count == csv->count || (table->file_options->has_trailing_delimiter &&
+                                        file_csv_has_trailing_delimiter(csv, count));
 
     return uses_names(table) ? score + 2 * map_by_name(table, csv, fields) : score;
 }
@@ -60,19 +61,19 @@ static int score_delimiter(void *arg, const struct flat_csv *csv)
 
 /* A record that may be the header. */
 struct candidate {
-    struct flat_line record;
+    struct file_line record;
     int count, filled, named; /* its fields; those with text; those that name a column */
     bool is_comment;
 };
 
-static struct candidate assess(const struct table *table, const struct flat_csv *csv,
-                               const struct flat_line *record)
+static struct candidate assess(const struct table *table, const struct file_csv *csv,
+                               const struct file_line *record)
 {
-    struct candidate candidate = { *record, .is_comment = flat_csv_looks_like_comment(record) };
+    struct candidate candidate = { *record, .is_comment = file_csv_looks_like_comment(record) };
 
     if (record->problem == NULL) {
         candidate.count = csv->count;
-        candidate.filled = flat_csv_count_filled(csv);
+        candidate.filled = file_csv_count_filled(csv);
         candidate.named = map_by_name(table, csv, palloc(sizeof(int) * table->column_count));
     }
     return candidate;
@@ -109,22 +110,22 @@ static bool is_better(const struct candidate *candidates, int next, int best, in
 }
 
 /* Returns the number of the header's line. layout->header is the record that `csv` has just read. */
-static uint64 find_header(struct flat_layout *layout, const struct table *table,
-                          const struct flat_csv *csv)
+static uint64 find_header(struct file_layout *layout, const struct table *table,
+                          const struct file_csv *csv)
 {
     struct candidate candidates[HEADER_RECORDS_MAX];
     const struct candidate *row;
     int column_count = layout->count_max, best = 0;
-    struct flat_line record;
-    struct flat_text text;
-    struct flat_csv ahead;
+    struct file_line record;
+    struct file_text text;
+    struct file_csv ahead;
 
     candidates[0] = assess(table, csv, &layout->header);
-    flat_csv_look_ahead(csv, &ahead, &text);
+    file_csv_look_ahead(csv, &ahead, &text);
     for (int i = 1; i < HEADER_RECORDS_MAX && !is_clearly_header(&candidates[best], column_count);
          i++) {
-        flat_csv_reopen(&ahead, score_delimiter, (void *)table);
-        if (!flat_csv_next(&ahead, &record)) {
+        file_csv_reopen(&ahead, score_delimiter, (void *)table);
+        if (!file_csv_next(&ahead, &record)) {
             break;
         }
         candidates[i] = assess(table, &ahead, &record);
@@ -141,16 +142,16 @@ static uint64 find_header(struct flat_layout *layout, const struct table *table,
 
 /* --- Order */
 
-static char *describe_order(const struct flat_csv *csv, int field, const char *other)
+static char *describe_order(const struct file_csv *csv, int field, const char *other)
 {
-    const char *name = flat_csv_name(csv, &csv->fields[field]);
+    const char *name = file_csv_name(csv, &csv->fields[field]);
 
     return psprintf("field %d of the header is %s, which %s", field + 1,
                     quote_start(name, (int)strlen(name)), other);
 }
 
 /* Returns a text if the header has a column's name at another position than `fields` gives it. */
-static const char *find_reordered(const struct table *table, const struct flat_csv *csv,
+static const char *find_reordered(const struct table *table, const struct file_csv *csv,
                                   const int *fields)
 {
     int *named = palloc(sizeof *named * table->column_count);
@@ -199,27 +200,27 @@ static int find_misplaced(const List *names, const List *expected,
     return -1;
 }
 
-static List *list_letters(const struct flat_csv *csv)
+static List *list_letters(const struct file_csv *csv)
 {
     List *letters = NIL;
 
     for (int k = 0; k < csv->count; k++) {
-        letters = lappend(letters, flat_name_letters(flat_csv_name(csv, &csv->fields[k])));
+        letters = lappend(letters, header_name_letters(file_csv_name(csv, &csv->fields[k])));
     }
     return letters;
 }
 
 /* The header has a field for each column, and names none. Returns NULL, or a sign of another order
  * (I1). */
-static const char *check_guess(struct flat_layout *layout, const struct table *table,
-                               const struct flat_csv *csv)
+static const char *check_guess(struct file_layout *layout, const struct table *table,
+                               const struct file_csv *csv)
 {
     List *names = list_letters(csv), *columns = NIL;
     int field, other = 0;
 
     for (int i = 0; i < table->column_count; i++) {
         if (table->columns[i].role == ROLE_FIELD) {
-            columns = lappend(columns, flat_name_letters(table->columns[i].field));
+            columns = lappend(columns, header_name_letters(table->columns[i].field));
         }
     }
     field = find_misplaced(names, columns, resembles, &other);
@@ -240,8 +241,8 @@ static const char *check_guess(struct flat_layout *layout, const struct table *t
 
 /* --- The header */
 
-static const char *check_match(const struct flat_layout *layout, const struct table *table,
-                               const struct flat_csv *csv)
+static const char *check_match(const struct file_layout *layout, const struct table *table,
+                               const struct file_csv *csv)
 {
     if (csv->count != layout->count_max) {
         return psprintf("the header has %d fields instead of %d", csv->count, layout->count_max);
@@ -249,7 +250,7 @@ static const char *check_match(const struct flat_layout *layout, const struct ta
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
         const char *name =
-            layout->fields[i] >= 0 ? flat_csv_name(csv, &csv->fields[layout->fields[i]]) : NULL;
+            layout->fields[i] >= 0 ? file_csv_name(csv, &csv->fields[layout->fields[i]]) : NULL;
 
         if (name != NULL && strcmp(name, column->field) != 0) {
             return psprintf("field %d of the header is %s instead of %s", layout->fields[i] + 1,
@@ -260,8 +261,8 @@ static const char *check_match(const struct flat_layout *layout, const struct ta
     return NULL;
 }
 
-static const char *use_names(struct flat_layout *layout, const struct table *table,
-                             const struct flat_csv *csv)
+static const char *use_names(struct file_layout *layout, const struct table *table,
+                             const struct file_csv *csv)
 {
     int column_count = layout->count_max;
 
@@ -270,7 +271,7 @@ static const char *use_names(struct flat_layout *layout, const struct table *tab
     }
     if (map_by_name(table, csv, layout->fields) == 0 && column_count > 0) {
         /* With an empty field, it is probably a title. */
-        bool fits = csv->count == column_count && flat_csv_count_filled(csv) == column_count;
+        bool fits = csv->count == column_count && file_csv_count_filled(csv) == column_count;
         const char *other_order = fits ? check_guess(layout, table, csv) : NULL;
 
         map_by_position(table, layout->fields);
@@ -288,57 +289,57 @@ static const char *use_names(struct flat_layout *layout, const struct table *tab
     return NULL;
 }
 
-static const char *read_header(struct flat_layout *layout, const struct table *table,
-                               struct flat_csv *csv)
+static const char *read_header(struct file_layout *layout, const struct table *table,
+                               struct file_csv *csv)
 {
-    struct flat_line *header = &layout->header;
+    struct file_line *header = &layout->header;
     uint64 number;
 
-    if (table->flat->header == HEADER_NONE || !flat_csv_next(csv, header)) {
-        *header = (struct flat_line){ 0 };
+    if (table->file_options->header == HEADER_NONE || !file_csv_next(csv, header)) {
+        *header = (struct file_line){ 0 };
         return NULL;
     }
     number = uses_names(table) ? find_header(layout, table, csv) : header->number;
     if (number != header->number) {
-        flat_text_skip_to(csv->text, number);
-        flat_csv_reopen(csv, score_delimiter, (void *)table);
-        (void)flat_csv_next(csv, header); /* find_header has seen it */
+        file_text_skip_to(csv->text, number);
+        file_csv_reopen(csv, score_delimiter, (void *)table);
+        (void)file_csv_next(csv, header); /* find_header has seen it */
     }
     if (header->problem != NULL) {
         return header->problem;
     }
-    csv->is_padded = table->flat->header == HEADER_NAMES && flat_csv_has_padding(csv);
+    csv->is_padded = table->file_options->header == HEADER_NAMES && file_csv_has_padding(csv);
     header->text = memcpy(palloc(header->size), header->text, header->size);
-    if (table->flat->header == HEADER_SKIPPED) {
+    if (table->file_options->header == HEADER_SKIPPED) {
         layout->reordered = find_reordered(table, csv, layout->fields);
         return NULL;
     }
-    return table->flat->header == HEADER_MATCH ? check_match(layout, table, csv)
-                                               : use_names(layout, table, csv);
+    return table->file_options->header == HEADER_MATCH ? check_match(layout, table, csv)
+                                                       : use_names(layout, table, csv);
 }
 
-void flat_layout_init(struct flat_layout *layout)
+void file_layout_init(struct file_layout *layout)
 {
-    *layout = (struct flat_layout){ .context = CurrentMemoryContext };
+    *layout = (struct file_layout){ .context = CurrentMemoryContext };
 }
 
-const char *flat_layout_read(struct flat_layout *layout, const struct table *table,
-                             struct flat_csv *csv)
+const char *file_layout_read(struct file_layout *layout, const struct table *table,
+                             struct file_csv *csv)
 {
     const char *problem;
 
-    *layout = (struct flat_layout){ .fields = palloc(sizeof(int) * (table->column_count + 1)),
+    *layout = (struct file_layout){ .fields = palloc(sizeof(int) * (table->column_count + 1)),
                                     .context = layout->context,
                                     .first_guessed = layout->first_guessed };
     layout->count_min = layout->count_max = map_by_position(table, layout->fields);
-    flat_csv_open(csv, score_delimiter, (void *)table);
+    file_csv_open(csv, score_delimiter, (void *)table);
     problem = read_header(layout, table, csv);
     csv->width = Max(layout->count_max, 1);
     return problem;
 }
 
 /* With one field, a value may well equal the column's name. */
-bool flat_layout_is_header(const struct flat_layout *layout, const struct flat_line *record)
+bool file_layout_is_header(const struct file_layout *layout, const struct file_line *record)
 {
     int size = record->size;
     const char *text;

@@ -37,12 +37,12 @@ static const struct {
                            "'UTC'." },
 };
 
-void flat_notices_init(struct flat_notices *notices)
+void file_notices_init(struct file_notices *notices)
 {
-    *notices = (struct flat_notices){ .context = CurrentMemoryContext };
+    *notices = (struct file_notices){ .context = CurrentMemoryContext };
 }
 
-void flat_notices_describe(struct flat_notices *notices, enum flat_notice notice, const char *place,
+void file_notices_describe(struct file_notices *notices, enum file_notice notice, const char *place,
                            const char *problem, const char *hint)
 {
     notices->firsts[notice] =
@@ -50,7 +50,7 @@ void flat_notices_describe(struct flat_notices *notices, enum flat_notice notice
     notices->hints[notice] = hint != NULL ? MemoryContextStrdup(notices->context, hint) : NULL;
 }
 
-void flat_notices_warn(struct flat_notices *notices, const char *table_name)
+void file_notices_warn(struct file_notices *notices, const char *table_name)
 {
     for (int i = 0; i < NOTICE_COUNT; i++) {
         const char *hint = notices->hints[i] != NULL ? notices->hints[i] : texts[i].hint;

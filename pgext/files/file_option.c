@@ -16,9 +16,9 @@
 #include "utils/guc.h"
 
 static const char *const format_names[] = {
-    [FLAT_CSV] = "csv",
-    [FLAT_JSONL] = "jsonl",
-    [FLAT_LINES] = "lines",
+    [FILE_FORMAT_CSV] = "csv",
+    [FILE_FORMAT_JSONL] = "jsonl",
+    [FILE_FORMAT_LINES] = "lines",
 };
 
 static int find_format(const char *name)
@@ -31,12 +31,12 @@ static int find_format(const char *name)
     return -1;
 }
 
-bool flat_format_exists(const char *name)
+bool file_format_exists(const char *name)
 {
     return find_format(name) >= 0;
 }
 
-const char *flat_format_name(enum flat_format format)
+const char *file_format_name(enum file_format format)
 {
     return format_names[format];
 }
@@ -71,7 +71,7 @@ static char parse_character(DefElem *option)
     return value[0];
 }
 
-static enum flat_header parse_header(DefElem *option)
+static enum file_header parse_header(DefElem *option)
 {
     const char *value = defGetString(option);
     bool has_header;
@@ -205,7 +205,7 @@ static pg_tz *parse_time_zone(DefElem *option)
     return zone;
 }
 
-static void parse_notation(DefElem *option, struct flat_options *flat)
+static void parse_notation(DefElem *option, struct file_options *parsed)
 {
     static const char *const decimals[] = { ".", ",", NULL };
     static const char *const zeros[] = { "ignore", "invalid", NULL };
@@ -214,50 +214,50 @@ static void parse_notation(DefElem *option, struct flat_options *flat)
     };
 
     if (strcmp(option->defname, "decimal_separator") == 0) {
-        flat->decimal = *decimals[parse_choice(option, decimals, "Specify '.' or ','.")];
+        parsed->decimal = *decimals[parse_choice(option, decimals, "Specify '.' or ','.")];
     } else if (strcmp(option->defname, "leading_zeros") == 0) {
-        flat->refuses_leading_zeros =
+        parsed->refuses_leading_zeros =
             parse_choice(option, zeros, "Valid values are \"ignore\" and \"invalid\".") == 1;
     } else if (strcmp(option->defname, "date_order") == 0) {
-        flat->date_order =
+        parsed->date_order =
             parse_choice(option, orders, "Valid values are \"DMY\", \"MDY\" and \"YMD\".");
     } else {
-        flat->time_zone = parse_time_zone(option);
+        parsed->time_zone = parse_time_zone(option);
     }
 }
 
-static void parse_file_option(DefElem *option, struct flat_options *flat)
+static void parse_file_option(DefElem *option, struct file_options *parsed)
 {
     if (strcmp(option->defname, "pattern") == 0) {
-        flat->pattern = parse_pattern(option);
+        parsed->pattern = parse_pattern(option);
     } else if (strcmp(option->defname, "include_hidden") == 0) {
-        flat->includes_hidden = defGetBoolean(option);
+        parsed->includes_hidden = defGetBoolean(option);
     } else if (strcmp(option->defname, "encoding") == 0) {
-        flat->encoding = parse_encoding(option);
+        parsed->encoding = parse_encoding(option);
     } else if (strcmp(option->defname, "fallback_encoding") == 0) {
-        flat->fallback_encoding = parse_fallback_encoding(option);
+        parsed->fallback_encoding = parse_fallback_encoding(option);
     } else if (strcmp(option->defname, "skip_lines") == 0) {
-        flat->skip_lines = parse_line_count(option);
+        parsed->skip_lines = parse_line_count(option);
     } else {
-        flat->comment = parse_comment(option);
+        parsed->comment = parse_comment(option);
     }
 }
 
-static void parse_csv_option(DefElem *option, struct flat_options *flat)
+static void parse_csv_option(DefElem *option, struct file_options *parsed)
 {
     if (strcmp(option->defname, "header") == 0) {
-        flat->header = parse_header(option);
+        parsed->header = parse_header(option);
     } else if (strcmp(option->defname, "delimiter") == 0) {
-        flat->delimiter = parse_character(option);
+        parsed->delimiter = parse_character(option);
     } else if (strcmp(option->defname, "trailing_delimiter") == 0) {
-        flat->has_trailing_delimiter = defGetBoolean(option);
+        parsed->has_trailing_delimiter = defGetBoolean(option);
     } else if (strcmp(option->defname, "quote") == 0) {
-        flat->quote = parse_character(option);
+        parsed->quote = parse_character(option);
     } else if (strcmp(option->defname, "escape") == 0) {
-        flat->escape = parse_character(option);
+        parsed->escape = parse_character(option);
     } else {
-        flat->null = parse_text(option);
-        flat->null_size = (int)strlen(flat->null);
+        parsed->null = parse_text(option);
+        parsed->null_size = (int)strlen(parsed->null);
     }
 }
 
@@ -265,18 +265,18 @@ static const struct option_group {
     const char *names[7]; /* ends with NULL */
     int last_format;      /* the options apply to the formats up to this one */
     const char *formats;
-    void (*parse)(DefElem *option, struct flat_options *flat);
+    void (*parse)(DefElem *option, struct file_options *parsed);
 } option_groups[] = {
     { { "header", "delimiter", "quote", "escape", "null", "trailing_delimiter" },
-      FLAT_CSV,
+      FILE_FORMAT_CSV,
       "'csv'",
       parse_csv_option },
     { { "decimal_separator", "leading_zeros", "date_order", "time_zone" },
-      FLAT_JSONL,
+      FILE_FORMAT_JSONL,
       "'csv' or 'jsonl'",
       parse_notation },
     { { "pattern", "include_hidden", "encoding", "fallback_encoding", "skip_lines", "comment" },
-      FLAT_LINES,
+      FILE_FORMAT_LINES,
       "'csv', 'jsonl' or 'lines'",
       parse_file_option },
 };
@@ -293,22 +293,22 @@ static const struct option_group *find_group(const char *name)
     return NULL;
 }
 
-bool flat_option_applies(const char *name, enum flat_format format)
+bool file_option_applies(const char *name, enum file_format format)
 {
     const struct option_group *group = find_group(name);
 
     return group != NULL && (int)format <= group->last_format;
 }
 
-static void check_csv(const struct flat_options *flat)
+static void check_csv(const struct file_options *parsed)
 {
-    const char special[] = { '\r', '\n', flat->quote, flat->delimiter, '\0' };
+    const char special[] = { '\r', '\n', parsed->quote, parsed->delimiter, '\0' };
 
-    if (flat->delimiter == flat->quote) {
+    if (parsed->delimiter == parsed->quote) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("options \"delimiter\" and \"quote\" must be different")));
     }
-    if (strpbrk(flat->null, special) != NULL) {
+    if (strpbrk(parsed->null, special) != NULL) {
         ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
                         errmsg("option \"null\" must not contain the delimiter, the quote or a "
                                "line break")));
@@ -321,9 +321,11 @@ static void refuse_option(const DefElem *option, const char *formats)
                     errmsg("option \"%s\" requires format %s", option->defname, formats)));
 }
 
-struct flat_options *flat_options_parse(List *options)
+struct file_options *file_options_parse(List *options)
 {
-    struct flat_options flat = { .encoding = PG_UTF8, .quote = '"', .null = "", .date_order = -1 };
+    struct file_options parsed = {
+        .encoding = PG_UTF8, .quote = '"', .null = "", .date_order = -1
+    };
     int format = -1;
     ListCell *cell;
 
@@ -339,7 +341,7 @@ struct flat_options *flat_options_parse(List *options)
         if (group != NULL && (format < 0 || format > group->last_format)) {
             refuse_option(option, group->formats);
         } else if (group != NULL) {
-            group->parse(option, &flat);
+            group->parse(option, &parsed);
         } else if (format >= 0 && strcmp(option->defname, "updatable") == 0 &&
                    defGetBoolean(option)) {
             refuse_option(option, "'raw' or 'json'");
@@ -348,40 +350,40 @@ struct flat_options *flat_options_parse(List *options)
     if (format < 0) {
         return NULL;
     }
-    flat.format = format;
-    if (flat.escape == '\0') {
-        flat.escape = flat.quote;
+    parsed.format = format;
+    if (parsed.escape == '\0') {
+        parsed.escape = parsed.quote;
     }
-    check_csv(&flat);
-    return memcpy(palloc(sizeof flat), &flat, sizeof flat);
+    check_csv(&parsed);
+    return memcpy(palloc(sizeof parsed), &parsed, sizeof parsed);
 }
 
 /* In CSV and JSON, a column named path or line may well be a field, so only tables with format
  * 'lines' recognize columns by their names. */
-void flat_describe_role(const struct table *table, struct column *column, bool has_role)
+void file_describe_role(const struct table *table, struct column *column, bool has_role)
 {
-    enum flat_format format = table->flat->format;
+    enum file_format format = table->file_options->format;
     bool is_integer = column->type == INT4OID || column->type == INT8OID;
     enum column_role role;
 
-    if (!has_role && format == FLAT_LINES) {
+    if (!has_role && format == FILE_FORMAT_LINES) {
         column->role = strcmp(column->name, "path") == 0                 ? ROLE_KEY
                        : strcmp(column->name, "line") == 0 && is_integer ? ROLE_LINE
                                                                          : ROLE_VALUE;
     }
     role = column->role;
     if (role == ROLE_TYPE || role == ROLE_EXPIRES_AT ||
-        (role == ROLE_VALUE && format != FLAT_LINES) ||
-        (role == ROLE_FIELD && format == FLAT_LINES) ||
-        (role == ROLE_DOCUMENT && format != FLAT_JSONL)) {
+        (role == ROLE_VALUE && format != FILE_FORMAT_LINES) ||
+        (role == ROLE_FIELD && format == FILE_FORMAT_LINES) ||
+        (role == ROLE_DOCUMENT && format != FILE_FORMAT_JSONL)) {
         ereport(ERROR, (errcode(ERRCODE_FDW_INVALID_ATTRIBUTE_VALUE),
                         errmsg("the role of column \"%s\" is not allowed with format '%s' of "
                                "foreign table \"%s\"",
-                               column->name, flat_format_name(format), table->name),
+                               column->name, file_format_name(format), table->name),
                         errhint("Valid roles are path, line, size, version, modified_at and %s.",
-                                format == FLAT_LINES ? "value"
-                                : format == FLAT_CSV ? "field"
-                                                     : "field or document")));
+                                format == FILE_FORMAT_LINES ? "value"
+                                : format == FILE_FORMAT_CSV ? "field"
+                                                            : "field or document")));
     }
     if (role == ROLE_VALUE && table->value_attnum != 0) {
         ereport(ERROR,
@@ -411,7 +413,7 @@ static AttrNumber find_role(const struct table *table, enum column_role role, co
     return found;
 }
 
-void flat_describe_path(struct table *table)
+void file_describe_path(struct table *table)
 {
     AttrNumber attnum = find_role(table, ROLE_KEY, "path");
 
@@ -452,11 +454,11 @@ static bool segments_match(const List *pattern, const List *path, bool includes_
     return at == list_length(pattern);
 }
 
-bool flat_has_file(const struct table *table, const char *key, int size)
+bool file_is_in_table(const struct table *table, const char *key, int size)
 {
     static const char internal[] = ".cairn-";
     const int internal_size = sizeof internal - 1;
-    const struct flat_options *flat = table->flat;
+    const struct file_options *options = table->file_options;
     char *path;
 
     if (size == 0 || key[size - 1] == '/' || row_is_excluded(table, key, size) ||
@@ -465,24 +467,24 @@ bool flat_has_file(const struct table *table, const char *key, int size)
         return false;
     }
     path = pnstrdup(key + table->prefix_size, size - table->prefix_size);
-    if (flat->pattern == NIL) {
-        return flat->includes_hidden || (path[0] != '.' && strstr(path, "/.") == NULL);
+    if (options->pattern == NIL) {
+        return options->includes_hidden || (path[0] != '.' && strstr(path, "/.") == NULL);
     }
-    return segments_match(flat->pattern, split_path(path), flat->includes_hidden);
+    return segments_match(options->pattern, split_path(path), options->includes_hidden);
 }
 
-bool flat_name_is_gzip(const char *name, int size)
+bool file_name_is_gzip(const char *name, int size)
 {
     return size > 3 && memcmp(name + size - 3, ".gz", 3) == 0;
 }
 
-char *flat_pattern_prefix(const struct table *table)
+char *file_pattern_prefix(const struct table *table)
 {
     StringInfoData prefix;
     ListCell *cell;
 
     initStringInfo(&prefix);
-    foreach (cell, table->flat->pattern) {
+    foreach (cell, table->file_options->pattern) {
         const char *segment = lfirst(cell);
         int size = (int)strcspn(segment, "*?[\\");
 

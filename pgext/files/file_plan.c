@@ -24,7 +24,7 @@
 /* Parsing a line costs this many times as much as reading a local row. file_fdw assumes the same. */
 #define PARSE_FACTOR 10
 
-struct flat_plan {
+struct file_plan {
     struct table *table;
     double bytes, lines; /* that the scan reads */
 };
@@ -42,7 +42,7 @@ static bool find_constant_keys(PlannerInfo *root, const struct table *table,
         int i = foreach_current_index(cell);
 
         if (!IsA(constant, Const)) {
-            *set = flat_key_set(table, NULL, 0);
+            *set = file_key_set(table, NULL, 0);
             return false;
         }
         arguments[i] = (struct key_argument){ .kind = list_nth_int(lists.kinds, i),
@@ -51,7 +51,7 @@ static bool find_constant_keys(PlannerInfo *root, const struct table *table,
                                               .value = constant->constvalue,
                                               .is_null = constant->constisnull };
     }
-    *set = flat_key_set(table, arguments, list_length(lists.expressions));
+    *set = file_key_set(table, arguments, list_length(lists.expressions));
     return true;
 }
 
@@ -68,7 +68,7 @@ static double line_bytes(const RelOptInfo *rel, const struct table *table)
 
         if (column->role == ROLE_FIELD) {
             bytes += Min(get_typavgwidth(column->type, column->typmod), 16) + 1;
-            bytes += table->flat->format == FLAT_JSONL ? column->field_size + 4 : 0;
+            bytes += table->file_options->format == FILE_FORMAT_JSONL ? column->field_size + 4 : 0;
         } else if (column_is_of_value(column)) {
             bytes += 100;
         }
@@ -78,7 +78,7 @@ static double line_bytes(const RelOptInfo *rel, const struct table *table)
 
 static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 {
-    struct flat_plan *plan = rel->fdw_private = palloc0(sizeof *plan);
+    struct file_plan *plan = rel->fdw_private = palloc0(sizeof *plan);
     Relation relation = table_open(relid, NoLock);
     const struct table *table = plan->table = table_describe(relation);
     double width = line_bytes(rel, table), share = 1;
@@ -92,7 +92,7 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
     plan->bytes =
         table->rows >= 0
             ? -1
-            : flat_estimate_bytes(table, OidIsValid(rel->userid) ? rel->userid : GetUserId(), &set);
+            : file_estimate_bytes(table, OidIsValid(rel->userid) ? rel->userid : GetUserId(), &set);
     if (plan->bytes < 0 || !is_constant) {
         share = clauselist_selectivity(root, access.narrowing, (int)rel->relid, JOIN_INNER, NULL);
     }
@@ -113,7 +113,7 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 
 static void get_paths(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 {
-    const struct flat_plan *plan = rel->fdw_private;
+    const struct file_plan *plan = rel->fdw_private;
     Cost startup = 2 * REQUEST_COST + rel->baserestrictcost.startup;
     Cost total = startup + plan->bytes / BLCKSZ * seq_page_cost +
                  plan->lines * (PARSE_FACTOR * cpu_tuple_cost + rel->baserestrictcost.per_tuple);
@@ -134,7 +134,7 @@ static bool is_file_condition(const struct table *table, RelOptInfo *rel, Restri
     }
     pull_varattnos(clause, rel->relid, &used);
     for (int i = 0; i < table->column_count; i++) {
-        if (flat_column_is_of_file(&table->columns[i])) {
+        if (file_column_is_metadata(&table->columns[i])) {
             used = bms_del_member(used, i + 1 - FirstLowInvalidHeapAttributeNumber);
         }
     }
@@ -160,7 +160,7 @@ static List *wanted_columns(const struct table *table, RelOptInfo *rel, List *co
 static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, ForeignPath *path,
                              List *tlist, List *scan_clauses, Plan *outer_plan)
 {
-    const struct table *table = ((const struct flat_plan *)rel->fdw_private)->table;
+    const struct table *table = ((const struct file_plan *)rel->fdw_private)->table;
     List *of_file = NIL, *of_row = NIL;
     struct access_lists lists;
     struct access access;
@@ -186,7 +186,7 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
         outer_plan);
 }
 
-void flat_plan_init(FdwRoutine *routine)
+void file_plan_init(FdwRoutine *routine)
 {
     routine->GetForeignRelSize = get_size;
     routine->GetForeignPaths = get_paths;

@@ -43,33 +43,33 @@ struct input {
     bool is_required;  /* NOT NULL without a default */
 };
 
-struct flat_rows {
+struct file_rows {
     const struct table *table;
-    struct flat_source *source;
-    struct flat_text text;
-    struct flat_csv csv;
+    struct file_source *source;
+    struct file_text text;
+    struct file_csv csv;
     struct input *inputs;
     bool *wanted;
     AttrNumber line_attnum; /* 0 if there is no such column */
     bool is_lenient;        /* on_invalid is 'null' or 'skip' */
-    struct flat_settings settings;
+    struct file_settings settings;
     bool has_settings;
     MemoryContext file_context, row_context;
 
     /* The position, for messages. */
-    const struct flat_file *file; /* NULL between files */
-    struct flat_line line;
+    const struct listed_file *file; /* NULL between files */
+    struct file_line line;
     const struct column *column;
     const char *hint; /* for the line's problem; NULL for the usual one */
     StringInfoData previous_key;
 
     /* Of the current file. */
-    struct flat_layout layout;
+    struct file_layout layout;
     Datum *file_values;
     bool *file_isnull;
 
-    struct flat_doubts doubts; /* of the current line */
-    struct flat_notices notices;
+    struct file_doubts doubts; /* of the current line */
+    struct file_notices notices;
 };
 
 static void init_input(struct input *input, const struct table *table, const struct column *column,
@@ -87,10 +87,10 @@ static void init_input(struct input *input, const struct table *table, const str
     input->is_required = attribute->attnotnull && !column->has_default;
 }
 
-struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *source,
+struct file_rows *file_rows_new(const struct table *table, struct file_source *source,
                                 TupleDesc desc, const List *wanted)
 {
-    struct flat_rows *rows = palloc0(sizeof *rows);
+    struct file_rows *rows = palloc0(sizeof *rows);
     int count = table->column_count;
 
     rows->table = table;
@@ -108,19 +108,21 @@ struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *s
             rows->line_attnum = (AttrNumber)(i + 1);
         } else if (column_is_of_value(column)) {
             init_input(&rows->inputs[i], table, column, TupleDescAttr(desc, i));
-            column->notation = flat_value_new(column->type, table->flat, &rows->doubts);
+            column->notation = file_value_new(column->type, table->file_options, &rows->doubts);
             rows->wanted[i] =
                 list_member_int(wanted, i + 1) ||
                 (table->on_invalid == INVALID_IS_SKIPPED && rows->inputs[i].is_catchable); /* I1 */
         }
     }
-    flat_text_init(&rows->text, source);
-    flat_csv_init(&rows->csv, table->flat, &rows->text);
-    flat_layout_init(&rows->layout);
-    flat_notices_init(&rows->notices);
+    file_text_init(&rows->text, source);
+    file_csv_init(&rows->csv, table->file_options, &rows->text);
+    file_layout_init(&rows->layout);
+    file_notices_init(&rows->notices);
     initStringInfo(&rows->previous_key);
-    rows->settings = (struct flat_settings){ table->flat->date_order, table->flat->time_zone };
-    rows->has_settings = table->flat->date_order >= 0 || table->flat->time_zone != NULL;
+    rows->settings =
+        (struct file_settings){ table->file_options->date_order, table->file_options->time_zone };
+    rows->has_settings =
+        table->file_options->date_order >= 0 || table->file_options->time_zone != NULL;
     rows->file_context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw file", ALLOCSET_DEFAULT_SIZES);
     rows->row_context =
@@ -128,16 +130,16 @@ struct flat_rows *flat_rows_new(const struct table *table, struct flat_source *s
     return rows;
 }
 
-void flat_rows_start(struct flat_rows *rows, const struct flat_pass *pass)
+void file_rows_start(struct file_rows *rows, const struct file_pass *pass)
 {
     rows->file = NULL;
     resetStringInfo(&rows->previous_key);
-    flat_source_start(rows->source, pass);
+    file_source_start(rows->source, pass);
 }
 
 /* --- Messages */
 
-static char *describe_place(const struct flat_rows *rows)
+static char *describe_place(const struct file_rows *rows)
 {
     char *key = key_quote(rows->file->key, rows->file->key_size);
 
@@ -149,12 +151,12 @@ static char *describe_place(const struct flat_rows *rows)
 /* Returns the hint for the value that the column has just refused, or NULL. */
 static const char *hint_for(const struct column *column)
 {
-    return column->notation != NULL ? flat_value_hint(column->notation) : NULL;
+    return column->notation != NULL ? file_value_hint(column->notation) : NULL;
 }
 
 static void add_context(void *arg)
 {
-    const struct flat_rows *rows = arg;
+    const struct file_rows *rows = arg;
 
     if (rows->file != NULL && rows->column != NULL) {
         bool is_about_data = ERRCODE_TO_CATEGORY(geterrcode()) == ERRCODE_DATA_EXCEPTION;
@@ -171,17 +173,17 @@ static void add_context(void *arg)
     }
 }
 
-static void note(struct flat_rows *rows, enum flat_notice notice, const char *problem)
+static void note(struct file_rows *rows, enum file_notice notice, const char *problem)
 {
-    if (flat_notices_count(&rows->notices, notice)) {
-        flat_notices_describe(&rows->notices, notice, describe_place(rows), problem, rows->hint);
+    if (file_notices_count(&rows->notices, notice)) {
+        file_notices_describe(&rows->notices, notice, describe_place(rows), problem, rows->hint);
     }
 }
 
-static const char *usual_hint(const struct flat_rows *rows, enum flat_notice notice,
+static const char *usual_hint(const struct file_rows *rows, enum file_notice notice,
                               const char *problem)
 {
-    const struct flat_options *options = rows->table->flat;
+    const struct file_options *options = rows->table->file_options;
 
     if (notice == NOTICE_UNFINISHED) {
         return "The record has no line end, so it may still be being written. Such a record is "
@@ -201,13 +203,14 @@ static const char *usual_hint(const struct flat_rows *rows, enum flat_notice not
         return "Correct the file, or leave it out with the table's option \"pattern\" or "
                "\"exclude\".";
     }
-    if (flat_csv_looks_like_comment(&rows->line) && options->comment == NULL) {
+    if (file_csv_looks_like_comment(&rows->line) && options->comment == NULL) {
         return "To skip comments, set the table's option \"comment\", such as '#'.";
     }
-    if (rows->line.number != (uint64)options->skip_lines + 1 || options->format == FLAT_LINES) {
+    if (rows->line.number != (uint64)options->skip_lines + 1 ||
+        options->format == FILE_FORMAT_LINES) {
         return "Correct the file, or set the table's option \"on_invalid\" to 'skip' or 'null'.";
     }
-    return options->format == FLAT_JSONL
+    return options->format == FILE_FORMAT_JSONL
                ? "Each line must be one whole JSON object, as `jq -c` writes it. Skip other lines "
                  "with the table's option \"skip_lines\" or \"on_invalid\"."
                : "If the file starts with a header or a title, set the table's option \"header\" "
@@ -215,7 +218,7 @@ static const char *usual_hint(const struct flat_rows *rows, enum flat_notice not
 }
 
 /* Raises the error, unless on_invalid allows the scan to continue. */
-static void note_invalid(struct flat_rows *rows, enum flat_notice notice, const char *problem)
+static void note_invalid(struct file_rows *rows, enum file_notice notice, const char *problem)
 {
     char *place;
 
@@ -232,29 +235,29 @@ static void note_invalid(struct flat_rows *rows, enum flat_notice notice, const 
              errhint("%s", rows->hint != NULL ? rows->hint : usual_hint(rows, notice, problem))));
 }
 
-static void note_damage(struct flat_rows *rows)
+static void note_damage(struct file_rows *rows)
 {
-    rows->line = (struct flat_line){ 0 };
+    rows->line = (struct file_line){ 0 };
     rows->hint = NULL;
     note_invalid(rows, NOTICE_DAMAGED, rows->text.failure);
 }
 
-static inline void note_doubt(struct flat_rows *rows, enum flat_notice notice, const char *text)
+static inline void note_doubt(struct file_rows *rows, enum file_notice notice, const char *text)
 {
-    if (text != NULL && flat_notices_count(&rows->notices, notice)) {
-        flat_notices_describe(&rows->notices, notice, describe_place(rows),
+    if (text != NULL && file_notices_count(&rows->notices, notice)) {
+        file_notices_describe(&rows->notices, notice, describe_place(rows),
                               psprintf("\"%s\"", text), NULL);
     }
 }
 
-void flat_rows_warn(struct flat_rows *rows)
+void file_rows_warn(struct file_rows *rows)
 {
-    flat_notices_warn(&rows->notices, rows->table->name);
+    file_notices_warn(&rows->notices, rows->table->name);
 }
 
 /* --- Files */
 
-bool flat_column_is_of_file(const struct column *column)
+bool file_column_is_metadata(const struct column *column)
 {
     return column->role == ROLE_KEY || column->role == ROLE_SIZE || column->role == ROLE_VERSION ||
            column->role == ROLE_MODIFIED_AT;
@@ -267,15 +270,15 @@ static Datum count_datum(const struct column *column, uint64 count)
     return column->type == INT8OID ? wide : DirectFunctionCall1(int84, wide);
 }
 
-const char *flat_file_columns(const struct table *table, const struct flat_file *file,
-                              Datum *values, bool *isnull)
+const char *file_metadata_columns(const struct table *table, const struct listed_file *file,
+                                  Datum *values, bool *isnull)
 {
     const char *problem = NULL;
 
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
 
-        isnull[i] = !flat_column_is_of_file(column);
+        isnull[i] = !file_column_is_metadata(column);
         if (column->role == ROLE_KEY) {
             isnull[i] = !key_decode(table, file->key, file->key_size, &values[i], &problem);
         } else if (column->role == ROLE_SIZE) {
@@ -291,7 +294,7 @@ const char *flat_file_columns(const struct table *table, const struct flat_file 
 
 /* Gives their defaults to the columns that the header lacks. Returns a problem if one needs a value
  * and has none. */
-static const char *fill_missing(struct flat_rows *rows)
+static const char *fill_missing(struct file_rows *rows)
 {
     const char *missing = NULL;
 
@@ -321,10 +324,10 @@ static const char *fill_missing(struct flat_rows *rows)
 }
 
 /* Notes a file that is named like a copy of the one before it, because its rows may count twice. */
-static void check_for_copy(struct flat_rows *rows)
+static void check_for_copy(struct file_rows *rows)
 {
     static const char *const suffixes[] = { ".gz", "~", ".bak", ".orig", ".tmp", ".part" };
-    const struct flat_file *file = rows->file;
+    const struct listed_file *file = rows->file;
     StringInfo previous = &rows->previous_key;
 
     if (previous->len > 0 && file->key_size > previous->len &&
@@ -344,13 +347,14 @@ static void check_for_copy(struct flat_rows *rows)
 }
 
 /* Returns NULL, or the reason why the header does not fit. */
-static const char *open_csv(struct flat_rows *rows)
+static const char *open_csv(struct file_rows *rows)
 {
-    const struct flat_layout *layout = &rows->layout;
-    const char *problem = flat_layout_read(&rows->layout, rows->table, &rows->csv);
+    const struct file_layout *layout = &rows->layout;
+    const char *problem = file_layout_read(&rows->layout, rows->table, &rows->csv);
 
     rows->line = layout->header;
-    rows->doubts.checks_points = rows->csv.delimiter == ';' && rows->table->flat->decimal == '\0';
+    rows->doubts.checks_points =
+        rows->csv.delimiter == ';' && rows->table->file_options->decimal == '\0';
     if (problem == NULL && rows->line.has_end) {
         problem = fill_missing(rows);
     }
@@ -372,18 +376,18 @@ static const char *open_csv(struct flat_rows *rows)
 }
 
 /* Returns false if the file is skipped. */
-static bool open_file(struct flat_rows *rows)
+static bool open_file(struct file_rows *rows)
 {
     const char *problem =
-        flat_file_columns(rows->table, rows->file, rows->file_values, rows->file_isnull);
+        file_metadata_columns(rows->table, rows->file, rows->file_values, rows->file_isnull);
 
-    rows->line = (struct flat_line){ .has_end = true };
+    rows->line = (struct file_line){ .has_end = true };
     rows->hint = rows->text.failure = NULL;
     check_for_copy(rows);
     if (problem == NULL) {
-        problem = flat_text_open(&rows->text, rows->table->flat);
+        problem = file_text_open(&rows->text, rows->table->file_options);
     }
-    if (problem == NULL && rows->table->flat->format == FLAT_CSV) {
+    if (problem == NULL && rows->table->file_options->format == FILE_FORMAT_CSV) {
         problem = open_csv(rows);
     }
     if (problem != NULL && rows->text.failure != NULL) {
@@ -395,14 +399,14 @@ static bool open_file(struct flat_rows *rows)
 }
 
 /* Returns false after the last file. */
-static bool next_file(struct flat_rows *rows)
+static bool next_file(struct file_rows *rows)
 {
     MemoryContext old = MemoryContextSwitchTo(rows->file_context);
 
     do {
         rows->file = NULL;
         MemoryContextReset(rows->file_context);
-        rows->file = flat_source_next(rows->source);
+        rows->file = file_source_next(rows->source);
     } while (rows->file != NULL && !open_file(rows));
     MemoryContextSwitchTo(old);
     return rows->file != NULL;
@@ -444,7 +448,7 @@ static const char *call_input(struct input *input, const struct column *column, 
     const char *problem = NULL;
 
     if (column->notation != NULL) {
-        text = flat_value_prepare(column->notation, text, &problem);
+        text = file_value_prepare(column->notation, text, &problem);
     }
     if (text != NULL && catches && input->is_catchable) {
         problem = try_input(input, column, text, value);
@@ -457,7 +461,7 @@ static const char *call_input(struct input *input, const struct column *column, 
 
 /* Converts text to column i's type. Returns NULL, or the reason why the text does not fit. Without
  * `catches`, the input function raises its own error instead. */
-static const char *convert(struct flat_rows *rows, int i, const char *text, int size,
+static const char *convert(struct file_rows *rows, int i, const char *text, int size,
                            bool is_valid_text, bool catches, TupleTableSlot *slot)
 {
     const struct column *column = rows->column = &rows->table->columns[i];
@@ -490,9 +494,9 @@ static const char *convert(struct flat_rows *rows, int i, const char *text, int 
 }
 
 /* A program that quotes every field writes "" for a missing number. */
-static bool field_is_null(const struct flat_rows *rows, int i, const struct flat_field *field)
+static bool field_is_null(const struct file_rows *rows, int i, const struct file_field *field)
 {
-    const struct flat_options *options = rows->table->flat;
+    const struct file_options *options = rows->table->file_options;
     const struct column *column = &rows->table->columns[i];
 
     if (field->size != options->null_size || memcmp(field->text, options->null, field->size) != 0) {
@@ -506,16 +510,16 @@ static bool field_is_null(const struct flat_rows *rows, int i, const struct flat
 /* --- Lines. Each decoder sets *problem unless the line is valid or ignored. */
 
 /* The line is not valid. `may_grow` says whether more text could change that. */
-static enum verdict malformed(const struct flat_rows *rows, bool may_grow)
+static enum verdict malformed(const struct file_rows *rows, bool may_grow)
 {
     return may_grow && !rows->line.has_end ? LINE_UNFINISHED : LINE_INVALID;
 }
 
 /* Returns true if the line's bytes need no further check or conversion. Sets *problem if they are
  * not text in the file's encoding. */
-static bool check_text(const struct flat_rows *rows, const char **problem)
+static bool check_text(const struct file_rows *rows, const char **problem)
 {
-    const struct flat_line *line = &rows->line;
+    const struct file_line *line = &rows->line;
 
     if (pg_verify_mbstr(PG_UTF8, line->text, line->size, true)) {
         return GetDatabaseEncoding() == PG_UTF8;
@@ -528,12 +532,12 @@ static bool check_text(const struct flat_rows *rows, const char **problem)
 
 /* A record of only spaces is a row if they can be the values of string columns, as COPY writes them.
  * Otherwise it is an empty line. */
-static bool is_blank_record(const struct flat_rows *rows)
+static bool is_blank_record(const struct file_rows *rows)
 {
-    const struct flat_csv *csv = &rows->csv;
+    const struct file_csv *csv = &rows->csv;
     const char blank[] = { ' ', (char)(csv->options->null_size == 0 ? csv->delimiter : 0), 0 };
 
-    if (!flat_line_has_only(&rows->line, blank)) {
+    if (!file_line_has_only(&rows->line, blank)) {
         return false;
     }
     if (csv->is_padded || csv->count != rows->layout.count_max) {
@@ -551,33 +555,33 @@ static bool is_blank_record(const struct flat_rows *rows)
 
 /* Returns true, and sets *problem, if the record's last field is only the start of a value. It also
  * looks at a column that the statement does not use (I1). */
-static bool is_last_field_cut(struct flat_rows *rows, TupleTableSlot *slot, bool is_valid_text,
+static bool is_last_field_cut(struct file_rows *rows, TupleTableSlot *slot, bool is_valid_text,
                               const char **problem)
 {
-    const struct flat_field *field = &rows->csv.fields[rows->csv.count - 1];
+    const struct file_field *field = &rows->csv.fields[rows->csv.count - 1];
 
     for (int i = 0; i < rows->table->column_count && !field->is_quoted; i++) {
         if (rows->layout.fields[i] == rows->csv.count - 1 && rows->inputs[i].is_catchable &&
             !field_is_null(rows, i, field) &&
-            flat_cut_in_value(rows->table->flat, &rows->table->columns[i], field->text,
-                              field->size)) {
+            file_tail_is_in_value(rows->table->file_options, &rows->table->columns[i], field->text,
+                                  field->size)) {
             *problem = convert(rows, i, field->text, field->size, is_valid_text, true, slot);
         }
     }
     return *problem != NULL;
 }
 
-static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
+static enum verdict decode_csv(struct file_rows *rows, TupleTableSlot *slot, const char **problem)
 {
-    const struct flat_layout *layout = &rows->layout;
-    struct flat_csv *csv = &rows->csv;
+    const struct file_layout *layout = &rows->layout;
+    struct file_csv *csv = &rows->csv;
     bool is_valid_text;
 
     if ((csv->fields[0].size == 0 || rows->line.text[0] == ' ') && is_blank_record(rows)) {
         return LINE_IGNORED;
     }
     /* This needs an option, because a stray delimiter before an empty last field looks the same. */
-    if (flat_csv_has_trailing_delimiter(csv, layout->count_max)) {
+    if (file_csv_has_trailing_delimiter(csv, layout->count_max)) {
         if (csv->options->has_trailing_delimiter) {
             csv->count--;
         } else {
@@ -592,7 +596,7 @@ static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, con
     }
     is_valid_text = check_text(rows, problem);
     if (!rows->line.has_end &&
-        (*problem != NULL ? flat_cut_in_character(&rows->text, &rows->line)
+        (*problem != NULL ? file_tail_is_in_character(&rows->text, &rows->line)
                           : is_last_field_cut(rows, slot, is_valid_text, problem))) {
         return LINE_UNFINISHED;
     }
@@ -607,19 +611,19 @@ static enum verdict decode_csv(struct flat_rows *rows, TupleTableSlot *slot, con
             field_is_null(rows, i, &csv->fields[at])) {
             continue;
         }
-        text = flat_csv_value(csv, &csv->fields[at], &size);
+        text = file_csv_value(csv, &csv->fields[at], &size);
         reason = convert(rows, i, text, size, is_valid_text, rows->is_lenient, slot);
         *problem = *problem != NULL ? *problem : reason;
     }
     return *problem != NULL ? LINE_INVALID : LINE_VALID;
 }
 
-static enum verdict decode_jsonl(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
+static enum verdict decode_jsonl(struct file_rows *rows, TupleTableSlot *slot, const char **problem)
 {
     const struct table *table = rows->table;
     Bitmapset *refused = NULL;
 
-    if (flat_line_has_only(&rows->line, " \t\r")) {
+    if (file_line_has_only(&rows->line, " \t\r")) {
         return LINE_IGNORED;
     }
     *problem = document_decode(table, rows->line.text, rows->line.size, rows->wanted,
@@ -632,12 +636,12 @@ static enum verdict decode_jsonl(struct flat_rows *rows, TupleTableSlot *slot, c
     for (int attnum = 0; rows->hint == NULL && (attnum = bms_next_member(refused, attnum)) > 0;) {
         rows->hint = hint_for(table_column(table, (AttrNumber)attnum));
     }
-    return malformed(rows, flat_cut_in_object(&rows->line));
+    return malformed(rows, file_tail_is_in_object(&rows->line));
 }
 
-static enum verdict decode_line(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
+static enum verdict decode_line(struct file_rows *rows, TupleTableSlot *slot, const char **problem)
 {
-    const struct flat_line *line = &rows->line;
+    const struct file_line *line = &rows->line;
     int i = rows->table->value_attnum - 1;
     bool is_valid_text, may_be_cut;
 
@@ -651,10 +655,11 @@ static enum verdict decode_line(struct flat_rows *rows, TupleTableSlot *slot, co
     }
     is_valid_text = check_text(rows, problem);
     if (*problem != NULL) {
-        return malformed(rows, flat_cut_in_character(&rows->text, line));
+        return malformed(rows, file_tail_is_in_character(&rows->text, line));
     }
-    may_be_cut = !line->has_end && flat_cut_in_value(rows->table->flat, &rows->table->columns[i],
-                                                     line->text, line->size);
+    may_be_cut =
+        !line->has_end && file_tail_is_in_value(rows->table->file_options, &rows->table->columns[i],
+                                                line->text, line->size);
     if (rows->wanted[i] || may_be_cut) {
         *problem = convert(rows, i, line->text, line->size, is_valid_text,
                            rows->is_lenient || may_be_cut, slot);
@@ -662,49 +667,49 @@ static enum verdict decode_line(struct flat_rows *rows, TupleTableSlot *slot, co
     return *problem != NULL ? malformed(rows, may_be_cut) : LINE_VALID;
 }
 
-static enum verdict decode(struct flat_rows *rows, TupleTableSlot *slot, const char **problem)
+static enum verdict decode(struct file_rows *rows, TupleTableSlot *slot, const char **problem)
 {
-    enum flat_format format = rows->table->flat->format;
+    enum file_format format = rows->table->file_options->format;
 
-    if (format == FLAT_CSV && flat_layout_is_header(&rows->layout, &rows->line)) {
+    if (format == FILE_FORMAT_CSV && file_layout_is_header(&rows->layout, &rows->line)) {
         return LINE_IGNORED;
     }
     *problem = rows->line.problem;
     if (*problem != NULL) {
         return malformed(rows, rows->line.is_in_quotes);
     }
-    return format == FLAT_CSV     ? decode_csv(rows, slot, problem)
-           : format == FLAT_JSONL ? decode_jsonl(rows, slot, problem)
-                                  : decode_line(rows, slot, problem);
+    return format == FILE_FORMAT_CSV     ? decode_csv(rows, slot, problem)
+           : format == FILE_FORMAT_JSONL ? decode_jsonl(rows, slot, problem)
+                                         : decode_line(rows, slot, problem);
 }
 
 /* Decodes with the table's date order and time zone in place of the session's. */
-static enum verdict decode_with_settings(struct flat_rows *rows, TupleTableSlot *slot,
+static enum verdict decode_with_settings(struct file_rows *rows, TupleTableSlot *slot,
                                          const char **problem)
 {
     volatile enum verdict verdict = LINE_IGNORED;
 
-    flat_settings_swap(&rows->settings);
+    file_settings_swap(&rows->settings);
     PG_TRY();
     {
         verdict = decode(rows, slot, problem);
     }
     PG_FINALLY();
     {
-        flat_settings_swap(&rows->settings);
+        file_settings_swap(&rows->settings);
     }
     PG_END_TRY();
     return verdict;
 }
 
 /* The hint includes the delimiter, because comment 'Total' would also skip TotalEnergies. */
-static void check_for_total(struct flat_rows *rows)
+static void check_for_total(struct file_rows *rows)
 {
-    const struct flat_line *line = &rows->line;
-    int size = flat_csv_total_label(&rows->csv, line);
+    const struct file_line *line = &rows->line;
+    int size = file_csv_total_label(&rows->csv, line);
 
-    if (size > 0 && flat_notices_count(&rows->notices, NOTICE_TOTAL)) {
-        flat_notices_describe(
+    if (size > 0 && file_notices_count(&rows->notices, NOTICE_TOTAL)) {
+        file_notices_describe(
             &rows->notices, NOTICE_TOTAL, describe_place(rows),
             key_quote(line->text, Min(line->size, 100)),
             psprintf("To skip such lines, set the table's option \"comment\" to %s.",
@@ -713,7 +718,7 @@ static void check_for_total(struct flat_rows *rows)
 }
 
 /* Fills the slot from the current line. Returns false if the line is not a row. */
-static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
+static bool store_line(struct file_rows *rows, TupleTableSlot *slot)
 {
     const struct table *table = rows->table;
     bool skips = table->on_invalid == INVALID_IS_SKIPPED;
@@ -728,7 +733,7 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
         slot->tts_isnull[rows->line_attnum - 1] = false;
     }
     rows->hint = NULL;
-    flat_doubts_clear(&rows->doubts);
+    file_doubts_clear(&rows->doubts);
     verdict = rows->has_settings ? decode_with_settings(rows, slot, &problem)
                                  : decode(rows, slot, &problem);
     if (verdict == LINE_INVALID) {
@@ -739,7 +744,7 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
     if (verdict != LINE_VALID && (verdict != LINE_INVALID || skips)) {
         return false;
     }
-    if (table->flat->format == FLAT_CSV && verdict == LINE_VALID) {
+    if (table->file_options->format == FILE_FORMAT_CSV && verdict == LINE_VALID) {
         check_for_total(rows);
     }
     note_doubt(rows, NOTICE_POINT, rows->doubts.number);
@@ -751,11 +756,12 @@ static bool store_line(struct flat_rows *rows, TupleTableSlot *slot)
 /* Returns false at the end of the file. Once a compressed file has shown damage, a strict table
  * reports that at once, because it explains any invalid line. Otherwise the whole lines before it
  * are still rows. */
-static bool next_line(struct flat_rows *rows)
+static bool next_line(struct file_rows *rows)
 {
-    bool is_found = rows->table->flat->format == FLAT_CSV
-                        ? flat_csv_next(&rows->csv, &rows->line)
-                        : flat_text_next(&rows->text, rows->table->flat->comment, &rows->line);
+    bool is_found =
+        rows->table->file_options->format == FILE_FORMAT_CSV
+            ? file_csv_next(&rows->csv, &rows->line)
+            : file_text_next(&rows->text, rows->table->file_options->comment, &rows->line);
 
     if (rows->text.failure != NULL && (!is_found || !rows->line.has_end || !rows->is_lenient)) {
         note_damage(rows);
@@ -764,7 +770,7 @@ static bool next_line(struct flat_rows *rows)
     return is_found;
 }
 
-bool flat_rows_next(struct flat_rows *rows, TupleTableSlot *slot)
+bool file_rows_next(struct file_rows *rows, TupleTableSlot *slot)
 {
     ErrorContextCallback callback = { .previous = error_context_stack,
                                       .callback = add_context,

@@ -20,15 +20,15 @@
 /* The number of keys or ranges that EXPLAIN shows. */
 enum { EXPLAINED = 3 };
 
-struct flat_scan {
+struct file_scan {
     struct table *table;
     List *arguments; /* ExprState * */
     MemoryContext run_context;
     /* These three are NULL if the scan reads nothing: for a plain EXPLAIN, and for pg_dump. */
     const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
     struct reading *reading;
-    struct flat_source *source;
-    struct flat_rows *rows;
+    struct file_source *source;
+    struct file_rows *rows;
     TupleTableSlot *file_slot; /* for the file filter */
     ExprContext *file_context;
     bool is_started;
@@ -40,7 +40,7 @@ static void begin(ForeignScanState *node, int eflags)
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
     EState *estate = node->ss.ps.state;
     TupleDesc desc = RelationGetDescr(node->ss.ss_currentRelation);
-    struct flat_scan *scan = node->fdw_state = palloc0(sizeof *scan);
+    struct file_scan *scan = node->fdw_state = palloc0(sizeof *scan);
     Oid user_id = compat_scan_user(estate, plan);
     struct connection *connection;
 
@@ -65,9 +65,9 @@ static void begin(ForeignScanState *node, int eflags)
         scan->reading = reading_join(connection, statement_estate(estate), false);
     }
     repeat_note_use(estate);
-    scan->source = flat_source_new(scan->table, connection);
-    scan->rows =
-        flat_rows_new(scan->table, scan->source, desc, list_nth(plan->fdw_private, FLAT_WANTED));
+    scan->source = file_source_new(scan->table, connection);
+    scan->rows = file_rows_new(scan->table, scan->source, desc,
+                               list_nth(plan->fdw_private, FILE_SCAN_WANTED));
     scan->file_slot = ExecInitExtraTupleSlot(estate, desc, node->ss.ss_ScanTupleSlot->tts_ops);
     scan->file_context = CreateExprContext(estate);
 }
@@ -75,7 +75,7 @@ static void begin(ForeignScanState *node, int eflags)
 static struct key_set evaluate_keys(ForeignScanState *node)
 {
     const ForeignScan *plan = (const ForeignScan *)node->ss.ps.plan;
-    struct flat_scan *scan = node->fdw_state;
+    struct file_scan *scan = node->fdw_state;
     struct key_argument *arguments;
     struct key_set set;
     MemoryContext old;
@@ -87,26 +87,26 @@ static struct key_set evaluate_keys(ForeignScanState *node)
     foreach (cell, scan->arguments) {
         int i = foreach_current_index(cell);
 
-        arguments[i].kind = list_nth_int(list_nth(plan->fdw_private, FLAT_KINDS), i);
-        arguments[i].branch = list_nth_int(list_nth(plan->fdw_private, FLAT_BRANCHES), i);
+        arguments[i].kind = list_nth_int(list_nth(plan->fdw_private, FILE_SCAN_KINDS), i);
+        arguments[i].branch = list_nth_int(list_nth(plan->fdw_private, FILE_SCAN_BRANCHES), i);
         arguments[i].type = getBaseType(exprType(list_nth(plan->fdw_exprs, i)));
         arguments[i].value =
             ExecEvalExpr(lfirst(cell), node->ss.ps.ps_ExprContext, &arguments[i].is_null);
     }
-    set = flat_key_set(scan->table, arguments, list_length(scan->arguments));
+    set = file_key_set(scan->table, arguments, list_length(scan->arguments));
     MemoryContextSwitchTo(old);
     return set;
 }
 
 /* Evaluates the file filter. A path that is not valid text is NULL for it. */
-static bool accepts_file(void *arg, const struct flat_file *file)
+static bool accepts_file(void *arg, const struct listed_file *file)
 {
     ForeignScanState *node = arg;
-    struct flat_scan *scan = node->fdw_state;
+    struct file_scan *scan = node->fdw_state;
     TupleTableSlot *slot = scan->file_slot;
     bool passes;
 
-    flat_file_columns(scan->table, file, slot->tts_values, slot->tts_isnull);
+    file_metadata_columns(scan->table, file, slot->tts_values, slot->tts_isnull);
     scan->file_context->ecxt_scantuple = ExecStoreVirtualTuple(slot);
     passes = ExecQualAndReset(node->fdw_recheck_quals, scan->file_context);
     ExecClearTuple(slot);
@@ -116,44 +116,44 @@ static bool accepts_file(void *arg, const struct flat_file *file)
 
 static TupleTableSlot *iterate(ForeignScanState *node)
 {
-    struct flat_scan *scan = node->fdw_state;
+    struct file_scan *scan = node->fdw_state;
     TupleTableSlot *slot = node->ss.ss_ScanTupleSlot;
 
     if (scan->rows == NULL) {
         return ExecClearTuple(slot);
     }
     if (!scan->is_started) {
-        struct flat_pass pass = { .set = evaluate_keys(node),
+        struct file_pass pass = { .set = evaluate_keys(node),
                                   .curcid = node->ss.ps.state->es_snapshot->curcid,
                                   .accepts = node->fdw_recheck_quals != NULL ? accepts_file : NULL,
                                   .arg = node };
 
         pass.is_past = scan->past != NULL;
         pass.snapshot = pass.is_past ? scan->past : reading_snapshot(scan->reading);
-        flat_rows_start(scan->rows, &pass);
+        file_rows_start(scan->rows, &pass);
         scan->is_started = true;
     }
-    flat_rows_next(scan->rows, slot);
+    file_rows_next(scan->rows, slot);
     return slot;
 }
 
 static void rescan(ForeignScanState *node)
 {
-    struct flat_scan *scan = node->fdw_state;
+    struct file_scan *scan = node->fdw_state;
 
     if (scan->source != NULL) {
-        flat_source_stop(scan->source);
+        file_source_stop(scan->source);
     }
     scan->is_started = false;
 }
 
 static void end(ForeignScanState *node)
 {
-    struct flat_scan *scan = node->fdw_state;
+    struct file_scan *scan = node->fdw_state;
 
     if (scan->source != NULL) {
-        flat_source_stop(scan->source);
-        flat_rows_warn(scan->rows);
+        file_source_stop(scan->source);
+        file_rows_warn(scan->rows);
     }
 }
 
@@ -181,9 +181,9 @@ static void explain_keys(const struct key_set *set, ExplainState *es)
 static void explain(ForeignScanState *node, ExplainState *es)
 {
     ForeignScan *plan = (ForeignScan *)node->ss.ps.plan;
-    const struct flat_scan *scan = node->fdw_state;
+    const struct file_scan *scan = node->fdw_state;
 
-    ExplainPropertyText("File Format", flat_format_name(scan->table->flat->format), es);
+    ExplainPropertyText("File Format", file_format_name(scan->table->file_options->format), es);
     as_of_explain(scan->table, es);
     if (depends_on_plan((Node *)plan->fdw_exprs)) {
         ExplainPropertyText("Keys", "set by parameters", es);
@@ -201,7 +201,7 @@ static void explain(ForeignScanState *node, ExplainState *es)
             es);
     }
     if (es->analyze && scan->source != NULL && !repeat_ran_elsewhere(node->ss.ps.state)) {
-        const struct flat_counts *counts = flat_source_counts(scan->source);
+        const struct file_counts *counts = file_source_counts(scan->source);
 
         if (plan->fdw_recheck_quals != NIL) {
             ExplainPropertyUInteger("Files Removed by Filter", NULL, scan->files_removed, es);
@@ -212,7 +212,7 @@ static void explain(ForeignScanState *node, ExplainState *es)
     }
 }
 
-void flat_scan_init(FdwRoutine *routine)
+void file_scan_init(FdwRoutine *routine)
 {
     routine->BeginForeignScan = begin;
     routine->IterateForeignScan = iterate;

@@ -1,6 +1,6 @@
 /* file_source.c: lists the files of a file table, and streams their bytes.
  *
- * Files pass through three stages, each of which takes one round trip for many files:
+ * Files pass through three steps, each of which takes one round trip for many files:
  *
  *   list     a scan of metadata, merged with the transaction's own writes, yields a *batch*
  *   resolve  hard links and single keys, whose sizes are not known yet, get their metadata
@@ -26,11 +26,11 @@ enum { BATCH_FILES_FIRST = 16, BATCH_FILES_MAX = 1024, BATCH_GROWTH = 4 };
 /* A reference counts as REFERENCE_BYTES, which covers its chunk list and its tail. */
 enum { WINDOW_BYTES = 4 << 20, REFERENCE_BYTES = 128 << 10 };
 
-struct flat_source {
+struct file_source {
     const struct table *table;
     struct connection *connection;
-    struct flat_pass pass;
-    struct flat_counts counts;
+    struct file_pass pass;
+    struct file_counts counts;
     MemoryContext batch_context, file_context, scratch_context;
     MemoryContextCallback callback;
 
@@ -43,7 +43,7 @@ struct flat_source {
     bool has_entry;
     struct write_key *own;
 
-    struct flat_file *files;
+    struct listed_file *files;
     int file_count, next_file, batch_size;
 
     /* The window ends before files[window_end]. Its stored files have one result each. The results
@@ -59,15 +59,15 @@ struct flat_source {
 
 static void close_source(void *arg)
 {
-    struct flat_source *source = arg;
+    struct file_source *source = arg;
 
-    flat_source_stop(source);
+    file_source_stop(source);
     source->connection->scans--;
 }
 
-struct flat_source *flat_source_new(const struct table *table, struct connection *connection)
+struct file_source *file_source_new(const struct table *table, struct connection *connection)
 {
-    struct flat_source *source = palloc0(sizeof *source);
+    struct file_source *source = palloc0(sizeof *source);
 
     source->table = table;
     source->connection = connection;
@@ -84,22 +84,22 @@ struct flat_source *flat_source_new(const struct table *table, struct connection
     return source;
 }
 
-void flat_source_start(struct flat_source *source, const struct flat_pass *pass)
+void file_source_start(struct file_source *source, const struct file_pass *pass)
 {
-    flat_source_stop(source);
+    file_source_stop(source);
     source->pass = *pass;
     source->position = 0;
     source->batch_size = BATCH_FILES_FIRST;
 }
 
-static void close_file(struct flat_source *source)
+static void close_file(struct file_source *source)
 {
     connection_content_close(source->connection, source->content);
     source->content = NULL;
     source->size = source->offset = 0;
 }
 
-static void close_listing(struct flat_source *source)
+static void close_listing(struct file_source *source)
 {
     if (source->scan != NULL) {
         connection_scan_close(source->connection, source->scan);
@@ -108,7 +108,7 @@ static void close_listing(struct flat_source *source)
     source->has_entry = false;
 }
 
-static void free_results(struct flat_source *source)
+static void free_results(struct file_source *source)
 {
     while (source->result_count > 0) {
         cairn_result_free(&source->results[--source->result_count]);
@@ -116,7 +116,7 @@ static void free_results(struct flat_source *source)
     source->next_result = 0;
 }
 
-void flat_source_stop(struct flat_source *source)
+void file_source_stop(struct file_source *source)
 {
     close_file(source);
     close_listing(source);
@@ -129,13 +129,13 @@ void flat_source_stop(struct flat_source *source)
 /* --- Listing */
 
 /* Adds the pattern's prefix to each branch of the arguments. */
-struct key_set flat_key_set(const struct table *table, const struct key_argument *arguments,
+struct key_set file_key_set(const struct table *table, const struct key_argument *arguments,
                             int count)
 {
     struct key_argument *all = palloc(sizeof *all * (2 * count + 1));
     struct key_argument prefix = { .kind = CLAUSE_PREFIX,
                                    .type = BYTEAOID,
-                                   .value = CStringGetTextDatum(flat_pattern_prefix(table)) };
+                                   .value = CStringGetTextDatum(file_pattern_prefix(table)) };
     struct key_set set;
     int used = 0;
 
@@ -152,7 +152,7 @@ struct key_set flat_key_set(const struct table *table, const struct key_argument
     return set;
 }
 
-struct cairn_scan_options flat_listing_options(const struct key_range *range)
+struct cairn_scan_options file_listing_options(const struct key_range *range)
 {
     struct cairn_scan_options options = { .from = range->from.data,
                                           .from_size = Min(range->from.len, CAIRN_KEY_BYTES_MAX),
@@ -170,11 +170,11 @@ struct cairn_scan_options flat_listing_options(const struct key_range *range)
     return options;
 }
 
-static void open_range(struct flat_source *source)
+static void open_range(struct file_source *source)
 {
     const struct key_range *range = &source->pass.set.ranges[source->position++];
     struct write_buffer *buffer = source->pass.is_past ? NULL : source->connection->buffer;
-    struct cairn_scan_options options = flat_listing_options(range);
+    struct cairn_scan_options options = file_listing_options(range);
 
     options.snapshot = source->pass.snapshot;
     options.consistency = options.snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE;
@@ -187,7 +187,7 @@ static void open_range(struct flat_source *source)
                       : NULL;
 }
 
-static void peek_entry(struct flat_source *source)
+static void peek_entry(struct file_source *source)
 {
     while (!source->has_entry && source->scan != NULL) {
         if (connection_scan_next(source->connection, source->scan, &source->entry) == 0) {
@@ -201,7 +201,7 @@ static void peek_entry(struct flat_source *source)
     }
 }
 
-static void peek_own(struct flat_source *source)
+static void peek_own(struct file_source *source)
 {
     for (; source->own != NULL; source->own = source->own->next[0]) {
         if (!key_range_contains(source->range, source->own->bytes, source->own->size)) {
@@ -215,7 +215,7 @@ static void peek_own(struct flat_source *source)
 }
 
 /* Returns false at the end of the range. An own write hides the stored key. */
-static bool next_in_range(struct flat_source *source, struct flat_file *file)
+static bool next_in_range(struct file_source *source, struct listed_file *file)
 {
     const struct cairn_entry *entry = &source->entry;
     struct write_key *own;
@@ -233,21 +233,21 @@ static bool next_in_range(struct flat_source *source, struct flat_file *file)
                 : key_compare(own->bytes, own->size, entry->key, (int)entry->key_size);
     source->has_entry &= order < 0;
     if (order > 0) {
-        *file = (struct flat_file){ (char *)entry->key, (int)entry->key_size, NULL, entry->meta };
+        *file = (struct listed_file){ (char *)entry->key, (int)entry->key_size, NULL, entry->meta };
     } else {
-        *file = (struct flat_file){ .key = own->bytes, .key_size = own->size, .own = own };
+        *file = (struct listed_file){ .key = own->bytes, .key_size = own->size, .own = own };
         source->own = own->next[0];
     }
     return true;
 }
 
 /* A single key is marked like a hard link, because its metadata must be read too. */
-static struct flat_file file_of_key(struct flat_source *source, const struct key_item *item)
+static struct listed_file file_of_key(struct file_source *source, const struct key_item *item)
 {
     struct write_buffer *buffer = source->pass.is_past ? NULL : source->connection->buffer;
     struct write_key *own =
         buffer != NULL ? write_buffer_find(buffer, item->bytes, item->size) : NULL;
-    struct flat_file file = { .key = item->bytes, .key_size = item->size };
+    struct listed_file file = { .key = item->bytes, .key_size = item->size };
 
     if (own != NULL && write_visible(own, source->pass.curcid) != NULL) {
         file.own = own;
@@ -258,7 +258,7 @@ static struct flat_file file_of_key(struct flat_source *source, const struct key
 }
 
 /* Returns false at the end of the listing. The key is borrowed until the next call. */
-static bool next_listed(struct flat_source *source, struct flat_file *file)
+static bool next_listed(struct file_source *source, struct listed_file *file)
 {
     const struct key_set *set = &source->pass.set;
 
@@ -281,8 +281,8 @@ static bool next_listed(struct flat_source *source, struct flat_file *file)
 
 /* --- Batches and windows */
 
-static struct cairn_request request_of(const struct flat_source *source,
-                                       const struct flat_file *file, enum cairn_verb verb)
+static struct cairn_request request_of(const struct file_source *source,
+                                       const struct listed_file *file, enum cairn_verb verb)
 {
     const struct cairn_snapshot *snapshot = source->pass.snapshot;
 
@@ -295,7 +295,7 @@ static struct cairn_request request_of(const struct flat_source *source,
                                    .snapshot = snapshot };
 }
 
-static void call_many(struct flat_source *source, struct cairn_request *requests, int count)
+static void call_many(struct file_source *source, struct cairn_request *requests, int count)
 {
     free_results(source);
     if (count > 0) {
@@ -306,7 +306,7 @@ static void call_many(struct flat_source *source, struct cairn_request *requests
 }
 
 /* Completes the metadata of the batch. A file that does not exist gets the size 0. */
-static void resolve_batch(struct flat_source *source)
+static void resolve_batch(struct file_source *source)
 {
     struct cairn_request *requests = palloc(sizeof *requests * source->file_count);
     int count = 0;
@@ -319,7 +319,7 @@ static void resolve_batch(struct flat_source *source)
     call_many(source, requests, count);
     count = 0;
     for (int i = 0; i < source->file_count; i++) {
-        struct flat_file *file = &source->files[i];
+        struct listed_file *file = &source->files[i];
 
         if (file->own != NULL) {
             const struct write *write = write_visible(file->own, source->pass.curcid);
@@ -343,10 +343,10 @@ static bool is_regular(const struct cairn_meta *meta)
 }
 
 /* Lists the next files. Returns false if there are none. The batch may be empty nevertheless. */
-static bool list_batch(struct flat_source *source)
+static bool list_batch(struct file_source *source)
 {
     MemoryContext old = MemoryContextSwitchTo(source->scratch_context);
-    struct flat_file file;
+    struct listed_file file;
     int listed;
 
     source->file_count = source->next_file = source->window_end = 0;
@@ -354,7 +354,7 @@ static bool list_batch(struct flat_source *source)
     source->files = MemoryContextAlloc(source->batch_context, sizeof file * source->batch_size);
     while (source->file_count < source->batch_size && next_listed(source, &file)) {
         CHECK_FOR_INTERRUPTS();
-        if (flat_has_file(source->table, file.key, file.key_size)) {
+        if (file_is_in_table(source->table, file.key, file.key_size)) {
             file.key = memcpy(MemoryContextAlloc(source->batch_context, file.key_size), file.key,
                               file.key_size);
             source->files[source->file_count++] = file;
@@ -377,7 +377,7 @@ static bool list_batch(struct flat_source *source)
     return listed > 0;
 }
 
-static void fetch_window(struct flat_source *source)
+static void fetch_window(struct file_source *source)
 {
     struct cairn_request *requests =
         MemoryContextAlloc(source->scratch_context, sizeof *requests * source->file_count);
@@ -385,7 +385,7 @@ static void fetch_window(struct flat_source *source)
     int count = 0, end = source->next_file;
 
     for (; end < source->file_count; end++) {
-        const struct flat_file *file = &source->files[end];
+        const struct listed_file *file = &source->files[end];
 
         if (file->own == NULL) {
             bytes += file->meta.attributes.form == CAIRN_LARGE ? REFERENCE_BYTES : file->meta.size;
@@ -402,7 +402,7 @@ static void fetch_window(struct flat_source *source)
 
 /* Returns false if the file has been removed or replaced since it was listed, which can happen only
  * without a snapshot. */
-static bool open_file(struct flat_source *source, const struct flat_file *file)
+static bool open_file(struct file_source *source, const struct listed_file *file)
 {
     const struct cairn_result *result;
 
@@ -428,10 +428,10 @@ static bool open_file(struct flat_source *source, const struct flat_file *file)
     return true;
 }
 
-const struct flat_file *flat_source_next(struct flat_source *source)
+const struct listed_file *file_source_next(struct file_source *source)
 {
     uint64 before = source->connection->round_trips;
-    const struct flat_file *file = NULL;
+    const struct listed_file *file = NULL;
 
     close_file(source);
     MemoryContextReset(source->file_context);
@@ -450,7 +450,7 @@ const struct flat_file *flat_source_next(struct flat_source *source)
     return file;
 }
 
-int flat_source_read(struct flat_source *source, char *out, int size)
+int file_source_read(struct file_source *source, char *out, int size)
 {
     if (source->content != NULL) {
         uint64 before = source->connection->round_trips;
@@ -467,7 +467,7 @@ int flat_source_read(struct flat_source *source, char *out, int size)
     return size;
 }
 
-const struct flat_counts *flat_source_counts(const struct flat_source *source)
+const struct file_counts *file_source_counts(const struct file_source *source)
 {
     return &source->counts;
 }

@@ -1,21 +1,21 @@
 /* file_source.h: lists the files of a file table in key order, and streams their bytes.
  *
- * Call flat_source_start, then flat_source_next for each file and flat_source_read for its bytes.
+ * Call file_source_start, then file_source_next for each file and file_source_read for its bytes.
  * A failed request raises an error. The source lives in the memory context in which it was created,
  * and closes what it has open when that context ends. */
-#ifndef PGEXT_FLAT_SOURCE_H
-#define PGEXT_FLAT_SOURCE_H
+#ifndef PGEXT_FILE_SOURCE_H
+#define PGEXT_FILE_SOURCE_H
 
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
 #include "pgext/scan/key_set.h"
 
 /* The number of bytes that a reader asks for at a time. */
-enum { FLAT_BLOCK_BYTES = 64 << 10 };
+enum { FILE_BLOCK_BYTES = 64 << 10 };
 
-struct flat_source;
+struct file_source;
 
-struct flat_file {
+struct listed_file {
     char *key;
     int key_size;
     struct write_key *own;  /* the transaction has written the file; else NULL */
@@ -23,37 +23,37 @@ struct flat_file {
 };
 
 /* What one pass reads. */
-struct flat_pass {
+struct file_pass {
     struct key_set set;                    /* must stay valid until the pass ends */
     const struct cairn_snapshot *snapshot; /* NULL reads the latest data */
     bool is_past;                          /* as_of.h: own writes and SERIALIZABLE do not apply */
     CommandId curcid;                      /* own writes of earlier commands are visible */
     /* Decides whether a file is read, before its bytes are requested. May be NULL. */
-    bool (*accepts)(void *arg, const struct flat_file *file);
+    bool (*accepts)(void *arg, const struct listed_file *file);
     void *arg;
 };
 
 /* Totals of all passes, for EXPLAIN. */
-struct flat_counts {
+struct file_counts {
     uint64 files, bytes, round_trips;
 };
 
-extern struct flat_source *flat_source_new(const struct table *table,
+extern struct file_source *file_source_new(const struct table *table,
                                            struct connection *connection);
-extern void flat_source_start(struct flat_source *source, const struct flat_pass *pass);
+extern void file_source_start(struct file_source *source, const struct file_pass *pass);
 /* Ends the pass, and releases what it holds in the client library. */
-extern void flat_source_stop(struct flat_source *source);
+extern void file_source_stop(struct file_source *source);
 /* Opens the next regular file that is not empty. Returns NULL after the last one. The result is
  * valid until the next call. */
-extern const struct flat_file *flat_source_next(struct flat_source *source);
+extern const struct listed_file *file_source_next(struct file_source *source);
 /* Reads the open file's next bytes. Returns less than `size` only at its end. */
-extern int flat_source_read(struct flat_source *source, char *out, int size);
-extern const struct flat_counts *flat_source_counts(const struct flat_source *source);
+extern int file_source_read(struct file_source *source, char *out, int size);
+extern const struct file_counts *file_source_counts(const struct file_source *source);
 
 /* Returns the keys that the arguments select, narrowed by the table's pattern. */
-extern struct key_set flat_key_set(const struct table *table, const struct key_argument *arguments,
+extern struct key_set file_key_set(const struct table *table, const struct key_argument *arguments,
                                    int count);
 /* Returns the options that list a range's metadata. They may cover more than the range. */
-extern struct cairn_scan_options flat_listing_options(const struct key_range *range);
+extern struct cairn_scan_options file_listing_options(const struct key_range *range);
 
 #endif

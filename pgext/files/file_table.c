@@ -16,7 +16,7 @@
 #include "parser/parsetree.h"
 #include "utils/lsyscache.h"
 
-static FdwRoutine usual, flat = { .type = T_FdwRoutine };
+static FdwRoutine usual, for_files = { .type = T_FdwRoutine };
 
 static bool is_file_table(Oid relid)
 {
@@ -24,7 +24,7 @@ static bool is_file_table(Oid relid)
 
     foreach (cell, GetForeignTable(relid)->options) {
         if (strcmp(lfirst_node(DefElem, cell)->defname, "format") == 0) {
-            return flat_format_exists(defGetString(lfirst(cell)));
+            return file_format_exists(defGetString(lfirst(cell)));
         }
     }
     return false;
@@ -35,25 +35,25 @@ static void begin_scan(ForeignScanState *node, int eflags)
     Relation relation = node->ss.ss_currentRelation;
 
     if (relation != NULL && is_file_table(RelationGetRelid(relation))) {
-        node->fdwroutine = &flat;
-        flat.BeginForeignScan(node, eflags);
+        node->fdwroutine = &for_files;
+        for_files.BeginForeignScan(node, eflags);
     } else {
         usual.BeginForeignScan(node, eflags);
     }
 }
 
-void flat_table_route(RelOptInfo *rel, Oid relid)
+void file_table_route(RelOptInfo *rel, Oid relid)
 {
     if (rel->fdwroutine != NULL && rel->fdwroutine->BeginForeignScan == begin_scan &&
         is_file_table(relid)) {
-        rel->fdwroutine = &flat;
+        rel->fdwroutine = &for_files;
     }
 }
 
 static bool analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber *total_pages)
 {
     return is_file_table(RelationGetRelid(relation))
-               ? flat_analyze(relation, func, total_pages)
+               ? file_analyze(relation, func, total_pages)
                : usual.AnalyzeForeignTable(relation, func, total_pages);
 }
 
@@ -97,7 +97,7 @@ static int is_updatable(Relation relation)
 static void begin_insert(ModifyTableState *state, ResultRelInfo *target)
 {
     if (is_file_table(RelationGetRelid(target->ri_RelationDesc))) {
-        target->ri_FdwRoutine = &flat;
+        target->ri_FdwRoutine = &for_files;
     } else {
         usual.BeginForeignInsert(state, target);
     }
@@ -110,7 +110,7 @@ static TupleTableSlot *refuse_row(EState *estate, ResultRelInfo *target, TupleTa
     return NULL;
 }
 
-void flat_table_wrap(FdwRoutine *routine)
+void file_table_wrap(FdwRoutine *routine)
 {
     usual = *routine;
     routine->BeginForeignScan = begin_scan;
@@ -122,10 +122,10 @@ void flat_table_wrap(FdwRoutine *routine)
     routine->BeginForeignInsert = begin_insert;
 }
 
-void flat_table_init(void)
+void file_table_init(void)
 {
-    flat_plan_init(&flat);
-    flat_scan_init(&flat);
-    flat.PlanForeignModify = plan_modify;
-    flat.ExecForeignInsert = refuse_row;
+    file_plan_init(&for_files);
+    file_scan_init(&for_files);
+    for_files.PlanForeignModify = plan_modify;
+    for_files.ExecForeignInsert = refuse_row;
 }

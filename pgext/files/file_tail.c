@@ -11,7 +11,7 @@
 #include "catalog/pg_type.h"
 #include "utils/datetime.h"
 
-bool flat_cut_in_character(const struct flat_text *text, const struct flat_line *line)
+bool file_tail_is_in_character(const struct file_text *text, const struct file_line *line)
 {
     int valid = pg_encoding_verifymbstr(PG_UTF8, line->text, line->size);
     const unsigned char *rest = (const unsigned char *)line->text + valid;
@@ -31,7 +31,7 @@ bool flat_cut_in_character(const struct flat_text *text, const struct flat_line 
     return size < pg_utf_mblen(rest);
 }
 
-bool flat_cut_in_object(const struct flat_line *line)
+bool file_tail_is_in_object(const struct file_line *line)
 {
     int size = line->size, depth = 0;
     const char *text = text_skip_mark(line->text, &size);
@@ -60,17 +60,17 @@ static bool begins(const char *word, const char *text)
     return pg_strncasecmp(word, text, strlen(text)) == 0;
 }
 
-static bool cut_in_number(const struct flat_options *options, const char *text)
+static bool cut_in_number(const struct file_options *options, const char *text)
 {
     const char *unsigned_text = text + (text[0] == '-' || text[0] == '+');
     char decimal = (char)(options->decimal != '\0' ? options->decimal : '.');
-    struct flat_number number;
+    struct file_number number;
 
-    if (flat_number_read(text, decimal, &number, NULL)) {
+    if (file_number_read(text, decimal, &number, NULL)) {
         return false;
     }
     for (int zeros = 1; zeros <= 3; zeros++) {
-        if (flat_number_read(psprintf("%s%.*s", text, zeros, "000"), decimal, &number, NULL) &&
+        if (file_number_read(psprintf("%s%.*s", text, zeros, "000"), decimal, &number, NULL) &&
             (options->decimal != '\0' || number.separator_count == 0)) {
             return true;
         }
@@ -83,7 +83,7 @@ static bool cut_in_time(Oid type, const char *text)
     const char *first_letters = pnstrdup(text, 3);
     int parts[3], digits[3];
 
-    if (type == DATEOID && flat_date_read(text, parts, digits) != NULL) {
+    if (type == DATEOID && file_date_read(text, parts, digits) != NULL) {
         return digits[2] < (digits[0] > 2 ? 2 : 4);
     }
     for (int i = 0; i < MONTHS_PER_YEAR; i++) {
@@ -94,8 +94,8 @@ static bool cut_in_time(Oid type, const char *text)
     return isdigit((unsigned char)text[0]) || begins("infinity", text + (text[0] == '-'));
 }
 
-bool flat_cut_in_value(const struct flat_options *options, const struct column *column,
-                       const char *text, int size)
+bool file_tail_is_in_value(const struct file_options *options, const struct column *column,
+                           const char *text, int size)
 {
     const char *value = pnstrdup(text, size);
 

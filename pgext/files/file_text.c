@@ -8,28 +8,28 @@
 #include "catalog/namespace.h"
 #include "miscadmin.h"
 
-enum { BLOCK_BYTES = FLAT_BLOCK_BYTES, CHARACTER_BYTES_MAX = 4 };
+enum { BLOCK_BYTES = FILE_BLOCK_BYTES, CHARACTER_BYTES_MAX = 4 };
 enum { RAW_BYTES = BLOCK_BYTES + CHARACTER_BYTES_MAX };
 enum { LINE_BYTES_MAX = LINE_MEBIBYTES_MAX << 20 };
 static const char UNDECODABLE = '\xff';
 
-void flat_text_init(struct flat_text *text, struct flat_source *source)
+void file_text_init(struct file_text *text, struct file_source *source)
 {
-    *text = (struct flat_text){ .source = source, .capacity = 2 * BLOCK_BYTES };
+    *text = (struct file_text){ .source = source, .capacity = 2 * BLOCK_BYTES };
     text->data = palloc(text->capacity);
     text->raw = palloc(RAW_BYTES);
 }
 
 /* --- Decoding. Each decoder appends to `data`, and returns the number of raw bytes that it used. */
 
-static unsigned read_unit(const struct flat_text *text, int at)
+static unsigned read_unit(const struct file_text *text, int at)
 {
     const unsigned char *bytes = (const unsigned char *)text->raw + at;
 
     return text->encoding == ENCODING_UTF16LE ? bytes[0] | bytes[1] << 8 : bytes[0] << 8 | bytes[1];
 }
 
-static int decode_utf16(struct flat_text *text)
+static int decode_utf16(struct file_text *text)
 {
     int at = 0;
 
@@ -53,7 +53,7 @@ static int decode_utf16(struct flat_text *text)
     return at;
 }
 
-static int decode_other(struct flat_text *text)
+static int decode_other(struct file_text *text)
 {
     int at = 0;
 
@@ -77,7 +77,7 @@ static int decode_other(struct flat_text *text)
 /* Returns the size of the raw text at `at` that is kept as UTF-8. Single-byte text can look like
  * UTF-8 by chance, as a German sharp s before a closing quote does. So after an invalid byte, the
  * rest of the line is taken as single-byte text, except for the accented letters of UTF-8. */
-static int measure_utf8(struct flat_text *text, int at)
+static int measure_utf8(struct file_text *text, int at)
 {
     const char *raw = text->raw + at;
 
@@ -90,7 +90,7 @@ static int measure_utf8(struct flat_text *text, int at)
                : Max(pg_encoding_verifymbchar(PG_UTF8, raw, text->raw_size - at), 0);
 }
 
-static int decode_mixed(struct flat_text *text)
+static int decode_mixed(struct file_text *text)
 {
     int at = 0;
 
@@ -120,13 +120,13 @@ static int decode_mixed(struct flat_text *text)
     return at;
 }
 
-static void drop_raw(struct flat_text *text, int size)
+static void drop_raw(struct file_text *text, int size)
 {
     text->raw_size -= size;
     memmove(text->raw, text->raw + size, text->raw_size);
 }
 
-static void decode(struct flat_text *text)
+static void decode(struct file_text *text)
 {
     int needed = text->end + text->raw_size * MAX_CONVERSION_GROWTH + 1, used = text->raw_size;
 
@@ -146,14 +146,14 @@ static void decode(struct flat_text *text)
     text->data[text->end] = '\n';
 }
 
-static void read_block(struct flat_text *text)
+static void read_block(struct file_text *text)
 {
     char *out = text->raw + text->raw_size;
     int size;
 
     CHECK_FOR_INTERRUPTS();
-    size = text->is_compressed ? flat_gzip_read(text->gzip, out, BLOCK_BYTES, &text->failure)
-                               : flat_source_read(text->source, out, BLOCK_BYTES);
+    size = text->is_compressed ? file_gzip_read(text->gzip, out, BLOCK_BYTES, &text->failure)
+                               : file_source_read(text->source, out, BLOCK_BYTES);
     text->raw_size += size;
     text->is_complete = size < BLOCK_BYTES;
 }
@@ -162,12 +162,12 @@ static void read_block(struct flat_text *text)
 
 #define SIGNATURE(bytes) bytes, sizeof(bytes) - 1
 
-static bool starts_with(const struct flat_text *text, const char *bytes, int size)
+static bool starts_with(const struct file_text *text, const char *bytes, int size)
 {
     return text->raw_size >= size && memcmp(text->raw, bytes, size) == 0;
 }
 
-static const char *find_binary_format(const struct flat_text *text)
+static const char *find_binary_format(const struct file_text *text)
 {
     static const struct {
         const char *bytes;
@@ -199,7 +199,7 @@ static const char *find_binary_format(const struct flat_text *text)
 
 /* UTF-16 without a mark is recognized if it starts with two characters of Latin-1. No other text
  * has zero bytes. */
-static int detect_encoding(struct flat_text *text, int otherwise)
+static int detect_encoding(struct file_text *text, int otherwise)
 {
     const char *raw = text->raw;
 
@@ -220,22 +220,22 @@ static int detect_encoding(struct flat_text *text, int otherwise)
     return otherwise;
 }
 
-static void read_first_block(struct flat_text *text)
+static void read_first_block(struct file_text *text)
 {
     text->is_compressed = false;
     read_block(text);
     if (starts_with(text, SIGNATURE("\x1f\x8b"))) {
         if (text->gzip == NULL) {
-            text->gzip = flat_gzip_new(text->source, GetMemoryChunkContext(text->raw));
+            text->gzip = file_gzip_new(text->source, GetMemoryChunkContext(text->raw));
         }
-        flat_gzip_start(text->gzip, text->raw, text->raw_size);
+        file_gzip_start(text->gzip, text->raw, text->raw_size);
         text->is_compressed = true;
         text->raw_size = 0;
         read_block(text);
     }
 }
 
-const char *flat_text_open(struct flat_text *text, const struct flat_options *options)
+const char *file_text_open(struct file_text *text, const struct file_options *options)
 {
     const char *problem;
     int converted;
@@ -262,15 +262,15 @@ const char *flat_text_open(struct flat_text *text, const struct flat_options *op
     decode(text);
     /* In a log, a lone CR is usually part of a line, as in a progress bar. */
     text->ends_at_cr =
-        options->format == FLAT_CSV || (memchr(text->data, '\n', text->end) == NULL &&
-                                        memchr(text->data, '\r', text->end) != NULL);
-    flat_text_skip_to(text, (uint64)options->skip_lines + 1);
+        options->format == FILE_FORMAT_CSV || (memchr(text->data, '\n', text->end) == NULL &&
+                                               memchr(text->data, '\r', text->end) != NULL);
+    file_text_skip_to(text, (uint64)options->skip_lines + 1);
     return NULL;
 }
 
 /* --- Lines */
 
-bool flat_text_fill(struct flat_text *text)
+bool file_text_fill(struct file_text *text)
 {
     int pending = text->end - text->at;
 
@@ -289,7 +289,7 @@ bool flat_text_fill(struct flat_text *text)
 }
 
 /* Returns the first line end in the unconsumed text, or its end. */
-static const char *find_line_end(const struct flat_text *text)
+static const char *find_line_end(const struct file_text *text)
 {
     const char *at = text->data + text->at;
 
@@ -302,18 +302,18 @@ static const char *find_line_end(const struct flat_text *text)
     return at;
 }
 
-bool flat_text_line(struct flat_text *text, struct flat_line *line)
+bool file_text_line(struct file_text *text, struct file_line *line)
 {
     const char *stop, *end;
 
-    *line = (struct flat_line){ .number = text->line };
+    *line = (struct file_line){ .number = text->line };
     for (;;) {
         stop = find_line_end(text);
         end = text->data + text->end;
         if (text->is_complete || stop + (*stop == '\r') < end) {
             break;
         }
-        if (!flat_text_fill(text)) {
+        if (!file_text_fill(text)) {
             line->problem = psprintf("it is longer than %d MiB", LINE_MEBIBYTES_MAX);
             text->at = (int)(stop - text->data);
         }
@@ -333,33 +333,33 @@ bool flat_text_line(struct flat_text *text, struct flat_line *line)
     return true;
 }
 
-void flat_text_skip_to(struct flat_text *text, uint64 number)
+void file_text_skip_to(struct file_text *text, uint64 number)
 {
-    struct flat_line line;
+    struct file_line line;
 
-    while (text->line < number && flat_text_line(text, &line)) {
+    while (text->line < number && file_text_line(text, &line)) {
     }
 }
 
-void flat_text_skip_comments(struct flat_text *text, const char *comment)
+void file_text_skip_comments(struct file_text *text, const char *comment)
 {
     int size = (int)strlen(comment);
-    struct flat_line line;
+    struct file_line line;
 
     do {
-        while (text->end - text->at < size && !text->is_complete && flat_text_fill(text)) {
+        while (text->end - text->at < size && !text->is_complete && file_text_fill(text)) {
         }
     } while (text->end - text->at >= size && memcmp(text->data + text->at, comment, size) == 0 &&
-             flat_text_line(text, &line));
+             file_text_line(text, &line));
 }
 
-void flat_text_unread(struct flat_text *text, const struct flat_line *line)
+void file_text_unread(struct file_text *text, const struct file_line *line)
 {
     text->at = (int)(line->text - text->data);
     text->line = line->number;
 }
 
-bool flat_line_has_only(const struct flat_line *line, const char *set)
+bool file_line_has_only(const struct file_line *line, const char *set)
 {
     for (int i = 0; i < line->size; i++) {
         if (line->text[i] == '\0' || strchr(set, line->text[i]) == NULL) {

@@ -2,8 +2,8 @@
  *
  * The text is not validated here. Input that cannot be decoded becomes a byte that is invalid in
  * UTF-8, so that the caller finds it in the line that contains it. */
-#ifndef PGEXT_FLAT_TEXT_H
-#define PGEXT_FLAT_TEXT_H
+#ifndef PGEXT_FILE_TEXT_H
+#define PGEXT_FILE_TEXT_H
 
 #include "pgext/cairn_fdw.h"
 #include "pgext/files/file_gzip.h"
@@ -13,8 +13,8 @@
 /* The longest line or CSV record, in UTF-8. It bounds the memory that an unclosed quote takes. */
 enum { LINE_MEBIBYTES_MAX = 16 };
 
-struct flat_text {
-    struct flat_source *source;
+struct file_text {
+    struct file_source *source;
     /* data[at] to data[end - 1] is the text that has not been consumed. data[end] is a line feed,
      * which stops loops that look for one. */
     char *data;
@@ -27,16 +27,16 @@ struct flat_text {
     Oid conversion; /* from `encoding`, if PostgreSQL converts it */
     char *raw;      /* bytes that are not decoded yet */
     int raw_size;
-    int fallback_encoding; /* as in flat_options; `conversion` is then from this one */
+    int fallback_encoding; /* as in file_options; `conversion` is then from this one */
     bool is_in_fallback;   /* the line that is being decoded has needed it */
     bool has_used_fallback;
-    struct flat_gzip *gzip; /* NULL until a file needs it */
+    struct file_gzip *gzip; /* NULL until a file needs it */
     bool is_compressed;
     const char *failure; /* why the text ends before the file does, or NULL */
 };
 
 /* A line, or a CSV record of several lines. It is valid until the next one is read. */
-struct flat_line {
+struct file_line {
     const char *text; /* without the line end; NULL if it was too long to keep */
     int size;
     uint64 number;
@@ -46,38 +46,38 @@ struct flat_line {
 };
 
 /* Allocates the buffers in the current memory context. */
-extern void flat_text_init(struct flat_text *text, struct flat_source *source);
+extern void file_text_init(struct file_text *text, struct file_source *source);
 /* Starts on the source's open file, and applies skip_lines. Returns NULL, or the reason why the
  * file is not text. */
-extern const char *flat_text_open(struct flat_text *text, const struct flat_options *options);
+extern const char *file_text_open(struct file_text *text, const struct file_options *options);
 /* Reads more text, which may move `data`. It at least doubles what is unconsumed, so a parser can
  * start its record again at linear cost. Returns false if that has reached the limit of a line. */
-extern bool flat_text_fill(struct flat_text *text);
+extern bool file_text_fill(struct file_text *text);
 /* Consumes the next line. Returns false at the end of the file. */
-extern bool flat_text_line(struct flat_text *text, struct flat_line *line);
+extern bool file_text_line(struct file_text *text, struct file_line *line);
 /* Consumes lines until the one with this number is next. */
-extern void flat_text_skip_to(struct flat_text *text, uint64 number);
+extern void file_text_skip_to(struct file_text *text, uint64 number);
 /* Consumes the next lines as long as they start with `comment`. */
-extern void flat_text_skip_comments(struct flat_text *text, const char *comment);
+extern void file_text_skip_comments(struct file_text *text, const char *comment);
 /* Puts back the line or record that was read last. Its text must not be NULL. */
-extern void flat_text_unread(struct flat_text *text, const struct flat_line *line);
+extern void file_text_unread(struct file_text *text, const struct file_line *line);
 /* Returns true if the line has only characters from the set. */
-extern bool flat_line_has_only(const struct flat_line *line, const char *set);
+extern bool file_line_has_only(const struct file_line *line, const char *set);
 
 /* Returns how many bytes of the file's text have been consumed. */
-static inline uint64 flat_text_position(const struct flat_text *text)
+static inline uint64 file_text_position(const struct file_text *text)
 {
     return text->offset + text->at;
 }
 
-/* Like flat_text_line, but skips comments first. `comment` may be NULL. */
-static inline bool flat_text_next(struct flat_text *text, const char *comment,
-                                  struct flat_line *line)
+/* Like file_text_line, but skips comments first. `comment` may be NULL. */
+static inline bool file_text_next(struct file_text *text, const char *comment,
+                                  struct file_line *line)
 {
     if (comment != NULL) {
-        flat_text_skip_comments(text, comment);
+        file_text_skip_comments(text, comment);
     }
-    return flat_text_line(text, line);
+    return file_text_line(text, line);
 }
 
 #endif

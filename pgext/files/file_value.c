@@ -37,7 +37,7 @@ static int separator_size(const char *text, char decimal)
 
 /* Returns the end of the digits before the decimal separator, or NULL if their groups are wrong.
  * The last group has three digits. Those before it may have two, as in India. */
-static const char *read_whole(const char *text, char decimal, struct flat_number *number)
+static const char *read_whole(const char *text, char decimal, struct file_number *number)
 {
     size_t group = strspn(text, DIGITS);
     const char *at = text + group;
@@ -60,14 +60,14 @@ static const char *read_whole(const char *text, char decimal, struct flat_number
     return number->separator_count == 0 || group == 3 ? at : NULL;
 }
 
-bool flat_number_read(const char *text, char decimal, struct flat_number *number, char *out)
+bool file_number_read(const char *text, char decimal, struct file_number *number, char *out)
 {
     static const char minus_sign[] = "\xe2\x88\x92";
     const char *sign = text + strspn(text, " ");
     int sign_size = strncmp(sign, minus_sign, 3) == 0 ? 3 : *sign == '-' || *sign == '+';
     const char *whole = sign + sign_size, *whole_end, *at;
 
-    *number = (struct flat_number){ .has_plus = *sign == '+' };
+    *number = (struct file_number){ .has_plus = *sign == '+' };
     at = whole_end = read_whole(whole, decimal, number);
     if (at != NULL && at[0] == decimal && is_digit(at[1])) {
         number->has_fraction = true;
@@ -107,16 +107,16 @@ static bool has_leading_zero(const char *text)
 static bool may_have_thousands_point(const char *text)
 {
     const char *point = strchr(text, '.');
-    struct flat_number number;
+    struct file_number number;
 
     return point != NULL && strspn(point + 1, DIGITS) == 3 &&
-           flat_number_read(text, ',', &number, NULL);
+           file_number_read(text, ',', &number, NULL);
 }
 
-static const char *prepare_number(const struct flat_options *options, const char *text,
+static const char *prepare_number(const struct file_options *options, const char *text,
                                   const char **problem)
 {
-    struct flat_number number;
+    struct file_number number;
     char *out;
     int size;
 
@@ -130,7 +130,7 @@ static const char *prepare_number(const struct flat_options *options, const char
     }
     text = text_to_cluster(text, (int)strlen(text), &size);
     out = palloc(size + 1);
-    if (!flat_number_read(text, options->decimal, &number, out)) {
+    if (!file_number_read(text, options->decimal, &number, out)) {
         *problem = psprintf("%s is not a number with the decimal separator \"%c\"",
                             key_quote(text, Min(size, 100)), options->decimal);
         return NULL;
@@ -140,7 +140,7 @@ static const char *prepare_number(const struct flat_options *options, const char
 
 /* --- Dates and times */
 
-const char *flat_date_read(const char *text, int parts[3], int digits[3])
+const char *file_date_read(const char *text, int parts[3], int digits[3])
 {
     char separator = text[strspn(text, DIGITS)];
 
@@ -180,7 +180,7 @@ static bool is_ambiguous_date(const char *text)
     if (text == NULL || (is_digit(text[1]) && is_digit(text[2]))) { /* the year comes first */
         return false;
     }
-    if (flat_date_read(text, parts, digits) == NULL) { /* the month has a name, as in 15-Jan-26 */
+    if (file_date_read(text, parts, digits) == NULL) { /* the month has a name, as in 15-Jan-26 */
         return DateOrder == DATEORDER_YMD && !has_long_year(text);
     }
     return parts[1] <= 12 &&
@@ -210,9 +210,9 @@ static bool is_local_time(const char *text)
            (*at != '-' && (pg_strcasecmp(at, "am") == 0 || pg_strcasecmp(at, "pm") == 0));
 }
 
-void flat_settings_swap(struct flat_settings *settings)
+void file_settings_swap(struct file_settings *settings)
 {
-    struct flat_settings wanted = *settings;
+    struct file_settings wanted = *settings;
 
     if (wanted.date_order >= 0) {
         settings->date_order = DateOrder;
@@ -226,10 +226,10 @@ void flat_settings_swap(struct flat_settings *settings)
 
 /* --- Columns */
 
-struct flat_value *flat_value_new(Oid type, const struct flat_options *options,
-                                  struct flat_doubts *doubts)
+struct file_value *file_value_new(Oid type, const struct file_options *options,
+                                  struct file_doubts *doubts)
 {
-    struct flat_value value = { .options = options,
+    struct file_value value = { .options = options,
                                 .doubts = doubts,
                                 .is_number = segment_type_is_integer(type) || type == NUMERICOID ||
                                              type == FLOAT4OID || type == FLOAT8OID,
@@ -241,9 +241,9 @@ struct flat_value *flat_value_new(Oid type, const struct flat_options *options,
     return memcpy(palloc(sizeof value), &value, sizeof value);
 }
 
-const char *flat_value_prepare(struct flat_value *value, const char *text, const char **problem)
+const char *file_value_prepare(struct file_value *value, const char *text, const char **problem)
 {
-    const struct flat_options *options = value->options;
+    const struct file_options *options = value->options;
 
     value->text = text;
     value->row = value->doubts->row;
@@ -264,17 +264,17 @@ const char *flat_value_prepare(struct flat_value *value, const char *text, const
     return text;
 }
 
-const char *flat_value_hint(const struct flat_value *value)
+const char *file_value_hint(const struct file_value *value)
 {
     const char *text = value->text;
-    struct flat_number number;
+    struct file_number number;
     int parts[3], digits[3];
 
     if (text == NULL || value->row != value->doubts->row) {
         return NULL;
     }
     if (!value->is_number) {
-        return flat_date_read(text + strspn(text, " "), parts, digits) != NULL && digits[0] <= 2
+        return file_date_read(text + strspn(text, " "), parts, digits) != NULL && digits[0] <= 2
                    ? "Set the table's option \"date_order\" to 'DMY', 'MDY' or 'YMD', as the file "
                      "has it."
                    : NULL;
@@ -285,7 +285,7 @@ const char *flat_value_hint(const struct flat_value *value)
     }
     for (const char *decimal = ".,"; *decimal != '\0'; decimal++) {
         if (*decimal != value->options->decimal &&
-            flat_number_read(text, *decimal, &number, NULL) &&
+            file_number_read(text, *decimal, &number, NULL) &&
             (number.separator_count > 0 ||
              (number.has_fraction && (*decimal == ',' || value->options->decimal == ',')))) {
             return "Set the table's option \"decimal_separator\": ',' reads 1.234,5 and '.' reads "

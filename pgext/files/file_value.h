@@ -1,16 +1,16 @@
 /* file_value.h: reads numbers, dates and times in the notation that a file table's options name.
  *
- * The conversion itself is left to the type's input function. Before it, flat_value_prepare rewrites
+ * The conversion itself is left to the type's input function. Before it, file_value_prepare rewrites
  * a number, and finds dates and times whose meaning depends on the session. Around it,
- * flat_settings_swap applies the options date_order and time_zone. */
-#ifndef PGEXT_FLAT_VALUE_H
-#define PGEXT_FLAT_VALUE_H
+ * file_settings_swap applies the options date_order and time_zone. */
+#ifndef PGEXT_FILE_VALUE_H
+#define PGEXT_FILE_VALUE_H
 
 #include "pgext/cairn_fdw.h"
 #include "pgext/files/file_option.h"
 
 /* What a number's text consists of. */
-struct flat_number {
+struct file_number {
     int separator_count; /* between groups of digits */
     char separator;      /* the first byte of that separator */
     int exponent_digits;
@@ -18,7 +18,7 @@ struct flat_number {
 };
 
 /* What the columns of a scan have found in the current row. */
-struct flat_doubts {
+struct file_doubts {
     const char *date, *time; /* values that were read with a setting of the session, or NULL */
     const char *number;      /* a value such as 1.234, or NULL; only with checks_points */
     uint64 row;              /* counts the rows */
@@ -26,45 +26,45 @@ struct flat_doubts {
 };
 
 /* Call before each row. The texts of the one before it need not stay valid. */
-static inline void flat_doubts_clear(struct flat_doubts *doubts)
+static inline void file_doubts_clear(struct file_doubts *doubts)
 {
     doubts->date = doubts->time = doubts->number = NULL;
     doubts->row++;
 }
 
 /* The state of one column of numbers, dates or timestamps during a scan. */
-struct flat_value {
-    const struct flat_options *options;
-    struct flat_doubts *doubts;
+struct file_value {
+    const struct file_options *options;
+    struct file_doubts *doubts;
     bool is_number, has_zone;
-    const char *text; /* the value that was prepared last, for flat_value_hint */
+    const char *text; /* the value that was prepared last, for file_value_hint */
     uint64 row;       /* doubts->row at that time */
 };
 
 /* The session's settings that input functions use. */
-struct flat_settings {
+struct file_settings {
     int date_order;   /* DATEORDER_…, or -1 to leave it */
     pg_tz *time_zone; /* NULL to leave it */
 };
 
 /* Returns NULL if the type has only one notation. Allocates in the current memory context. */
-extern struct flat_value *flat_value_new(Oid type, const struct flat_options *options,
-                                         struct flat_doubts *doubts);
+extern struct file_value *file_value_new(Oid type, const struct file_options *options,
+                                         struct file_doubts *doubts);
 /* Returns the text for the input function. Returns NULL and sets *problem if the table's options do
  * not allow the text. Both texts are in the database's encoding. */
-extern const char *flat_value_prepare(struct flat_value *value, const char *text,
+extern const char *file_value_prepare(struct file_value *value, const char *text,
                                       const char **problem);
 /* Returns a hint that names the option which may make this row's value valid, or NULL. */
-extern const char *flat_value_hint(const struct flat_value *value);
+extern const char *file_value_hint(const struct file_value *value);
 /* Exchanges these settings with the session's. Call it again to restore them, also after an error. */
-extern void flat_settings_swap(struct flat_settings *settings);
+extern void file_settings_swap(struct file_settings *settings);
 
 /* Parses a number in UTF-8 with this decimal separator and any usual thousands separator. Returns
  * false if the text is not one. Unless `out` is NULL, it receives PostgreSQL's spelling, which is
  * never longer. */
-extern bool flat_number_read(const char *text, char decimal, struct flat_number *number, char *out);
+extern bool file_number_read(const char *text, char decimal, struct file_number *number, char *out);
 /* Parses three numbers with slashes, points or hyphens between them. Returns the text after them,
  * or NULL. */
-extern const char *flat_date_read(const char *text, int parts[3], int digits[3]);
+extern const char *file_date_read(const char *text, int parts[3], int digits[3]);
 
 #endif

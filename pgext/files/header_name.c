@@ -70,12 +70,12 @@ static char *lower(const char *name, bool keeps_punctuation)
     return lower_unicode(name, size, keeps_punctuation, unicode_locale());
 }
 
-char *flat_name_letters(const char *name)
+char *header_name_letters(const char *name)
 {
     return lower(name, false);
 }
 
-char *flat_name_of_column(const char *name)
+char *header_name_of_column(const char *name)
 {
     char *out = palloc(strlen(name) + 1);
     bool has_gap = false;
@@ -108,14 +108,14 @@ static const char *spell(const char *name, enum round round)
     case ANY_CASE:
         return lower(name, true);
     case SAME_WORDS:
-        return flat_name_of_column(name);
+        return header_name_of_column(name);
     default:
-        return flat_name_letters(name);
+        return header_name_letters(name);
     }
 }
 
-int flat_name_match(const char *const *wanted, int wanted_count, const char *const *names,
-                    int name_count, int *found)
+int header_name_match(const char *const *wanted, int wanted_count, const char *const *names,
+                      int name_count, int *found)
 {
     const char **free_names = palloc(sizeof *free_names * name_count); /* NULL once taken */
     int open_count = 0, matches = 0;

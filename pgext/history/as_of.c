@@ -27,7 +27,7 @@ struct resolved {
     uint64 time;
 };
 
-struct held_snapshot {
+struct past_snapshot {
     struct connection *connection;
     struct cairn_snapshot *snapshot;
     MemoryContextCallback callback;
@@ -273,28 +273,28 @@ static uint64 resolve_once(struct connection *connection, const char *point)
 
 static void close_snapshot(void *arg)
 {
-    struct held_snapshot *held = arg;
+    struct past_snapshot *past = arg;
 
-    if (held->connection->depth == 0) {
-        cairn_snapshot_close(held->snapshot);
+    if (past->connection->depth == 0) {
+        cairn_snapshot_close(past->snapshot);
     }
-    held->connection->scans--;
+    past->connection->scans--;
 }
 
 const struct cairn_snapshot *as_of_snapshot(struct connection *connection, uint64 time,
                                             MemoryContext context)
 {
-    struct held_snapshot *held = MemoryContextAllocZero(context, sizeof *held);
-    int status = cairn_snapshot_at(connection->handle, time, &held->snapshot);
+    struct past_snapshot *past = MemoryContextAllocZero(context, sizeof *past);
+    int status = cairn_snapshot_at(connection->handle, time, &past->snapshot);
 
     if (status != 0) {
         connection_raise(connection, status, NULL);
     }
-    held->connection = connection;
-    held->callback = (MemoryContextCallback){ .func = close_snapshot, .arg = held };
-    MemoryContextRegisterResetCallback(context, &held->callback);
+    past->connection = connection;
+    past->callback = (MemoryContextCallback){ .func = close_snapshot, .arg = past };
+    MemoryContextRegisterResetCallback(context, &past->callback);
     connection->scans++;
-    return held->snapshot;
+    return past->snapshot;
 }
 
 static bool has_row_security(const EState *estate)

@@ -59,7 +59,7 @@ void history_table_open(Oid relid, const char *prefix, struct history_table *out
     Relation relation = function_open_table(relid);
     struct table *table = table_describe(relation);
 
-    if (table->flat != NULL) {
+    if (table->file_options != NULL) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("the rows of foreign table \"%s\" are lines of files, which have no "
                                "history of their own",
@@ -75,7 +75,7 @@ void history_table_open(Oid relid, const char *prefix, struct history_table *out
         .oddities = { .context = CurrentMemoryContext },
     };
     relation_close(relation, NoLock);
-    connection_pin(out->connection);
+    connection_keep_open(out->connection);
     initStringInfo(&out->prefix);
     appendBinaryStringInfo(&out->prefix, table->prefix, table->prefix_size);
     appendStringInfoString(&out->prefix, prefix != NULL ? history_to_cluster(prefix) : "");

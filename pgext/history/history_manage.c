@@ -32,7 +32,7 @@ static struct connection *connect_argument(FunctionCallInfo fcinfo, int index)
 {
     struct connection *connection = function_connect(history_required(fcinfo, index, "server"));
 
-    connection_pin(connection);
+    connection_keep_open(connection);
     return connection;
 }
 

@@ -264,7 +264,7 @@ static char *write_command(const struct guess *guess, const char *server, const 
 }
 
 /* Appends the columns of a file table. Fields are named first, as in append_json. */
-static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
+static void append_file_table_columns(StringInfo out, const struct file_guess *guess)
 {
     int count = list_length(guess->members);
     List *wanted = NIL;
@@ -273,7 +273,7 @@ static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
 
     foreach (cell, guess->members) {
         char *name = ((struct member_guess *)lfirst(cell))->name;
-        char *folded = guess->format == FLAT_CSV ? flat_name_of_column(name) : name;
+        char *folded = guess->format == FILE_FORMAT_CSV ? header_name_of_column(name) : name;
 
         wanted = lappend(wanted, folded[0] != '\0' ? folded : name);
     }
@@ -282,7 +282,7 @@ static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
                      "\n    %s text OPTIONS (role 'path') COLLATE \"C\","
                      "\n    %s bigint OPTIONS (role 'line')%s",
                      quote_identifier(names[count]), quote_identifier(names[count + 1]),
-                     guess->format == FLAT_LINES ? ",\n    value text" : "");
+                     guess->format == FILE_FORMAT_LINES ? ",\n    value text" : "");
     foreach (cell, guess->members) {
         const struct member_guess *member = lfirst(cell);
 
@@ -293,8 +293,8 @@ static void append_flat_columns(StringInfo out, const struct flat_guess *guess)
     }
 }
 
-static char *write_flat_command(const struct flat_guess *guess, const char *server,
-                                const char *prefix, const char *name)
+static char *write_file_table_command(const struct file_guess *guess, const char *server,
+                                      const char *prefix, const char *name)
 {
     const char *problem;
     StringInfoData out;
@@ -303,11 +303,11 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
 
     initStringInfo(&out);
     appendStringInfo(&out, "CREATE FOREIGN TABLE %s (", quote_identifier(name));
-    append_flat_columns(&out, guess);
+    append_file_table_columns(&out, guess);
     prefix = text_from_cluster(prefix, (int)strlen(prefix), &size, &problem);
     appendStringInfo(&out, "\n) SERVER %s OPTIONS (prefix %s, format '%s'",
                      quote_identifier(server), quote_literal_cstr(pnstrdup(prefix, size)),
-                     flat_format_name(guess->format));
+                     file_format_name(guess->format));
     foreach (cell, guess->options) {
         DefElem *option = lfirst_node(DefElem, cell);
 
@@ -315,7 +315,7 @@ static char *write_flat_command(const struct flat_guess *guess, const char *serv
                          quote_literal_cstr(defGetString(option)));
     }
     foreach (cell, guess->remarks) {
-        const struct flat_remark *remark = lfirst(cell);
+        const struct file_remark *remark = lfirst(cell);
 
         ereport(remark->level, (errmsg("foreign table \"%s\" %s", name, remark->message),
                                 errdetail("%s", remark->detail),
@@ -365,22 +365,22 @@ static const char *take_name(struct import *import, const char *directory, const
 /* Returns false if the files below the prefix do not call for file tables. Unless the user asks for
  * file tables only, the directory's own name stays with the table that has a row per file, which
  * existing scripts expect. */
-static bool define_flat_tables(struct import *import, const char *prefix, const char *directory)
+static bool define_file_tables(struct import *import, const char *prefix, const char *directory)
 {
-    struct flat_guesses guesses =
-        import_flat_guess(import->connection, prefix, import->tables == 'o', import->file_options);
+    struct file_guesses guesses =
+        import_files_guess(import->connection, prefix, import->tables == 'o', import->file_options);
     bool is_name_free = import->files == 's';
     ListCell *cell;
 
     foreach (cell, guesses.tables) {
-        const struct flat_guess *guess = lfirst(cell);
+        const struct file_guess *guess = lfirst(cell);
         const char *name = guess->name == NULL && is_name_free
                                ? directory
                                : take_name(import, directory, guess->name);
 
         is_name_free &= name != directory;
         add_command(import,
-                    write_flat_command(guess, import->statement->server_name, prefix, name));
+                    write_file_table_command(guess, import->statement->server_name, prefix, name));
     }
     if (guesses.tables != NIL && import->files == 's') {
         report_others(guesses.other_count, guesses.first_other);
@@ -395,10 +395,11 @@ static void define_tables(struct import *import, const char *prefix, const char 
     MemoryContext sample =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw sample", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(sample);
-    bool has_flat = import->files != 'w' && define_flat_tables(import, prefix, name);
+    bool has_file_tables = import->files != 'w' && define_file_tables(import, prefix, name);
     struct guess guess;
 
-    if (!(has_flat && import->files == 's') && sample_guess(import->connection, prefix, &guess)) {
+    if (!(has_file_tables && import->files == 's') &&
+        sample_guess(import->connection, prefix, &guess)) {
         add_command(import, write_command(&guess, import->statement->server_name, prefix, name));
     }
     MemoryContextSwitchTo(old);
@@ -435,7 +436,7 @@ static void read_options(struct import *import)
                 read_choice(option, "split", "whole",
                             "Valid values are \"split\" (a row per line of CSV files and logs) and "
                             "\"whole\" (a row per file).");
-        } else if (flat_option_applies(option->defname, FLAT_CSV) &&
+        } else if (file_option_applies(option->defname, FILE_FORMAT_CSV) &&
                    strcmp(option->defname, "pattern") != 0 &&
                    strcmp(option->defname, "include_hidden") != 0) {
             import->file_options = lappend(import->file_options, option);
@@ -450,7 +451,7 @@ static void read_options(struct import *import)
                          "trailing_delimiter")));
         }
     }
-    (void)import_flat_options(import->file_options, FLAT_CSV);
+    (void)import_files_options(import->file_options, FILE_FORMAT_CSV);
 }
 
 /* Returns true if the statement may want a table of the directory. PostgreSQL itself then drops the

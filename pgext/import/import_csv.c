@@ -21,7 +21,7 @@ enum { COLUMNS_MAX = MaxHeapAttributeNumber - KEY_COLUMNS_MAX };
 enum { YEAR_MIN = 1900, YEAR_MAX = 2100 };
 
 struct record {
-    struct flat_line line;
+    struct file_line line;
     const char **values; /* without surrounding spaces */
     int count, filled;
     bool is_comment;
@@ -43,20 +43,20 @@ static bool is_remark(const struct record *record)
 {
     size_t size = record->count > 0 ? strlen(record->values[0]) : 0;
 
-    return flat_csv_looks_like_comment(&record->line) ||
+    return file_csv_looks_like_comment(&record->line) ||
            (size > 2 && record->values[0][size - 1] == ':');
 }
 
-static void read_records(struct head *head, const struct flat_csv *csv)
+static void read_records(struct head *head, const struct file_csv *csv)
 {
-    struct flat_text text;
-    struct flat_csv ahead;
-    struct flat_line line;
+    struct file_text text;
+    struct file_csv ahead;
+    struct file_line line;
     int comments = 0;
 
-    flat_csv_look_ahead(csv, &ahead, &text);
-    flat_csv_set_delimiter(&ahead, head->delimiter);
-    while (head->count < HEADER_RECORDS_MAX && flat_csv_next(&ahead, &line)) {
+    file_csv_look_ahead(csv, &ahead, &text);
+    file_csv_set_delimiter(&ahead, head->delimiter);
+    while (head->count < HEADER_RECORDS_MAX && file_csv_next(&ahead, &line)) {
         struct record *record = &head->records[head->count];
 
         if (!line.has_end && !csv->text->is_complete) {
@@ -65,11 +65,11 @@ static void read_records(struct head *head, const struct flat_csv *csv)
         *record = (struct record){ .line = line };
         if (line.problem == NULL) {
             record->count = ahead.count;
-            record->filled = flat_csv_count_filled(&ahead);
+            record->filled = file_csv_count_filled(&ahead);
             record->values = palloc(sizeof *record->values * ahead.count);
         }
         for (int k = 0; k < record->count; k++) {
-            record->values[k] = flat_csv_name(&ahead, &ahead.fields[k]);
+            record->values[k] = file_csv_name(&ahead, &ahead.fields[k]);
         }
         record->is_comment = comments == head->count++ && is_remark(record);
         comments += record->is_comment;
@@ -103,7 +103,7 @@ static void find_width(struct head *head)
 /* Returns true if each comma of the last record is between digits, as in 1,5;2,5. */
 static bool has_decimal_commas(const struct head *head)
 {
-    const struct flat_line *line = &head->records[head->count - 1].line;
+    const struct file_line *line = &head->records[head->count - 1].line;
 
     for (int i = 0; i < line->size; i++) {
         if (line->text[i] == ',' &&
@@ -155,7 +155,7 @@ static bool is_usual_name(const char *text)
         " month name note number path phone price product region state status text time title"
         " total type url user username value year ";
 
-    return strstr(words, psprintf(" %s ", flat_name_letters(text))) != NULL;
+    return strstr(words, psprintf(" %s ", header_name_letters(text))) != NULL;
 }
 
 /* What the fields of a record suggest, when each is compared with the values below it. */
@@ -201,7 +201,7 @@ static void weigh_field(struct evidence *evidence, const struct head *head, int 
     }
 }
 
-static enum first_record judge(const struct head *head, int first)
+static enum first_record classify_record(const struct head *head, int first)
 {
     const struct record *record = &head->records[first];
     struct evidence evidence = { 0 };
@@ -249,7 +249,7 @@ static bool ends_title(const struct head *head, int index, int most_filled)
         (record->filled < head->width - 1 && first->count != head->width)) {
         return false;
     }
-    verdict = judge(head, index);
+    verdict = classify_record(head, index);
     return verdict == SURELY_HEADER || (verdict == MAYBE_HEADER && first->filled == 1 &&
                                         first->values[0][0] != '\0' && count_typed(first) == 0);
 }
@@ -278,24 +278,24 @@ static void find_start(struct head *head)
     /* Some programs write the header as a comment, and a first column may be named #. */
     if (head->start > 0 && records[head->start - 1].is_comment && head->width > 1 &&
         records[head->start - 1].filled == head->width &&
-        judge(head, head->start) != SURELY_HEADER) {
+        classify_record(head, head->start) != SURELY_HEADER) {
         head->start--;
     }
 }
 
-static int count_fields(void *arg, const struct flat_csv *csv)
+static int count_fields(void *arg, const struct file_csv *csv)
 {
     return csv->count;
 }
 
 /* Leaves `csv` before the first record after the title. The head is empty if the file is, or if its
  * first record is longer than the buffered text. */
-static struct head *read_head(struct flat_csv *csv)
+static struct head *read_head(struct file_csv *csv)
 {
     struct head *best = NULL;
 
-    flat_csv_open(csv, count_fields, NULL);
-    for (const char *usual = FLAT_CSV_DELIMITERS; *usual != '\0'; usual++) {
+    file_csv_open(csv, count_fields, NULL);
+    for (const char *usual = FILE_CSV_DELIMITERS; *usual != '\0'; usual++) {
         struct head *head = palloc0(sizeof *head);
 
         head->delimiter = (char)(csv->fixed_delimiter != '\0' ? csv->fixed_delimiter : *usual);
@@ -310,8 +310,8 @@ static struct head *read_head(struct flat_csv *csv)
         if (csv->options->skip_lines == 0) {
             find_start(best);
         }
-        flat_csv_set_delimiter(csv, best->delimiter);
-        flat_text_skip_to(csv->text, best->records[best->start].line.number);
+        file_csv_set_delimiter(csv, best->delimiter);
+        file_text_skip_to(csv->text, best->records[best->start].line.number);
     }
     return best;
 }
@@ -319,7 +319,7 @@ static struct head *read_head(struct flat_csv *csv)
 /* --- Files */
 
 static char *example_of(const struct csv_sample *sample, const char *file,
-                        const struct flat_line *line)
+                        const struct file_line *line)
 {
     return MemoryContextStrdup(sample->context, import_example((struct place){ file, line->number },
                                                                line->text, line->size));
@@ -344,7 +344,7 @@ static enum first_record compare_first(const List *names, const struct record *r
     return same == record->count ? SURELY_HEADER : same == 0 ? MAYBE_ROW : MAYBE_HEADER;
 }
 
-void import_csv_survey(struct csv_sample *sample, struct flat_csv *csv, const char *file)
+void import_csv_read_head(struct csv_sample *sample, struct file_csv *csv, const char *file)
 {
     const struct head *head;
     const struct record *record;
@@ -358,7 +358,7 @@ void import_csv_survey(struct csv_sample *sample, struct flat_csv *csv, const ch
     if (head->count == 0 || record->count == 0 || record->count > COLUMNS_MAX) {
         return;
     }
-    first = judge(head, head->start);
+    first = classify_record(head, head->start);
     if (sample->first == FIRST_UNKNOWN) {
         MemoryContext old = MemoryContextSwitchTo(sample->context);
 
@@ -431,7 +431,7 @@ static struct column_sample **find_columns(struct csv_sample *sample, const char
     int known = list_length(sample->columns), *fields = palloc(sizeof *fields * known), size;
     const char *problem;
 
-    flat_name_match(list_names(sample->columns), known, names, count, fields);
+    header_name_match(list_names(sample->columns), known, names, count, fields);
     for (int i = 0; i < known; i++) {
         if (fields[i] >= 0) {
             columns[fields[i]] = list_nth(sample->columns, i);
@@ -450,15 +450,15 @@ static struct column_sample **find_columns(struct csv_sample *sample, const char
     return columns;
 }
 
-static void add_record(struct column_sample **columns, const struct flat_csv *csv,
+static void add_record(struct column_sample **columns, const struct file_csv *csv,
                        struct place place)
 {
-    const struct flat_options *options = csv->options;
+    const struct file_options *options = csv->options;
 
     for (int k = 0; k < csv->count; k++) {
-        const struct flat_field *field = &csv->fields[k];
+        const struct file_field *field = &csv->fields[k];
         int size;
-        const char *value = flat_csv_value(csv, field, &size);
+        const char *value = file_csv_value(csv, field, &size);
         bool is_null = size == options->null_size && memcmp(value, options->null, size) == 0 &&
                        (!field->is_quoted || size == 0);
 
@@ -469,25 +469,25 @@ static void add_record(struct column_sample **columns, const struct flat_csv *cs
 }
 
 /* `csv` has just read the first record. */
-static void add_records(struct column_sample **columns, struct flat_csv *csv,
-                        const struct flat_line *header, bool has_trailing_delimiter,
+static void add_records(struct column_sample **columns, struct file_csv *csv,
+                        const struct file_line *header, bool has_trailing_delimiter,
                         const char *file, uint64 bytes)
 {
     MemoryContext scratch =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw record", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(scratch);
-    int count_min = flat_csv_count_filled(csv), count_max = csv->count;
-    struct flat_line record;
+    int count_min = file_csv_count_filled(csv), count_max = csv->count;
+    struct file_line record;
 
     /* At least one record is read, even below a long header. */
-    while (flat_csv_next(csv, &record)) {
+    while (file_csv_next(csv, &record)) {
         int size = record.size;
         const char *text = record.text != NULL ? text_skip_mark(record.text, &size) : "";
         bool is_header_again =
             header->text != NULL && size == header->size && memcmp(text, header->text, size) == 0;
 
         if (record.problem == NULL && has_trailing_delimiter &&
-            flat_csv_has_trailing_delimiter(csv, count_max)) {
+            file_csv_has_trailing_delimiter(csv, count_max)) {
             csv->count--;
         }
         if (record.problem == NULL && !is_header_again && csv->count >= count_min &&
@@ -495,45 +495,46 @@ static void add_records(struct column_sample **columns, struct flat_csv *csv,
             add_record(columns, csv, (struct place){ file, record.number });
         }
         MemoryContextReset(scratch);
-        if (flat_text_position(csv->text) >= bytes) {
+        if (file_text_position(csv->text) >= bytes) {
             break;
         }
     }
     MemoryContextSwitchTo(old);
 }
 
-void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const char *file,
+void import_csv_sample(struct csv_sample *sample, struct file_csv *csv, const char *file,
                        uint64 bytes)
 {
     const struct head *head = read_head(csv);
     bool has_header = import_csv_has_header(sample);
-    struct flat_line first;
+    struct file_line first;
     const char **names;
 
     /* A later file may lack the header. Its first row must not become the names of new columns. */
     if (has_header && sample->columns != NIL && head->count > 0 &&
         head->records[head->start].count == list_length(sample->columns) &&
-        count_typed(&head->records[head->start]) > 0 && judge(head, head->start) == SURELY_ROW) {
+        count_typed(&head->records[head->start]) > 0 &&
+        classify_record(head, head->start) == SURELY_ROW) {
         return;
     }
     note_title(sample, head, file);
-    if (!flat_csv_next(csv, &first) || first.problem != NULL) {
+    if (!file_csv_next(csv, &first) || first.problem != NULL) {
         return;
     }
     if (sample->delimiter == '\0') {
         sample->delimiter = csv->delimiter;
     }
     sample->has_other_delimiters |= csv->delimiter != sample->delimiter;
-    names = flat_csv_names(csv);
+    names = file_csv_names(csv);
     if (has_header) {
         note_trailing_delimiter(sample, head, file);
-        csv->is_padded = flat_csv_has_padding(csv);
+        csv->is_padded = file_csv_has_padding(csv);
         first.text = memcpy(palloc(first.size), first.text, first.size);
     } else {
         for (int k = 0; k < csv->count; k++) {
             names[k] = psprintf("column%d", k + 1);
         }
-        flat_text_unread(csv->text, &first);
+        file_text_unread(csv->text, &first);
         first.text = NULL;
     }
     add_records(find_columns(sample, names, csv->count), csv, &first,
@@ -545,8 +546,9 @@ void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const ch
 
 int import_csv_count_shared(const struct csv_sample *a, const struct csv_sample *b)
 {
-    return flat_name_match(list_names(a->columns), list_length(a->columns), list_names(b->columns),
-                           list_length(b->columns), palloc(sizeof(int) * list_length(a->columns)));
+    return header_name_match(list_names(a->columns), list_length(a->columns),
+                             list_names(b->columns), list_length(b->columns),
+                             palloc(sizeof(int) * list_length(a->columns)));
 }
 
 void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other)
@@ -576,41 +578,41 @@ void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other)
 }
 
 /* A scan finds a header by its names, so only other tables need an option to skip a title. */
-static void decide_title(struct flat_guess *guess, const struct csv_sample *sample, bool has_names)
+static void decide_title(struct file_guess *guess, const struct csv_sample *sample, bool has_names)
 {
     const char *detail = psprintf("For example, %s.", sample->title_example);
     const char *hint = "If they are rows or the header, correct the table's definition.";
 
     if (has_names) {
-        flat_guess_remark(guess, NOTICE, "skips the lines above the header", detail, hint);
+        file_guess_remark(guess, NOTICE, "skips the lines above the header", detail, hint);
     } else if (!sample->has_other_title_sizes) {
-        flat_guess_set(guess, "skip_lines", psprintf("%d", sample->title_lines));
-        flat_guess_remark(guess, NOTICE, "skips the first lines of each file", detail, hint);
+        file_guess_set(guess, "skip_lines", psprintf("%d", sample->title_lines));
+        file_guess_remark(guess, NOTICE, "skips the first lines of each file", detail, hint);
     } else if (!sample->has_other_than_comments) {
-        flat_guess_set(guess, "comment", "#");
-        flat_guess_remark(guess, NOTICE, "skips lines that start with #", detail, hint);
+        file_guess_set(guess, "comment", "#");
+        file_guess_remark(guess, NOTICE, "skips lines that start with #", detail, hint);
     } else {
-        flat_guess_remark(guess, WARNING, "has files with titles of different lengths", detail,
+        file_guess_remark(guess, WARNING, "has files with titles of different lengths", detail,
                           "Set the table's option \"comment\" or \"on_invalid\".");
     }
 }
 
-void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample,
-                       const struct flat_options *given)
+void import_csv_decide(struct file_guess *guess, const struct csv_sample *sample,
+                       const struct file_options *given)
 {
     bool has_header = import_csv_has_header(sample);
 
     if (has_header) {
-        flat_guess_set(guess, "header", "true");
+        file_guess_set(guess, "header", "true");
     } else {
-        flat_guess_set(guess, "delimiter", psprintf("%c", sample->delimiter));
+        file_guess_set(guess, "delimiter", psprintf("%c", sample->delimiter));
     }
     if (sample->first == MAYBE_HEADER) {
-        flat_guess_remark(guess, WARNING, "takes the first line of each file as a header",
+        file_guess_remark(guess, WARNING, "takes the first line of each file as a header",
                           psprintf("It could also be a row: %s.", sample->first_example),
                           "If it is a row, import again with the option header 'false'.");
     } else if (sample->first == MAYBE_ROW) {
-        flat_guess_remark(guess, NOTICE, "takes the first line of each file as a row",
+        file_guess_remark(guess, NOTICE, "takes the first line of each file as a row",
                           psprintf("It could also be a header: %s.", sample->first_example),
                           "If it is a header, import again with the option header 'true'.");
     }
@@ -618,8 +620,8 @@ void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample
         decide_title(guess, sample, has_header && given->header != HEADER_SKIPPED);
     }
     if (sample->trailing_example != NULL) {
-        flat_guess_set(guess, "trailing_delimiter", "true");
-        flat_guess_remark(
+        file_guess_set(guess, "trailing_delimiter", "true");
+        file_guess_remark(
             guess, NOTICE, "ignores the delimiter at the end of each record",
             psprintf("The header has one field less, and %s.", sample->trailing_example),
             "If a value has an unquoted delimiter instead, correct the file.");

@@ -1,6 +1,6 @@
 /* import_csv.h: guesses where the rows of CSV files begin, and whether they have a header.
  *
- * import_files.c reads a series of files twice. It calls import_csv_survey for the first few, and
+ * import_files.c reads a series of files twice. It calls import_csv_read_head for the first few, and
  * then import_csv_sample for all. Both take a file that has just been opened, and may leave garbage
  * in the current memory context. */
 #ifndef PGEXT_IMPORT_CSV_H
@@ -27,16 +27,16 @@ struct csv_sample {
     const char *title_example;
 };
 
-extern void import_csv_survey(struct csv_sample *sample, struct flat_csv *csv, const char *file);
+extern void import_csv_read_head(struct csv_sample *sample, struct file_csv *csv, const char *file);
 /* Reads records until `bytes` of the file's text are consumed. */
-extern void import_csv_sample(struct csv_sample *sample, struct flat_csv *csv, const char *file,
+extern void import_csv_sample(struct csv_sample *sample, struct file_csv *csv, const char *file,
                               uint64 bytes);
 extern bool import_csv_has_header(const struct csv_sample *sample);
 /* Returns the number of columns that both samples have. */
 extern int import_csv_count_shared(const struct csv_sample *a, const struct csv_sample *b);
 extern void import_csv_merge(struct csv_sample *sample, const struct csv_sample *other);
 /* Sets the table's members, options and remarks. `given` are the statement's options. */
-extern void import_csv_decide(struct flat_guess *guess, const struct csv_sample *sample,
-                              const struct flat_options *given);
+extern void import_csv_decide(struct file_guess *guess, const struct csv_sample *sample,
+                              const struct file_options *given);
 
 #endif

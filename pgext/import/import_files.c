@@ -34,11 +34,13 @@ enum { COLUMNS_MAX = MaxHeapAttributeNumber - KEY_COLUMNS_MAX };
 
 static const struct extension {
     const char *suffix;
-    enum flat_format format;
+    enum file_format format;
 } extensions[] = {
-    { ".csv", FLAT_CSV },      { ".CSV", FLAT_CSV },     { ".tsv", FLAT_CSV },
-    { ".TSV", FLAT_CSV },      { ".jsonl", FLAT_JSONL }, { ".JSONL", FLAT_JSONL },
-    { ".ndjson", FLAT_JSONL }, { ".log", FLAT_LINES },   { ".LOG", FLAT_LINES },
+    { ".csv", FILE_FORMAT_CSV },      { ".CSV", FILE_FORMAT_CSV },
+    { ".tsv", FILE_FORMAT_CSV },      { ".TSV", FILE_FORMAT_CSV },
+    { ".jsonl", FILE_FORMAT_JSONL },  { ".JSONL", FILE_FORMAT_JSONL },
+    { ".ndjson", FILE_FORMAT_JSONL }, { ".log", FILE_FORMAT_LINES },
+    { ".LOG", FILE_FORMAT_LINES },
 };
 
 struct series {
@@ -57,13 +59,13 @@ struct series {
     const char *legacy_file; /* the first that is not all UTF-8, or NULL */
 };
 
-struct survey {
+struct listing {
     struct connection *connection;
     List *given; /* DefElem * */
     int prefix_size, keys;
     int majority; /* files with one of the extensions, minus other files that are not notes */
     List *series; /* struct series * */
-    struct flat_guesses result;
+    struct file_guesses result;
 };
 
 /* --- Options and remarks */
@@ -85,38 +87,38 @@ static DefElem *make_option(const char *name, const char *value)
     return makeDefElem(pstrdup(name), (Node *)makeString(pstrdup(value)), -1);
 }
 
-static List *options_for(const List *given, enum flat_format format)
+static List *options_for(const List *given, enum file_format format)
 {
     List *options = NIL;
     ListCell *cell;
 
     foreach (cell, given) {
-        if (flat_option_applies(lfirst_node(DefElem, cell)->defname, format)) {
+        if (file_option_applies(lfirst_node(DefElem, cell)->defname, format)) {
             options = lappend(options, lfirst(cell));
         }
     }
     return options;
 }
 
-struct flat_options *import_flat_options(List *given, enum flat_format format)
+struct file_options *import_files_options(List *given, enum file_format format)
 {
-    return flat_options_parse(
-        lappend(options_for(given, format), make_option("format", flat_format_name(format))));
+    return file_options_parse(
+        lappend(options_for(given, format), make_option("format", file_format_name(format))));
 }
 
-void flat_guess_set(struct flat_guess *guess, const char *name, const char *value)
+void file_guess_set(struct file_guess *guess, const char *name, const char *value)
 {
     if (!has_option(guess->options, name)) {
         guess->options = lappend(guess->options, make_option(name, value));
     }
 }
 
-void flat_guess_remark(struct flat_guess *guess, int level, const char *message, const char *detail,
+void file_guess_remark(struct file_guess *guess, int level, const char *message, const char *detail,
                        const char *hint)
 {
-    struct flat_remark *remark = palloc(sizeof *remark);
+    struct file_remark *remark = palloc(sizeof *remark);
 
-    *remark = (struct flat_remark){ level, message, detail, hint };
+    *remark = (struct file_remark){ level, message, detail, hint };
     guess->remarks = lappend(guess->remarks, remark);
 }
 
@@ -141,7 +143,7 @@ static const struct extension *find_extension(const char *name, const char **res
 }
 
 /* Returns the series of a file, given its name without the extension. */
-static struct series *find_series(struct survey *survey, const struct extension *extension,
+static struct series *find_series(struct listing *listing, const struct extension *extension,
                                   const char *name, int size)
 {
     char *stem = pnstrdup(name, size);
@@ -150,7 +152,7 @@ static struct series *find_series(struct survey *survey, const struct extension 
     ListCell *cell;
 
     stem[stem_size] = '\0';
-    foreach (cell, survey->series) {
+    foreach (cell, listing->series) {
         series = lfirst(cell);
         if (series->extension == extension && series->is_numbered == (stem_size < size) &&
             strcmp(series->stem, stem) == 0) {
@@ -163,16 +165,16 @@ static struct series *find_series(struct survey *survey, const struct extension 
                                .is_numbered = stem_size < size,
                                .context = CurrentMemoryContext,
                                .csv.context = CurrentMemoryContext };
-    survey->series = lappend(survey->series, series);
+    listing->series = lappend(listing->series, series);
     return series;
 }
 
 /* Counts the file for or against the majority. Returns its series, or NULL if it has none. */
-static struct series *place_file(struct survey *survey, const char *name, int size)
+static struct series *place_file(struct listing *listing, const char *name, int size)
 {
     const char *problem, *rest;
     bool is_note = sample_is_note(name, size);
-    bool is_gzip = flat_name_is_gzip(name, size);
+    bool is_gzip = file_name_is_gzip(name, size);
     const struct extension *extension;
     struct series *series;
 
@@ -180,15 +182,15 @@ static struct series *place_file(struct survey *survey, const char *name, int si
     name = name != NULL ? pnstrdup(name, size) : "?";
     extension = find_extension(name, &rest);
     if (extension == NULL) {
-        survey->majority -= !is_note;
+        listing->majority -= !is_note;
         return NULL;
     }
     if (rest[0] != '\0' &&
         (rest[strspn(rest, "0123456789.-_")] != '\0' || !isdigit((unsigned char)name[size - 1]))) {
         return NULL; /* such as app.log.2.xz, which is at home among logs */
     }
-    survey->majority++;
-    series = find_series(survey, extension, name, (int)(rest - name - strlen(extension->suffix)));
+    listing->majority++;
+    series = find_series(listing, extension, name, (int)(rest - name - strlen(extension->suffix)));
     series->is_rotated |= rest[0] != '\0' || is_gzip;
     return series;
 }
@@ -196,7 +198,7 @@ static struct series *place_file(struct survey *survey, const char *name, int si
 /* Keys come in order, so only rotated files can lie between a file and its compressed copy. */
 static bool is_gzip_copy(const struct series *series, const char *key, int size)
 {
-    for (int i = list_length(series->keys) - 1; i >= 0 && flat_name_is_gzip(key, size); i--) {
+    for (int i = list_length(series->keys) - 1; i >= 0 && file_name_is_gzip(key, size); i--) {
         const struct key_item *other = list_nth(series->keys, i);
         int order = key_compare(other->bytes, other->size, key, size - 3);
 
@@ -225,12 +227,12 @@ static void add_file(struct series *series, const struct cairn_entry *entry)
 
 static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int *directory_end)
 {
-    struct survey *survey = arg;
-    const char *key = entry->key, *end = key + entry->key_size, *name = key + survey->prefix_size;
+    struct listing *listing = arg;
+    const char *key = entry->key, *end = key + entry->key_size, *name = key + listing->prefix_size;
     const char *slash;
     struct series *series;
 
-    if (survey->keys++ == KEYS_LISTED) {
+    if (listing->keys++ == KEYS_LISTED) {
         return WALK_STOP;
     }
     for (; (slash = memchr(name, '/', end - name)) != NULL; name = slash + 1) {
@@ -243,9 +245,9 @@ static enum walk_step visit_key(void *arg, const struct cairn_entry *entry, int 
         strcmp(cairn_type(&entry->meta), "file") != 0) {
         return WALK_NEXT;
     }
-    series = place_file(survey, name, (int)(end - name));
-    if (series == NULL && survey->result.other_count++ == 0) {
-        survey->result.first_other = key_quote(key, (int)entry->key_size);
+    series = place_file(listing, name, (int)(end - name));
+    if (series == NULL && listing->result.other_count++ == 0) {
+        listing->result.first_other = key_quote(key, (int)entry->key_size);
     }
     if (series != NULL) {
         add_file(series, entry);
@@ -278,17 +280,17 @@ static void visit_member(void *arg, const char *name, int name_size, const char 
     }
 }
 
-static void sample_lines(struct series *series, struct flat_text *text, const char *comment,
+static void sample_lines(struct series *series, struct file_text *text, const char *comment,
                          const char *file, uint64 bytes)
 {
     MemoryContext scratch =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw line", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(scratch);
-    struct flat_line line;
+    struct file_line line;
 
-    while (flat_text_position(text) < bytes && flat_text_next(text, comment, &line) &&
+    while (file_text_position(text) < bytes && file_text_next(text, comment, &line) &&
            line.problem == NULL) {
-        if (!flat_line_has_only(&line, " \t\r")) {
+        if (!file_line_has_only(&line, " \t\r")) {
             struct visit visit = { series, { file, line.number } };
             bool is_object = document_each(line.text, line.size, visit_member, &visit) == NULL;
 
@@ -317,64 +319,64 @@ static struct key_set choose_files(const struct series *series, int count)
 }
 
 /* Shares `bytes` of text among the files. With 0, it only looks whether CSV files have a header. */
-static void read_files(const struct survey *survey, struct series *series,
-                       const struct flat_options *options, struct key_set set, uint64 bytes)
+static void read_files(const struct listing *listing, struct series *series,
+                       const struct file_options *options, struct key_set set, uint64 bytes)
 {
     MemoryContext scratch =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw file", ALLOCSET_DEFAULT_SIZES);
-    struct table table = { .prefix_size = survey->prefix_size, .flat = options };
-    struct flat_source *source = flat_source_new(&table, survey->connection);
-    struct flat_pass pass = { .set = set };
-    const struct flat_file *file;
-    struct flat_text text;
-    struct flat_csv csv;
+    struct table table = { .prefix_size = listing->prefix_size, .file_options = options };
+    struct file_source *source = file_source_new(&table, listing->connection);
+    struct file_pass pass = { .set = set };
+    const struct listed_file *file;
+    struct file_text text;
+    struct file_csv csv;
 
-    flat_text_init(&text, source);
-    flat_csv_init(&csv, options, &text);
-    flat_source_start(source, &pass);
-    for (int left = set.key_count; (file = flat_source_next(source)) != NULL; left--) {
+    file_text_init(&text, source);
+    file_csv_init(&csv, options, &text);
+    file_source_start(source, &pass);
+    for (int left = set.key_count; (file = file_source_next(source)) != NULL; left--) {
         MemoryContext old = MemoryContextSwitchTo(scratch);
         const char *name = key_quote(file->key, file->key_size);
         uint64 share = Max(bytes / Max(left, 1), 1);
 
-        if (flat_text_open(&text, options) != NULL) {
+        if (file_text_open(&text, options) != NULL) {
             share = 0;
-        } else if (options->format != FLAT_CSV) {
+        } else if (options->format != FILE_FORMAT_CSV) {
             sample_lines(series, &text, options->comment, name, share);
         } else if (bytes == 0) {
-            import_csv_survey(&series->csv, &csv, name);
+            import_csv_read_head(&series->csv, &csv, name);
         } else {
             import_csv_sample(&series->csv, &csv, name, share);
         }
-        bytes -= bytes > 0 ? Min(Min(share, flat_text_position(&text)), bytes - 1) : 0;
+        bytes -= bytes > 0 ? Min(Min(share, file_text_position(&text)), bytes - 1) : 0;
         if (text.has_used_fallback && series->legacy_file == NULL) {
             series->legacy_file = MemoryContextStrdup(series->context, name);
         }
         MemoryContextSwitchTo(old);
         MemoryContextReset(scratch);
     }
-    flat_source_stop(source);
+    file_source_stop(source);
 }
 
-static void sample(const struct survey *survey, struct series *series)
+static void sample(const struct listing *listing, struct series *series)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw series", ALLOCSET_DEFAULT_SIZES);
     MemoryContext old = MemoryContextSwitchTo(context);
-    struct flat_options *options = import_flat_options(survey->given, series->extension->format);
-    uint64 bytes = Max(SAMPLE_BYTES / list_length(survey->series), SERIES_BYTES_MIN);
+    struct file_options *options = import_files_options(listing->given, series->extension->format);
+    uint64 bytes = Max(SAMPLE_BYTES / list_length(listing->series), SERIES_BYTES_MIN);
     uint64 count = FETCH_FACTOR * bytes * list_length(series->keys) / Max(series->fetched_bytes, 1);
 
-    if (options->fallback_encoding == PG_SQL_ASCII && !has_option(survey->given, "encoding")) {
+    if (options->fallback_encoding == PG_SQL_ASCII && !has_option(listing->given, "encoding")) {
         options->fallback_encoding = PG_WIN1252;
     }
-    if (has_option(survey->given, "header")) {
+    if (has_option(listing->given, "header")) {
         series->csv.first = options->header == HEADER_NONE ? SURELY_ROW : SURELY_HEADER;
-    } else if (options->format == FLAT_CSV) {
-        read_files(survey, series, options, choose_files(series, SERIES_FILES_MIN), 0);
+    } else if (options->format == FILE_FORMAT_CSV) {
+        read_files(listing, series, options, choose_files(series, SERIES_FILES_MIN), 0);
     }
     count = Min(Max(count, SERIES_FILES_MIN), KEYS_LISTED);
-    read_files(survey, series, options, choose_files(series, (int)count), bytes);
+    read_files(listing, series, options, choose_files(series, (int)count), bytes);
     MemoryContextSwitchTo(old);
     MemoryContextDelete(context);
 }
@@ -382,11 +384,11 @@ static void sample(const struct survey *survey, struct series *series)
 /* --- Tables */
 
 /* A log is JSON lines if at least nine in ten of its lines, apart from comments, are objects. */
-static enum flat_format format_of(const struct series *series)
+static enum file_format format_of(const struct series *series)
 {
-    return series->extension->format == FLAT_LINES && series->objects > 0 &&
+    return series->extension->format == FILE_FORMAT_LINES && series->objects > 0 &&
                    series->objects * 10 >= (series->lines - series->comments) * 9
-               ? FLAT_JSONL
+               ? FILE_FORMAT_JSONL
                : series->extension->format;
 }
 
@@ -404,7 +406,8 @@ static struct member_guess *find_member(const List *members, const char *name)
 
 static int count_columns(const struct series *series)
 {
-    return list_length(format_of(series) == FLAT_CSV ? series->csv.columns : series->json.members);
+    return list_length(format_of(series) == FILE_FORMAT_CSV ? series->csv.columns
+                                                            : series->json.members);
 }
 
 /* Two series are alike if they share more than two thirds of their columns. Without a header, they
@@ -414,10 +417,10 @@ static bool are_alike(const struct series *a, const struct series *b)
     int most = Max(count_columns(a), count_columns(b)), shared = 0;
     ListCell *cell;
 
-    if (format_of(a) != format_of(b) || format_of(a) == FLAT_LINES) {
+    if (format_of(a) != format_of(b) || format_of(a) == FILE_FORMAT_LINES) {
         return format_of(a) == format_of(b);
     }
-    if (format_of(a) == FLAT_CSV) {
+    if (format_of(a) == FILE_FORMAT_CSV) {
         bool has_header = import_csv_has_header(&a->csv);
 
         shared = import_csv_count_shared(&a->csv, &b->csv);
@@ -463,7 +466,7 @@ static void merge(struct series *series, const struct series *other)
 
 /* A pattern cannot make the suffix of rotated files optional, so it takes any suffix, and `exclude`
  * removes those that end neither in a number nor in .gz. */
-static void set_pattern(struct flat_guess *guess, const struct series *series, const char *stem)
+static void set_pattern(struct file_guess *guess, const struct series *series, const char *stem)
 {
     const char *suffix = series->extension->suffix, *exclude = ".*";
 
@@ -471,52 +474,53 @@ static void set_pattern(struct flat_guess *guess, const struct series *series, c
         exclude = psprintf(".* *~ *%s[.-]*[!0-9z] *%s*[!g]z *%s*[!.]gz *.tar.gz *.bz2 *.lz4%s",
                            suffix, suffix, suffix, series->gzip_copy != NULL ? " *.gz" : "");
     }
-    flat_guess_set(guess, "pattern",
+    file_guess_set(guess, "pattern",
                    psprintf("%s%s%s", stem, suffix, series->is_rotated ? "*" : ""));
-    flat_guess_set(guess, "exclude", exclude);
+    file_guess_set(guess, "exclude", exclude);
     if (series->gzip_copy != NULL) {
-        flat_guess_remark(guess, WARNING, "leaves out all compressed files",
+        file_guess_remark(guess, WARNING, "leaves out all compressed files",
                           psprintf("File %s is beside its original, so its rows would count twice.",
                                    series->gzip_copy),
                           "To read them, remove *.gz from the table's option \"exclude\".");
     }
 }
 
-static void decide_json(struct flat_guess *guess, const struct series *series, List *given)
+static void decide_json(struct file_guess *guess, const struct series *series, List *given)
 {
     guess->members = series->json.members;
-    import_type_decide_strings(guess, import_flat_options(given, FLAT_JSONL));
+    import_type_decide_strings(guess, import_files_options(given, FILE_FORMAT_JSONL));
     if (series->objects + series->comments < series->lines) {
-        flat_guess_set(guess, "on_invalid", "skip");
-        flat_guess_remark(guess, NOTICE, "skips invalid lines",
+        file_guess_set(guess, "on_invalid", "skip");
+        file_guess_remark(guess, NOTICE, "skips invalid lines",
                           "Some lines of its files are not JSON objects.", NULL);
     }
     if (series->comments > 0) {
-        flat_guess_set(guess, "comment", "#");
+        file_guess_set(guess, "comment", "#");
     }
 }
 
 /* Returns one table for the series in the list. `stem` is a pattern for the start of their names. */
-static struct flat_guess *guess_table(const struct survey *survey, const List *all,
+static struct file_guess *guess_table(const struct listing *listing, const List *all,
                                       const char *stem)
 {
     struct series *series = linitial(all);
-    struct flat_guess *guess = palloc0(sizeof *guess);
+    struct file_guess *guess = palloc0(sizeof *guess);
 
     guess->format = format_of(series);
     for (int i = 1; i < list_length(all); i++) {
         merge(series, list_nth(all, i));
     }
     set_pattern(guess, series, stem);
-    guess->options = list_concat(guess->options, options_for(survey->given, guess->format));
-    if (guess->format == FLAT_CSV) {
-        import_csv_decide(guess, &series->csv, import_flat_options(survey->given, FLAT_CSV));
-    } else if (guess->format == FLAT_JSONL) {
-        decide_json(guess, series, survey->given);
+    guess->options = list_concat(guess->options, options_for(listing->given, guess->format));
+    if (guess->format == FILE_FORMAT_CSV) {
+        import_csv_decide(guess, &series->csv,
+                          import_files_options(listing->given, FILE_FORMAT_CSV));
+    } else if (guess->format == FILE_FORMAT_JSONL) {
+        decide_json(guess, series, listing->given);
     }
     if (series->legacy_file != NULL && !has_option(guess->options, "fallback_encoding")) {
-        flat_guess_set(guess, "fallback_encoding", "WIN1252");
-        flat_guess_remark(guess, NOTICE, "reads text that is not UTF-8 as WIN1252",
+        file_guess_set(guess, "fallback_encoding", "WIN1252");
+        file_guess_remark(guess, NOTICE, "reads text that is not UTF-8 as WIN1252",
                           psprintf("File %s has such text.", series->legacy_file),
                           "If that is wrong, import again with the option \"encoding\" or "
                           "\"fallback_encoding\".");
@@ -524,9 +528,9 @@ static struct flat_guess *guess_table(const struct survey *survey, const List *a
     return guess;
 }
 
-static struct flat_guess *guess_of_series(const struct survey *survey, struct series *series)
+static struct file_guess *guess_of_series(const struct listing *listing, struct series *series)
 {
-    struct flat_guess *guess;
+    struct file_guess *guess;
     StringInfoData pattern;
 
     initStringInfo(&pattern);
@@ -534,50 +538,51 @@ static struct flat_guess *guess_of_series(const struct survey *survey, struct se
         appendStringInfo(&pattern, "%s%c", strchr("*?[{!\\", *at) != NULL ? "\\" : "", *at);
     }
     appendStringInfoString(&pattern, series->is_numbered ? "[0-9]*" : "");
-    guess = guess_table(survey, list_make1(series), pattern.data);
-    guess->name = flat_name_of_column(series->stem);
+    guess = guess_table(listing, list_make1(series), pattern.data);
+    guess->name = header_name_of_column(series->stem);
     guess->name = guess->name[0] != '\0' ? guess->name : NULL;
     return guess;
 }
 
 /* Returns the tables for the series of one extension. */
-static List *guess_extension(const struct survey *survey, const struct extension *extension,
+static List *guess_extension(const struct listing *listing, const struct extension *extension,
                              bool is_one_table)
 {
     List *sampled = NIL, *tables = NIL;
     bool is_uniform = true;
     ListCell *cell;
 
-    foreach (cell, survey->series) {
+    foreach (cell, listing->series) {
         struct series *series = lfirst(cell);
 
         if (series->extension != extension) {
             continue;
         }
         if (list_length(sampled) == SERIES_MAX) {
-            return list_make1(guess_table(survey, sampled, "*"));
+            return list_make1(guess_table(listing, sampled, "*"));
         }
-        sample(survey, series);
-        if (count_columns(series) > 0 || (format_of(series) == FLAT_LINES && series->lines > 0)) {
+        sample(listing, series);
+        if (count_columns(series) > 0 ||
+            (format_of(series) == FILE_FORMAT_LINES && series->lines > 0)) {
             sampled = lappend(sampled, series);
             is_uniform &= are_alike(linitial(sampled), series);
         }
     }
     if (sampled != NIL && (is_uniform || is_one_table)) {
-        return list_make1(guess_table(survey, sampled, "*"));
+        return list_make1(guess_table(listing, sampled, "*"));
     }
     foreach (cell, sampled) {
-        tables = lappend(tables, guess_of_series(survey, lfirst(cell)));
+        tables = lappend(tables, guess_of_series(listing, lfirst(cell)));
     }
     return tables;
 }
 
-static int count_files(const struct survey *survey, const struct extension *extension)
+static int count_files(const struct listing *listing, const struct extension *extension)
 {
     int count = 0;
     ListCell *cell;
 
-    foreach (cell, survey->series) {
+    foreach (cell, listing->series) {
         const struct series *series = lfirst(cell);
 
         count += series->extension == extension ? list_length(series->keys) : 0;
@@ -585,34 +590,34 @@ static int count_files(const struct survey *survey, const struct extension *exte
     return count;
 }
 
-struct flat_guesses import_flat_guess(struct connection *connection, const char *prefix,
-                                      bool is_one_table, List *given)
+struct file_guesses import_files_guess(struct connection *connection, const char *prefix,
+                                       bool is_one_table, List *given)
 {
-    struct survey survey = { .connection = connection,
-                             .given = given,
-                             .prefix_size = (int)strlen(prefix) };
+    struct listing listing = { .connection = connection,
+                               .given = given,
+                               .prefix_size = (int)strlen(prefix) };
     const struct extension *commonest = extensions;
 
-    sample_walk(connection, prefix, false, visit_key, &survey);
-    if (survey.majority <= 0) {
-        return survey.result;
+    sample_walk(connection, prefix, false, visit_key, &listing);
+    if (listing.majority <= 0) {
+        return listing.result;
     }
     for (const struct extension *at = extensions; at < extensions + lengthof(extensions); at++) {
-        commonest = count_files(&survey, at) > count_files(&survey, commonest) ? at : commonest;
+        commonest = count_files(&listing, at) > count_files(&listing, commonest) ? at : commonest;
     }
-    survey.result.tables = guess_extension(&survey, commonest, is_one_table);
+    listing.result.tables = guess_extension(&listing, commonest, is_one_table);
     for (const struct extension *at = extensions; at < extensions + lengthof(extensions); at++) {
         ListCell *cell;
 
         if (at == commonest || is_one_table) {
             continue;
         }
-        foreach (cell, guess_extension(&survey, at, false)) {
-            struct flat_guess *guess = lfirst(cell);
+        foreach (cell, guess_extension(&listing, at, false)) {
+            struct file_guess *guess = lfirst(cell);
 
-            guess->name = guess->name != NULL ? guess->name : flat_name_of_column(at->suffix);
-            survey.result.tables = lappend(survey.result.tables, guess);
+            guess->name = guess->name != NULL ? guess->name : header_name_of_column(at->suffix);
+            listing.result.tables = lappend(listing.result.tables, guess);
         }
     }
-    return survey.result;
+    return listing.result;
 }

@@ -60,7 +60,7 @@ bool import_type_is_placeholder(const char *text)
 }
 
 /* Postcodes, phone numbers and IP addresses are not numbers, although they may look like ones. */
-static bool is_code(const struct flat_number *number)
+static bool is_code(const struct file_number *number)
 {
     bool is_whole = !number->has_fraction && number->exponent_digits == 0;
 
@@ -74,19 +74,19 @@ static struct readings read_number(const char *text)
 {
     static const char *const words[] = { "nan", "inf", "-inf", "infinity", "-infinity" };
     struct readings readings = { KIND_NUMERIC, 0 };
-    struct flat_number number;
+    struct file_number number;
     int64 integer;
 
     if (read_small_integer(text, (int)strlen(text), &integer) ||
         (strlen(text) > 18 && sample_key_type(text, (int)strlen(text)) == INT8OID)) {
         return (struct readings){ KIND_BIGINT | KIND_NUMERIC, STYLE_ANY };
     }
-    if (flat_number_read(text, '.', &number, NULL) && !is_code(&number)) {
+    if (file_number_read(text, '.', &number, NULL) && !is_code(&number)) {
         bool is_plain = number.separator_count == 0 && !IS_HIGHBIT_SET(text[0]);
 
         readings.styles |= STYLE_POINT | (is_plain ? STYLE_UNSET : 0);
     }
-    if (flat_number_read(text, ',', &number, NULL) && !is_code(&number)) {
+    if (file_number_read(text, ',', &number, NULL) && !is_code(&number)) {
         readings.styles |= STYLE_COMMA;
     }
     if (is_one_of(text, words, lengthof(words))) {
@@ -200,7 +200,7 @@ static const char *read_named_date(const char *text)
 static struct readings read_time(const char *text)
 {
     int parts[3], digits[3];
-    const char *rest = flat_date_read(text, parts, digits);
+    const char *rest = file_date_read(text, parts, digits);
     struct readings readings = { 0, STYLE_ANY };
 
     if (rest != NULL) {
@@ -315,7 +315,7 @@ static const char *option_value(unsigned style)
                                   : "MDY";
 }
 
-static void choose_style(struct flat_guess *guess, struct family *family, const List *columns)
+static void choose_style(struct file_guess *guess, struct family *family, const List *columns)
 {
     const char *example = NULL;
     ListCell *cell;
@@ -334,14 +334,14 @@ static void choose_style(struct flat_guess *guess, struct family *family, const 
     }
     if (!family->is_given && example != NULL && pg_popcount32(family->common) == 1) {
         family->style = family->common;
-        flat_guess_set(guess, family->option, option_value(family->style));
-        flat_guess_remark(guess, NOTICE,
+        file_guess_set(guess, family->option, option_value(family->style));
+        file_guess_remark(guess, NOTICE,
                           psprintf("has %s '%s'", family->option, option_value(family->style)),
                           psprintf("For example, %s.", example), NULL);
     }
 }
 
-static void remark_on_style(struct flat_guess *guess, const struct family *family,
+static void remark_on_style(struct file_guess *guess, const struct family *family,
                             const struct column_sample *column, const char *name)
 {
     const char *reason = family->is_given ? "which the option does not allow"
@@ -350,14 +350,14 @@ static void remark_on_style(struct flat_guess *guess, const struct family *famil
                              : "but other values have another notation";
     const char *example = either(column->styled_example, column->ambiguous_example);
 
-    flat_guess_remark(
+    file_guess_remark(
         guess, WARNING, psprintf("has the type text for column \"%s\"", name),
         example != NULL ? psprintf("For example, %s, %s.", example, reason)
                         : "Its values have another notation than the option allows.",
         psprintf("Import again with the option \"%s\": %s.", family->option, family->choices));
 }
 
-static const char *type_of_kinds(unsigned kinds, const struct flat_options *given)
+static const char *type_of_kinds(unsigned kinds, const struct file_options *given)
 {
     if ((kinds & KIND_TIMESTAMP) != 0) {
         return given->time_zone != NULL ? "timestamptz" : "timestamp";
@@ -372,14 +372,14 @@ static const char *type_of_kinds(unsigned kinds, const struct flat_options *give
 }
 
 /* Returns the kinds that remain for the column with the family's style. */
-static unsigned decide_column(struct flat_guess *guess, const struct family *family,
+static unsigned decide_column(struct file_guess *guess, const struct family *family,
                               const struct column_sample *column, const char *name)
 {
     unsigned kinds = kinds_of(column);
 
     if (column->text_count > 0 && column->typed_count >= column->text_count &&
         column->readings.kinds != 0) {
-        flat_guess_remark(
+        file_guess_remark(
             guess, NOTICE, psprintf("has the type text for column \"%s\"", name),
             psprintf("Other values have a narrower type, but %s.", column->text_example),
             "If that stands for a missing value, import again with it as the option "
@@ -393,12 +393,12 @@ static unsigned decide_column(struct flat_guess *guess, const struct family *fam
 }
 
 /* Files with semicolons mostly come from countries in which 1.234 is more than a thousand. */
-static void check_points(struct flat_guess *guess, const struct family *numbers,
+static void check_points(struct file_guess *guess, const struct family *numbers,
                          const struct column_sample *column, const char *name)
 {
     if (numbers->style == STYLE_UNSET && (numbers->common & STYLE_COMMA) != 0 &&
         column->ambiguous_example != NULL) {
-        flat_guess_remark(guess, WARNING,
+        file_guess_remark(guess, WARNING,
                           psprintf("reads the point in column \"%s\" as a decimal point", name),
                           psprintf("For example, %s, where it may also separate thousands.",
                                    column->ambiguous_example),
@@ -406,7 +406,7 @@ static void check_points(struct flat_guess *guess, const struct family *numbers,
     }
 }
 
-static struct family family_of_times(const struct flat_options *given)
+static struct family family_of_times(const struct file_options *given)
 {
     return (struct family){ KINDS_OF_TIME, "date_order", "'DMY', 'MDY' or 'YMD'",
                             given->date_order == DATEORDER_YMD   ? STYLE_YMD
@@ -421,7 +421,7 @@ static bool has_times(const struct member_guess *member)
            (kinds_of(member->strings) & KINDS_OF_TIME) != 0;
 }
 
-void import_type_decide_strings(struct flat_guess *guess, const struct flat_options *given)
+void import_type_decide_strings(struct file_guess *guess, const struct file_options *given)
 {
     struct family times = family_of_times(given);
     List *columns = NIL;
@@ -443,8 +443,8 @@ void import_type_decide_strings(struct flat_guess *guess, const struct flat_opti
     }
 }
 
-void import_type_decide(struct flat_guess *guess, const List *columns,
-                        const struct flat_options *given, char delimiter)
+void import_type_decide(struct file_guess *guess, const List *columns,
+                        const struct file_options *given, char delimiter)
 {
     struct family numbers = { KIND_NUMERIC, "decimal_separator", "',' or '.'",
                               given->decimal == ','   ? STYLE_COMMA
@@ -456,7 +456,7 @@ void import_type_decide(struct flat_guess *guess, const List *columns,
 
     choose_style(guess, &numbers, columns);
     if (delimiter == '\0' && !numbers.is_given && numbers.style != STYLE_UNSET) {
-        flat_guess_remark(guess, WARNING,
+        file_guess_remark(guess, WARNING,
                           "has one decimal separator for files with different delimiters",
                           numbers.style == STYLE_COMMA ? "In every file, 1.500 is read as 1500."
                                                        : "In every file, 1,500 is read as 1500.",
@@ -485,6 +485,6 @@ void import_type_decide(struct flat_guess *guess, const List *columns,
     }
     /* The sample had no such value, and one in another file must not turn from 02116 into 2116. */
     if (has_integers) {
-        flat_guess_set(guess, "leading_zeros", "invalid");
+        file_guess_set(guess, "leading_zeros", "invalid");
     }
 }

@@ -54,9 +54,9 @@ extern void import_type_add(struct column_sample *column, const char *text, stru
 extern void import_type_merge(struct column_sample *column, const struct column_sample *other);
 /* Sets the table's members, and adds the options and remarks that concern their types. `given` are
  * the statement's options, and `delimiter` is that of the files, or 0 if they differ. */
-extern void import_type_decide(struct flat_guess *guess, const List *columns,
-                               const struct flat_options *given, char delimiter);
+extern void import_type_decide(struct file_guess *guess, const List *columns,
+                               const struct file_options *given, char delimiter);
 /* For JSON lines, whose members are set: gives a type to strings that are all dates or times. */
-extern void import_type_decide_strings(struct flat_guess *guess, const struct flat_options *given);
+extern void import_type_decide_strings(struct file_guess *guess, const struct file_options *given);
 
 #endif

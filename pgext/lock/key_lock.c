@@ -10,8 +10,8 @@
  * conflict on. Those have a small allowance of their own, so that one busy row cannot make a large
  * UPDATE fail again and again.
  *
- * A *ticket* lets a transaction keep max_locks_per_transaction more. It is itself an advisory lock,
- * which bounds the tickets in the server without shared memory of our own. All tickets together
+ * A *permit* lets a transaction keep max_locks_per_transaction more. It is itself an advisory lock,
+ * which bounds the permits in the server without shared memory of our own. All permits together
  * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
  * takes none, so that they remain for job queues and for transactions of many small statements.
  *
@@ -31,8 +31,8 @@
 
 enum {
     TAG_CLASS = 25441, /* pg_locks.objsubid; the functions pg_advisory_* use 1 and 2 */
-    TICKET_CLASS = 25442,
-    BACKENDS_PER_TICKET = 4,
+    PERMIT_CLASS = 25442,
+    BACKENDS_PER_PERMIT = 4,
     CONTENDED_MAX = 32,
     HELD_FIRST = 16,
 };
@@ -48,8 +48,8 @@ struct held_lock {
 static struct {
     struct held_lock *locks; /* in TopMemoryContext */
     int count, capacity;
-    int key_count; /* entries that are no upgrades */
-    int ticket_count, ticket_next; /* a transaction tries each ticket once */
+    int key_count;                 /* entries that are no upgrades */
+    int permit_count, permit_next; /* a transaction tries each permit once */
 } held;
 
 /* The hashes of the contended keys. The newest replaces the oldest. */
@@ -114,34 +114,34 @@ void key_lock_note_conflict(const char *key, int size)
 
 /* --- The limit */
 
-/* Returns false if no ticket is available. A ticket is kept until the transaction ends. */
-static bool take_ticket(void)
+/* Returns false if no permit is available. A permit is kept until the transaction ends. */
+static bool take_permit(void)
 {
     ResourceOwner owner = CurrentResourceOwner;
-    int total = MaxBackends / BACKENDS_PER_TICKET;
+    int total = MaxBackends / BACKENDS_PER_PERMIT;
     bool is_taken = false;
 
     CurrentResourceOwner = TopTransactionResourceOwner; /* an abort resets it */
-    while (!is_taken && held.ticket_next < total && held.ticket_count < total / 2) {
+    while (!is_taken && held.permit_next < total && held.permit_count < total / 2) {
         LOCKTAG tag;
 
-        SET_LOCKTAG_ADVISORY(tag, InvalidOid, 0, held.ticket_next++, TICKET_CLASS);
+        SET_LOCKTAG_ADVISORY(tag, InvalidOid, 0, held.permit_next++, PERMIT_CLASS);
         is_taken = LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL;
     }
     CurrentResourceOwner = owner;
-    held.ticket_count += is_taken;
+    held.permit_count += is_taken;
     return is_taken;
 }
 
-/* Returns true if the transaction may keep this lock. It takes a ticket if it needs one. */
+/* Returns true if the transaction may keep this lock. It takes a permit if it needs one. */
 static bool make_room(const struct key_lock *lock, uint64 id)
 {
-    int64 limit = (int64)max_locks_per_xact * (1 + held.ticket_count);
+    int64 limit = (int64)max_locks_per_xact * (1 + held.permit_count);
 
     return held.key_count < limit ||
            (held.key_count < limit + CONTENDED_MAX &&
             is_contended(id ^ lock->connection->endpoints_hash)) ||
-           (lock->rows_written < (uint64)max_locks_per_xact && take_ticket());
+           (lock->rows_written < (uint64)max_locks_per_xact && take_permit());
 }
 
 /* --- The lock manager */
@@ -283,5 +283,5 @@ void key_lock_subtransaction_end(bool is_commit)
 
 void key_lock_transaction_end(void)
 {
-    held.count = held.key_count = held.ticket_count = held.ticket_next = 0;
+    held.count = held.key_count = held.permit_count = held.permit_next = 0;
 }

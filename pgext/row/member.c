@@ -285,7 +285,7 @@ static Datum decode(const struct table *table, struct column *column, const char
     }
     text = pnstrdup(text, size);
     if (is_string && column->notation != NULL) {
-        text = flat_value_prepare(column->notation, text, problem);
+        text = file_value_prepare(column->notation, text, problem);
         if (text == NULL) {
             return (Datum)0;
         }

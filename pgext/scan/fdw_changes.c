@@ -361,7 +361,7 @@ Datum cairn_fdw_changes(PG_FUNCTION_ARGS)
     until = PG_ARGISNULL(ARGUMENT_WAIT) ? 0 : wait_until(PG_GETARG_INTERVAL_P(ARGUMENT_WAIT));
     relation = function_open_table(PG_GETARG_OID(ARGUMENT_TABLE));
     reader.table = table_describe(relation);
-    if (reader.table->flat != NULL) {
+    if (reader.table->file_options != NULL) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("cannot watch foreign table \"%s\", whose rows are lines of files",
                                reader.table->name),

@@ -235,7 +235,7 @@ void scan_end(ForeignScanState *node)
 
     if (state != NULL) {
         row_lock_early_end(state);
-        replay_end(state);
+        rescan_cache_end(state);
         close_scan(state);
         oddities_warn(state->table, &state->oddities);
     }
@@ -245,7 +245,7 @@ static void rescan(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
 
-    if (replay_rescan(node)) {
+    if (rescan_cache_rewind(node)) {
         return;
     }
     row_lock_early_end(state);
@@ -878,7 +878,7 @@ static TupleTableSlot *iterate(ForeignScanState *node)
     struct stored_row row;
     uint64 counted;
 
-    if (replay_next(state, slot)) {
+    if (rescan_cache_next(state, slot)) {
         return slot;
     }
     if (!state->is_started) {
@@ -891,7 +891,7 @@ static TupleTableSlot *iterate(ForeignScanState *node)
         return next_partial(node);
     }
     if (!scan_next(node, &row, &counted)) {
-        replay_note(state, slot);
+        rescan_cache_note(state, slot);
         return slot;
     }
     if (counted > 0) {
@@ -901,7 +901,7 @@ static TupleTableSlot *iterate(ForeignScanState *node)
     if (state->handle != 0) {
         scan_save_row(state, &row);
     }
-    replay_note(state, slot);
+    rescan_cache_note(state, slot);
     return slot;
 }
 

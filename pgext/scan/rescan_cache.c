@@ -7,8 +7,8 @@
  * needs more rows continues it. The cache does not change results, because all runs in a statement
  * would read the same read snapshot (reading.c).
  *
- * fdw_scan.c calls replay_rescan at each rescan, replay_next before it reads a row, and replay_note
- * afterwards (scan_state.h). The cache is allocated in the statement's memory, and replay_end frees
+ * fdw_scan.c calls rescan_cache_rewind at each rescan, rescan_cache_next before it reads a row, and rescan_cache_note
+ * afterwards (scan_state.h). The cache is allocated in the statement's memory, and rescan_cache_end frees
  * it. Only the tuplestore can fail here, for example on a full disk, and it then raises an
  * error.
  *
@@ -19,10 +19,10 @@
 #include "miscadmin.h"
 #include "utils/tuplestore.h"
 
-struct replay {
-    Tuplestorestate *rows; /* the rows read so far */
+struct rescan_cache {
+    Tuplestorestate *rows;       /* the rows read so far */
     TupleTableSlot *stored_slot; /* holds the current row from `rows` */
-    bool is_over;          /* `rows` is complete */
+    bool is_over;                /* `rows` is complete */
 };
 
 static void begin(ForeignScanState *node)
@@ -30,19 +30,19 @@ static void begin(ForeignScanState *node)
     struct scan_state *state = node->fdw_state;
     MemoryContext old = MemoryContextSwitchTo(node->ss.ps.state->es_query_cxt);
 
-    state->replay = palloc0(sizeof *state->replay);
-    state->replay->stored_slot = ExecInitExtraTupleSlot(
+    state->rescan_cache = palloc0(sizeof *state->rescan_cache);
+    state->rescan_cache->stored_slot = ExecInitExtraTupleSlot(
         node->ss.ps.state, state->row_slot->tts_tupleDescriptor, &TTSOpsMinimalTuple);
-    state->replay->rows = tuplestore_begin_heap(false, false, work_mem);
+    state->rescan_cache->rows = tuplestore_begin_heap(false, false, work_mem);
     MemoryContextSwitchTo(old);
 }
 
-bool replay_rescan(ForeignScanState *node)
+bool rescan_cache_rewind(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
 
-    if (state->replay != NULL) {
-        tuplestore_rescan(state->replay->rows);
+    if (state->rescan_cache != NULL) {
+        tuplestore_rescan(state->rescan_cache->rows);
         return true;
     }
     if (state->is_repeatable && state->runs > 0) {
@@ -51,48 +51,48 @@ bool replay_rescan(ForeignScanState *node)
     return false;
 }
 
-void replay_note(struct scan_state *state, TupleTableSlot *slot)
+void rescan_cache_note(struct scan_state *state, TupleTableSlot *slot)
 {
-    if (state->replay == NULL) {
+    if (state->rescan_cache == NULL) {
         return;
     }
     if (TupIsNull(slot)) {
-        state->replay->is_over = true;
+        state->rescan_cache->is_over = true;
     } else {
-        tuplestore_puttupleslot(state->replay->rows, slot);
+        tuplestore_puttupleslot(state->rescan_cache->rows, slot);
     }
 }
 
-bool replay_next(struct scan_state *state, TupleTableSlot *slot)
+bool rescan_cache_next(struct scan_state *state, TupleTableSlot *slot)
 {
-    struct replay *replay = state->replay;
+    struct rescan_cache *cache = state->rescan_cache;
     int count = slot->tts_tupleDescriptor->natts;
     MemoryContext old;
     bool is_there;
 
-    if (replay == NULL) {
+    if (cache == NULL) {
         return false;
     }
     ExecClearTuple(slot);
     /* A row read from the file belongs to the slot, and must stay allocated until the slot frees
      * it. */
     old = MemoryContextSwitchTo(state->estate->es_query_cxt);
-    is_there = tuplestore_gettupleslot(replay->rows, true, false, replay->stored_slot);
+    is_there = tuplestore_gettupleslot(cache->rows, true, false, cache->stored_slot);
     MemoryContextSwitchTo(old);
     if (!is_there) {
-        return replay->is_over;
+        return cache->is_over;
     }
-    slot_getallattrs(replay->stored_slot);
-    memcpy(slot->tts_values, replay->stored_slot->tts_values, sizeof *slot->tts_values * count);
-    memcpy(slot->tts_isnull, replay->stored_slot->tts_isnull, sizeof *slot->tts_isnull * count);
+    slot_getallattrs(cache->stored_slot);
+    memcpy(slot->tts_values, cache->stored_slot->tts_values, sizeof *slot->tts_values * count);
+    memcpy(slot->tts_isnull, cache->stored_slot->tts_isnull, sizeof *slot->tts_isnull * count);
     ExecStoreVirtualTuple(slot);
     return true;
 }
 
-void replay_end(struct scan_state *state)
+void rescan_cache_end(struct scan_state *state)
 {
-    if (state->replay != NULL) {
-        tuplestore_end(state->replay->rows);
-        state->replay = NULL;
+    if (state->rescan_cache != NULL) {
+        tuplestore_end(state->rescan_cache->rows);
+        state->rescan_cache = NULL;
     }
 }

@@ -46,7 +46,7 @@ struct scan_state {
     MemoryContextCallback ahead_callback;
 
     struct table *table;
-    struct connection *connection; /* NULL for EXPLAIN without ANALYZE */
+    struct connection *connection;     /* NULL for EXPLAIN without ANALYZE */
     const struct cairn_snapshot *past; /* as_of.h; NULL if the scan reads the present */
     struct reading *reading;           /* NULL if it reads the past */
     enum strategy strategy;
@@ -97,7 +97,7 @@ struct scan_state {
     int next_range;
     const struct key_range *range; /* NULL after the last range */
     struct cairn_scan *scans[RANGES_AHEAD];
-    int scan_count; /* scans[0] belongs to the current range */
+    int scan_count;                    /* scans[0] belongs to the current range */
     struct serial_range *serial_range; /* how far it was read; NULL unless COMMIT checks that */
     struct cairn_entry entry;
     struct cairn_result sparse; /* the current row of a sparse range */
@@ -107,7 +107,7 @@ struct scan_state {
     uint64 counted_bytes;
 
     bool is_repeatable; /* every run reads the same rows */
-    struct replay *replay;
+    struct rescan_cache *rescan_cache;
 
     /* For EXPLAIN ANALYZE. */
     uint64 runs, round_trips, keys_read, own_rows;
@@ -136,13 +136,13 @@ extern struct cairn_request scan_request(struct scan_state *state, const struct 
 
 /* In rescan_cache.c. Call on a rescan. Returns true if the cached rows will be replayed, so that the scan
  * must not restart. */
-extern bool replay_rescan(ForeignScanState *node);
+extern bool rescan_cache_rewind(ForeignScanState *node);
 /* Adds a row of the current run to the cache. An empty slot marks the end of the rows. */
-extern void replay_note(struct scan_state *state, TupleTableSlot *slot);
+extern void rescan_cache_note(struct scan_state *state, TupleTableSlot *slot);
 /* Stores the next cached row in the slot, or leaves it empty at the end of the rows. Returns false
  * if the scan has to read the next row itself. */
-extern bool replay_next(struct scan_state *state, TupleTableSlot *slot);
-extern void replay_end(struct scan_state *state);
+extern bool rescan_cache_next(struct scan_state *state, TupleTableSlot *slot);
+extern void rescan_cache_end(struct scan_state *state);
 
 extern void scan_explain(ForeignScanState *node, ExplainState *es);
 

@@ -19,9 +19,9 @@ extern void commit_check_prepare(void);
 /* The state of a commit that is attempted again after conflicts. It starts zeroed. */
 struct commit_attempts {
     TimestampTz deadline;
-    const char *conflict; /* describes the last one */
+    const char *conflict;            /* describes the last one */
     const struct write_key *changed; /* the written key that had it, or NULL */
-    uint64 missed;        /* writes made without a read (fdw_direct.c) that found no row */
+    uint64 missed; /* writes made without a read (fdw_direct.c) that found no row */
 };
 
 /* Sends the transaction's writes. Returns false if a row has changed and nothing was applied; the

@@ -137,7 +137,7 @@ void repeat_transaction_end(void)
 
 /* --- The result */
 
-static void hold_rows(struct repeat *repeat)
+static void buffer_rows(struct repeat *repeat)
 {
     const PlannedStmt *plan = repeat->query->plannedstmt;
 
@@ -303,7 +303,7 @@ void repeat_run_and_commit(ExecutorRun_hook_type run_next, COMPAT_RUN_PARAMETERS
     struct repeat repeat = { .query = query };
     DestReceiver *receiver = query->dest;
 
-    hold_rows(&repeat);
+    buffer_rows(&repeat);
     if (statement.has_effects) {
         query->estate->es_auxmodifytables = NIL; /* or ExecutorFinish would run the WITH queries */
         ExecutorFinish(query);

@@ -81,18 +81,18 @@ subtest 'more rows than locks' => sub {
 
 subtest 'further locks, for all but bulk writes' => sub {
     my $take    = 'SELECT id FROM t ORDER BY id LIMIT 100 FOR UPDATE SKIP LOCKED';
-    my $tickets = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 25442";
+    my $permits = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 25442";
     is(join('', map { $_->ask("BEGIN; SELECT min(id), max(id) FROM ($take) AS taken") } $one, $two), "1|100\n101|200\n",
        'two workers take batches that do not overlap');
     $_->ask('ROLLBACK') for $one, $two;
-    is($one->ask("BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g $_; $tickets; ROLLBACK"), "0\n", "a bulk INSERT takes none $_")
+    is($one->ask("BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g $_; $permits; ROLLBACK"), "0\n", "a bulk INSERT takes none $_")
         for '', 'ON CONFLICT DO NOTHING';
     $one->ask('BEGIN; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, 300) g; UPDATE t SET v = v WHERE id = 7');
     like($two->ask('SELECT id FROM t WHERE id = 7 FOR UPDATE NOWAIT'), qr/ERROR:  55P03/, 'a statement after it keeps its lock');
-    my ($all, $kept, $taken) = split /\n/, $one->ask("SELECT count(*) FROM (TABLE t FOR UPDATE) AS locked; $locks; $tickets");
+    my ($all, $kept, $taken) = split /\n/, $one->ask("SELECT count(*) FROM (TABLE t FOR UPDATE) AS locked; $locks; $permits");
     is($all, 2000, 'a locking clause returns all rows');
     ok($kept > 128 && $kept <= 64 * (1 + $taken) + 32 && $kept < $all, "and keeps a bounded number of locks: $kept");
-    is($one->ask("ROLLBACK; $tickets"), "0\n", 'the allowance ends with the transaction');
+    is($one->ask("ROLLBACK; $permits"), "0\n", 'the allowance ends with the transaction');
 };
 
 subtest 'rechecks in a join with batched lookups' => sub {
