@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/varint.h"
 #include "load.h"
 
 enum { WINDOW_BYTES = 16 << 20 };
@@ -18,20 +19,9 @@ struct stream {
     uint8_t response[64]; /* the first bytes received */
 };
 
-static size_t put_varint(uint8_t *at, uint64_t value)
-{
-    size_t size = 0;
-    for (; value >= 0x80; value >>= 7) {
-        at[size++] = (uint8_t)(value | 0x80);
-    }
-    at[size++] = (uint8_t)value;
-    return size;
-}
-
 static size_t put_field(uint8_t *at, unsigned number, const void *data, size_t size)
 {
-    size_t used = put_varint(at, number << 3 | 2);
-    used += put_varint(at + used, size);
+    size_t used = (size_t)(put_varint(put_varint(at, number << 3 | 2), size) - at);
     memcpy(at + used, data, size);
     return used + size;
 }

@@ -3,7 +3,7 @@
 #include "wire/get_message.h"
 
 #include "base/check.h"
-#include "wire/varint.h"
+#include "base/varint.h"
 
 /* Tags: field number << 3 | wire type. */
 enum {
@@ -22,7 +22,6 @@ enum {
     META_SIZE = 3 << 3 | VARINT,
     HINT_GROUP = 1 << 3 | VARINT,
     HINT_NODE = 2 << 3 | EIGHT_BYTES,
-    VARINT_BYTES = 10,
     ONE_BYTE = 0x80, /* a varint below takes one */
 };
 
@@ -65,8 +64,9 @@ size_t get_question_pack(const struct get_question *question, uint8_t out[GET_QU
 }
 
 /* The messages within are shorter than what takes more than a byte for the length. */
-_Static_assert(3 * (1 + VARINT_BYTES) < ONE_BYTE, "a meta's length is one byte");
-_Static_assert(3 * (1 + VARINT_BYTES) + 2 * (1 + VARINT_BYTES) + 2 * 2 + 1 + VARINT_BYTES <=
+_Static_assert(3 * (1 + VARINT_BYTES_MAX) < ONE_BYTE, "a meta's length is one byte");
+_Static_assert(3 * (1 + VARINT_BYTES_MAX) + 2 * (1 + VARINT_BYTES_MAX) + 2 * 2 + 1 +
+                       VARINT_BYTES_MAX <=
                    GET_ANSWER_BYTES,
                "an answer fits");
 
@@ -105,16 +105,11 @@ static inline bool next_is(struct input *in, uint8_t tag)
 
 static inline uint64_t take_varint(struct input *in)
 {
-    uint64_t sum = 0;
-    for (unsigned i = 0; i < VARINT_BYTES && in->at < in->end; i++) {
-        uint8_t byte = *in->at++;
-        sum |= (uint64_t)(byte & (ONE_BYTE - 1)) << 7 * i;
-        if (byte < ONE_BYTE) {
-            return sum;
-        }
+    uint64_t value = 0;
+    if (!get_varint(&in->at, in->end, &value)) {
+        in->bad = true;
     }
-    in->bad = true;
-    return 0;
+    return value;
 }
 
 /* 0 if it is not there. */

@@ -5,18 +5,13 @@
 #include "wire/message.h"
 
 #include "base/check.h"
-#include "wire/varint.h"
+#include "base/varint.h"
 
-enum { WIRE_VARINT = 0, WIRE_64 = 1, WIRE_BYTES = 2, WIRE_32 = 5, VARINT_BYTES_MAX = 10 };
+enum { WIRE_VARINT = 0, WIRE_64 = 1, WIRE_BYTES = 2, WIRE_32 = 5 };
 
 typedef ProtobufCFieldDescriptor Field;
 
 /* --- Sizes */
-
-static size_t varint_size(uint64_t value)
-{
-    return (size_t)((63 - __builtin_clzll(value | 1)) * 9 + 73) / 64;
-}
 
 static size_t tag_size(const Field *field)
 {
@@ -213,24 +208,10 @@ struct input {
     const uint8_t *at, *end;
 };
 
-static bool take_varint(struct input *in, uint64_t *value)
-{
-    uint64_t sum = 0;
-    for (unsigned i = 0; i < VARINT_BYTES_MAX && in->at < in->end; i++) {
-        uint8_t byte = *in->at++;
-        sum |= (uint64_t)(byte & 0x7f) << 7 * i;
-        if (byte < 0x80) {
-            *value = sum;
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool take_bytes(struct input *in, struct input *out)
 {
     uint64_t size;
-    if (!take_varint(in, &size) || size > (uint64_t)(in->end - in->at)) {
+    if (!get_varint(&in->at, in->end, &size) || size > (uint64_t)(in->end - in->at)) {
         return false;
     }
     *out = (struct input){ in->at, in->at + size };
@@ -245,7 +226,7 @@ static bool skip(struct input *in, unsigned wire)
     size_t fixed = wire == WIRE_64 ? 8 : 4;
     switch (wire) {
     case WIRE_VARINT:
-        return take_varint(in, &value);
+        return get_varint(&in->at, in->end, &value);
     case WIRE_BYTES:
         return take_bytes(in, &bytes);
     case WIRE_64:
@@ -271,7 +252,7 @@ static size_t count_elements(const Field *field, struct input in)
 {
     uint64_t tag;
     size_t count = 0;
-    while (in.at < in.end && take_varint(&in, &tag)) {
+    while (in.at < in.end && get_varint(&in.at, in.end, &tag)) {
         struct input bytes;
         if (tag != ((uint64_t)field->id << 3 | WIRE_BYTES)) {
             if (!skip(&in, tag & 7)) {
@@ -316,7 +297,7 @@ static bool take_repeated(const Field *field, uint8_t *base, ProtobufCAllocator 
     }
     while (bytes.at < bytes.end) {
         uint64_t value;
-        if (!take_varint(&bytes, &value)) {
+        if (!get_varint(&bytes.at, bytes.end, &value)) {
             return false;
         }
         ((uint32_t *)*array)[(*count)++] = (uint32_t)value;
@@ -327,7 +308,7 @@ static bool take_repeated(const Field *field, uint8_t *base, ProtobufCAllocator 
 static bool take_number(ProtobufCType type, void *member, struct input *in)
 {
     uint64_t value;
-    if (!take_varint(in, &value)) {
+    if (!get_varint(&in->at, in->end, &value)) {
         return false;
     }
     switch (type) {
@@ -415,7 +396,7 @@ static void *unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAlloc
     while (in.at < in.end) {
         struct input from = in;
         uint64_t tag;
-        if (!take_varint(&in, &tag) || (tag >> 3) - 1 >= descriptor->n_fields) {
+        if (!get_varint(&in.at, in.end, &tag) || (tag >> 3) - 1 >= descriptor->n_fields) {
             return NULL;
         }
         const Field *field = &descriptor->fields[(tag >> 3) - 1];

@@ -24,15 +24,14 @@
  * validates every field and returns ERR_USAGE for a malformed one. After a successful read, the
  * caller frees the result with watch_token_fini. */
 #include "base/hash.h"
+#include "base/varint.h"
 #include "client/core_private.h"
-#include "wire/varint.h"
 
 enum {
     FORMAT_PLACES = 1,
     FORMAT_KNOWN = 2,
     CLUSTER_BYTES = 4,
     SUM_BYTES = 4,
-    COUNT_BYTES_MAX = 10,
     PLACE_BYTES_MAX = 30,
     KNOWN_BYTES_MAX = 18,
 };
@@ -99,7 +98,7 @@ bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, st
 {
     CHECK(token->known.count <= WATCH_TOKEN_KNOWN_MAX);
     size_t count = token->place_count;
-    size_t bytes_max = 1 + CLUSTER_BYTES + 2 * COUNT_BYTES_MAX + count * PLACE_BYTES_MAX +
+    size_t bytes_max = 1 + CLUSTER_BYTES + 2 * VARINT_BYTES_MAX + count * PLACE_BYTES_MAX +
                        token->known.count * KNOWN_BYTES_MAX + SUM_BYTES;
     struct buf packed = { 0 };
     if (!buf_try_reserve(&packed, gate, bytes_max)) {
@@ -132,27 +131,13 @@ bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, st
     return has_memory;
 }
 
-static uint64_t take_varint(struct reader *reader)
-{
-    uint64_t value = 0;
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t byte = reader_u8(reader);
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) {
-            return value;
-        }
-    }
-    reader->bad = true;
-    return 0;
-}
-
 static bool read_places(struct reader *reader, struct watch_place *places, uint64_t count)
 {
     struct watch_place before = { 0 };
     for (uint64_t i = 0; i < count && !reader->bad; i++) {
-        uint64_t group = before.group + take_varint(reader) + 1;
-        uint64_t packed = take_varint(reader), distance = packed >> 2;
-        uint64_t seen = packed & 2 ? take_varint(reader) : 0;
+        uint64_t group = before.group + reader_varint(reader) + 1;
+        uint64_t packed = reader_varint(reader), distance = packed >> 2;
+        uint64_t seen = packed & 2 ? reader_varint(reader) : 0;
         places[i] = (struct watch_place){
             .group = (uint32_t)group,
             .seen = (uint32_t)seen,
@@ -168,13 +153,13 @@ static bool read_places(struct reader *reader, struct watch_place *places, uint6
 
 static int read_known(struct mem_gate *gate, struct reader *reader, struct hashtab *known)
 {
-    uint64_t count = take_varint(reader);
+    uint64_t count = reader_varint(reader);
     if (count == 0 || count > WATCH_TOKEN_KNOWN_MAX) {
         return ERR_USAGE;
     }
     for (uint64_t i = 0; i < count; i++) {
         uint64_t hash = reader_u64(reader);
-        uint64_t version = take_varint(reader);
+        uint64_t version = reader_varint(reader);
         if (reader->bad || version == 0) {
             return ERR_USAGE;
         }
@@ -192,7 +177,7 @@ static int read_fields(struct mem_gate *gate, struct span bytes, struct watch_to
     struct reader reader = reader_of(bytes);
     uint8_t format = reader_u8(&reader);
     token->cluster = reader_u32(&reader);
-    uint64_t count = take_varint(&reader);
+    uint64_t count = reader_varint(&reader);
     if ((format != FORMAT_PLACES && format != FORMAT_KNOWN) || count == 0 ||
         count > LIMIT_PARTITIONS_MAX) {
         return ERR_USAGE;

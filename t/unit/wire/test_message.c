@@ -11,10 +11,10 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
+#include "base/varint.h"
 #include "proto/client.pb-c.h"
 #include "proto/control.pb-c.h"
 #include "proto/peer.pb-c.h"
-#include "wire/varint.h"
 
 static const ProtobufCMessageDescriptor *const descriptors[] = {
     &cairn__v1__hello__descriptor,
