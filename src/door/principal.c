@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/base64.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "door/door_private.h"
@@ -56,7 +57,7 @@ static bool copy(struct span text, char *out, size_t room)
 static bool take_basic(struct span text, struct credentials *out)
 {
     struct buf plain = { 0 };
-    bool is_good = http_text_base64_decode(text, &plain);
+    bool is_good = base64_decode(text, &plain);
     const uint8_t *colon = plain.size ? memchr(plain.data, ':', plain.size) : NULL;
 
     if (is_good && colon) {

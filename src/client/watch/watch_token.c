@@ -23,6 +23,7 @@
  * watcher.c calls watch_token_make and watch_token_read. Tokens come from users, so reading
  * validates every field and returns ERR_USAGE for a malformed one. After a successful read, the
  * caller frees the result with watch_token_fini. */
+#include "base/base64.h"
 #include "base/hash.h"
 #include "base/varint.h"
 #include "client/core_private.h"
@@ -36,51 +37,10 @@ enum {
     KNOWN_BYTES_MAX = 18,
 };
 
-static const char alphabet[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 uint32_t watch_token_cluster(const uint8_t *cluster_id)
 {
     return hash_crc32c(0, cluster_id, 16);
 }
-
-/* --- Text */
-
-static void encode(struct span bytes, char *out)
-{
-    uint32_t bits = 0, count = 0;
-    for (size_t i = 0; i < bytes.size; i++) {
-        bits = bits << 8 | bytes.data[i];
-        for (count += 8; count >= 6; count -= 6) {
-            *out++ = alphabet[bits >> (count - 6) & 63];
-        }
-    }
-    if (count > 0) {
-        *out++ = alphabet[bits << (6 - count) & 63];
-    }
-    *out = '\0';
-}
-
-/* Decodes base64url into `out`. Returns the size, or -1 for an invalid character. */
-static int64_t decode(const char *text, uint8_t *out)
-{
-    uint32_t bits = 0, count = 0;
-    int64_t size = 0;
-    for (; *text; text++) {
-        const char *at = strchr(alphabet, *text);
-        if (!at) {
-            return -1;
-        }
-        bits = bits << 6 | (uint32_t)(at - alphabet);
-        count += 6;
-        if (count >= 8) {
-            count -= 8;
-            out[size++] = (uint8_t)(bits >> count);
-        }
-    }
-    return size;
-}
-
-/* --- Fields */
 
 static uint8_t *put_known(uint8_t *at, const struct hashtab *known)
 {
@@ -121,11 +81,10 @@ bool watch_token_make(struct mem_gate *gate, const struct watch_token *token, st
     at = token->known.count > 0 ? put_known(at, &token->known) : at;
     put_u32(at, hash_crc32c(0, begin, (size_t)(at - begin)));
     struct span whole = span_of(begin, (size_t)(at - begin) + SUM_BYTES);
-    size_t text_size = (whole.size * 4 + 2) / 3 + 1;
-    bool has_memory = buf_try_reserve(out, gate, text_size);
+    bool has_memory = buf_try_reserve(out, gate, base64_size(whole.size) + 1);
     if (has_memory) {
-        encode(whole, (char *)buf_reserve(out, text_size));
-        buf_commit(out, text_size - 1);
+        base64_encode_url(whole, out);
+        *buf_reserve(out, 1) = '\0';
     }
     buf_fini(&packed);
     return has_memory;
@@ -196,15 +155,16 @@ static int read_fields(struct mem_gate *gate, struct span bytes, struct watch_to
 
 int watch_token_read(struct mem_gate *gate, const char *text, struct watch_token *out)
 {
-    uint8_t *bytes = mem_try_alloc(gate, strlen(text) + 1);
-    if (!bytes) {
+    struct buf bytes = { 0 };
+    if (!buf_try_reserve(&bytes, gate, strlen(text) + 1)) {
         return ERR_NO_MEMORY;
     }
     struct watch_token token = { 0 };
-    int64_t size = decode(text, bytes) - SUM_BYTES;
-    bool is_intact = size > 0 && get_u32(bytes + size) == hash_crc32c(0, bytes, (size_t)size);
-    int status = is_intact ? read_fields(gate, span_of(bytes, (size_t)size), &token) : ERR_USAGE;
-    mem_free(bytes);
+    bool has_fields = base64_decode(span_of_string(text), &bytes) && bytes.size > SUM_BYTES;
+    size_t size = has_fields ? bytes.size - SUM_BYTES : 0;
+    bool is_intact = has_fields && get_u32(bytes.data + size) == hash_crc32c(0, bytes.data, size);
+    int status = is_intact ? read_fields(gate, span_of(bytes.data, size), &token) : ERR_USAGE;
+    buf_fini(&bytes);
     if (status != 0) {
         watch_token_fini(&token);
         return status;

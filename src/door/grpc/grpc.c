@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
@@ -185,7 +186,7 @@ static void add_details(struct buf *out, int code, const char *text)
     uint8_t *bytes = mem_alloc(cairn__grpc__status__get_packed_size(&whole));
     size_t size = cairn__grpc__status__pack(&whole, bytes);
     buf_printf(out, "grpc-status-details-bin: ");
-    http_text_base64_encode(span_of(bytes, size), out);
+    base64_encode(span_of(bytes, size), out);
     buf_append(out, "\r\n", 2);
     mem_free(bytes);
     buf_printf(out, "cairn-error: %s\r\n", name);

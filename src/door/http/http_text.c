@@ -236,65 +236,6 @@ bool http_text_number(struct span text, uint64_t *out)
     return text.size > 0;
 }
 
-/* --- Base64 */
-
-static int base64_digit(uint8_t letter)
-{
-    return letter >= 'A' && letter <= 'Z'   ? letter - 'A'
-           : letter >= 'a' && letter <= 'z' ? letter - 'a' + 26
-           : letter >= '0' && letter <= '9' ? letter - '0' + 52
-           : letter == '+' || letter == '-' ? 62
-           : letter == '/' || letter == '_' ? 63
-                                            : -1;
-}
-
-bool http_text_base64_decode(struct span text, struct buf *out)
-{
-    uint32_t bits = 0;
-    unsigned count = 0; /* bits not yet output */
-    size_t padding = 0, size = 0;
-
-    while (text.size && text.data[text.size - 1] == '=' && padding < 2) {
-        text.size--;
-        padding++;
-    }
-    if (text.size % 4 == 1 || (padding && (text.size + padding) % 4)) {
-        return false;
-    }
-    uint8_t *to = buf_reserve(out, text.size / 4 * 3 + 3);
-    for (size_t i = 0; i < text.size; i++) {
-        int digit = base64_digit(text.data[i]);
-        if (digit < 0) {
-            return false;
-        }
-        bits = bits << 6 | (uint32_t)digit;
-        count += 6;
-        if (count >= 8) {
-            count -= 8;
-            to[size++] = (uint8_t)(bits >> count);
-        }
-    }
-    buf_commit(out, size);
-    return (bits & ((1U << count) - 1)) == 0;
-}
-
-void http_text_base64_encode(struct span bytes, struct buf *out)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    uint8_t *to = buf_extend(out, (bytes.size + 2) / 3 * 4);
-
-    for (size_t i = 0; i < bytes.size; i += 3, to += 4) {
-        size_t left = bytes.size - i;
-        uint32_t bits = (uint32_t)bytes.data[i] << 16 |
-                        (left > 1 ? (uint32_t)bytes.data[i + 1] << 8 : 0) |
-                        (left > 2 ? (uint32_t)bytes.data[i + 2] : 0);
-        to[0] = (uint8_t)digits[bits >> 18];
-        to[1] = (uint8_t)digits[bits >> 12 & 63];
-        to[2] = left > 1 ? (uint8_t)digits[bits >> 6 & 63] : '=';
-        to[3] = left > 2 ? (uint8_t)digits[bits & 63] : '=';
-    }
-}
-
 /* --- Entity tags and ranges */
 
 /* Parses the first tag of *list and advances *list past it. Returns false if it is malformed.

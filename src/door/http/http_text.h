@@ -1,5 +1,5 @@
 /* Pure functions that parse and format parts of HTTP messages: dates, percent-encoding, query
- * parameters, base64, entity tags and ranges.
+ * parameters, entity tags and ranges.
  *
  * The protocol modules and the handlers call them on untrusted input. Text is passed as a span and
  * need not end with a NUL. Returned spans point into the input, and other output is appended to a
@@ -47,11 +47,6 @@ bool http_text_flag(struct span query, const char *name);
 void http_text_copy_ascii(char *to, size_t room, const char *text);
 /* Parses an unsigned decimal number. Returns false for any other text, or on overflow. */
 bool http_text_number(struct span text, uint64_t *out);
-
-/* Decodes either base64 alphabet (RFC 4648, 4 and 5), with or without padding, and appends the
- * result. Returns false if the text is not base64. */
-bool http_text_base64_decode(struct span text, struct buf *out);
-void http_text_base64_encode(struct span bytes, struct buf *out);
 
 /* A parsed list of entity tags (If-Match, If-None-Match). Cairn's tags are quoted versions. */
 struct http_tags {

@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
@@ -68,7 +69,7 @@ static bool parse_bytes(struct parser *parser, const json_t *value, bool is_base
     if (!json_is_string(value)) {
         return refuse(parser, "must be a string");
     }
-    bool is_valid = !is_base64 || http_text_base64_decode(text_of(value), &decoded);
+    bool is_valid = !is_base64 || base64_decode(text_of(value), &decoded);
     struct span bytes = is_base64 ? buf_span(&decoded) : text_of(value);
     *out = (ProtobufCBinaryData){ bytes.size, copy(parser, bytes) };
     buf_fini(&decoded);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/base64.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
 
@@ -65,7 +66,7 @@ void rest_json_bytes(json_t *object, const char *name, struct span bytes)
         return;
     }
     snprintf(long_name, sizeof long_name, "%s_b64", name);
-    http_text_base64_encode(bytes, &encoded);
+    base64_encode(bytes, &encoded);
     json_object_set_new(object, long_name, json_stringn((const char *)encoded.data, encoded.size));
     buf_fini(&encoded);
 }

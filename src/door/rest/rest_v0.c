@@ -7,6 +7,7 @@
  * 400. */
 #include <jansson.h>
 
+#include "base/base64.h"
 #include "base/err.h"
 #include "base/limits.h"
 #include "door/http/http_text.h"
@@ -35,7 +36,7 @@ static bool take_bytes(struct exchange *exchange, const json_t *object, const ch
     const json_t *text = json_object_get(object, name);
 
     if (json_is_string(text) &&
-        http_text_base64_decode(span_of(json_string_value(text), json_string_length(text)), out)) {
+        base64_decode(span_of(json_string_value(text), json_string_length(text)), out)) {
         return true;
     }
     exchange_refuse(exchange, 400, "%s: must be a string in base64", name);
@@ -98,7 +99,7 @@ static void get_done(void *arg, struct cairn_result *result)
                    (const char *)text.data);
     }
     buf_fini(&text);
-    http_text_base64_encode(span_of(result->value, result->value_size), &exchange->built);
+    base64_encode(span_of(result->value, result->value_size), &exchange->built);
     buf_printf(&exchange->built, "\"}\n");
     exchange_head(exchange, "content-type", "application/json");
     exchange_head(exchange, "etag", "\"%llu\"", (unsigned long long)result->meta.version);
@@ -111,7 +112,7 @@ static void get_run(struct exchange *exchange)
     struct span path =
         span_of(exchange->path.data + strlen(key_path), exchange->path.size - strlen(key_path));
 
-    if (!http_text_decode(path, &text) || !http_text_base64_decode(buf_span(&text), &key)) {
+    if (!http_text_decode(path, &text) || !base64_decode(buf_span(&text), &key)) {
         exchange_refuse(exchange, 400, "the key in the path must be base64");
     } else {
         struct cairn_request request = { .verb = CAIRN_GET, .key = key.data, .key_size = key.size };

@@ -5,27 +5,9 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/base64.h"
 #include "base/bytes.h"
 #include "tools/cli/ctl.h"
-
-static char *base64(const uint8_t *data, size_t size)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char *text = malloc((size + 2) / 3 * 4 + 1);
-    char *at = text;
-    for (size_t i = 0; text && i < size; i += 3) {
-        uint32_t bits = (uint32_t)data[i] << 16 | (i + 1 < size ? (uint32_t)data[i + 1] << 8 : 0) |
-                        (i + 2 < size ? data[i + 2] : 0);
-        *at++ = digits[bits >> 18];
-        *at++ = digits[bits >> 12 & 63];
-        *at++ = i + 1 < size ? digits[bits >> 6 & 63] : '=';
-        *at++ = i + 2 < size ? digits[bits & 63] : '=';
-    }
-    if (text) {
-        *at = '\0';
-    }
-    return text;
-}
 
 void ctl_json_bytes(json_t *object, const char *name, const void *data, size_t size)
 {
@@ -36,9 +18,10 @@ void ctl_json_bytes(json_t *object, const char *name, const void *data, size_t s
     }
     char long_name[64];
     snprintf(long_name, sizeof long_name, "%s_b64", name);
-    char *encoded = base64(data, size);
-    json_object_set_new(object, long_name, json_string(encoded));
-    free(encoded);
+    struct buf encoded = { 0 };
+    base64_encode(span_of(data, size), &encoded);
+    json_object_set_new(object, long_name, json_stringn((const char *)encoded.data, encoded.size));
+    buf_fini(&encoded);
 }
 
 void ctl_format_time(int64_t time_us, char out[40])
@@ -269,27 +252,6 @@ int ctl_finish_output(int exit_code)
 
 /* --- Taken from JSON */
 
-/* Decodes in place; -1: malformed. */
-static long unbase64(char *text)
-{
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    uint32_t bits = 0, count = 0;
-    long out = 0;
-    for (const char *at = text; *at && *at != '='; at++) {
-        const char *found = strchr(digits, *at);
-        if (!found) {
-            return -1;
-        }
-        bits = bits << 6 | (uint32_t)(found - digits);
-        count += 6;
-        if (count >= 8) {
-            count -= 8;
-            text[out++] = (char)(bits >> count);
-        }
-    }
-    return out;
-}
-
 char *ctl_json_take(const json_t *object, const char *name, size_t *size)
 {
     char long_name[16];
@@ -307,12 +269,13 @@ char *ctl_json_take(const json_t *object, const char *name, size_t *size)
     if (!json_is_string(encoded)) {
         return NULL;
     }
-    char *text = strdup(json_string_value(encoded));
-    long decoded = text ? unbase64(text) : -1;
-    if (decoded < 0) {
-        free(text);
+    struct span text = span_of_string(json_string_value(encoded));
+    struct buf decoded = { 0 };
+    buf_reserve(&decoded, text.size + 1); /* an empty value is not NULL either */
+    if (!base64_decode_lenient(text, &decoded)) {
+        buf_fini(&decoded);
         return NULL;
     }
-    *size = (size_t)decoded;
-    return text;
+    *size = decoded.size;
+    return (char *)decoded.data;
 }

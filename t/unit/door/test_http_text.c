@@ -51,34 +51,8 @@ static void test_all_bytes(void **state)
         http_text_encode(span_of(bytes, size), &text);
         assert_true(http_text_decode(buf_span(&text), &out));
         assert_bytes(&out, (const char *)bytes, size);
-        buf_clear(&text);
-        buf_clear(&out);
-        http_text_base64_encode(span_of(bytes + sizeof bytes - size, size), &text);
-        assert_int_equal(text.size, (size + 2) / 3 * 4);
-        assert_true(http_text_base64_decode(buf_span(&text), &out));
-        assert_bytes(&out, (const char *)bytes + sizeof bytes - size, size);
     }
     buf_fini(&text);
-    buf_fini(&out);
-}
-
-static void test_base64(void **state)
-{
-    static const char *const bad[] = { "a", "aGVsb=8=", "aG Vs", "aGVsbG9=", "====", "aGVsbG8=\n" };
-    struct buf out = { 0 };
-
-    assert_true(http_text_base64_decode(span_of_string("aGVsbG8="), &out));
-    assert_bytes(&out, "hello", 5);
-    buf_clear(&out);
-    assert_true(http_text_base64_decode(span_of_string("-_-_"), &out));
-    assert_true(http_text_base64_decode(span_of_string("+/+/"), &out));
-    assert_bytes(&out, "\xfb\xff\xbf\xfb\xff\xbf", 6);
-    buf_clear(&out);
-    assert_true(http_text_base64_decode(span_of_string("aGVsbG8"), &out)); /* padding is optional */
-    assert_bytes(&out, "hello", 5);
-    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
-        assert_false(http_text_base64_decode(span_of_string(bad[i]), &out));
-    }
     buf_fini(&out);
 }
 
@@ -191,7 +165,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_percent_encoding),
         cmocka_unit_test(test_all_bytes),
-        cmocka_unit_test(test_base64),
         cmocka_unit_test(test_parameters),
         cmocka_unit_test(test_tags),
         cmocka_unit_test(test_ranges),
