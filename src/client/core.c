@@ -18,12 +18,13 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/heap.h"
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
 #include "client/cache/cache.h"
-#include "client/history/undo.h"
 #include "client/files/ticket_cache.h"
+#include "client/history/undo.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
 {
@@ -369,32 +370,22 @@ void core_closed(struct core *core, uint64_t number, const char *reason, uint64_
 
 /* --- Timers */
 
-static void timer_place(struct core *core, struct timer *timer, size_t at)
+static bool timer_is_before(const void *ctx, const void *left, const void *right)
 {
-    core->timers[at] = timer;
-    timer->slot = at + 1;
+    const struct timer *a = *(struct timer *const *)left, *b = *(struct timer *const *)right;
+    return a->due_us < b->due_us;
 }
 
-static void timer_sift(struct core *core, struct timer *timer, size_t at)
+static void timer_moved(const void *item, size_t index)
 {
-    while (at && core->timers[(at - 1) / 2]->due_us > timer->due_us) {
-        timer_place(core, core->timers[(at - 1) / 2], at);
-        at = (at - 1) / 2;
-    }
-    for (;;) {
-        size_t child = 2 * at + 1;
-        if (child + 1 < core->timer_count &&
-            core->timers[child + 1]->due_us < core->timers[child]->due_us) {
-            child++;
-        }
-        if (child >= core->timer_count || core->timers[child]->due_us >= timer->due_us) {
-            break;
-        }
-        timer_place(core, core->timers[child], at);
-        at = child;
-    }
-    timer_place(core, timer, at);
+    (*(struct timer *const *)item)->slot = index + 1;
 }
+
+static const struct heap_type timer_heap = {
+    .item_bytes = sizeof(struct timer *),
+    .is_before = timer_is_before,
+    .moved = timer_moved,
+};
 
 bool timers_reserve(struct core *core, size_t count)
 {
@@ -420,9 +411,10 @@ void timer_set(struct core *core, struct timer *timer, uint64_t due_us)
     timer->due_us = due_us;
     if (!timer->slot) {
         CHECK(core->timer_count < core->timer_owners);
-        timer_place(core, timer, core->timer_count++);
+        heap_push(&timer_heap, core->timers, &core->timer_count, &timer);
+    } else {
+        heap_replace(&timer_heap, core->timers, core->timer_count, timer->slot - 1, &timer);
     }
-    timer_sift(core, timer, timer->slot - 1);
 }
 
 void timer_clear(struct core *core, struct timer *timer)
@@ -433,10 +425,7 @@ void timer_clear(struct core *core, struct timer *timer)
     size_t at = timer->slot - 1;
     CHECK(core->timers[at] == timer);
     timer->slot = 0;
-    struct timer *last = core->timers[--core->timer_count];
-    if (last != timer) {
-        timer_sift(core, last, at);
-    }
+    heap_remove(&timer_heap, core->timers, &core->timer_count, at);
 }
 
 /* --- Randomness (splitmix64) */

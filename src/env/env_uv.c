@@ -42,6 +42,7 @@
 #include <uv.h>
 
 #include "base/check.h"
+#include "base/heap.h"
 #include "base/mem.h"
 #include "env/env_uv_private.h"
 
@@ -104,36 +105,23 @@ static void tasks_run(struct env_uv *env)
     }
 }
 
-static bool timer_is_before(const struct timer_entry *a, const struct timer_entry *b)
+static bool timer_is_before(const void *ctx, const void *left, const void *right)
 {
+    const struct timer_entry *a = left, *b = right;
     return a->due_us != b->due_us ? a->due_us < b->due_us : a->order < b->order;
 }
 
-static void timer_place(struct env_uv *env, size_t at, struct timer_entry entry)
+static void timer_moved(const void *item, size_t index)
 {
-    env->timers[at] = entry;
-    entry.timer->impl[0] = (void *)(at + 1);
+    const struct timer_entry *entry = item;
+    entry->timer->impl[0] = (void *)(index + 1);
 }
 
-/* Puts the entry where it belongs, beginning at a position that is free. */
-static void timer_sift(struct env_uv *env, size_t at, struct timer_entry entry)
-{
-    while (at && timer_is_before(&entry, &env->timers[(at - 1) / 2])) {
-        timer_place(env, at, env->timers[(at - 1) / 2]);
-        at = (at - 1) / 2;
-    }
-    for (size_t child; (child = 2 * at + 1) < env->timers_count; at = child) {
-        if (child + 1 < env->timers_count &&
-            timer_is_before(&env->timers[child + 1], &env->timers[child])) {
-            child++;
-        }
-        if (!timer_is_before(&env->timers[child], &entry)) {
-            break;
-        }
-        timer_place(env, at, env->timers[child]);
-    }
-    timer_place(env, at, entry);
-}
+static const struct heap_type timer_heap = {
+    .item_bytes = sizeof(struct timer_entry),
+    .is_before = timer_is_before,
+    .moved = timer_moved,
+};
 
 static void clock_fired(uv_timer_t *handle);
 
@@ -162,10 +150,7 @@ static void timer_remove(struct env_uv *env, struct env_timer *timer)
     CHECK(at < env->timers_count && env->timers[at].timer == timer);
     timer->impl[0] = NULL;
     timer->due_us = 0;
-    struct timer_entry last = env->timers[--env->timers_count];
-    if (at < env->timers_count) {
-        timer_sift(env, at, last);
-    }
+    heap_remove(&timer_heap, env->timers, &env->timers_count, at);
 }
 
 static void timer_start(struct env *base, struct env_timer *timer, uint64_t delay_us)
@@ -179,13 +164,13 @@ static void timer_start(struct env *base, struct env_timer *timer, uint64_t dela
     size_t at = (size_t)timer->impl[0];
     if (at) {
         CHECK(at - 1 < env->timers_count && env->timers[at - 1].timer == timer);
-        timer_sift(env, at - 1, entry);
+        heap_replace(&timer_heap, env->timers, env->timers_count, at - 1, &entry);
     } else {
         if (env->timers_count == env->timers_capacity) {
             env->timers_capacity = env->timers_capacity ? env->timers_capacity * 2 : 64;
             env->timers = mem_realloc(env->timers, env->timers_capacity * sizeof *env->timers);
         }
-        timer_sift(env, env->timers_count++, entry);
+        heap_push(&timer_heap, env->timers, &env->timers_count, &entry);
     }
     clock_arm(env);
 }

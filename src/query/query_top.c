@@ -7,6 +7,7 @@
 #include "query/query_top.h"
 
 #include "base/check.h"
+#include "base/heap.h"
 
 enum { NUMBER_BYTES = 16, NULL_FIRST = 0, NOT_NULL = 1, NULL_LAST = 2 };
 
@@ -67,11 +68,23 @@ struct span query_top_bound(const struct query_top *top)
     return top->count > 0 && top->count == top->program->top ? heap_span(top, 0) : top->outer_bound;
 }
 
-static void swap(struct query_top *top, size_t a, size_t b)
+static bool is_greater(const void *ctx, const void *left, const void *right)
 {
-    uint32_t index = top->heap[a];
-    top->heap[a] = top->heap[b];
-    top->heap[b] = index;
+    const struct query_rank *ranks = ctx;
+    const uint32_t *a = left, *b = right;
+    return span_compare(rank_span(&ranks[*a]), rank_span(&ranks[*b])) > 0;
+}
+
+/* Stores the rank as ranks[index], and sorts that index into the heap from position `at`. */
+static void store(struct query_top *top, size_t at, uint32_t index, const struct query_rank *rank)
+{
+    const struct heap_type type = {
+        .item_bytes = sizeof index,
+        .is_before = is_greater,
+        .ctx = top->ranks,
+    };
+    memcpy(&top->ranks[index], rank, offsetof(struct query_rank, bytes) + rank->size);
+    heap_replace(&type, top->heap, top->count, at, &index);
 }
 
 static void push(struct query_top *top, const struct query_rank *rank)
@@ -88,32 +101,19 @@ static void push(struct query_top *top, const struct query_rank *rank)
         return;
     }
     size_t at = top->count++;
-    memcpy(&top->ranks[at], rank, offsetof(struct query_rank, bytes) + rank->size);
-    top->heap[at] = (uint32_t)at;
-    for (; at > 0 && span_compare(heap_span(top, at), heap_span(top, (at - 1) / 2)) > 0;
-         at = (at - 1) / 2) {
-        swap(top, at, (at - 1) / 2);
-    }
+    store(top, at, (uint32_t)at, rank);
 }
 
 /* Puts the rank in the place of the greatest. Returns that one's tag, unless it ties with the new
  * bound. */
 static uint32_t replace(struct query_top *top, const struct query_rank *rank)
 {
-    struct query_rank *root = &top->ranks[top->heap[0]];
+    const struct query_rank *root = &top->ranks[top->heap[0]];
     uint32_t tag = root->tag;
     for (size_t child = 1; child <= 2 && child < top->count; child++) {
         tag = span_equal(heap_span(top, child), rank_span(root)) ? QUERY_NO_TAG : tag;
     }
-    memcpy(root, rank, offsetof(struct query_rank, bytes) + rank->size);
-    for (size_t at = 0, child; (child = 2 * at + 1) < top->count; at = child) {
-        child += child + 1 < top->count &&
-                 span_compare(heap_span(top, child + 1), heap_span(top, child)) > 0;
-        if (span_compare(heap_span(top, child), heap_span(top, at)) <= 0) {
-            break;
-        }
-        swap(top, at, child);
-    }
+    store(top, 0, top->heap[0], rank);
     return tag;
 }
 

@@ -5,6 +5,7 @@
 #include "client/history/journal_merge.h"
 
 #include "base/hash.h"
+#include "base/heap.h"
 #include "client/files/ticket_cache.h"
 
 enum {
@@ -126,8 +127,10 @@ int log_merge_add(struct log_merge *merge, Cairn__V1__JournalRequest__Scope scop
 
 /* --- The heap */
 
-static bool is_before(const struct stream *left, const struct stream *right)
+static bool is_before(const void *ctx, const void *left_item, const void *right_item)
 {
+    const struct stream *left = *(struct stream *const *)left_item;
+    const struct stream *right = *(struct stream *const *)right_item;
     const Cairn__V1__JournalEntry *a = left->page->entries[left->at];
     const Cairn__V1__JournalEntry *b = right->page->entries[right->at];
     int order = (a->time > b->time) - (a->time < b->time);
@@ -139,31 +142,10 @@ static bool is_before(const struct stream *left, const struct stream *right)
     return left->merge->options.request.newest_first ? order > 0 : order < 0;
 }
 
-static void heap_push(struct log_merge *merge, struct stream *stream)
-{
-    size_t at = merge->heap_count++;
-    while (at > 0 && is_before(stream, merge->heap[(at - 1) / 2])) {
-        merge->heap[at] = merge->heap[(at - 1) / 2];
-        at = (at - 1) / 2;
-    }
-    merge->heap[at] = stream;
-}
-
-static struct stream *heap_pop(struct log_merge *merge)
-{
-    struct stream **heap = merge->heap, *first = heap[0], *last = heap[--merge->heap_count];
-    size_t at = 0;
-    for (size_t child = 1; child < merge->heap_count; child = 2 * at + 1) {
-        child += child + 1 < merge->heap_count && is_before(heap[child + 1], heap[child]);
-        if (!is_before(heap[child], last)) {
-            break;
-        }
-        heap[at] = heap[child];
-        at = child;
-    }
-    heap[at] = last;
-    return first;
-}
+static const struct heap_type stream_heap = {
+    .item_bytes = sizeof(struct stream *),
+    .is_before = is_before,
+};
 
 /* --- Pages */
 
@@ -208,7 +190,7 @@ static int ask(struct stream *stream)
 static int place(struct stream *stream)
 {
     if (stream->at < stream->page->n_entries) {
-        heap_push(stream->merge, stream);
+        heap_push(&stream_heap, stream->merge->heap, &stream->merge->heap_count, &stream);
         return 0;
     }
     if (stream->page->resume.len > 0) {
@@ -316,7 +298,8 @@ int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry
         if (merge->pending > 0 || merge->heap_count == 0) {
             return merge->pending > 0 ? ERR_BUSY : 0;
         }
-        current = merge->current = heap_pop(merge);
+        current = merge->current = merge->heap[0];
+        heap_remove(&stream_heap, merge->heap, &merge->heap_count, 0);
         *entry = current->page->entries[current->at];
         *tag = current->tag;
         if ((*entry)->time <= merge->since) {

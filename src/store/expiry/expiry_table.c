@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/heap.h"
 #include "base/limits.h"
 
 enum { BUCKETS_FIRST = 16, PACKED_HEAD_BYTES = 10 };
@@ -108,50 +109,33 @@ const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_
 
 /* --- By time */
 
-static void heap_set(struct expiry_table *table, size_t at, struct expiry *expiry)
+static bool expiry_is_before(const void *ctx, const void *left, const void *right)
 {
-    table->heap[at] = expiry;
-    expiry->heap_at = at;
+    const struct expiry *a = *(struct expiry *const *)left, *b = *(struct expiry *const *)right;
+    return a->due_us < b->due_us;
 }
 
-/* Puts `expiry` into the free heap position `at`, or sifts it down from there. */
-static void heap_sink(struct expiry_table *table, size_t at, struct expiry *expiry)
+static void expiry_moved(const void *item, size_t index)
 {
-    for (size_t child = 2 * at + 1; child < table->heap_count; child = 2 * at + 1) {
-        child += child + 1 < table->heap_count &&
-                 table->heap[child + 1]->due_us < table->heap[child]->due_us;
-        if (table->heap[child]->due_us >= expiry->due_us) {
-            break;
-        }
-        heap_set(table, at, table->heap[child]);
-        at = child;
-    }
-    heap_set(table, at, expiry);
+    (*(struct expiry *const *)item)->heap_at = index;
 }
 
-static void heap_settle(struct expiry_table *table, size_t at, struct expiry *expiry)
-{
-    while (at > 0 && table->heap[(at - 1) / 2]->due_us > expiry->due_us) {
-        heap_set(table, at, table->heap[(at - 1) / 2]);
-        at = (at - 1) / 2;
-    }
-    heap_sink(table, at, expiry);
-}
+static const struct heap_type expiry_heap = {
+    .item_bytes = sizeof(struct expiry *),
+    .is_before = expiry_is_before,
+    .moved = expiry_moved,
+};
 
-static void heap_add(struct expiry_table *table, struct expiry *expiry)
+static void schedule(struct expiry_table *table, struct expiry *expiry)
 {
     CHECK(table->heap_count < table->heap_capacity);
-    heap_settle(table, table->heap_count++, expiry);
+    heap_push(&expiry_heap, table->heap, &table->heap_count, &expiry);
 }
 
-static void heap_take(struct expiry_table *table, const struct expiry *expiry)
+static void unschedule(struct expiry_table *table, const struct expiry *expiry)
 {
-    size_t at = expiry->heap_at;
-    CHECK(at < table->heap_count && table->heap[at] == expiry);
-    struct expiry *last = table->heap[--table->heap_count];
-    if (last != expiry) {
-        heap_settle(table, at, last);
-    }
+    CHECK(expiry->heap_at < table->heap_count && table->heap[expiry->heap_at] == expiry);
+    heap_remove(&expiry_heap, table->heap, &table->heap_count, expiry->heap_at);
 }
 
 void expiry_table_visit(const struct expiry_table *table, uint64_t by_us,
@@ -188,12 +172,12 @@ uint64_t expiry_due_us(const struct expiry *expiry, int64_t date_us)
 
 void expiry_table_date(struct expiry_table *table, int64_t date_us)
 {
-    for (size_t i = 0; i < table->heap_count; i++) {
+    size_t count = table->heap_count;
+    table->heap_count = 0; /* the heap is rebuilt in place, in front of the entries still to read */
+    for (size_t i = 0; i < count; i++) {
         struct expiry *expiry = table->heap[i];
         expiry->due_us = expiry->is_dated ? expiry_due_us(expiry, date_us) : expiry->due_us;
-    }
-    for (size_t i = table->heap_count / 2; i-- > 0;) {
-        heap_sink(table, i, table->heap[i]); /* bottom-up heap construction */
+        schedule(table, expiry);
     }
 }
 
@@ -209,7 +193,7 @@ void expiry_table_remove(struct expiry_table *table, struct expiry *expiry)
     *at = expiry->next;
     table->count--;
     if (expiry->due_us != EXPIRY_NEVER) {
-        heap_take(table, expiry);
+        unschedule(table, expiry);
     }
     mem_free(expiry);
 }
@@ -225,7 +209,7 @@ void expiry_table_put(struct expiry_table *table, struct expiry *expiry)
     *bucket_of(table, expiry->hash) = expiry;
     table->count++;
     if (expiry->due_us != EXPIRY_NEVER) {
-        heap_add(table, expiry);
+        schedule(table, expiry);
     }
 }
 
