@@ -1,13 +1,13 @@
 /* Partial aggregates; see query_groups.h. A row is treated as a partial result of one row, so there
- * is only one way to combine. The table uses linear probing.
+ * is only one way to combine.
  *
  * A packed group is the values of its key, and then count (8 bytes) and value of each cell. */
 #include "query/query_groups.h"
 
 #include "base/hash.h"
+#include "base/list.h"
 
 enum {
-    SLOTS_MIN = 256,
     KEY_BYTES_MAX = LIMIT_QUERY_COLUMNS * (QUERY_VALUE_HEAD_BYTES + LIMIT_QUERY_TEXT_BYTES),
 };
 
@@ -21,39 +21,20 @@ void query_groups_fini(struct query_groups *groups)
 {
     struct mem_gate *gate = groups->arena.gate;
     arena_fini(&groups->arena);
-    mem_free(groups->slots);
+    hashchain_fini(&groups->by_key, NULL);
     query_groups_init(groups, groups->program, gate);
 }
 
-static struct query_group **find_slot(const struct query_groups *groups, uint64_t hash,
-                                      struct span key)
+static struct query_group *find(const struct query_groups *groups, uint64_t hash, struct span key)
 {
-    for (size_t at = hash;; at++) {
-        struct query_group **slot = &groups->slots[at & (groups->slot_count - 1)];
-        if (!*slot || ((*slot)->hash == hash && span_equal((*slot)->key, key))) {
-            return slot;
+    HASHCHAIN_FOR(node, &groups->by_key, hash)
+    {
+        struct query_group *group = container_of(node, struct query_group, node);
+        if (span_equal(group->key, key)) {
+            return group;
         }
     }
-}
-
-static bool reserve_slot(struct query_groups *groups)
-{
-    if (groups->count * 2 < groups->slot_count) {
-        return true;
-    }
-    size_t count = groups->slot_count > 0 ? groups->slot_count * 4 : SLOTS_MIN;
-    struct query_group **slots = mem_try_zalloc(groups->arena.gate, count * sizeof *slots);
-    if (!slots) {
-        return false;
-    }
-    mem_free(groups->slots);
-    groups->bytes += (count - groups->slot_count) * sizeof *slots;
-    groups->slots = slots;
-    groups->slot_count = count;
-    for (struct query_group *group = groups->first; group; group = group->next) {
-        *find_slot(groups, group->hash, group->key) = group;
-    }
-    return true;
+    return NULL;
 }
 
 static void *allocate(struct query_groups *groups, size_t size)
@@ -124,11 +105,12 @@ static struct query_group *group_new(struct query_groups *groups, uint64_t hash,
         return NULL;
     }
     group->next = NULL;
-    group->hash = hash;
     group->key = span_of(memcpy((uint8_t *)group + head, key.data, key.size), key.size);
     *(groups->last ? &groups->last->next : &groups->first) = group;
     groups->last = group;
-    groups->count++;
+    size_t bucket_count = groups->by_key.bucket_count;
+    hashchain_add(&groups->by_key, groups->arena.gate, &group->node, hash);
+    groups->bytes += (groups->by_key.bucket_count - bucket_count) * sizeof *groups->by_key.buckets;
     return group;
 }
 
@@ -138,10 +120,7 @@ static bool add_partial(struct query_groups *groups, struct span key, struct que
 {
     struct query_cell combined[LIMIT_QUERY_COLUMNS];
     uint64_t hash = hash_bytes(key.data, key.size);
-    if (!reserve_slot(groups)) {
-        return false;
-    }
-    struct query_group **slot = find_slot(groups, hash, key), *group = *slot;
+    struct query_group *found = find(groups, hash, key), *group = found;
     if (group && combine(groups->program, group, cells, count, combined)) {
         cells = combined;
     } else {
@@ -154,7 +133,9 @@ static bool add_partial(struct query_groups *groups, struct span key, struct que
     if (!group) {
         return false;
     }
-    *slot = group;
+    if (found && found != group) {
+        hashchain_remove(&groups->by_key, &found->node);
+    }
     for (uint32_t i = 0; i < count; i++) {
         group->cells[i] = cells[i];
     }

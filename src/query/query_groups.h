@@ -6,6 +6,7 @@
 #ifndef QUERY_QUERY_GROUPS_H
 #define QUERY_QUERY_GROUPS_H
 
+#include "base/hashchain.h"
 #include "query/query_program.h"
 
 /* The state of one aggregate. */
@@ -16,7 +17,7 @@ struct query_cell {
 
 struct query_group {
     struct query_group *next; /* the next younger one */
-    uint64_t hash;
+    struct hashchain_node node;
     struct span key; /* the packed values of the program's `groups` */
     struct query_cell cells[];
 };
@@ -24,8 +25,7 @@ struct query_group {
 struct query_groups {
     const struct query_program *program;
     struct arena arena; /* the groups, and the texts that they refer to */
-    struct query_group **slots;
-    size_t slot_count, count; /* slot_count is 0 or a power of two */
+    struct hashchain by_key; /* the youngest partial result of each key */
     struct query_group *first, *last;
     size_t bytes; /* the memory in use, roughly */
 };

@@ -264,7 +264,8 @@ static bool list_txns(struct request *request, const struct snapshot_hold *hold,
     for (size_t i = 0; i < hold->count; i++) {
         struct replica *replica = groups_find(request->host->groups, hold->held[i].group);
         const struct txn_table *txns = store_replica_txns(replica_store(replica));
-        count += txns->count - (txns->lock_count - txns->range_count); /* without locks on keys */
+        size_t key_locks = txns->lock_count - txns->range_count;
+        count += txns->entries.count - key_locks;
     }
     uint8_t *prepared = count ? request_try_alloc(request, 2 * count * TXN_ID_BYTES) : NULL;
     if (count == 0 || !prepared) {

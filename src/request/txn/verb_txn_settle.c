@@ -208,7 +208,7 @@ void requests_settle(struct requests *requests)
         if (replica && !store_has_txns(replica_store(replica))) {
             return; /* no replica of this node has any */
         }
-        if (replica && store_replica_txns(replica_store(replica))->count > 0) {
+        if (replica && store_replica_txns(replica_store(replica))->entries.count > 0) {
             check_replica(requests, replica, now_ms);
         }
     }

@@ -7,22 +7,21 @@
 #include "base/heap.h"
 #include "base/limits.h"
 
-enum { BUCKETS_FIRST = 16, PACKED_HEAD_BYTES = 10 };
+enum { PACKED_HEAD_BYTES = 10 };
 
 void expiry_table_init(struct expiry_table *table)
 {
     *table = (struct expiry_table){ 0 };
 }
 
+static void release(struct hashchain_node *node)
+{
+    mem_free(container_of(node, struct expiry, node));
+}
+
 void expiry_table_fini(struct expiry_table *table)
 {
-    for (size_t i = 0; i < table->bucket_count; i++) {
-        for (struct expiry *expiry = table->buckets[i], *next; expiry; expiry = next) {
-            next = expiry->next;
-            mem_free(expiry);
-        }
-    }
-    mem_free(table->buckets);
+    hashchain_fini(&table->by_key, release);
     mem_free(table->heap);
     expiry_table_init(table);
 }
@@ -38,73 +37,27 @@ struct expiry *expiry_new(struct mem_gate *gate, struct span key)
     return expiry;
 }
 
-/* --- By key */
-
-static struct expiry **bucket_of(const struct expiry_table *table, uint64_t hash)
-{
-    return &table->buckets[hash & (table->bucket_count - 1)];
-}
-
-static bool grow(struct expiry_table *table, struct mem_gate *gate)
-{
-    size_t count = table->bucket_count ? table->bucket_count * 4 : BUCKETS_FIRST;
-    struct expiry **buckets = mem_try_zalloc(gate, count * sizeof *buckets), **old = table->buckets;
-    size_t old_count = table->bucket_count;
-    if (!buckets) {
-        return false;
-    }
-    table->buckets = buckets;
-    table->bucket_count = count;
-    for (size_t i = 0; i < old_count; i++) {
-        for (struct expiry *expiry = old[i], *next; expiry; expiry = next) {
-            next = expiry->next;
-            expiry->next = *bucket_of(table, expiry->hash);
-            *bucket_of(table, expiry->hash) = expiry;
-        }
-    }
-    mem_free(old);
-    return true;
-}
-
 bool expiry_table_reserve(struct expiry_table *table, struct mem_gate *gate, size_t count)
 {
     size_t capacity = mem_try_grow(gate, &table->heap, table->heap_capacity,
                                    table->heap_count + count, sizeof *table->heap);
     table->heap_capacity = capacity ? capacity : table->heap_capacity;
-    bool has_buckets = table->count + count <= table->bucket_count || grow(table, gate) ||
-                       table->bucket_count > 0; /* if it cannot grow, the chains get longer */
-    return capacity != 0 && has_buckets;
+    return capacity != 0;
 }
 
 struct expiry *expiry_table_find(const struct expiry_table *table, struct span key)
 {
-    if (table->count == 0) {
+    if (table->by_key.count == 0) {
         return NULL;
     }
-    uint64_t hash = hash_key(0, key);
-    struct expiry *expiry = *bucket_of(table, hash);
-    while (expiry && (expiry->hash != hash || !span_equal(expiry_key(expiry), key))) {
-        expiry = expiry->next;
+    HASHCHAIN_FOR(node, &table->by_key, hash_key(0, key))
+    {
+        struct expiry *expiry = container_of(node, struct expiry, node);
+        if (span_equal(expiry_key(expiry), key)) {
+            return expiry;
+        }
     }
-    return expiry;
-}
-
-/* The cursor counts with its bits reversed, as in Redis's SCAN. The buckets into which one bucket
- * splits when the table grows are then adjacent, so none is skipped. */
-const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor)
-{
-    if (table->count == 0) {
-        *cursor = 0;
-        return NULL;
-    }
-    const struct expiry *first = *bucket_of(table, *cursor);
-    uint64_t bit = table->bucket_count / 2;
-    *cursor &= table->bucket_count - 1;
-    for (; *cursor & bit; bit /= 2) {
-        *cursor ^= bit;
-    }
-    *cursor |= bit;
-    return first;
+    return NULL;
 }
 
 /* --- By time */
@@ -185,13 +138,7 @@ void expiry_table_date(struct expiry_table *table, int64_t date_us)
 
 void expiry_table_remove(struct expiry_table *table, struct expiry *expiry)
 {
-    struct expiry **at = bucket_of(table, expiry->hash);
-    while (*at != expiry) {
-        CHECK(*at != NULL);
-        at = &(*at)->next;
-    }
-    *at = expiry->next;
-    table->count--;
+    hashchain_remove(&table->by_key, &expiry->node);
     if (expiry->due_us != EXPIRY_NEVER) {
         unschedule(table, expiry);
     }
@@ -204,10 +151,7 @@ void expiry_table_put(struct expiry_table *table, struct expiry *expiry)
     if (old) {
         expiry_table_remove(table, old);
     }
-    expiry->hash = hash_key(0, expiry_key(expiry));
-    expiry->next = *bucket_of(table, expiry->hash);
-    *bucket_of(table, expiry->hash) = expiry;
-    table->count++;
+    hashchain_add(&table->by_key, NULL, &expiry->node, hash_key(0, expiry_key(expiry)));
     if (expiry->due_us != EXPIRY_NEVER) {
         schedule(table, expiry);
     }

@@ -22,6 +22,8 @@
 #define STORE_EXPIRY_TABLE_H
 
 #include "base/bytes.h"
+#include "base/hashchain.h"
+#include "base/list.h"
 #include "base/mem.h"
 
 #define EXPIRY_NEVER UINT64_MAX
@@ -31,8 +33,7 @@
 enum { EXPIRY_MARGIN_US = 250 * 1000 };
 
 struct expiry {
-    struct expiry *next; /* in its bucket */
-    uint64_t hash;
+    struct hashchain_node node;
     size_t heap_at;     /* position in the heap, unless due_us is EXPIRY_NEVER */
     uint64_t due_us;    /* on this node's monotonic clock, or EXPIRY_NEVER */
     bool is_dated;      /* due_us is derived from expires_at_us and the wall clock */
@@ -48,8 +49,7 @@ struct expiry {
 };
 
 struct expiry_table {
-    struct expiry **buckets;
-    size_t bucket_count, count;
+    struct hashchain by_key;
     struct expiry **heap; /* the entries that expire, earliest first */
     size_t heap_count, heap_capacity;
     /* set by the owner: when the pending COMMAND_EXPIRE was proposed; 0 if there is none */
@@ -74,12 +74,6 @@ void expiry_table_put(struct expiry_table *table, struct expiry *expiry);
 /* Removes the entry and frees it. */
 void expiry_table_remove(struct expiry_table *table, struct expiry *expiry);
 struct expiry *expiry_table_find(const struct expiry_table *table, struct span key);
-
-/* Iterates in steps, between which the table may change. Returns the entries of one bucket (linked
- * by `next`) and advances *cursor, which is 0 at the start and after the last bucket. An entry that
- * exists throughout is returned at least once, even if the iteration continues on a table of
- * another size. */
-const struct expiry *expiry_table_step(const struct expiry_table *table, uint64_t *cursor);
 
 /* Returns the earliest due time, or EXPIRY_NEVER. */
 static inline uint64_t expiry_table_next_us(const struct expiry_table *table)

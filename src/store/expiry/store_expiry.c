@@ -318,8 +318,9 @@ bool store_list_fences(const struct store_replica *replica, uint64_t *cursor, st
     struct mem_gate *gate = env_gate(replica->store->config.env, MEM_SCAN);
     size_t buckets = 0;
     do {
-        const struct expiry *expiry = expiry_table_step(replica->expiries, cursor);
-        for (; expiry; expiry = expiry->next) {
+        const struct hashchain_node *node = hashchain_step(&replica->expiries->by_key, cursor);
+        for (; node; node = node->next) {
+            const struct expiry *expiry = container_of(node, struct expiry, node);
             if (expiry->fence == 0) {
                 continue;
             }

@@ -184,7 +184,7 @@ void store_cursor_keys_only(struct store_cursor *cursor)
 
 void store_cursor_hide(struct store_cursor *cursor, const struct expiry_table *hidden)
 {
-    cursor->hidden = hidden->count > 0 ? hidden : NULL;
+    cursor->hidden = hidden->by_key.count > 0 ? hidden : NULL;
 }
 
 void store_cursor_hide_due(struct store_cursor *cursor, uint64_t by_us)

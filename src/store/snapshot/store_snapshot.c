@@ -452,7 +452,7 @@ struct store_view store_snapshot_view(const struct store_snapshot *snapshot,
         part = snapshot->parts[i].replica == replica ? &snapshot->parts[i] : part;
     }
     bool has_name =
-        view.applied != 0 && part && part->expired.count == 0 && snapshot->txn_count == 0;
+        view.applied != 0 && part && part->expired.by_key.count == 0 && snapshot->txn_count == 0;
     view.applied = has_name ? part->applied : 0;
     return view;
 }

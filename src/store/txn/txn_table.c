@@ -1,6 +1,5 @@
 /* A replica's table of pending transactions; see txn_table.h. One hash table holds all kinds of
- * entries. If it cannot grow for lack of memory, its chains get longer, so inserting never
- * fails. */
+ * entries. */
 #include "store/txn/txn_table.h"
 
 #include "base/batch_note.h"
@@ -13,7 +12,7 @@ enum node_kind { NODE_LOCK, NODE_PREPARED, NODE_DECISION, NODE_STAGED, NODE_LARG
 
 void txn_table_init(struct txn_table *table)
 {
-    *table = (struct txn_table){ .bucket_count = TXN_BUCKETS_FIRST };
+    *table = (struct txn_table){ 0 };
     list_init(&table->ranges);
     list_init(&table->prepared);
     list_init(&table->decisions);
@@ -44,80 +43,36 @@ void txn_table_fini(struct txn_table *table)
     while (!list_is_empty(&table->notes)) {
         txn_table_remove_item(table, container_of(table->notes.next, struct large_item, link));
     }
-    CHECK(table->count == 0 && table->lock_count == 0);
-    mem_free(table->buckets);
-    table->buckets = NULL;
+    CHECK(table->entries.count == 0 && table->lock_count == 0);
+    hashchain_fini(&table->entries, NULL);
 }
 
 void txn_table_join(struct txn_table *table, size_t *all)
 {
     table->all = all;
-    *all += table->count;
-}
-
-static void count(struct txn_table *table, int change)
-{
-    table->count += (size_t)change;
-    if (table->all) {
-        *table->all += (size_t)change;
-    }
-}
-
-/* --- The hash table */
-
-static struct txn_node **bucket_of(const struct txn_table *table, uint64_t hash)
-{
-    struct txn_node *const *buckets = table->buckets ? table->buckets : table->first;
-    return (struct txn_node **)&buckets[hash & (table->bucket_count - 1)];
-}
-
-static void link_node(struct txn_table *table, struct txn_node *node)
-{
-    struct txn_node **bucket = bucket_of(table, node->hash);
-    node->next = *bucket;
-    *bucket = node;
-}
-
-static void grow(struct txn_table *table)
-{
-    size_t old_count = table->bucket_count, new_count = old_count * 4;
-    struct txn_node **buckets = mem_try_zalloc(NULL, new_count * sizeof *buckets);
-    if (!buckets) {
-        return;
-    }
-    struct txn_node **old = table->buckets;
-    struct txn_node *const *from = old ? old : table->first;
-    table->buckets = buckets;
-    table->bucket_count = new_count;
-    for (size_t i = 0; i < old_count; i++) {
-        for (struct txn_node *node = from[i], *next; node; node = next) {
-            next = node->next;
-            link_node(table, node);
-        }
-    }
-    mem_free(old);
+    *all += table->entries.count;
 }
 
 static void add(struct txn_table *table, struct txn_node *node, enum node_kind kind, uint64_t hash)
 {
-    if (table->count >= table->bucket_count) {
-        grow(table);
-    }
     node->kind = (uint8_t)kind;
-    node->hash = hash;
-    link_node(table, node);
-    count(table, 1);
+    hashchain_add(&table->entries, NULL, &node->link, hash);
+    if (table->all) {
+        ++*table->all;
+    }
 }
 
 static void take(struct txn_table *table, const struct txn_node *node)
 {
-    struct txn_node **at = bucket_of(table, node->hash);
-    while (*at != node) {
-        CHECK(*at != NULL);
-        at = &(*at)->next;
+    hashchain_remove(&table->entries, &node->link);
+    if (table->all) {
+        --*table->all;
     }
-    *at = node->next;
-    count(table, -1);
+}
+
+static enum node_kind kind_of(const struct hashchain_node *link)
+{
+    return container_of(link, struct txn_node, link)->kind;
 }
 
 static uint64_t hash_id(const struct txn_id *id)
@@ -271,17 +226,12 @@ void txn_table_remove(struct txn_table *table, struct txn_prepared *prepared)
     txn_prepared_free(prepared);
 }
 
-static struct txn_node *first_of(const struct txn_table *table, uint64_t hash)
-{
-    return *bucket_of(table, hash);
-}
-
 struct txn_prepared *txn_table_find(const struct txn_table *table, const struct txn_id *id)
 {
-    uint64_t hash = hash_id(id);
-    for (struct txn_node *node = first_of(table, hash); node; node = node->next) {
-        if (node->kind == NODE_PREPARED && node->hash == hash) {
-            struct txn_prepared *prepared = container_of(node, struct txn_prepared, node);
+    HASHCHAIN_FOR(link, &table->entries, hash_id(id))
+    {
+        if (kind_of(link) == NODE_PREPARED) {
+            struct txn_prepared *prepared = container_of(link, struct txn_prepared, node.link);
             if (txn_id_equal(&prepared->id, id)) {
                 return prepared;
             }
@@ -308,10 +258,10 @@ bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is
     if (table->lock_count == 0) {
         return false;
     }
-    uint64_t hash = hash_of_key(key);
-    for (const struct txn_node *node = first_of(table, hash); node; node = node->next) {
-        if (node->kind == NODE_LOCK && node->hash == hash) {
-            const struct txn_lock *lock = container_of(node, struct txn_lock, node);
+    HASHCHAIN_FOR(link, &table->entries, hash_of_key(key))
+    {
+        if (kind_of(link) == NODE_LOCK) {
+            const struct txn_lock *lock = container_of(link, struct txn_lock, node.link);
             if ((is_write || lock->is_write) && lock->owner->index <= index &&
                 span_equal(lock->key, key)) {
                 return true;
@@ -325,10 +275,10 @@ bool txn_table_is_locked(const struct txn_table *table, struct span key, bool is
 
 struct txn_staged *txn_table_find_staged(const struct txn_table *table, const struct txn_id *id)
 {
-    uint64_t hash = hash_id(id);
-    for (struct txn_node *node = first_of(table, hash); node; node = node->next) {
-        if (node->kind == NODE_STAGED && node->hash == hash) {
-            struct txn_staged *staged = container_of(node, struct txn_staged, node);
+    HASHCHAIN_FOR(link, &table->entries, hash_id(id))
+    {
+        if (kind_of(link) == NODE_STAGED) {
+            struct txn_staged *staged = container_of(link, struct txn_staged, node.link);
             if (txn_id_equal(&staged->id, id)) {
                 return staged;
             }
@@ -398,10 +348,10 @@ void txn_table_remove_decision(struct txn_table *table, struct txn_decision *dec
 
 struct txn_decision *txn_table_find_decision(const struct txn_table *table, const struct txn_id *id)
 {
-    uint64_t hash = hash_id(id);
-    for (struct txn_node *node = first_of(table, hash); node; node = node->next) {
-        if (node->kind == NODE_DECISION && node->hash == hash) {
-            struct txn_decision *decision = container_of(node, struct txn_decision, node);
+    HASHCHAIN_FOR(link, &table->entries, hash_id(id))
+    {
+        if (kind_of(link) == NODE_DECISION) {
+            struct txn_decision *decision = container_of(link, struct txn_decision, node.link);
             if (txn_id_equal(&decision->id, id)) {
                 return decision;
             }
@@ -414,10 +364,10 @@ struct txn_decision *txn_table_find_decision(const struct txn_table *table, cons
 
 struct large_item *txn_table_find_item(const struct txn_table *table, struct span key)
 {
-    uint64_t hash = hash_of_key(key);
-    for (struct txn_node *node = first_of(table, hash); node; node = node->next) {
-        if (node->kind == NODE_LARGE && node->hash == hash) {
-            struct large_item *item = container_of(node, struct large_item, node);
+    HASHCHAIN_FOR(link, &table->entries, hash_of_key(key))
+    {
+        if (kind_of(link) == NODE_LARGE) {
+            struct large_item *item = container_of(link, struct large_item, node.link);
             if (span_equal(span_of(item->key, sizeof item->key), key)) {
                 return item;
             }

@@ -17,14 +17,14 @@
 #ifndef STORE_TXN_TABLE_H
 #define STORE_TXN_TABLE_H
 
+#include "base/hashchain.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "store/txn/command_txn.h"
 
 /* The first member of every entry in the table. */
 struct txn_node {
-    struct txn_node *next; /* in its bucket */
-    uint64_t hash;
+    struct hashchain_node link;
     uint8_t kind;
 };
 
@@ -96,11 +96,8 @@ struct large_item {
     bool is_busy;     /* local: its chunks are being freed */
 };
 
-enum { TXN_BUCKETS_FIRST = 8 };
-
 struct txn_table {
-    struct txn_node **buckets; /* NULL while `first` is used */
-    size_t bucket_count, count;
+    struct hashchain entries;
     size_t lock_count;  /* locks on keys and on ranges */
     size_t range_count; /* locks on ranges */
     struct list ranges;
@@ -108,7 +105,6 @@ struct txn_table {
     struct list prepared, decisions, staged;
     struct list uploads, ended, notes; /* struct large_item */
     uint64_t noted_chunks;             /* the sum of `chunks` over the notes */
-    struct txn_node *first[TXN_BUCKETS_FIRST];
 };
 
 void txn_table_init(struct txn_table *table);

@@ -29,9 +29,10 @@ static void iterate(const struct expiry_table *first, size_t steps,
     size_t step = 0;
     memset(seen, 0, ALL * sizeof *seen);
     do {
-        const struct expiry *expiry = expiry_table_step(step++ < steps ? first : second, &cursor);
-        for (; expiry; expiry = expiry->next) {
-            seen[get_u32(expiry->key)]++;
+        const struct expiry_table *table = step++ < steps ? first : second;
+        const struct hashchain_node *node = hashchain_step(&table->by_key, &cursor);
+        for (; node; node = node->next) {
+            seen[get_u32(container_of(node, struct expiry, node)->key)]++;
         }
     } while (cursor != 0);
 }
@@ -43,12 +44,12 @@ static void no_entry_is_missed(void **state)
     (void)state;
     fill(&small, LASTING);
     fill(&large, ALL);
-    assert_true(small.bucket_count < large.bucket_count);
+    assert_true(small.by_key.bucket_count < large.by_key.bucket_count);
     iterate(&large, 0, &large, seen);
     for (size_t i = 0; i < ALL; i++) {
         assert_int_equal(seen[i], 1);
     }
-    for (size_t steps = 0; steps < small.bucket_count; steps++) {
+    for (size_t steps = 0; steps < small.by_key.bucket_count; steps++) {
         iterate(&small, steps, &large, seen);
         for (size_t i = 0; i < LASTING; i++) {
             assert_int_equal(seen[i], 1);

@@ -354,7 +354,7 @@ static void who_finds_no_memory_has_changed_nothing(void **state)
         fixture_flush(fixture);
         fixture_reopen(fixture);
         assert_false(store_replica_is_damaged(fixture->replica));
-        assert_int_equal(store_replica_txns(fixture->replica)->count, 1);
+        assert_int_equal(store_replica_txns(fixture->replica)->entries.count, 1);
         expect_freed(fixture, "a0 a1 b1");
         teardown(&own);
     }
@@ -422,7 +422,7 @@ static void a_value_that_ends_is_freed(void **state)
     expect_freed(fixture, "a0 a1 b0"); /* one entry, a note for each key */
     fixture_flush(fixture);
     fixture_reopen(fixture);
-    assert_int_equal(store_replica_txns(fixture->replica)->count, 2);
+    assert_int_equal(store_replica_txns(fixture->replica)->entries.count, 2);
 }
 
 static void what_gets_another_end_keeps_its_chunks(void **state)
