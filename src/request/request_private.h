@@ -89,7 +89,7 @@ struct forward {
     size_t count;
     struct scan_source *source;
     struct txn_step *step;
-    uint32_t pin; /* the step of a snapshot */
+    struct fanout *fanout;
 };
 
 struct request {

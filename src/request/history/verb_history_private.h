@@ -14,6 +14,7 @@
 #define REQUEST_VERB_HISTORY_PRIVATE_H
 
 #include "proto/history.pb-c.h"
+#include "request/fanout.h"
 #include "request/request_private.h"
 #include "store/history/store_history.h"
 
@@ -54,10 +55,8 @@ struct survey {
     struct env *env;
     struct env_timer timer;
     struct request *request; /* holds the forwards and the answers' memory */
-    struct request_origin self;
-    bool is_open;
-    bool *is_wanted; /* by group; cleared when it is covered */
-    size_t group_count, wanted_count, awaited_count;
+    struct fanout fanout;
+    struct coverage coverage; /* zeroed if nothing could be sent */
 };
 
 struct survey_plan {

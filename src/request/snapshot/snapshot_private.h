@@ -33,8 +33,6 @@ struct snapshots {
     uint64_t read_us; /* when a snapshot was last read or created */
     struct snapshot_hold hold;
     /* State of the coordinator. */
-    struct request_origin self; /* the origin of requests that this node sends to itself */
-    uint64_t asked, awaited;    /* ids of the last such request, and of the round's last one */
     struct list openings;       /* clients that wait for the next snapshot */
     struct request *round;      /* the round that is taking a snapshot, or NULL */
     struct env_timer timer;     /* ends a round that takes too long, or the pause after one */

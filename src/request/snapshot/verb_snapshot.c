@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "base/level.h"
+#include "request/fanout.h"
 #include "request/snapshot/snapshot_private.h"
 #include "store/txn/txn_cost.h"
 
@@ -45,98 +46,43 @@ struct snapshot_opening {
 };
 
 struct snapshot_round {
+    struct request *request;
     uint64_t id, began_us;
     uint32_t hold_us; /* the hold's timeout */
     uint64_t held_us; /* time from HOLD to KEEP; 0 before KEEP */
-    bool is_keeping;
     bool has_delayed;  /* the round delayed a write or failed, so a pause follows */
-    uint64_t *holders; /* node id by group; 0 if not pinned yet */
-    size_t group_count, covered;
+    struct fanout fanout;
+    struct coverage coverage; /* of the pins */
+    /* Node id by group; 0 if not pinned yet. The control group is never pinned. Its place has the
+     * coordinator, which gets KEEP too because it always records the snapshot. */
+    uint64_t *holders;
     struct buf prepared, decided; /* ids of transactions */
     struct list readers;
-    size_t asked; /* outstanding answers to KEEP */
 };
 
-/* --- Sending pin requests */
+/* --- Pin requests */
 
-static void taken_from(struct request *request, const struct frame *frame);
-
-/* Receives the answer to a request that this node sent to itself. */
-static void self_respond(struct request_origin *origin, const struct frame *frame,
-                         const struct conn_piece *pieces, size_t count)
+static uint32_t first_group(const struct request_host *host)
 {
-    const struct snapshots *snapshots = container_of(origin, struct snapshots, self);
-    (void)pieces, (void)count;
-    if (snapshots->round && frame->request_id == snapshots->awaited) {
-        taken_from(snapshots->round, frame);
-    }
+    return host->groups->topology->partitions[1].group;
 }
 
-static size_t self_room(struct request_origin *origin)
+static struct fanout_plan plan_of(const struct request *request,
+                                  const Cairn__V1__PinRequest *message)
 {
-    (void)origin;
-    return LIMIT_FRAME_BYTES;
+    return (struct fanout_plan){ .verb = VERB_PIN,
+                                 .message = &message->base,
+                                 .deadline_ms = ROUND_MS,
+                                 .group = first_group(request->host) };
 }
 
-static void self_abandon(struct request_origin *origin)
+static void notify_all(struct request *request, Cairn__V1__PinRequest__Step step, uint64_t id)
 {
-    (void)origin; /* pin requests write nothing */
-}
-
-static void ask_self(struct request *request, const Cairn__V1__PinRequest *message)
-{
-    struct snapshots *snapshots = snapshots_of(request);
-    size_t size = message_size(&message->base);
-    uint8_t *packed = request_try_alloc(request, size); /* on failure the round times out */
-    struct frame frame = { .type = FRAME_REQUEST,
-                           .verb = VERB_PIN,
-                           .request_id = ++snapshots->asked,
-                           .deadline_ms = ROUND_MS };
-    if (snapshots->round == request) {
-        snapshots->awaited = frame.request_id;
-    }
-    if (packed) {
-        message_pack(&message->base, packed);
-        frame.message = span_of(packed, size);
-        request_start(snapshots->requests, &snapshots->self, &frame);
-    }
-}
-
-/* Returns false if the node is not connected, or if out of memory. */
-static bool ask_peer(struct request *request, struct peer_link *link,
-                     const Cairn__V1__PinRequest *message)
-{
-    struct forward *forward =
-        link->peer.conn ? request_forward(request, link, 1, VERB_PIN, &message->base, NULL, 0)
-                        : NULL;
-    if (forward) {
-        forward->pin = message->step;
-    }
-    if (forward && message->step == CAIRN__V1__PIN_REQUEST__STEP__HOLD) {
-        round_trip_begin(&link->round_trip, forward->id, env_now_us(request->host->env));
-    }
-    return forward != NULL;
-}
-
-/* Sends the message to all connected nodes. This node comes last, because it may answer during the
- * call. */
-static void ask_all(struct request *request, const Cairn__V1__PinRequest *message)
-{
-    const struct peer_links *links = request->host->links;
-    for (size_t i = 0; i < links->count; i++) {
-        ask_peer(request, links->items[i], message);
-    }
-    ask_self(request, message);
-}
-
-static bool is_holder(const struct snapshot_round *round, uint64_t node_id)
-{
-    for (size_t i = 0; i < round->group_count; i++) {
-        if (round->holders[i] == node_id) {
-            return true;
-        }
-    }
-    return false;
+    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
+    message.step = step;
+    message.id = id;
+    struct fanout_plan plan = plan_of(request, &message);
+    fanout_notify(request, &plan);
 }
 
 /* --- Ending a round */
@@ -174,13 +120,10 @@ static void fail_round(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_round *round = request->round;
-    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     round->held_us = round->held_us ? round->held_us : round->hold_us;
     round->has_delayed = true;
-    snapshots->round = NULL; /* ignore the answers to VOID */
-    message.step = CAIRN__V1__PIN_REQUEST__STEP__VOID;
-    message.id = round->id;
-    ask_all(request, &message);
+    fanout_stop(&round->fanout); /* VOID may make this node answer its HOLD */
+    notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__VOID, round->id);
     while (!list_is_empty(&round->readers)) {
         struct list *last = round->readers.prev;
         list_remove(last);
@@ -252,22 +195,38 @@ static uint32_t take_readers(struct snapshots *snapshots, struct snapshot_round 
     return count;
 }
 
+/* Every node that was sent KEEP must confirm it. */
+static void keep_heard(struct fanout *fanout, const struct frame *frame)
+{
+    struct snapshot_round *round = container_of(fanout, struct snapshot_round, fanout);
+    const Cairn__V1__PinResponse *response =
+        fanout_unpack(fanout, frame, &cairn__v1__pin_response__descriptor);
+    if (!response || fanout->lost_count > 0) {
+        fail_round(round->request);
+        return;
+    }
+    round->has_delayed |= !response->nobody_waited;
+    if (fanout->awaited_count == 0) {
+        succeed(round->request);
+    }
+}
+
 static void keep(struct request *request)
 {
     struct snapshots *snapshots = snapshots_of(request);
     struct snapshot_round *round = request->round;
-    const struct peer_links *links = request->host->links;
+    size_t group_count = round->coverage.group_count;
     Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     message.step = CAIRN__V1__PIN_REQUEST__STEP__KEEP;
     message.id = round->id;
     message.readers = take_readers(snapshots, round);
-    message.groups = request_try_alloc(request, round->group_count * sizeof *message.groups);
-    message.nodes.data = request_try_alloc(request, round->group_count * sizeof(uint64_t));
+    message.groups = request_try_alloc(request, group_count * sizeof *message.groups);
+    message.nodes.data = request_try_alloc(request, group_count * sizeof(uint64_t));
     if (message.readers == 0 || !message.groups || !message.nodes.data) {
         fail_round(request);
         return;
     }
-    for (uint32_t i = 1; i < round->group_count; i++) {
+    for (uint32_t i = 1; i < group_count; i++) {
         if (round->holders[i] != 0) {
             message.groups[message.n_groups++] = i;
             put_u64(message.nodes.data + message.nodes.len, round->holders[i]);
@@ -275,22 +234,14 @@ static void keep(struct request *request)
         }
     }
     message.decided = (ProtobufCBinaryData){ find_decided(round), round->prepared.data };
-    round->is_keeping = true;
     round->held_us = env_now_us(request->host->env) - round->began_us + 1;
     env_timer_start(request->host->env, &snapshots->timer,
                     KEEP_US + (uint64_t)KEEP_ROUND_TRIPS * request_pause_us(request->host, 0));
-    round->asked = 1; /* the coordinator always records the snapshot */
-    for (size_t i = 0; i < links->count; i++) {
-        struct peer_link *link = links->items[i];
-        if (is_holder(round, link->node_id)) {
-            round->asked++;
-            if (!ask_peer(request, link, &message)) {
-                fail_round(request);
-                return;
-            }
-        }
-    }
-    ask_self(request, &message);
+    struct fanout_plan plan = plan_of(request, &message);
+    plan.nodes = round->holders;
+    plan.node_count = group_count;
+    plan.heard = keep_heard;
+    fanout_send(&round->fanout, request, &plan);
 }
 
 /* --- HOLDING */
@@ -305,59 +256,30 @@ static bool take_pins(struct request *request, const Cairn__V1__PinResponse *res
     struct span decided = span_of(response->decided.data, response->decided.len);
     if (!buf_try_reserve(&round->prepared, gate, prepared.size) ||
         !buf_try_reserve(&round->decided, gate, decided.size) ||
-        prepared.size % TXN_ID_BYTES != 0 || decided.size % TXN_ID_BYTES != 0) {
+        prepared.size % TXN_ID_BYTES != 0 || decided.size % TXN_ID_BYTES != 0 ||
+        !coverage_add(&round->coverage, response->groups, response->n_groups)) {
         return false;
     }
     buf_append_span(&round->prepared, prepared);
     buf_append_span(&round->decided, decided);
     for (size_t i = 0; i < response->n_groups; i++) {
-        uint32_t group = response->groups[i];
-        if (group >= round->group_count || round->holders[group] != 0) {
-            return false;
-        }
-        round->holders[group] = response->node_id;
-        round->covered++;
+        round->holders[response->groups[i]] = response->node_id;
     }
     return true;
 }
 
-static void taken_from(struct request *request, const struct frame *frame)
+static void hold_heard(struct fanout *fanout, const struct frame *frame)
 {
-    struct snapshot_round *round = request->round;
+    struct snapshot_round *round = container_of(fanout, struct snapshot_round, fanout);
+    if (!frame) {
+        return; /* a lost node may be the primary of no group */
+    }
     const Cairn__V1__PinResponse *response =
-        frame->status == 0 ? message_unpack(&cairn__v1__pin_response__descriptor,
-                                            &request->allocator, frame->message)
-                           : NULL;
-    if (round->is_keeping) {
-        round->has_delayed |= response && !response->nobody_waited;
-        if (!response) {
-            fail_round(request);
-        } else if (--round->asked == 0) {
-            succeed(request);
-        }
-        return;
-    }
-    if (!response || !take_pins(request, response)) {
-        fail_round(request);
-    } else if (round->covered == request->host->groups->topology->partition_count - 1) {
-        keep(request);
-    }
-}
-
-static void round_answered(struct forward *forward, const struct frame *frame)
-{
-    bool is_keeping = forward->request->round->is_keeping;
-    if (is_keeping == (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP)) {
-        taken_from(forward->request, frame);
-    } /* else a late answer to HOLD, from a node whose pins were not needed */
-}
-
-/* A node lost during HOLD is treated as the primary of no group. One lost during KEEP voids the
- * round. */
-static void round_lost(struct forward *forward)
-{
-    if (forward->pin == CAIRN__V1__PIN_REQUEST__STEP__KEEP) {
-        fail_round(forward->request);
+        fanout_unpack(fanout, frame, &cairn__v1__pin_response__descriptor);
+    if (!response || !take_pins(round->request, response)) {
+        fail_round(round->request);
+    } else if (round->coverage.missing_count == 0) {
+        keep(round->request);
     }
 }
 
@@ -365,6 +287,7 @@ static void round_drop(struct request *request)
 {
     struct snapshot_round *round = request->round;
     if (round) {
+        fanout_stop(&round->fanout);
         buf_fini(&round->prepared);
         buf_fini(&round->decided);
     }
@@ -375,8 +298,8 @@ static void round_drop(struct request *request)
 }
 
 static const struct request_verb verb_round = {
-    .answered = round_answered,
-    .lost = round_lost,
+    .answered = fanout_answered,
+    .lost = fanout_lost,
     .expire = fail_round,
     .drop = round_drop,
 };
@@ -389,11 +312,6 @@ static uint64_t make_id(const struct request_host *host)
     }
     return id << (SNAPSHOT_NODE_BITS + SNAPSHOT_READER_BITS) |
            (host->node_id & ((1u << SNAPSHOT_NODE_BITS) - 1));
-}
-
-static uint32_t first_group(const struct request_host *host)
-{
-    return host->groups->topology->partitions[1].group;
 }
 
 static bool is_coordinator(const struct request_host *host)
@@ -440,17 +358,20 @@ static void begin_round(struct snapshots *snapshots)
     struct snapshot_round *round = request ? request_try_alloc(request, sizeof *round) : NULL;
     uint64_t *holders =
         round ? request_try_alloc(request, host->groups->count * sizeof *holders) : NULL;
-    if (!holders) {
+    struct coverage coverage;
+    if (!holders || !coverage_init(&coverage, request, 0)) {
         begin_later(snapshots, SLACK_MOST_US);
         if (request) {
             request_answer(request, 0, 0, NULL, NULL, 0);
         }
         return;
     }
-    *round = (struct snapshot_round){ .id = make_id(host),
+    *round = (struct snapshot_round){ .request = request,
+                                      .id = make_id(host),
                                       .began_us = env_now_us(host->env),
                                       .holders = holders,
-                                      .group_count = host->groups->count };
+                                      .coverage = coverage };
+    holders[0] = host->node_id;
     list_init(&round->readers);
     request->round = round;
     snapshots->round = request;
@@ -463,7 +384,10 @@ static void begin_round(struct snapshots *snapshots)
     message.id = round->id;
     message.hold_us = round->hold_us;
     env_timer_start(host->env, &snapshots->timer, round->hold_us);
-    ask_all(request, &message);
+    struct fanout_plan plan = plan_of(request, &message);
+    plan.is_timed = true;
+    plan.heard = hold_heard;
+    fanout_send(&round->fanout, request, &plan);
 }
 
 static void timer_fired(struct env_timer *timer)
@@ -485,8 +409,6 @@ struct snapshots *snapshots_new(struct requests *requests)
     snapshots->timer.fire = timer_fired;
     list_init(&snapshots->known);
     list_init(&snapshots->openings);
-    request_origin_init(&snapshots->self, self_respond, self_room, self_abandon);
-    snapshots->self.is_node = true;
     snapshot_hold_init(snapshots);
     return snapshots;
 }
@@ -529,11 +451,9 @@ static void open_snapshot(struct request *request)
  * until the snapshot expires. */
 static void give_back(struct request *request, uint64_t id)
 {
-    Cairn__V1__PinRequest message = CAIRN__V1__PIN_REQUEST__INIT;
     Cairn__V1__SnapshotResponse response = CAIRN__V1__SNAPSHOT_RESPONSE__INIT;
-    message.step = CAIRN__V1__PIN_REQUEST__STEP__DROP;
-    message.id = response.id = id;
-    ask_all(request, &message);
+    response.id = id;
+    notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, id);
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
