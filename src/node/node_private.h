@@ -362,8 +362,11 @@ int identity_take_genesis(struct node *node, struct span packed, struct err *err
 int identity_load_topology(struct node *node, struct err *err);
 /* Saves the topology to its file, by a job. */
 void identity_save_topology(struct node *node);
-/* Saves that one. Blocks. */
+/* Saves that one. Blocks. No job may be saving. */
 int identity_keep_topology(struct node *node, struct span packed, struct err *err);
+/* Saves a topology that lacks this node, so that the next start knows it, and stops the node with
+ * `reason`. If a job is saving, both wait for it. */
+void identity_leave(struct node *node, struct span packed, const struct err *reason);
 /* No job under way looks at the node any more. */
 void identity_fini(struct node *node);
 

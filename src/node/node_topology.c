@@ -306,13 +306,11 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
 
 void node_hear_topology(struct node *node, struct span packed)
 {
-    struct err err, ignored;
+    struct err err;
     int status = node_take_topology(node, packed, &err);
-    if (status ==
-        ERR_CLUSTER_MISMATCH) { /* once in a node's life: the next start is to know it, too */
-        identity_keep_topology(node, packed, &ignored);
-    }
-    if (status == ERR_FORMAT || status == ERR_CLUSTER_MISMATCH) {
+    if (status == ERR_CLUSTER_MISMATCH) {
+        identity_leave(node, packed, &err);
+    } else if (status == ERR_FORMAT) {
         node_fail(node, &err);
     } else if (status != 0) {
         LOG_ERROR(node->logger, "refused a topology: %s", err.text);

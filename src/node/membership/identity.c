@@ -9,7 +9,11 @@
  * identity_save and identity_keep_topology block until the file is written, and return any error.
  * identity_save_topology, which node_follow.c calls on a running node, writes a copy in the
  * background. If that write finds the disk full, it logs a warning; any other error stops the
- * node. */
+ * node.
+ *
+ * Invariant
+ *   I1  The topology file has one writer at a time. All writers use the same temporary file, so two
+ *       could leave a damaged or outdated topology. */
 #include "base/check.h"
 #include "node/node_private.h"
 
@@ -165,6 +169,7 @@ int identity_load_topology(struct node *node, struct err *err)
 
 int identity_keep_topology(struct node *node, struct span packed, struct err *err)
 {
+    CHECK(!node->saving); /* I1 */
     return files_save(node->env, node->config.data, "topology", MAGIC_TOPOLOGY, packed, err);
 }
 
@@ -179,6 +184,9 @@ struct save {
     uint64_t epoch;
     struct err err;
     int status;
+    /* The arguments of an identity_leave that waits for this write; empty if there is none. */
+    struct buf last_topology;
+    struct err reason;
 };
 
 static void save_topology_work(struct env_job *job)
@@ -192,7 +200,10 @@ static void save_topology_done(struct env_job *job)
 {
     struct save *save = container_of(job, struct save, job);
     struct node *node = save->node;
-    if (node) {
+    if (node && save->last_topology.size > 0) {
+        node->saving = NULL;
+        identity_leave(node, buf_span(&save->last_topology), &save->reason);
+    } else if (node) {
         node->saving = NULL;
         /* The next start gets it from the control group. data_watch.c reports a lost directory. */
         if (save->status == ERR_DISK_FULL || save->status == ERR_NOT_FOUND) {
@@ -207,6 +218,7 @@ static void save_topology_done(struct env_job *job)
         }
     }
     buf_fini(&save->content);
+    buf_fini(&save->last_topology);
     mem_free(save->directory);
     mem_free(save);
 }
@@ -215,6 +227,9 @@ void identity_save_topology(struct node *node)
 {
     if (node->host.is_data_lost) {
         return; /* the path may lead to another directory */
+    }
+    if (node->has_failed) {
+        return; /* identity_leave may have saved a newer topology */
     }
     if (node->saving) {
         node->save_again = true;
@@ -231,6 +246,18 @@ void identity_save_topology(struct node *node)
     save->job.done = save_topology_done;
     buf_append_span(&save->content, buf_span(&node->groups.packed));
     env_job_start(node->env, ENV_JOB_READ, &save->job);
+}
+
+void identity_leave(struct node *node, struct span packed, const struct err *reason)
+{
+    struct err ignored;
+    if (!node->saving) {
+        identity_keep_topology(node, packed, &ignored);
+        node_fail(node, reason);
+    } else if (node->saving->last_topology.size == 0) {
+        buf_append_span(&node->saving->last_topology, packed);
+        node->saving->reason = *reason;
+    }
 }
 
 void identity_fini(struct node *node)

@@ -438,10 +438,9 @@ static void save_when_done(struct node *node)
  * as a member. Its data is left in place. */
 static void leave(struct node *node)
 {
-    struct err err, ignored;
+    struct err err;
     node_refuse_stranger(node, node->followed, &err);
-    identity_keep_topology(node, buf_span(&node->groups.packed), &ignored);
-    node_fail(node, &err);
+    identity_leave(node, buf_span(&node->groups.packed), &err);
 }
 
 /* A node with a replica of the control group sends the topology to the nodes without one. A node
@@ -484,11 +483,12 @@ void node_follow_tick(struct node *node)
             node->retired[i] = node->retired[--node->retired_count];
         }
     }
-    save_when_done(node);
     send_topology(node);
     peer_links_nudge(&node->links);
     if (!topology_find_node(node->followed, node->id)) {
         leave(node);
+    } else {
+        save_when_done(node);
     }
 }
 
