@@ -1,4 +1,4 @@
-/* Every bound of Cairn in one place, with its reason and what happens when it is reached. */
+/* The general bounds, and what happens at each. Features and modules define further ones. */
 #ifndef BASE_LIMITS_H
 #define BASE_LIMITS_H
 
