@@ -45,7 +45,7 @@ enum {
     SEED = 1,
 };
 
-/* What users run does not look at invariants either (base/check.h). */
+/* Samples the checks of invariants, as a release build does (base/check.h). */
 const bool check_turns = false;
 
 enum { ALL = -1, NONE = -2 }; /* machines to collect; else the index of the only one */

@@ -10,15 +10,21 @@ _Noreturn void check_failed(const char *expression, const char *file, int line, 
 #define CHECK(expression) \
     ((expression) ? (void)0 : check_failed(#expression, __FILE__, __LINE__, __func__))
 
-/* CHECK_TURN(replica_check(replica)): what file heads promise as numbered invariants is looked at where a turn ends. It
- * costs more than a CHECK at its place, so release builds (mk/release.mk) leave it out, and a program that counts
- * instructions defines check_turns itself, as false. */
+/* CHECK_TURN(replica_check(replica)) checks numbered invariants where a turn of the node's loop
+ * ends. Doing that in every turn costs too much for release builds, so they sample: check_turns is
+ * false in them, and in a program that counts instructions. */
 extern const bool check_turns;
 
-#ifdef CAIRN_RELEASE
-#define CHECK_TURN(call) ((void)0)
-#else
-#define CHECK_TURN(call) (check_turns ? (call) : (void)0)
-#endif
+/* A prime, so that the samples do not keep meeting the same replicas. */
+#define CHECK_TURN_INTERVAL 251
+
+#define CHECK_TURN(call) \
+    do { \
+        static int turns_to_skip; \
+        if (--turns_to_skip < 0) { \
+            turns_to_skip = check_turns ? 0 : CHECK_TURN_INTERVAL - 1; \
+            (call); \
+        } \
+    } while (0)
 
 #endif

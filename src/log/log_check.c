@@ -5,7 +5,7 @@
  * group's part of the log with that group's Raft state. The simulator checks what the disk holds
  * (t/sim/checkers/checker_state.h).
  *
- * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * The checks change nothing. A violation aborts the process. Release builds sample them (CHECK_TURN
  * in base/check.h). */
 #include "base/check.h"
 #include "log/log_private.h"

@@ -4,7 +4,7 @@
  * invariants that involve other replicas or history (t/sim/checkers/checker.h): I2, I7, I8, I11 to I13 and
  * I15 to I22.
  *
- * A violation aborts the process. Release builds skip the checks (CHECK_TURN in base/check.h). */
+ * A violation aborts the process. Release builds sample the checks (CHECK_TURN in base/check.h). */
 #include "base/check.h"
 #include "raft/raft_private.h"
 

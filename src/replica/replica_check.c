@@ -3,7 +3,7 @@
  * event loop. That includes the checks of its Raft core and of its part of the log and the store.
  * The simulator checks the invariants that span several replicas or turns (t/sim/checkers/checker.h).
  *
- * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * The checks change nothing. A violation aborts the process. Release builds sample them (CHECK_TURN
  * in base/check.h). */
 #include "base/check.h"
 #include "replica/replica_private.h"

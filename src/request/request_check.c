@@ -7,7 +7,7 @@
  *       gone has no origin.
  *   Q4  The verb of a parked request has a handler that retries it.
  *
- * node/node.c calls request_check through CHECK_TURN, so release builds skip it. It changes
+ * node/node.c calls request_check through CHECK_TURN, so release builds sample it. It changes
  * nothing. A violation is a bug and aborts the process. request.h defines "verb" and "parked"; a
  * request's *origin* is its sender. */
 #include "base/check.h"

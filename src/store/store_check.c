@@ -3,7 +3,7 @@
  * store_check_replica for each replica that ran in it. Scrubs and the simulator check the contents
  * of LMDB.
  *
- * The checks change nothing. A violation aborts the process. Release builds skip them (CHECK_TURN
+ * The checks change nothing. A violation aborts the process. Release builds sample them (CHECK_TURN
  * in base/check.h). */
 #include "base/check.h"
 #include "store/store_private.h"
@@ -26,7 +26,8 @@ void store_check_replica(const struct store_replica *replica)
     CHECK(replica->frozen == NULL || store->frozen != NULL); /* I1 */
     CHECK(replica->flushed <= replica->applied);             /* I3 */
     CHECK(replica->frozen_applied <= replica->applied);      /* I3 */
-    CHECK(replica->keys + (int64_t)(replica->blind + replica->frozen_blind) >= 0 ||
-          replica->is_damaged);                             /* I5 */
     CHECK(replica->generation <= replica->generation_last); /* I7 */
+    /* The count comes from the disk, where damage may still be unnoticed. So only tests check it. */
+    int64_t keys = replica->keys + (int64_t)(replica->blind + replica->frozen_blind);
+    CHECK(!check_turns || keys >= 0 || replica->is_damaged); /* I5 */
 }
