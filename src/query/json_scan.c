@@ -7,6 +7,8 @@
  * I1: No byte at or after scanner->end is read. */
 #include "query/json_scan.h"
 
+#include "base/check.h"
+
 #ifdef __SSE2__
 #include <emmintrin.h>
 #endif
@@ -375,6 +377,7 @@ enum json_status json_scan(struct span text, const struct json_names *names,
         next = at ? skip_past(at, end, ',') : NULL;
     }
     at = at ? skip_past(at, end, '}') : NULL;
+    CHECK(!at || at <= end); /* I1 */
     *is_exotic = scanner.is_exotic;
     if (at && skip_space(at, end) == end) {
         return JSON_IS_OBJECT;

@@ -318,7 +318,7 @@ static bool condition_holds(const struct query_row *row)
         if (step->op == QUERY_NOT) {
             top = IS_TRUE - top;
         } else if (step->op > QUERY_IS_NULL) {
-            CHECK(depth > 0);
+            CHECK(depth > 0); /* I1 in query_program.c */
             uint8_t other = stack[--depth];
             top = (other < top) == (step->op == QUERY_AND) ? other : top;
         } else {
@@ -328,6 +328,7 @@ static bool condition_holds(const struct query_row *row)
                                          : truth_of(value->kind == QUERY_NULL);
         }
     }
+    CHECK(depth <= 1); /* I1 in query_program.c */
     return top == IS_TRUE;
 }
 

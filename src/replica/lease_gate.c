@@ -3,6 +3,7 @@
  *
  * A key costs one hash lookup for each of its directories. Only the holders that are found there
  * are visited. */
+#include "base/check.h"
 #include "replica/cache_leases.h"
 #include "replica/staged_prefixes.h"
 #include "store/expiry/expiry_table.h"
@@ -494,6 +495,7 @@ uint64_t holder_settled(struct cache_leases *cache_leases, struct holder *holder
         if (!is_ended && !is_settled(recall)) {
             break;
         }
+        CHECK(!list_is_linked(&recall->in_blocking)); /* H3 */
         holder->settled = recall->number;
         list_remove(&recall->in_gate);
         list_remove(&recall->in_holder);

@@ -473,6 +473,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
         return; /* clients do not cache the control group's keys */
     }
     for (uint32_t i = 0; i < count && cache_leases->directories.count > 0; i++) {
+        CHECK(first + i > replica->raft.durable_index); /* H1 in cache_leases.h */
         lease_gate_recall(&replica->gate, cache_leases, first + i, payloads[i]);
     }
 }

@@ -344,6 +344,9 @@ static void poll_changes(struct watching *watching)
     } else if (page.size > 0 || is_cut || watching->has_news) {
         answer(watching, &page);
     } else if (!list_is_linked(&watching->link)) {
+        for (size_t i = 0; i < watching->asked->n_places; i++) {
+            CHECK(watching->watched[i].verdict == WELL); /* A1, A2 */
+        }
         move_places(watching);
         list_append(&request_owner(request)->watching, &watching->link);
     }

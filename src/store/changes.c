@@ -139,6 +139,7 @@ static void drop_oldest(struct changes *changes)
         }
     }
     changes->tail += slot->size;
+    CHECK(changes->tail <= changes->head); /* C2 */
 }
 
 static void drop_until(struct changes *changes, uint64_t size)
@@ -290,6 +291,7 @@ bool changes_seek(const struct changes *changes, uint32_t number, uint64_t index
     const struct slot *slot;
     for (uint64_t last = group->last; (slot = slot_of_group(changes, group, last));
          last = slot->before) {
+        CHECK(slot->group == number && slot->before < last); /* C1 */
         if (slot->index < index || (slot->index == index && slot->ordinal < ordinal)) {
             break;
         }
@@ -331,6 +333,7 @@ bool changes_next(const struct changes *changes, uint64_t *at, struct change *ou
     while (from < changes->head && is_void(changes, from)) {
         from += slot_at(changes, from)->size;
     }
+    CHECK(from <= changes->head); /* C2 */
     *at = from;
     if (from == changes->head) {
         return false;

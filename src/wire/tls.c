@@ -574,7 +574,8 @@ static bool take_out(struct tls_session *session)
         session->has_failed = true; /* the peer could not read past a gap in the stream */
         return false;
     }
-    CHECK(BIO_read(session->to_net, buf_extend(&session->out, size), (int)size) == (int)size);
+    CHECK(BIO_read(session->to_net, buf_extend(&session->out, size), (int)size) ==
+          (int)size); /* T1 */
     return true;
 }
 
@@ -740,6 +741,7 @@ static int judge_beginning(struct tls_session *session, uint8_t first, struct er
  * error. */
 static int handshake(struct tls_session *session, struct err *err)
 {
+    CHECK(!session->has_failed); /* T2 */
     int result = SSL_do_handshake(session->ssl);
 
     session->is_open = result == 1;
@@ -756,6 +758,7 @@ static int handshake(struct tls_session *session, struct err *err)
  * room only for the pending bytes and for one record that OpenSSL has partly read. */
 static int read_records(struct tls_session *session, struct buf *plain, struct err *err)
 {
+    CHECK(!session->has_failed); /* T2 */
     size_t most = BIO_ctrl_pending(session->from_net) + TLS_SEND_BYTES + RECORD_MORE_BYTES;
 
     if (!buf_try_reserve(plain, session->gate, most)) {

@@ -141,7 +141,7 @@ static void write_below(struct tls_conn *conn)
     struct buf empty = conn->flying;
     struct span span = buf_span(out);
 
-    CHECK(!conn->is_flying && empty.size == 0);
+    CHECK(!conn->is_flying && empty.size == 0); /* E1 */
     conn->flying = *out;
     *out = empty;
     conn->is_flying = true;
@@ -197,6 +197,7 @@ static void below_written(void *ctx, struct env_conn *below)
 {
     struct tls_conn *conn = ctx;
 
+    CHECK(conn->is_flying); /* E1 */
     conn->is_flying = false;
     buf_clear(&conn->flying);
     if (conn->flying.capacity > KEEP_BYTES) {

@@ -294,6 +294,9 @@ static void adopt(struct rollback *rollback)
 {
     struct node *node = rollback->node;
     struct err err;
+    CHECK(rollback->suspicions == 0);               /* R2 */
+    CHECK(!node->lacks_replicas);                   /* R3 */
+    CHECK(node->durable_epoch >= node_epoch(node)); /* R6 */
     boot_history_adopt(&rollback->starts, rollback->lost, rollback->lost_count, node->boot_id);
     rollback->lost_count = 0;
     rollback->first_unchecked_id = node->followed->next_replica_id;

@@ -141,6 +141,8 @@ static void survey_group(const struct salvage *salvage, uint32_t group, struct s
         int voters = 0;
         for (int i = 0; i < out->count; i++) {
             const struct raft *raft = replica_raft(out->copies[i].replica);
+            CHECK(!is_usable(out->copies[i].replica) ||
+                  !is_newer(out->copies[i].replica, out->best.replica)); /* V1 */
             voters += !raft->is_suspect && raft_members_find(members, raft->config.self);
         }
         out->has_majority = voters * 2 > members->count;

@@ -33,6 +33,7 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/level.h"
 #include "base/name.h"
 #include "request/files/lock_change.h"
@@ -493,6 +494,7 @@ ProtobufCBinaryData tickets_issue(struct request *request, struct span key,
     } else if (tickets_may_read_past(request, key, past_time)) {
         proof.rights = TICKET_PAST; /* T6 */
     }
+    CHECK((proof.rights & (past_time == 0 ? TICKET_PAST : TICKET_ALL)) == 0); /* T6 */
     return proof.rights != 0 ? sign(request, proof, 0, room) : none;
 }
 

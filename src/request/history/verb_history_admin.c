@@ -106,7 +106,8 @@ static void resumed(struct survey *survey)
         void_cut(admin);
         return;
     }
-    admin->cut.is_valid = true; /* A3 */
+    CHECK(!admin->cut.is_valid && coverage_find_missing(&survey->coverage) == 0); /* A3 */
+    admin->cut.is_valid = true;
     wake(admin);
 }
 
@@ -134,6 +135,7 @@ static void paused(struct survey *survey)
 
 static void begin_cut(struct history_admin *admin)
 {
+    CHECK(admin->survey.is_complete); /* A4 */
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     admin->cut.id = env_random_u64(admin->requests->host.env) | 1;
     admin->cut.generation = admin->pushed; /* A2 */
@@ -227,7 +229,7 @@ static void pushed(struct survey *survey)
 /* Pushes the loaded catalog, which has no edits (A1). */
 static void push(struct history_admin *admin)
 {
-    CHECK(!admin->catalog.is_edited);
+    CHECK(!admin->catalog.is_edited); /* A1 */
     HistoryCatalog policy = *admin->catalog.message;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(PUSH);

@@ -299,6 +299,7 @@ void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snaps
 
 bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked)
 {
+    CHECK(!catalog_has_token(catalog, asked->token)); /* C2 */
     HistoryCatalog *all = catalog->message;
     if (asked->action == HISTORY_ACTION(SNAPSHOT_CREATE)) {
         return add_pending(catalog, asked);
@@ -318,7 +319,7 @@ bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked)
 bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
                              uint64_t date_us)
 {
-    CHECK(snapshot->time == 0 && time != 0);
+    CHECK(snapshot->time == 0 && time != 0); /* C3 */
     snapshot->time = time;
     snapshot->created_us = date_us;
     next_generation(catalog);

@@ -223,6 +223,7 @@ void store_expiry_install(struct store_replica *replica, struct store_planned *p
     if (!planned->is_expiry_change) {
         return;
     }
+    CHECK((planned->expiry != NULL) == (planned->expiry_state != NULL)); /* E1 */
     struct expiry *old = expiry_table_find(replica->expiries, planned->command.key);
     uint8_t packed[HEAD_BYTES + LIMIT_KEY_BYTES];
     struct span before = span_of(packed, old ? HEAD_BYTES + old->key_size : 0);

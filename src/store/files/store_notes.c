@@ -308,6 +308,7 @@ void store_notes_install(struct store_replica *replica, struct note_plan *plan)
         struct note_change *change = &plan->changes[i];
         uint8_t room[BUCKET_KEY_BYTES];
         struct span before = change->before ? blob_span(change->before) : span_of(NULL, 0);
+        CHECK(!change->after || change->after->size > 0); /* F1 */
         store_state_replace(replica, bucket_key(change->bucket, room),
                             change->before ? &before : NULL, change->after);
         change->after = NULL;

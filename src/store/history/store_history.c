@@ -526,6 +526,8 @@ void store_history_install(struct store_replica *replica, struct store_planned *
     history_pins_install(replica, &history->pins, planned->entry.index);
     history_rules_charge(&history->cover, position, (int64_t)history->cost);
     if (history->held_bytes > 0) {
+        CHECK(!history->is_abbreviated ||
+              !history_holds_need(&history->cover, history->began, time)); /* H2 */
         history_holds_charge(&history->cover, history->began, time, history->held_bytes);
     }
     table->bytes += history->cost;

@@ -153,6 +153,7 @@ int history_pins_plan(struct store_replica *replica, struct pin_plan *plan, int 
 void history_pins_install(struct store_replica *replica, struct pin_plan *plan, uint64_t index)
 {
     for (size_t i = 0; i < plan->count; i++) {
+        CHECK(plan->changes[i].after.count != plan->changes[i].before.count); /* H4 */
         pin_write(replica, &plan->changes[i]);
     }
     struct note_name name = { .index = index, .is_wide = plan->is_note_wide };

@@ -117,6 +117,7 @@ static void lose(struct store_snapshot *snapshot)
 {
     struct store *store = snapshot->store;
     bool is_last = false;
+    CHECK(!snapshot->is_lost); /* M1: the replicas no longer lead to a lost snapshot */
     while (!is_last) {
         struct store_snapshot *oldest =
             container_of(store->moments.next, struct store_snapshot, link);
@@ -134,6 +135,8 @@ static void keep_within_bounds(struct store *store)
            store->moment_count > SNAPSHOTS_MAX) {
         lose(container_of(store->moments.next, struct store_snapshot, link));
     }
+    CHECK(list_is_empty(&store->moments) ||
+          !container_of(store->moments.next, struct store_snapshot, link)->is_closed); /* M3 */
 }
 
 void store_snapshots_forget(struct store_replica *replica)
@@ -263,6 +266,8 @@ void store_snapshot_keep(struct store_replica *replica, const struct overlay_nod
     if (!saving_part) {
         return;
     }
+    CHECK(saving_part->snapshot->has_begun); /* M4 */
+    CHECK(saving_part->replica == replica);  /* M6 */
     const struct overlay_node *node = active ? active : overlay_find(replica->frozen, key);
     if (!(node ? put_node(saving_part, node) : put_flushed(saving_part, key))) {
         lose(saving_part->snapshot); /* M1 */
@@ -283,6 +288,7 @@ static bool merge_some(struct store_snapshot *snapshot, size_t *budget, bool *is
             continue; /* no older snapshot has this replica */
         }
         struct snapshot_part *before = part_of(part->link.prev);
+        CHECK(before->replica == part->replica && !before->snapshot->is_lost); /* M1, M6 */
         const struct overlay_node *node =
             snapshot->node ? snapshot->node : overlay_first(part->saved);
         for (; node; node = overlay_next(node), --*budget) {

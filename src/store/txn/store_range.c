@@ -9,6 +9,7 @@
  *       know the result that the other replicas get. */
 #include "store/txn/store_range.h"
 
+#include "base/check.h"
 #include "store/store_private.h"
 
 bool store_range_conflicts(const struct store_replica *replica, const struct batch_range *range)
@@ -51,6 +52,7 @@ int store_range_check(struct store_replica *replica, const struct batch_range *r
     }
     struct range_summary found = { 0 };
     int rc = summarize(replica, range, &found, err);
+    CHECK(found.keys == 0 || found.keys - 1 <= range->summary.keys); /* R2 */
     if (rc == ERR_CORRUPT && !replica->is_stopped) {
         store_judge(replica, rc, true, err->text); /* R3 */
     }

@@ -432,6 +432,10 @@ static int prepare(struct store_replica *replica, uint64_t index, const struct c
     if (staged) {
         staged->prepared_count++;
     }
+    for (size_t i = 0; i < prepared->lock_count; i++) {
+        const struct txn_lock *lock = &prepared->locks[i];
+        CHECK(!txn_table_is_locked(replica->txns, lock->key, lock->is_write, UINT64_MAX)); /* T2 */
+    }
     txn_table_add(replica->txns, prepared);
     replica->has_locks = true;
     return 0;
@@ -582,6 +586,7 @@ static int settle(struct store_replica *replica, uint64_t index, const struct co
     if (!prepared) {
         return 0; /* already settled, or never prepared */
     }
+    CHECK(replica->txns->lock_count >= prepared->lock_count + prepared->range_count); /* T1 */
     if (verdict == TXN_COMMITTED) {
         rc = make_plan(replica, index, command, prepared->part.items, true, true, &plan, &ignored,
                        err);
