@@ -7,7 +7,7 @@
  * It may also make the others appear or disappear; they are then said to be touched *below*.
  * Writing a directory's marker key, "a/b/", changes the name "a/b".
  *
- * Leases, mutes and recalls travel as *items*: a kind (1 byte), a size (2 bytes) and a path.
+ * Leases, suppressions and recalls travel as *items*: a kind (1 byte), a size (2 bytes) and a path.
  * Clients of 0.1.0 get their recalls as name hashes instead. The iterators allocate nothing and
  * return spans that point into their input. */
 #ifndef BASE_CACHE_LEASE_H
@@ -35,7 +35,7 @@ enum {
     CACHE_LEASE_ITEM_BYTES = 3 + LIMIT_KEY_BYTES, /* at most */
 };
 
-/* The kind of an item in a hold request. Its path is a directory. A *mute* on "a/b/" stops the
+/* The kind of an item in a hold request. Its path is a directory. A *suppression* on "a/b/" stops the
  * lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it. */
 enum cache_lease_kind {
     CACHE_LEASE_DIRECTORY,

@@ -36,7 +36,7 @@ static char *trim(char *text)
 }
 
 /* Truncates the line at its comment, if it has one. */
-static void cut_comment(char *line)
+static void strip_comment(char *line)
 {
     for (char *at = line; *at; at++) {
         if (*at == '#' && (at == line || isspace((unsigned char)at[-1]))) {
@@ -143,7 +143,7 @@ static int set_line(struct config *config, char *line, const char *where, struct
     }
     bool is_quoted = value != plain;
     if (!is_quoted) { /* only an unquoted value can still hold a comment */
-        cut_comment(value);
+        strip_comment(value);
         value = trim(value);
     }
     int index = config_find_name(name, where, err);

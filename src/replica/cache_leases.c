@@ -31,7 +31,7 @@ void cache_leases_fini(struct cache_leases *cache_leases)
     hashtab_fini(&cache_leases->directories);
 }
 
-/* --- Leases and mutes */
+/* --- Leases and suppressions */
 
 static void forget_quiet(struct cache_leases *cache_leases)
 {
@@ -72,8 +72,8 @@ static int add_lease(struct cache_leases *cache_leases, struct holder *holder,
         (directory && directory->count >= CACHE_LEASES_SHARERS_MAX)) {
         return ERR_LIMIT;
     }
-    struct held_lease *lease =
-        hashtab_try_reserve(&holder->leases, gate) ? MEM_TRY_NEW(gate, struct held_lease) : NULL;
+    struct granted_lease *lease =
+        hashtab_try_reserve(&holder->leases, gate) ? MEM_TRY_NEW(gate, struct granted_lease) : NULL;
     if (lease && !directory) {
         directory = add_directory(cache_leases, hash, item.path);
     }
@@ -81,8 +81,9 @@ static int add_lease(struct cache_leases *cache_leases, struct holder *holder,
         mem_free(lease);
         return ERR_NO_MEMORY;
     }
-    *lease =
-        (struct held_lease){ .directory = directory, .holder = holder, .is_partial = is_partial };
+    *lease = (struct granted_lease){ .directory = directory,
+                                     .holder = holder,
+                                     .is_partial = is_partial };
     list_append(&directory->leases[item.kind], &lease->link);
     hashtab_put(&holder->leases, hash + item.kind, lease);
     directory->count++;
@@ -91,7 +92,7 @@ static int add_lease(struct cache_leases *cache_leases, struct holder *holder,
     return 0;
 }
 
-static void free_lease(struct cache_leases *cache_leases, struct held_lease *lease)
+static void free_lease(struct cache_leases *cache_leases, struct granted_lease *lease)
 {
     struct leased_directory *directory = lease->directory;
     list_remove(&lease->link);
@@ -103,11 +104,11 @@ static void free_lease(struct cache_leases *cache_leases, struct held_lease *lea
     }
 }
 
-void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint64_t mute)
+void holder_suppress(struct cache_leases *cache_leases, struct holder *holder, uint64_t suppression)
 {
-    if (holder->muted.count < 2ul * CACHE_LEASES_DIRECTORIES_MAX &&
-        hashtab_try_reserve(&holder->muted, gate_of(cache_leases))) {
-        hashtab_put(&holder->muted, mute, holder);
+    if (holder->suppressed.count < 2ul * CACHE_LEASES_DIRECTORIES_MAX &&
+        hashtab_try_reserve(&holder->suppressed, gate_of(cache_leases))) {
+        hashtab_put(&holder->suppressed, suppression, holder);
     }
 }
 
@@ -121,20 +122,20 @@ int holder_change(struct cache_leases *cache_leases, struct holder *holder,
         return add_lease(cache_leases, holder, item, is_partial);
     }
     if (kind <= CACHE_LEASE_TREE) {
-        struct held_lease *lease =
+        struct granted_lease *lease =
             hashtab_take(&holder->leases, cache_lease_directory_hash(item.path) + kind);
         if (lease) {
             free_lease(cache_leases, lease);
         }
     } else if (item.path.size > 0) {
-        uint64_t mute = cache_leases_mute(
+        uint64_t suppression = cache_leases_suppression(
             cache_lease_name_hash(span_of(item.path.data, item.path.size - 1)),
             kind == CACHE_LEASE_MUTE_ADDS ? CACHE_LEASE_ADDS : CACHE_LEASE_REMOVES);
         if (is_return) {
-            hashtab_take(&holder->muted, mute);
+            hashtab_take(&holder->suppressed, suppression);
             forget_quiet(cache_leases);
         } else {
-            holder_mute(cache_leases, holder, mute);
+            holder_suppress(cache_leases, holder, suppression);
         }
     }
     return 0;
@@ -168,7 +169,7 @@ void cache_leases_hand_back(struct cache_leases *cache_leases)
 
 void holder_end(struct cache_leases *cache_leases, struct holder *holder)
 {
-    struct held_lease *lease;
+    struct granted_lease *lease;
     uint64_t key;
     if (holder->question) {
         holder->question->holder = NULL;
@@ -178,9 +179,9 @@ void holder_end(struct cache_leases *cache_leases, struct holder *holder)
         free_lease(cache_leases, lease);
     }
     hashtab_fini(&holder->leases);
-    hashtab_fini(&holder->muted);
+    hashtab_fini(&holder->suppressed);
     buf_fini(&holder->readable);
-    holder->leases = holder->muted = (struct hashtab){ 0 };
+    holder->leases = holder->suppressed = (struct hashtab){ 0 };
     holder->readable = (struct buf){ 0 };
     cache_leases->live_count -= holder->until_us != 0;
     holder->until_us = 0;
@@ -249,7 +250,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
         return ERR_NO_MEMORY;
     }
     holder->id = id;
-    holder->reign = env_random_u64(cache_leases->env) | 1;
+    holder->incarnation = env_random_u64(cache_leases->env) | 1;
     holder->rights = rights;
     list_init(&holder->open);
     list_init(&holder->dropped);
@@ -259,7 +260,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
     return 0;
 }
 
-int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
+int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t incarnation,
                        uint64_t rights, struct holder **out)
 {
     uint64_t now_us = env_now_us(cache_leases->env);
@@ -267,7 +268,7 @@ int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t 
     if (holder && now_us >= holder->until_us) {
         tick_holder(cache_leases, holder, now_us);
         holder = NULL;
-    } else if (holder && holder->reign != reign) { /* H6 */
+    } else if (holder && holder->incarnation != incarnation) { /* H6 */
         holder_end(cache_leases, holder);
         holder = NULL;
     }

@@ -34,7 +34,7 @@ enum {
     CACHE_LEASES_HOLDERS_MAX = 4096,
     CACHE_LEASES_SHARERS_MAX = 256, /* leases on one directory */
     CACHE_LEASES_DIRECTORIES_MAX =
-        16384, /* leases of one holder; it may have twice as many mutes */
+        16384, /* leases of one holder; it may have twice as many suppressions */
     /* Once a holder has this many unsettled recalls, further ones are merged into prefixes. */
     CACHE_LEASES_EXACT_MAX = 128,
     CACHE_LEASES_RECALLS_MAX = 1 << 18, /* unsettled recalls of all holders */
@@ -69,7 +69,7 @@ struct cache_leases {
     size_t live_count, overdue_count, recall_count;
     bool is_handing_back; /* the node is stopping */
     uint64_t visits;
-    /* Remembers mutes that all holders of a directory have, each mixed with quiet_salt. The salt
+    /* Remembers suppressions that all holders of a directory have, each mixed with quiet_salt. The salt
      * changes whenever one of them may no longer be true. */
     uint64_t quiet[CACHE_LEASES_QUIET_SLOTS], quiet_salt;
     /* metrics: recalls issued; leases that expired while a write waited; leases granted; renewals */
@@ -77,13 +77,13 @@ struct cache_leases {
 };
 
 struct leased_directory {
-    struct list leases[CACHE_LEASE_TREE + 1]; /* struct held_lease, by kind */
+    struct list leases[CACHE_LEASE_TREE + 1]; /* struct granted_lease, by kind */
     uint32_t count;
     uint16_t size;
     uint8_t path[];
 };
 
-struct held_lease {
+struct granted_lease {
     struct list link;
     struct leased_directory *directory;
     struct holder *holder;
@@ -98,7 +98,7 @@ struct holder_question {
 
 struct holder {
     /* The client's id, and a random id for its current period of uninterrupted lease. */
-    uint64_t id, reign;
+    uint64_t id, incarnation;
     uint64_t sequence; /* of its latest request; 0: a client of 0.1.0 */
     uint64_t rights;   /* identifies its read permissions */
     /* For partial leases: the key ranges that it may read, as pairs of items (first key, end). */
@@ -116,7 +116,7 @@ struct holder {
     uint32_t recall_count;
     uint64_t last, sent, ever_sent, settled;
     uint64_t visit;               /* the last key for which it was found */
-    struct hashtab leases, muted; /* by the directory's hash plus the kind; by cache_leases_mute */
+    struct hashtab leases, suppressed; /* by the directory's hash plus the kind; by cache_leases_suppression */
     struct list in_news;
     struct holder_question *question; /* NULL: none */
 };
@@ -137,23 +137,23 @@ void cache_leases_hand_back(struct cache_leases *cache_leases);
 
 /* Returns NULL if the holder is unknown or its lease has expired. */
 struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id);
-/* Starts or renews a holder's lease. A new period begins if the lease has expired or `reign`
+/* Starts or renews a holder's lease. A new period begins if the lease has expired or `incarnation`
  * differs. A holder that is slow or has other `rights` than before is not renewed, but gets
  * is_ending. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a while or there
  * are too many. */
-int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t reign,
+int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t incarnation,
                        uint64_t rights, struct holder **out);
-/* Adds a lease or a mute, or removes it if the kind has CACHE_LEASE_RETURN. Returns 0, ERR_LIMIT or
+/* Adds a lease or a suppression, or removes it if the kind has CACHE_LEASE_RETURN. Returns 0, ERR_LIMIT or
  * ERR_NO_MEMORY. */
 int holder_change(struct cache_leases *cache_leases, struct holder *holder,
                   struct cache_lease_item item, bool is_partial);
-/* Returns the key in holder->muted for a name's hash and CACHE_LEASE_ADDS or _REMOVES. */
-static inline uint64_t cache_leases_mute(uint64_t name_hash, uint8_t change)
+/* Returns the key in holder->suppressed for a name's hash and CACHE_LEASE_ADDS or _REMOVES. */
+static inline uint64_t cache_leases_suppression(uint64_t name_hash, uint8_t change)
 {
     return (name_hash & ~CACHE_LEASE_HASH_BELOW) | (change == CACHE_LEASE_REMOVES);
 }
 /* Adds such a key. If that fails, the holder only gets needless recalls. */
-void holder_mute(struct cache_leases *cache_leases, struct holder *holder, uint64_t mute);
+void holder_suppress(struct cache_leases *cache_leases, struct holder *holder, uint64_t suppression);
 /* Sets is_ending. */
 void holder_hand_back(struct cache_leases *cache_leases, struct holder *holder);
 /* Ends the lease, because the holder has dropped everything or is no longer waited for. May free
@@ -175,7 +175,7 @@ static inline void holder_note_news(struct cache_leases *cache_leases, struct ho
 void lease_gate_init(struct lease_gate *gate, const struct raft *raft);
 void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases);
 /* Notes that the entries from `first` on were replaced or removed. */
-void lease_gate_cut(struct lease_gate *gate, uint64_t first);
+void lease_gate_truncate(struct lease_gate *gate, uint64_t first);
 /* Issues the recalls for an entry that enters the log. */
 void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
                        const struct blob *payload);

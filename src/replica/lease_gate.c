@@ -49,11 +49,11 @@ void lease_gate_init(struct lease_gate *gate, const struct raft *raft)
 
 void lease_gate_fini(struct lease_gate *gate, struct cache_leases *cache_leases)
 {
-    lease_gate_cut(gate, 0);
+    lease_gate_truncate(gate, 0);
     staged_prefixes_fini(&gate->stagings);
 }
 
-void lease_gate_cut(struct lease_gate *gate, uint64_t first)
+void lease_gate_truncate(struct lease_gate *gate, uint64_t first)
 {
     if (first > gate->last_index) {
         return;
@@ -193,7 +193,7 @@ static bool may_read(const struct holder *holder, struct cache_lease_item change
 }
 
 /* Sends `recalled` for `change` to the lease's holder, unless it has it already or H5 applies. */
-static void reach(struct search *search, const struct held_lease *lease,
+static void reach(struct search *search, const struct granted_lease *lease,
                   struct cache_lease_item change, struct cache_lease_item recalled)
 {
     struct holder *holder = lease->holder;
@@ -218,19 +218,19 @@ static void reach_all(struct search *search, const struct list *leases,
 {
     LIST_FOR(at, leases)
     {
-        reach(search, container_of(at, struct held_lease, link), change, change);
+        reach(search, container_of(at, struct granted_lease, link), change, change);
     }
 }
 
 /* Reaches the directory leases for which the key lies below one of their names. Usually all their
- * holders have muted that name, and `quiet` says so without visiting them. */
+ * holders have suppressed that name, and `quiet` says so without visiting them. */
 static void reach_above(struct search *search, const struct list *leases, struct span name,
                         struct cache_lease_item change)
 {
     struct cache_leases *cache_leases = search->cache_leases;
-    uint64_t mute = cache_leases_mute(cache_lease_name_hash(name), change.kind);
-    uint64_t *quiet = &cache_leases->quiet[mute % CACHE_LEASES_QUIET_SLOTS];
-    if (*quiet == (mute ^ cache_leases->quiet_salt)) {
+    uint64_t suppression = cache_leases_suppression(cache_lease_name_hash(name), change.kind);
+    uint64_t *quiet = &cache_leases->quiet[suppression % CACHE_LEASES_QUIET_SLOTS];
+    if (*quiet == (suppression ^ cache_leases->quiet_salt)) {
         return;
     }
     struct cache_lease_item below = { change.kind | CACHE_LEASE_BELOW,
@@ -238,13 +238,13 @@ static void reach_above(struct search *search, const struct list *leases, struct
     bool is_quiet = true;
     LIST_FOR(at, leases)
     {
-        const struct held_lease *lease = container_of(at, struct held_lease, link);
-        if (!hashtab_find(&lease->holder->muted, mute)) {
+        const struct granted_lease *lease = container_of(at, struct granted_lease, link);
+        if (!hashtab_find(&lease->holder->suppressed, suppression)) {
             is_quiet = false;
             reach(search, lease, change, below);
         }
     }
-    *quiet = is_quiet ? mute ^ cache_leases->quiet_salt : *quiet;
+    *quiet = is_quiet ? suppression ^ cache_leases->quiet_salt : *quiet;
 }
 
 /* A holder gets one recall for the key: the one for its deepest lease, which implies the others. */
@@ -428,10 +428,10 @@ static void append_hashes(const struct holder *holder, const struct recall *reca
     for (size_t at = 0; cache_lease_next_name(path, &at, &directory, &name, &is_below);) {
         uint64_t hash = cache_lease_name_hash(name);
         is_below |= (recall->kind & CACHE_LEASE_BELOW) != 0;
-        bool is_muted = is_below && hashtab_find(&holder->muted, hash);
-        bool is_held = hashtab_find(&holder->leases, cache_lease_directory_hash(directory));
+        bool is_suppressed = is_below && hashtab_find(&holder->suppressed, hash);
+        bool is_leased = hashtab_find(&holder->leases, cache_lease_directory_hash(directory));
         /* The client acknowledges only responses that have a name. */
-        if ((is_held && !is_muted) || (at > path.size && out->size == before)) {
+        if ((is_leased && !is_suppressed) || (at > path.size && out->size == before)) {
             put_u64(buf_extend(out, 8), hash | (is_below ? CACHE_LEASE_HASH_BELOW : 0));
         }
     }

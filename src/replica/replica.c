@@ -468,7 +468,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
                          uint32_t count)
 {
     struct cache_leases *cache_leases = replica->host->cache_leases;
-    lease_gate_cut(&replica->gate, first);
+    lease_gate_truncate(&replica->gate, first);
     if (replica->group.group == 0) {
         return; /* clients do not cache the control group's keys */
     }

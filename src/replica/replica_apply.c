@@ -307,7 +307,7 @@ void replica_image_installed(struct replica *replica, uint64_t index, uint64_t t
     replica_keep_members(replica);
     if (!is_kept) {
         replica_drop_replaced(replica, index + 1);
-        lease_gate_cut(&replica->gate, index + 1);
+        lease_gate_truncate(&replica->gate, index + 1);
         log_reset(replica->host->log, replica->group.group, index + 1, term);
     }
     replica_settle(replica);

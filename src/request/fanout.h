@@ -1,5 +1,5 @@
 /* Sends one message to all nodes, including this one, and reports their answers. The coordinators of
- * read snapshots (verb_snapshot.c) and of history (verb_history_survey.c) use it to reach all
+ * read snapshots (verb_snapshot.c) and of history (verb_history_broadcast.c) use it to reach all
  * primaries.
  *
  * The sender does not need to know where the primaries are. Each node acts in the partitions whose

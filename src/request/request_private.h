@@ -128,7 +128,7 @@ struct request {
     union { /* by handler; verb_history_private.h */
         struct history_request *history;
         struct step_work *history_step;
-        struct survey *survey;
+        struct broadcast *broadcast;
     };
     struct shown *shown;        /* what its tickets prove (tickets.c); NULL: nothing */
     struct internal_id created; /* the internal record that it creates if it succeeds */

@@ -381,7 +381,7 @@ static bool pass_locks(struct request *request)
         }
         struct replica *replica = groups_find(request->host->groups, operation->group);
         if (kv_is_past_read(operation) && replica_is_primary(replica) &&
-            past_hasten(request, replica, operation->max_staleness_ms) != 0) {
+            past_advance(request, replica, operation->max_staleness_ms) != 0) {
             operation->status = ERR_USAGE;
             operation->text = past_future_text;
             operation->state = OPERATION_DONE;

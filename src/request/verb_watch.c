@@ -263,9 +263,9 @@ static int64_t find_slot(const struct watching *watching, const struct change *c
     return is_new ? (int64_t)slot - 1 : -1;
 }
 
-/* Adds the matching changes to the page, and sets *is_cut if more remain to be examined. Returns 0
+/* Adds the matching changes to the page, and sets *has_more if more remain to be examined. Returns 0
  * or ERR_NO_MEMORY. */
-static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
+static int fill_page(struct watching *watching, struct buf *page, bool *has_more)
 {
     struct mem_gate *gate = env_gate(watching->request->host->env, MEM_SCAN);
     uint32_t bytes = watching->asked->page_bytes;
@@ -275,14 +275,14 @@ static int fill_page(struct watching *watching, struct buf *page, bool *is_cut)
     for (size_t examined = 0; changes_next(watching->changes, &at, &change); examined++) {
         int64_t slot = find_slot(watching, &change);
         if (examined == EXAMINED_MAX) {
-            *is_cut = true;
+            *has_more = true;
             return 0;
         }
         if (slot >= 0 && is_wanted(watching, change.key)) {
             struct change_page_entry entry = make_entry(watching, &change, (size_t)slot);
             size_t size = change_page_entry_size(&entry);
             if (page->size > 0 && page->size + size > bytes_max) {
-                *is_cut = true;
+                *has_more = true;
                 return 0;
             }
             if (!buf_try_reserve(page, gate, size > PAGE_BYTES_FIRST ? size : PAGE_BYTES_FIRST)) {
@@ -323,7 +323,7 @@ static void poll_changes(struct watching *watching)
 {
     struct request *request = watching->request;
     struct buf page = { 0 };
-    bool is_cut = false;
+    bool has_more = false;
     const char *text = NULL;
     /* the user may have changed during the wait */
     int status = request_judge_asker(request, &text);
@@ -333,15 +333,15 @@ static void poll_changes(struct watching *watching)
     }
     note_rights(watching);
     if (can_continue(watching)) {
-        status = fill_page(watching, &page, &is_cut);
+        status = fill_page(watching, &page, &has_more);
     } else {
-        is_cut = true; /* the client must ask again from its last places */
+        has_more = true; /* the client must ask again from its last places */
     }
     if (status != 0) {
         request_fail(request, status, NULL);
     } else if (page.size > 0 && is_relay_backlogged(request)) {
         request_fail(request, ERR_BUSY, NULL);
-    } else if (page.size > 0 || is_cut || watching->has_news) {
+    } else if (page.size > 0 || has_more || watching->has_news) {
         answer(watching, &page);
     } else if (!list_is_linked(&watching->link)) {
         for (size_t i = 0; i < watching->asked->n_places; i++) {

@@ -433,9 +433,9 @@ static void below_open(void *ctx, struct env_conn *below)
 static void below_close(void *ctx, struct env_conn *below, int status)
 {
     struct tls_conn *conn = ctx;
-    bool is_cut = conn->session && !tls_is_open(conn->session) && !conn->is_closing;
+    bool is_interrupted = conn->session && !tls_is_open(conn->session) && !conn->is_closing;
 
-    if (is_cut && conn->host[0]) {
+    if (is_interrupted && conn->host[0]) {
         conn_log_failure(conn, "closed during the handshake; the peer may be using plain text");
     }
     conn->is_closing = true;

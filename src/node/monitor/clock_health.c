@@ -176,7 +176,7 @@ static enum clock_news judge_split(struct clock_health *clocks, uint64_t now_us,
     judge(&clocks->own, now_us, false);
     bool is_split = last->at_us - first->at_us > FAR_US;
     bool has_changed = judge(&clocks->split, now_us, is_split);
-    return has_changed ? (is_split ? CLOCK_SPLIT : CLOCK_UNITED)
+    return has_changed ? (is_split ? CLOCK_SPLIT : CLOCK_AGREED)
            : was_wrong && !clocks->own.is_wrong && !is_split ? CLOCK_RIGHT
                                                              : CLOCK_NO_NEWS;
 }
@@ -243,7 +243,7 @@ enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us
     if (judge_distance(&clocks->own, now_us, distance(middle_us, 0))) {
         return clocks->own.is_wrong ? CLOCK_WRONG : CLOCK_RIGHT;
     }
-    return was_split ? CLOCK_UNITED : CLOCK_NO_NEWS;
+    return was_split ? CLOCK_AGREED : CLOCK_NO_NEWS;
 }
 
 /* --- The date */

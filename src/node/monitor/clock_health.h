@@ -69,7 +69,7 @@ void clock_health_record(struct clock_health *clocks, size_t other, uint64_t now
 /* Forgets a node that has left. The last of the `count` nodes takes its slot. */
 void clock_health_remove(struct clock_health *clocks, size_t other, size_t count);
 
-enum clock_news { CLOCK_NO_NEWS, CLOCK_WRONG, CLOCK_RIGHT, CLOCK_SPLIT, CLOCK_UNITED };
+enum clock_news { CLOCK_NO_NEWS, CLOCK_WRONG, CLOCK_RIGHT, CLOCK_SPLIT, CLOCK_AGREED };
 /* Updates the verdicts; called from the tick. `count` is the number of other nodes. Returns what
  * has changed for the local clock. */
 enum clock_news clock_health_update(struct clock_health *clocks, uint64_t now_us, size_t count);

@@ -76,7 +76,7 @@ void node_check_clocks(struct node *node)
         [CLOCK_RIGHT] = { "clock_right", "primaries may return" },
         [CLOCK_SPLIT] = { "clocks_differ", "no majority of the nodes agrees on the time: check the "
                                            "machines' clocks" },
-        [CLOCK_UNITED] = { "clocks_agree", "a majority of the nodes agrees on the time again" },
+        [CLOCK_AGREED] = { "clocks_agree", "a majority of the nodes agrees on the time again" },
     };
     if (node->ticks % CHECK_TICKS != 0) {
         return;

@@ -45,7 +45,7 @@ struct copy {
 };
 
 /* What survives of one partition. The array of these is in the order of the topology. */
-struct survey {
+struct inventory {
     struct copy copies[LIMIT_NODES];
     int count, usable;
     struct copy best;  /* the usable replica with the newest log; .replica NULL: none */
@@ -56,7 +56,7 @@ struct salvage {
     struct node *nodes[LIMIT_NODES];
     size_t count;
     const struct topology *newest;
-    struct survey *surveys;
+    struct inventory *inventories;
     struct topology *topology; /* of the new cluster */
     struct buf packed;         /* the same topology, serialized */
 };
@@ -77,7 +77,7 @@ void salvage_free(struct salvage *salvage)
     if (salvage) {
         topology_unref(salvage->topology);
         buf_fini(&salvage->packed);
-        mem_free(salvage->surveys);
+        mem_free(salvage->inventories);
         mem_free(salvage);
     }
 }
@@ -121,9 +121,9 @@ static bool is_newer(const struct replica *one, const struct replica *other)
     return term != other_term ? term > other_term : a->last_index > b->last_index;
 }
 
-static void survey_group(const struct salvage *salvage, uint32_t group, struct survey *out)
+static void take_inventory(const struct salvage *salvage, uint32_t group, struct inventory *out)
 {
-    *out = (struct survey){ 0 };
+    *out = (struct inventory){ 0 };
     for (size_t i = 0; i < salvage->count; i++) {
         struct node *node = salvage->nodes[i];
         const struct replica *replica = groups_find(&node->groups, group);
@@ -173,7 +173,7 @@ static uint64_t find_versions_above(const struct salvage *salvage)
 {
     uint64_t above = env_wall_us(salvage->nodes[0]->env);
     for (size_t i = 0; i < salvage->newest->partition_count; i++) {
-        struct replica *best = (struct replica *)(uintptr_t)salvage->surveys[i].best.replica;
+        struct replica *best = (struct replica *)(uintptr_t)salvage->inventories[i].best.replica;
         uint64_t known = best ? store_replica_partition(replica_store(best))->version_base +
                                     replica_raft(best)->last_index
                               : 0;
@@ -202,23 +202,23 @@ static void take_nodes(const struct salvage *salvage, struct topology *out)
 
 /* Lists the usable replicas in `partition`, the best one first. A partition without any gets an
  * empty list and a new group number. */
-static void take_copies(const struct survey *survey, struct topology *out,
+static void take_copies(const struct inventory *inventory, struct topology *out,
                         struct topology_partition *partition, uint32_t *next_group)
 {
     partition->replica_count = 0;
     partition->since = out->epoch;
-    if (!survey->best.replica) {
+    if (!inventory->best.replica) {
         partition->group = partition->group == 0 ? 0 : (*next_group)++;
         return;
     }
-    for (int i = 0; i < survey->count && partition->replica_count < LIMIT_REPLICAS; i++) {
-        const struct copy *copy = &survey->copies[i];
+    for (int i = 0; i < inventory->count && partition->replica_count < LIMIT_REPLICAS; i++) {
+        const struct copy *copy = &inventory->copies[i];
         uint64_t id = replica_raft(copy->replica)->config.self;
         out->next_replica_id = id >= out->next_replica_id ? id + 1 : out->next_replica_id;
         if (!is_usable(copy->replica)) {
             continue; /* its log may be newer than the best one's, so it is replaced */
         }
-        int at = copy->replica == survey->best.replica ? 0 : partition->replica_count;
+        int at = copy->replica == inventory->best.replica ? 0 : partition->replica_count;
         partition->replicas[partition->replica_count++] = partition->replicas[at];
         partition->replicas[at] = (struct topology_replica){ id, copy->node->id };
     }
@@ -244,11 +244,11 @@ static int make_topology(struct salvage *salvage, struct err *err)
         next_group = count > next_group ? count : next_group;
     }
     for (size_t i = 0; i < old->partition_count; i++) {
-        take_copies(&salvage->surveys[i], &changed, &changed.partitions[i], &next_group);
+        take_copies(&salvage->inventories[i], &changed, &changed.partitions[i], &next_group);
     }
     plan_make(&changed, NULL, 0);
     for (size_t i = 0; i < old->partition_count; i++) {
-        if (!salvage->surveys[i].best.replica) {
+        if (!salvage->inventories[i].best.replica) {
             changed.partitions[i].since = 0; /* these are the group's initial members */
         }
     }
@@ -261,12 +261,12 @@ static int make_topology(struct salvage *salvage, struct err *err)
 int salvage_plan(struct salvage *salvage, struct err *err)
 {
     const struct topology *old = salvage->newest;
-    CHECK(salvage->count > 0 && !salvage->surveys);
-    salvage->surveys = mem_zalloc(old->partition_count * sizeof *salvage->surveys);
+    CHECK(salvage->count > 0 && !salvage->inventories);
+    salvage->inventories = mem_zalloc(old->partition_count * sizeof *salvage->inventories);
     for (size_t i = 0; i < old->partition_count; i++) {
-        survey_group(salvage, old->partitions[i].group, &salvage->surveys[i]);
+        take_inventory(salvage, old->partitions[i].group, &salvage->inventories[i]);
     }
-    if (salvage->surveys[0].count > 0 && !salvage->surveys[0].best.replica) {
+    if (salvage->inventories[0].count > 0 && !salvage->inventories[0].best.replica) {
         return err_set(err, ERR_CORRUPT,
                        "the control group's only remaining replicas are damaged: add another "
                        "node's data directory, or restore a backup");
@@ -301,9 +301,9 @@ static void report_partitions(const struct salvage *salvage, bool is_gone, const
     struct buf names = { 0 };
     size_t count = 0, all = salvage->newest->partition_count;
     for (size_t i = 1; i < all; i++) {
-        const struct survey *survey = &salvage->surveys[i];
-        bool is_one =
-            is_gone ? !survey->best.replica : survey->best.replica && !survey->has_majority;
+        const struct inventory *inventory = &salvage->inventories[i];
+        bool is_one = is_gone ? !inventory->best.replica
+                              : inventory->best.replica && !inventory->has_majority;
         if (is_one && count++ < LISTED_MAX) {
             buf_printf(&names, "%s%u", count > 1 ? ", " : "", salvage->newest->partitions[i].group);
         }
@@ -318,7 +318,7 @@ static void report_partitions(const struct salvage *salvage, bool is_gone, const
 static bool has_history(const struct salvage *salvage)
 {
     for (size_t i = 1; i < salvage->newest->partition_count; i++) {
-        struct replica *best = (struct replica *)(uintptr_t)salvage->surveys[i].best.replica;
+        struct replica *best = (struct replica *)(uintptr_t)salvage->inventories[i].best.replica;
         if (best && store_history_is_on(replica_store(best))) {
             return true;
         }
@@ -328,7 +328,7 @@ static bool has_history(const struct salvage *salvage)
 
 void salvage_report(const struct salvage *salvage, struct buf *out)
 {
-    bool has_control = salvage->surveys[0].best.replica != NULL;
+    bool has_control = salvage->inventories[0].best.replica != NULL;
     report_nodes(salvage, out);
     report_partitions(salvage, true, "have no usable replica here: all their keys are LOST", out);
     report_partitions(
@@ -350,7 +350,7 @@ void salvage_report(const struct salvage *salvage, struct buf *out)
 
 /* --- Writing the data directories */
 
-static void pack_replica(Cairn__Control__Salvaged *out, const struct survey *survey,
+static void pack_replica(Cairn__Control__Salvaged *out, const struct inventory *inventory,
                          const struct copy *copy, struct arena *arena)
 {
     const struct raft *raft = replica_raft(copy->replica);
@@ -358,7 +358,7 @@ static void pack_replica(Cairn__Control__Salvaged *out, const struct survey *sur
     cairn__control__salvaged__init(out);
     out->group = raft->config.group;
     out->replica = raft->config.self;
-    out->is_sole = !survey->has_majority && copy->replica == survey->best.replica;
+    out->is_sole = !inventory->has_majority && copy->replica == inventory->best.replica;
     out->members.data = members;
     out->members.len = raft_members_pack(raft_members_newest(raft), members);
 }
@@ -371,11 +371,11 @@ static int save_salvage(const struct salvage *salvage, const struct node *node, 
     message.topology = (ProtobufCBinaryData){ salvage->packed.size, salvage->packed.data };
     message.replicas = arena_alloc(&arena, count * sizeof *message.replicas);
     for (size_t i = 0; i < count; i++) {
-        const struct survey *survey = &salvage->surveys[i];
-        for (int j = 0; j < survey->count && survey->best.replica; j++) {
-            if (survey->copies[j].node == node && is_usable(survey->copies[j].replica)) {
+        const struct inventory *inventory = &salvage->inventories[i];
+        for (int j = 0; j < inventory->count && inventory->best.replica; j++) {
+            if (inventory->copies[j].node == node && is_usable(inventory->copies[j].replica)) {
                 Cairn__Control__Salvaged *replica = arena_alloc(&arena, sizeof *replica);
-                pack_replica(replica, survey, &survey->copies[j], &arena);
+                pack_replica(replica, inventory, &inventory->copies[j], &arena);
                 message.replicas[message.n_replicas++] = replica;
             }
         }

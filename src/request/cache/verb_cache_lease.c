@@ -8,11 +8,12 @@
  * A hold request adds directories to the lease. Its answer waits until every entry that was already
  * in this node's logs is committed or replaced, because no recall was sent for those entries.
  *
- * A *recall* asks a holder to drop a name from its cache, and a *reign* identifies one
+ * A *recall* asks a holder to drop a name from its cache, and an *incarnation*
+ * (`reign` in the protocol) identifies one
  * uninterrupted lease. The client is client/cache/lease_holder.c. request.c calls the handlers
  * in verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
  * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
- * unknown holder or an old reign fails with ERR_NOT_FOUND, and the client repeats it after its next
+ * unknown holder or an old incarnation fails with ERR_NOT_FOUND, and the client repeats it after its next
  * renewal.
  *
  * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
@@ -123,7 +124,7 @@ static void promise_answer(struct request *request)
     *(holder->sequence == 0 ? &response.names : &response.recalls) =
         (ProtobufCBinaryData){ recalls.size, recalls.data };
     response.ends = holder->is_ending;
-    response.reign = holder->reign;
+    response.reign = holder->incarnation;
     response.asked = holder->knows_end ? end_number : holder->sent;
     response.settled = holder_settled(cache_leases, holder, false);
     response.spare = count_spare(request);
@@ -151,11 +152,11 @@ static bool take_acknowledgements(struct cache_leases *cache_leases, struct hold
         holder_end(cache_leases, holder);
         return false;
     }
-    /* A mute must not take effect while the client is still dropping the name. */
+    /* A suppression must not take effect while the client is still dropping the name. */
     for (size_t at = 0; at + 8 <= asked->muted.len && asked->dropped >= asked->heard; at += 8) {
         uint64_t name = get_u64(asked->muted.data + at);
-        holder_mute(cache_leases, holder, cache_leases_mute(name, CACHE_LEASE_ADDS));
-        holder_mute(cache_leases, holder, cache_leases_mute(name, CACHE_LEASE_REMOVES));
+        holder_suppress(cache_leases, holder, cache_leases_suppression(name, CACHE_LEASE_ADDS));
+        holder_suppress(cache_leases, holder, cache_leases_suppression(name, CACHE_LEASE_REMOVES));
     }
     if (holder_owed_us(cache_leases, holder) > CACHE_LEASE_SLOW_US) {
         holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
@@ -170,19 +171,21 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
-    uint64_t reign = asked->reign;
+    uint64_t incarnation = asked->reign;
     if (holder && asked->sequence < holder->sequence) {
         return ERR_CANCELLED; /* it comes from an earlier connection */
     }
     if (holder && holder->question) { /* the client has given up the waiting request */
         request_fail(request_of(holder), ERR_CANCELLED, NULL);
     }
-    if (holder && holder->reign == reign && !take_acknowledgements(cache_leases, holder, asked)) {
-        reign = 0;
+    if (holder && holder->incarnation == incarnation &&
+        !take_acknowledgements(cache_leases, holder, asked)) {
+        incarnation = 0;
     }
     int status = asked->ends ? ERR_CANCELLED : request->host->record_lease(request->host->ctx);
     if (status == 0) {
-        status = cache_leases_renew(cache_leases, asked->holder, reign, rights_of(request), out);
+        status =
+            cache_leases_renew(cache_leases, asked->holder, incarnation, rights_of(request), out);
     }
     if (status == 0) {
         (*out)->sequence = asked->sequence;
@@ -212,7 +215,7 @@ static void promise_start(struct request *request, const struct frame *frame)
     holder->question = &request->promising->question;
     uint64_t latest_us = request->started_us + CACHE_LEASE_WAIT_US;
     request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
-    if (asked->at_once || asked->reign != holder->reign || holder_has_news(holder)) {
+    if (asked->at_once || asked->reign != holder->incarnation || holder_has_news(holder)) {
         promise_answer(request);
     }
 }
@@ -348,7 +351,7 @@ static int change_leases(struct request *request, const Cairn__V1__HoldRequest *
                          ProtobufCBinaryData *grants)
 {
     struct holder *holder = cache_leases_find(request->host->cache_leases, asked->holder);
-    if (!holder || holder->reign != asked->reign || asked->sequence < holder->sequence ||
+    if (!holder || holder->incarnation != asked->reign || asked->sequence < holder->sequence ||
         holder->rights != rights_of(request)) {
         return ERR_NOT_FOUND;
     }

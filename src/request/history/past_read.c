@@ -72,7 +72,7 @@ static bool has_heard_all_clocks(const struct request_host *host)
     return true;
 }
 
-int past_hasten(const struct request *request, struct replica *replica, uint64_t time)
+int past_advance(const struct request *request, struct replica *replica, uint64_t time)
 {
     const struct request_host *host = request->host;
     uint64_t now = request_time(host);

@@ -3,7 +3,7 @@
  *
  * Gets, scans and logs of the past are first confirmed like linearizable reads, so that they see
  * every acknowledged purge and change of the rules. Then they wait until past_is_final. A follower
- * does not wait, but passes the read to the primary, which calls past_hasten and parks it. */
+ * does not wait, but passes the read to the primary, which calls past_advance and parks it. */
 #ifndef REQUEST_PAST_READ_H
 #define REQUEST_PAST_READ_H
 
@@ -21,7 +21,7 @@ bool past_is_final(struct replica *replica, uint64_t time, struct span from, str
 
 /* For a read that waits at the primary: proposes a fence if the log lacks an entry that is late
  * enough. Returns 0, or ERR_USAGE if the time is too far in the future to wait for. */
-int past_hasten(const struct request *request, struct replica *replica, uint64_t time);
+int past_advance(const struct request *request, struct replica *replica, uint64_t time);
 
 /* Whether the error is a normal answer to a read of the past, and no fault of the node. */
 static inline bool past_is_refusal(int status)

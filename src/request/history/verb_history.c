@@ -14,7 +14,7 @@
 enum {
     /* A node that knows no coordinator for this long may be cut off, so the client tries another. */
     UNROUTED_US = 500 * 1000,
-    SURVEY_US = 2 * 1000 * 1000,
+    BROADCAST_US = 2 * 1000 * 1000,
     /* How many linked inodes one purge follows. A key refers to a new one each time it is made a
      * hard link to another file. */
     PURGE_INODES_MAX = 4096,
@@ -61,19 +61,19 @@ bool history_may_see(const struct history_request *history, struct span prefix)
 
 /* Answers even if some partition has not reported, because a user needs the names most when the
  * cluster is in trouble. The sizes are then too low, and how far back a rule reaches is unknown. */
-static void measured(struct survey *survey)
+static void measured(struct broadcast *broadcast)
 {
-    struct history_request *history = container_of(survey, struct history_request, survey);
+    struct history_request *history = container_of(broadcast, struct history_request, broadcast);
     HistoryCatalog *listed = history->listed;
     HistoryReport report = CAIRN__V1__HISTORY_REPORT__INIT;
     uint64_t date_us = history_date_us(history->request->host);
-    history_add_usage(listed, survey);
+    history_add_usage(listed, broadcast);
     report.rules = listed->rules;
     report.n_rules = listed->n_rules;
     report.snapshots = listed->snapshots;
     report.n_snapshots = listed->n_snapshots;
     for (size_t i = 0; i < report.n_rules; i++) {
-        report.rules[i]->since = survey->is_complete ? report.rules[i]->since : 0;
+        report.rules[i]->since = broadcast->is_complete ? report.rules[i]->since : 0;
         uint64_t since_us = hlc_to_us(report.rules[i]->since);
         report.rules[i]->since_us = since_us < date_us ? since_us : date_us;
     }
@@ -125,12 +125,12 @@ void history_list(struct history_request *history)
     uint64_t half_us = request->deadline_us > now_us ? (request->deadline_us - now_us) / 2 : 0;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(MEASURE);
-    struct survey_plan plan = { .message = &message,
-                                .catalog = listed,
-                                .timeout_us = half_us < SURVEY_US ? half_us : SURVEY_US };
+    struct broadcast_plan plan = { .message = &message,
+                                   .catalog = listed,
+                                   .timeout_us = half_us < BROADCAST_US ? half_us : BROADCAST_US };
     history->listed = listed;
-    history->survey.done = measured;
-    survey_begin(&history->survey, request_owner(request), &plan);
+    history->broadcast.done = measured;
+    broadcast_begin(&history->broadcast, request_owner(request), &plan);
 }
 
 /* --- PURGE
@@ -227,7 +227,7 @@ static struct internal_id target_at(const struct purging *purging, size_t index)
                                        get_u64(purging->lists.data + at - lists_at) };
 }
 
-static void purged(struct survey *survey);
+static void purged(struct broadcast *broadcast);
 
 static void purge(struct history_request *history)
 {
@@ -247,23 +247,23 @@ static void purge(struct history_request *history)
     message.step = HISTORY_STEP(PURGE);
     message.key = field_of_span(key);
     message.time = purging->resume;
-    struct survey_plan plan = {
+    struct broadcast_plan plan = {
         .message = &message,
-        .timeout_us = SURVEY_US,
+        .timeout_us = BROADCAST_US,
         .only_group = topology->partitions[topology_locate(topology, key)].group,
     };
-    history->survey.done = purged;
-    survey_begin(&history->survey, request_owner(request), &plan);
+    history->broadcast.done = purged;
+    broadcast_begin(&history->broadcast, request_owner(request), &plan);
 }
 
-static void purged(struct survey *survey)
+static void purged(struct broadcast *broadcast)
 {
-    struct history_request *history = container_of(survey, struct history_request, survey);
+    struct history_request *history = container_of(broadcast, struct history_request, broadcast);
     struct purging *purging = history->purging;
     struct mem_gate *gate = env_gate(history->request->host->env, MEM_REQUEST);
     const StepResponse *answer =
-        survey->is_complete && survey->answer_count > 0 ? survey->answers[0] : NULL;
-    history->missing = survey->missing;
+        broadcast->is_complete && broadcast->answer_count > 0 ? broadcast->answers[0] : NULL;
+    history->missing = broadcast->missing;
     purging->purged += answer ? answer->purged : 0;
     if (!answer || !add_numbers(&purging->inodes, gate, answer->inodes, answer->n_inodes) ||
         !add_lists(&purging->lists, gate, answer) ||
@@ -469,7 +469,7 @@ static void history_drop(struct request *request)
         replica_read_forget(history->control, &history->read);
     }
     list_remove(&history->link);
-    survey_stop(&history->survey);
+    broadcast_stop(&history->broadcast);
     buf_fini(&history->purging->inodes);
     buf_fini(&history->purging->lists);
     buf_fini(&history->purging->holds);

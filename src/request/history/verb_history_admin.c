@@ -7,19 +7,19 @@
  * Steps with nothing to do are skipped. A step that fails leads to a rest and then to the next
  * edit. No progress is kept outside the catalog, so a new coordinator simply begins with an edit.
  *
- * A snapshot takes two cycles. The first installs it as a pending hold and makes a *cut*: all
- * primaries pause, the latest of their clocks is the cut's time, and each resumes with a later
+ * A snapshot takes two cycles. The first installs it as a pending hold and makes a *barrier*: all
+ * primaries pause, the latest of their clocks is the barrier's time, and each resumes with a later
  * entry. The second cycle stores that time and pushes it.
  *
  * Invariants
  *
  * A1 Only a committed catalog is pushed. So a deposed coordinator can push nothing but an older
  *    generation, which partitions ignore.
- * A2 A cut gives its time only to snapshots that every partition had before the pause began.
- * A3 A cut is valid only if every partition is covered by a node that paused before the first one
+ * A2 A barrier gives its time only to snapshots that every partition had before the pause began.
+ * A3 A barrier is valid only if every partition is covered by a node that paused before the first one
  *    resumed, and that committed its next entry in the same term. At one instant no time was being
- *    given anywhere; all earlier entries are at or below the cut's time, and all later ones above.
- * A4 Writes are paused only right after all primaries have answered a survey. So a dead or stalled
+ *    given anywhere; all earlier entries are at or below the barrier's time, and all later ones above.
+ * A4 Writes are paused only right after all primaries have answered a broadcast. So a dead or stalled
  *    node causes at most one pause, and each node ends its pause by its own timer.
  * A5 A pending snapshot for which no request waits is removed. */
 #include "base/check.h"
@@ -28,7 +28,7 @@
 
 enum {
     PAUSE_SLACK_US = 15 * 1000, /* of a pause, beyond the time for the slowest link */
-    SURVEY_US = 2 * 1000 * 1000,
+    BROADCAST_US = 2 * 1000 * 1000,
     REST_US = 50 * 1000,
     IDLE_REST_US = 500 * 1000, /* while no request waits */
     EDITS_MAX = 256, /* per cycle; well below the number of tokens that the catalog remembers */
@@ -47,12 +47,12 @@ static void rest(struct history_admin *admin)
                     list_is_empty(&admin->changes) ? IDLE_REST_US : REST_US);
 }
 
-static void run_survey(struct history_admin *admin, const struct survey_plan *plan,
-                       void (*done)(struct survey *survey))
+static void run_broadcast(struct history_admin *admin, const struct broadcast_plan *plan,
+                          void (*done)(struct broadcast *broadcast))
 {
-    admin->phase = ADMIN_SURVEYING;
-    admin->survey.done = done;
-    survey_begin(&admin->survey, admin->requests, plan);
+    admin->phase = ADMIN_BROADCASTING;
+    admin->broadcast.done = done;
+    broadcast_begin(&admin->broadcast, admin->requests, plan);
 }
 
 /* Returns the control group's replica with the catalog loaded, or NULL if this node is not the
@@ -77,85 +77,87 @@ static void note_missing(struct history_admin *admin)
 {
     LIST_FOR(link, &admin->changes)
     {
-        container_of(link, struct history_request, link)->missing = admin->survey.missing;
+        container_of(link, struct history_request, link)->missing = admin->broadcast.missing;
     }
 }
 
-/* --- The cut */
+/* --- The barrier */
 
-static void ignore(struct survey *survey)
+static void ignore(struct broadcast *broadcast)
 {
-    rest(container_of(survey, struct history_admin, survey));
+    rest(container_of(broadcast, struct history_admin, broadcast));
 }
 
-static void void_cut(struct history_admin *admin)
+static void void_barrier(struct history_admin *admin)
 {
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(CANCEL);
-    message.id = admin->cut.id;
+    message.id = admin->barrier.id;
     admin->requests->host.counters->named_snapshots_void++;
     note_missing(admin);
-    run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = PAUSE_SLACK_US },
-               ignore);
+    run_broadcast(admin,
+                  &(struct broadcast_plan){ .message = &message, .timeout_us = PAUSE_SLACK_US },
+                  ignore);
 }
 
-static void resumed(struct survey *survey)
+static void resumed(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, survey);
-    if (!survey->is_complete) {
-        void_cut(admin);
+    struct history_admin *admin = container_of(broadcast, struct history_admin, broadcast);
+    if (!broadcast->is_complete) {
+        void_barrier(admin);
         return;
     }
-    CHECK(!admin->cut.is_valid && coverage_find_missing(&survey->coverage) == 0); /* A3 */
-    admin->cut.is_valid = true;
+    CHECK(!admin->barrier.is_valid && coverage_find_missing(&broadcast->coverage) == 0); /* A3 */
+    admin->barrier.is_valid = true;
     wake(admin);
 }
 
-static void paused(struct survey *survey)
+static void paused(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, survey);
-    if (!survey->is_complete) {
-        void_cut(admin);
+    struct history_admin *admin = container_of(broadcast, struct history_admin, broadcast);
+    if (!broadcast->is_complete) {
+        void_barrier(admin);
         return;
     }
     uint64_t nodes[LIMIT_NODES];
-    for (size_t i = 0; i < survey->answer_count; i++) {
-        nodes[i] = survey->answers[i]->node_id; /* A3: a node that pauses later does not count */
+    for (size_t i = 0; i < broadcast->answer_count; i++) {
+        nodes[i] = broadcast->answers[i]->node_id; /* A3: a node that pauses later does not count */
     }
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(RESUME);
-    message.id = admin->cut.id;
-    message.time = admin->cut.time = survey->time;
-    struct survey_plan plan = { .message = &message,
-                                .timeout_us = SURVEY_US,
-                                .nodes = nodes,
-                                .node_count = survey->answer_count };
-    run_survey(admin, &plan, resumed);
+    message.id = admin->barrier.id;
+    message.time = admin->barrier.time = broadcast->time;
+    struct broadcast_plan plan = { .message = &message,
+                                   .timeout_us = BROADCAST_US,
+                                   .nodes = nodes,
+                                   .node_count = broadcast->answer_count };
+    run_broadcast(admin, &plan, resumed);
 }
 
-static void begin_cut(struct history_admin *admin)
+static void begin_barrier(struct history_admin *admin)
 {
-    CHECK(admin->survey.is_complete); /* A4 */
+    CHECK(admin->broadcast.is_complete); /* A4 */
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
-    admin->cut.id = env_random_u64(admin->requests->host.env) | 1;
-    admin->cut.generation = admin->pushed; /* A2 */
-    admin->cut.is_valid = false;
+    admin->barrier.id = env_random_u64(admin->requests->host.env) | 1;
+    admin->barrier.generation = admin->pushed; /* A2 */
+    admin->barrier.is_valid = false;
     message.step = HISTORY_STEP(PAUSE);
-    message.id = admin->cut.id;
+    message.id = admin->barrier.id;
     message.pause_us = request_pause_us(&admin->requests->host, PAUSE_SLACK_US);
-    run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = message.pause_us },
-               paused);
+    run_broadcast(admin,
+                  &(struct broadcast_plan){ .message = &message, .timeout_us = message.pause_us },
+                  paused);
 }
 
-static void confirmed(struct survey *survey)
+static void confirmed(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, survey);
-    if (!survey->is_complete) {
+    struct history_admin *admin = container_of(broadcast, struct history_admin, broadcast);
+    if (!broadcast->is_complete) {
         note_missing(admin);
         rest(admin);
         return;
     }
-    begin_cut(admin);
+    begin_barrier(admin);
 }
 
 static bool has_pending(const struct catalog *catalog)
@@ -203,10 +205,10 @@ static void answer_changes(struct history_admin *admin)
     }
 }
 
-static void pushed(struct survey *survey)
+static void pushed(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, survey);
-    if (survey->is_complete) {
+    struct history_admin *admin = container_of(broadcast, struct history_admin, broadcast);
+    if (broadcast->is_complete) {
         admin->pushed = admin->pushing;
         admin->sizer.is_due = true;
     }
@@ -219,9 +221,9 @@ static void pushed(struct survey *survey)
     if (admin->pushed < admin->catalog.message->generation) {
         rest(admin);
     } else if (has_pending(&admin->catalog)) {
-        begin_cut(admin); /* A4 */
+        begin_barrier(admin); /* A4 */
     } else {
-        survey_stop(survey);
+        broadcast_stop(broadcast);
         wake(admin);
     }
 }
@@ -235,8 +237,10 @@ static void push(struct history_admin *admin)
     message.step = HISTORY_STEP(PUSH);
     policy.n_tokens = 0;
     admin->pushing = policy.generation;
-    struct survey_plan plan = { .message = &message, .catalog = &policy, .timeout_us = SURVEY_US };
-    run_survey(admin, &plan, pushed);
+    struct broadcast_plan plan = { .message = &message,
+                                   .catalog = &policy,
+                                   .timeout_us = BROADCAST_US };
+    run_broadcast(admin, &plan, pushed);
 }
 
 /* --- Editing */
@@ -263,7 +267,7 @@ static bool is_awaited(const struct history_admin *admin, uint64_t token)
     return false;
 }
 
-/* Gives pending snapshots the time of the cut, or removes them (A5). */
+/* Gives pending snapshots the time of the barrier, or removes them (A5). */
 static bool edit_pending(struct history_admin *admin)
 {
     struct catalog *catalog = &admin->catalog;
@@ -275,12 +279,12 @@ static bool edit_pending(struct history_admin *admin)
         }
         if (!is_awaited(admin, snapshot->token)) {
             catalog_remove_snapshot(catalog, snapshot);
-        } else if (admin->cut.is_valid && snapshot->id <= admin->cut.generation &&
-                   !catalog_finish_snapshot(catalog, snapshot, admin->cut.time, date_us)) {
+        } else if (admin->barrier.is_valid && snapshot->id <= admin->barrier.generation &&
+                   !catalog_finish_snapshot(catalog, snapshot, admin->barrier.time, date_us)) {
             return false;
         }
     }
-    admin->cut.is_valid = false;
+    admin->barrier.is_valid = false;
     return true;
 }
 
@@ -381,10 +385,10 @@ static void run_cycle(struct env_timer *timer)
     struct history_admin *admin = container_of(timer, struct history_admin, timer);
     CHECK(admin->phase == ADMIN_IDLE || admin->phase == ADMIN_RESTING);
     admin->phase = ADMIN_IDLE;
-    survey_stop(&admin->survey);
+    broadcast_stop(&admin->broadcast);
     struct replica *control = admin->requests->refusal == 0 ? load(admin) : NULL;
     if (!control) {
-        admin->cut.is_valid = false;
+        admin->barrier.is_valid = false;
         hand_on_changes(admin);
         return;
     }
@@ -401,8 +405,9 @@ static void run_cycle(struct env_timer *timer)
         if (has_pending(&admin->catalog)) {
             StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
             message.step = HISTORY_STEP(CONFIRM); /* A4 */
-            run_survey(admin, &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US },
-                       confirmed);
+            run_broadcast(
+                admin, &(struct broadcast_plan){ .message = &message, .timeout_us = BROADCAST_US },
+                confirmed);
         }
     }
 }
@@ -456,7 +461,7 @@ void history_admin_free(struct history_admin *admin)
         replica_write_forget(admin->control, &admin->write);
     }
     env_timer_stop(admin->requests->host.env, &admin->timer);
-    survey_stop(&admin->survey);
+    broadcast_stop(&admin->broadcast);
     history_pause_fini(admin);
     history_trim_fini(admin);
     catalog_fini(&admin->catalog);

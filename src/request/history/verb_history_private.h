@@ -5,7 +5,7 @@
  *   verb_history_resolve.c  turns points into commit times, and watches the clocks for that
  *   verb_history_catalog.c  the catalog of rules and named snapshots, and its changes
  *   verb_history_admin.c    the coordinator: writes the catalog, pushes it, and creates snapshots
- *   verb_history_fanout.c   sends one step to all nodes and collects the answers
+ *   verb_history_broadcast.c   sends one step to all nodes and collects the answers
  *   verb_history_step.c     a node's part in such a step
  *   verb_history_trim.c     each primary trims its own partition's history
  *
@@ -39,13 +39,13 @@ static inline ProtobufCBinaryData field_of_span(struct span span)
     return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
 }
 
-/* --- verb_history_fanout.c */
+/* --- verb_history_broadcast.c */
 
 /* One attempt to perform a step in every partition. Its owner embeds it, zeroed. */
-struct survey {
-    /* Called from a timer, once for each survey_begin that is not stopped. */
-    void (*done)(struct survey *survey);
-    /* These are valid from `done` until the next survey_begin or survey_stop. */
+struct broadcast {
+    /* Called from a timer, once for each broadcast_begin that is not stopped. */
+    void (*done)(struct broadcast *broadcast);
+    /* These are valid from `done` until the next broadcast_begin or broadcast_stop. */
     bool is_complete; /* the step has succeeded in every partition that was wanted */
     uint32_t missing; /* otherwise a group in which it has not; 0 if that is not known */
     uint64_t time;    /* the latest time in the answers */
@@ -59,7 +59,7 @@ struct survey {
     struct coverage coverage; /* zeroed if nothing could be sent */
 };
 
-struct survey_plan {
+struct broadcast_plan {
     const StepRequest *message;
     const HistoryCatalog *catalog; /* the payload; may be NULL */
     uint64_t timeout_us;
@@ -69,9 +69,9 @@ struct survey_plan {
 };
 
 /* Stops the previous attempt and begins one. Without memory it ends as incomplete. */
-void survey_begin(struct survey *survey, struct requests *requests, const struct survey_plan *plan);
-/* Must be called before the survey's memory is freed. It is harmless on an idle survey. */
-void survey_stop(struct survey *survey);
+void broadcast_begin(struct broadcast *broadcast, struct requests *requests, const struct broadcast_plan *plan);
+/* Must be called before the broadcast's memory is freed. It is harmless on an idle broadcast. */
+void broadcast_stop(struct broadcast *broadcast);
 
 /* --- verb_history_catalog.c */
 
@@ -155,7 +155,7 @@ struct history_trimmer {
     uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
     /* The earliest `since` of the logs that were read in this period of time and in the last. */
     uint64_t spared[2], spared_period;
-    struct survey survey; /* of GROWN */
+    struct broadcast broadcast; /* of GROWN */
     bool is_reporting;
     uint64_t mark, reported_mark;
 };
@@ -165,13 +165,13 @@ struct history_sizer {
     bool is_due;
     HistoryCatalog *limited; /* the rules that have a limit, in `arena`; NULL while idle */
     struct arena arena;
-    struct survey survey;
+    struct broadcast broadcast;
     uint64_t mark;       /* a sum over the last measurement */
     bool has_progressed; /* it differs from the one before */
     size_t turn;
 };
 
-enum admin_phase { ADMIN_IDLE, ADMIN_WRITING, ADMIN_SURVEYING, ADMIN_RESTING };
+enum admin_phase { ADMIN_IDLE, ADMIN_WRITING, ADMIN_BROADCASTING, ADMIN_RESTING };
 
 struct history_admin {
     struct requests *requests;
@@ -186,7 +186,7 @@ struct history_admin {
     struct env_timer timer;
     struct replica *control; /* while WRITING */
     struct replica_write write;
-    struct survey survey;
+    struct broadcast broadcast;
     /* Every partition has the generation `pushed`. It is forgotten when one of the others changes. */
     uint64_t pushed, term, epoch;
     uint64_t pushing;
@@ -195,7 +195,7 @@ struct history_admin {
         uint64_t generation; /* the snapshots that are pending in it may get `time` */
         uint64_t time;
         bool is_valid;
-    } cut;
+    } barrier;
 };
 
 /* A client's request. It lives in the memory of its struct request. */
@@ -206,7 +206,7 @@ struct history_request {
     struct replica *control; /* while `read` is waiting */
     struct replica_read read;
     uint64_t unrouted_us; /* since when no coordinator is known; 0: one is */
-    struct survey survey;
+    struct broadcast broadcast;
     uint32_t missing;       /* a group that has kept it waiting; 0: none */
     HistoryCatalog *listed; /* what is being measured */
     struct purging *purging;
@@ -251,7 +251,7 @@ struct blob *history_make_command(const struct request_host *host, const struct 
 /* The size that is shown for a rule and counts against its limit. */
 uint64_t history_rule_bytes(const struct history_rule_state *rule);
 /* Adds the results of a MEASURE to the catalog that was its payload. */
-void history_add_usage(HistoryCatalog *catalog, const struct survey *survey);
+void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcast);
 void history_pause_init(struct history_admin *admin);
 void history_pause_fini(struct history_admin *admin);
 

@@ -17,7 +17,7 @@ enum {
     SKEW_SPARE_US = 60 * 1000 * 1000, /* added to its expected end, to update the catalog seldom */
     /* A client's clock may be ahead by this much. Its request waits until the date has come. */
     FUTURE_US = 1000 * 1000,
-    SURVEY_US = 2 * 1000 * 1000,
+    BROADCAST_US = 2 * 1000 * 1000,
 };
 
 uint64_t history_date_us(const struct request_host *host)
@@ -111,13 +111,13 @@ static void answer_time(struct request *request, uint64_t time)
 /* The time of the latest applied entry is enough for "now". Unlike a clock's reading, it is below
  * the times of later writes even if the clocks differ. It is raised on an idle cluster, where
  * trimming by age could soon pass it. */
-static void now_confirmed(struct survey *survey)
+static void now_confirmed(struct broadcast *broadcast)
 {
-    struct history_request *history = container_of(survey, struct history_request, survey);
+    struct history_request *history = container_of(broadcast, struct history_request, broadcast);
     uint64_t recent = hlc_from_us(history_date_us(history->request->host) - SKEW_US);
-    history->missing = survey->missing;
-    if (survey->is_complete) {
-        answer_time(history->request, survey->time > recent ? survey->time : recent);
+    history->missing = broadcast->missing;
+    if (broadcast->is_complete) {
+        answer_time(history->request, broadcast->time > recent ? broadcast->time : recent);
     } else {
         request_park(history->request);
     }
@@ -127,9 +127,9 @@ static void resolve_now(struct history_request *history)
 {
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(CONFIRM);
-    history->survey.done = now_confirmed;
-    survey_begin(&history->survey, request_owner(history->request),
-                 &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US });
+    history->broadcast.done = now_confirmed;
+    broadcast_begin(&history->broadcast, request_owner(history->request),
+                    &(struct broadcast_plan){ .message = &message, .timeout_us = BROADCAST_US });
 }
 
 static void resolve_name(struct history_request *history)

@@ -1,6 +1,6 @@
-/* The verb history_step: a node's part in a survey (verb_history_fanout.c). The node performs the
+/* The verb history_step: a node's part in a broadcast (verb_history_broadcast.c). The node performs the
  * step in each partition whose primary it has, and answers with the groups in which it succeeded.
- * It retries nothing; the sender repeats the survey.
+ * It retries nothing; the sender repeats the broadcast.
  *
  * A node has one pause at a time. It ends with RESUME, with CANCEL, or by its timer. A RESUME for a
  * pause that has ended covers no group, and neither does a primary whose term has changed. */
@@ -307,10 +307,10 @@ static void measure_holds(struct step_work *work, const struct store_replica *st
     }
 }
 
-void history_add_usage(HistoryCatalog *catalog, const struct survey *survey)
+void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcast)
 {
-    for (size_t i = 0; i < survey->answer_count; i++) {
-        const StepResponse *from = survey->answers[i];
+    for (size_t i = 0; i < broadcast->answer_count; i++) {
+        const StepResponse *from = broadcast->answers[i];
         size_t rule_count = catalog->n_rules, hold_count = catalog->n_snapshots;
         if (from->n_rule_bytes != rule_count || from->n_rule_since != rule_count ||
             from->n_rule_oldest != rule_count || from->n_hold_bytes != hold_count ||
@@ -455,7 +455,7 @@ static bool report_purge(struct step_work *work, struct store_replica *store,
 }
 
 /* A transaction that has replaced the value may be acknowledged but not settled here yet, so a
- * locked key is left for the next survey. */
+ * locked key is left for the next broadcast. */
 static void purge(struct step_work *work, struct replica *replica)
 {
     struct history_step step = { .action = HISTORY_PURGE,
@@ -538,7 +538,7 @@ static void begin_pause(struct step_work *work)
                                                                  : REQUEST_PAUSE_US_MAX);
 }
 
-/* The entry makes every later primary's times greater than the cut's. */
+/* The entry makes every later primary's times greater than the barrier's. */
 static void resume(struct step_work *work)
 {
     const struct request_host *host = work->request->host;

@@ -34,7 +34,7 @@ enum {
     SPARED_US = 180 * SECOND_US, /* at least, and at most twice as long */
     SPARED_MOST_US = 600 * SECOND_US,
     SPACE_REPORTED_US = 600 * SECOND_US, /* how long `cairn health` reports a trimming for space */
-    SURVEY_US = 2 * SECOND_US,
+    BROADCAST_US = 2 * SECOND_US,
 };
 
 struct trim_proposal {
@@ -361,12 +361,12 @@ static uint64_t mark_sizes(const struct request_host *host)
     return mark;
 }
 
-static void growth_reported(struct survey *survey)
+static void growth_reported(struct broadcast *broadcast)
 {
-    struct history_trimmer *trimmer = container_of(survey, struct history_trimmer, survey);
-    trimmer->reported_mark = survey->answer_count > 0 ? trimmer->mark : trimmer->reported_mark;
+    struct history_trimmer *trimmer = container_of(broadcast, struct history_trimmer, broadcast);
+    trimmer->reported_mark = broadcast->answer_count > 0 ? trimmer->mark : trimmer->reported_mark;
     trimmer->is_reporting = false;
-    survey_stop(survey);
+    broadcast_stop(broadcast);
 }
 
 static void report_growth(struct history_admin *admin)
@@ -380,9 +380,10 @@ static void report_growth(struct history_admin *admin)
         StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
         message.step = HISTORY_STEP(GROWN);
         trimmer->is_reporting = true;
-        trimmer->survey.done = growth_reported;
-        survey_begin(&trimmer->survey, admin->requests,
-                     &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US / 4 });
+        trimmer->broadcast.done = growth_reported;
+        broadcast_begin(
+            &trimmer->broadcast, admin->requests,
+            &(struct broadcast_plan){ .message = &message, .timeout_us = BROADCAST_US / 4 });
     }
 }
 
@@ -393,14 +394,14 @@ static void measure(struct history_admin *admin);
 static void stop_sizing(struct history_sizer *sizer)
 {
     sizer->limited = NULL;
-    survey_stop(&sizer->survey);
+    broadcast_stop(&sizer->broadcast);
     arena_fini(&sizer->arena);
 }
 
-static void trimmed(struct survey *survey)
+static void trimmed(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, sizer.survey);
-    bool goes_on = survey->is_complete && admin->sizer.has_progressed;
+    struct history_admin *admin = container_of(broadcast, struct history_admin, sizer.broadcast);
+    bool goes_on = broadcast->is_complete && admin->sizer.has_progressed;
     stop_sizing(&admin->sizer);
     admin->sizer.is_due = true;
     if (goes_on) {
@@ -409,15 +410,15 @@ static void trimmed(struct survey *survey)
 }
 
 /* Trims one rule that is above its limit, to a tenth below it. The rules take turns. */
-static void measured(struct survey *survey)
+static void measured(struct broadcast *broadcast)
 {
-    struct history_admin *admin = container_of(survey, struct history_admin, sizer.survey);
+    struct history_admin *admin = container_of(broadcast, struct history_admin, sizer.broadcast);
     struct history_sizer *sizer = &admin->sizer;
     const HistoryCatalog *limited = sizer->limited;
     const HistoryRule *rule = NULL;
     uint64_t total = 0;
-    history_add_usage(sizer->limited, survey);
-    sizer->is_due |= !survey->is_complete;
+    history_add_usage(sizer->limited, broadcast);
+    sizer->is_due |= !broadcast->is_complete;
     for (size_t i = 0; i < limited->n_rules; i++) {
         const HistoryRule *next = limited->rules[(sizer->turn + i) % limited->n_rules];
         rule = !rule && next->bytes > next->max_bytes && next->oldest != UINT64_MAX ? next : rule;
@@ -437,9 +438,9 @@ static void measured(struct survey *survey)
     message.key = rule->prefix;
     message.parts = (uint32_t)((1 - kept) * TRIM_PARTS);
     message.time = guess_horizon(&admin->requests->host, rule->oldest, message.parts);
-    survey->done = trimmed;
-    survey_begin(survey, admin->requests,
-                 &(struct survey_plan){ .message = &message, .timeout_us = SURVEY_US });
+    broadcast->done = trimmed;
+    broadcast_begin(broadcast, admin->requests,
+                    &(struct broadcast_plan){ .message = &message, .timeout_us = BROADCAST_US });
 }
 
 static void measure(struct history_admin *admin)
@@ -469,9 +470,11 @@ static void measure(struct history_admin *admin)
     sizer->limited = limited;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(MEASURE);
-    struct survey_plan plan = { .message = &message, .catalog = limited, .timeout_us = SURVEY_US };
-    sizer->survey.done = measured;
-    survey_begin(&sizer->survey, admin->requests, &plan);
+    struct broadcast_plan plan = { .message = &message,
+                                   .catalog = limited,
+                                   .timeout_us = BROADCAST_US };
+    sizer->broadcast.done = measured;
+    broadcast_begin(&sizer->broadcast, admin->requests, &plan);
 }
 
 /* --- The node */
@@ -522,6 +525,6 @@ void history_trim_fini(struct history_admin *admin)
         mem_free(proposal);
     }
     env_timer_stop(admin->requests->host.env, &admin->trimmer.timer);
-    survey_stop(&admin->trimmer.survey);
+    broadcast_stop(&admin->trimmer.broadcast);
     stop_sizing(&admin->sizer);
 }

@@ -194,7 +194,7 @@ static void read_when_final(struct request *request)
     }
     if (keys->key.size > 0 ? !past_is_key_final(replica, until, keys->key)
                            : !past_is_final(replica, until, keys->from, keys->to)) {
-        if (past_hasten(request, replica, until) == 0) {
+        if (past_advance(request, replica, until) == 0) {
             request_park(request);
         } else {
             request_fail(request, ERR_USAGE, past_future_text);

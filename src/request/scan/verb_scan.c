@@ -1006,7 +1006,7 @@ static bool pass_past(struct request *request)
         if (!replica_is_primary(replica)) {
             part->state = PART_NEW;
             scan->unfinished++;
-        } else if (past_hasten(request, replica, time) != 0) {
+        } else if (past_advance(request, replica, time) != 0) {
             request_fail(request, ERR_USAGE, past_future_text);
             return false;
         }

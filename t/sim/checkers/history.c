@@ -1,8 +1,8 @@
 /* Checks histories of transactions; see history.h.
  *
  * The graph has a node for each operation. To express real-time order, it also has a node for each
- * *moment* at which a response arrived. Edges lead from an operation to the moment of its response,
- * from each moment to the next, and from the last moment before a request to that request's
+ * *instant* at which a response arrived. Edges lead from an operation to the instant of its response,
+ * from each instant to the next, and from the last instant before a request to that request's
  * operation. The number of real-time edges is thus linear in the number of operations. */
 #include "sim/checkers/history.h"
 
@@ -127,18 +127,18 @@ static int compare_u64(const void *left, const void *right)
     return (a > b) - (a < b);
 }
 
-static void connect_moments(struct graph *graph, const struct history *history,
-                            const uint64_t *moments, uint64_t moment_count)
+static void connect_instants(struct graph *graph, const struct history *history,
+                             const uint64_t *instants, uint64_t instant_count)
 {
-    for (uint64_t i = 1; i < moment_count; i++) {
+    for (uint64_t i = 1; i < instant_count; i++) {
         connect(graph, history->count + i - 1, history->count + i);
     }
     for (uint64_t i = 0; i < history->count; i++) {
         const struct history_operation *operation = &history->operations[i];
-        uint64_t low = 0, high = moment_count; /* count the moments before the request */
+        uint64_t low = 0, high = instant_count; /* count the instants before the request */
         while (low < high) {
             uint64_t middle = (low + high) / 2;
-            if (moments[middle] < operation->asked) {
+            if (instants[middle] < operation->asked) {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -148,9 +148,9 @@ static void connect_moments(struct graph *graph, const struct history *history,
             connect(graph, history->count + low - 1, i);
         }
         if (operation->answered != 0) {
-            const uint64_t *own =
-                bsearch(&operation->answered, moments, moment_count, sizeof *moments, compare_u64);
-            connect(graph, i, history->count + (uint64_t)(own - moments));
+            const uint64_t *own = bsearch(&operation->answered, instants, instant_count,
+                                          sizeof *instants, compare_u64);
+            connect(graph, i, history->count + (uint64_t)(own - instants));
         }
     }
 }
@@ -262,19 +262,19 @@ bool history_judge(const struct history *history, char *text, size_t size)
             return false;
         }
     }
-    uint64_t *moments = mem_alloc((history->count + 1) * sizeof *moments), moment_count = 0;
+    uint64_t *instants = mem_alloc((history->count + 1) * sizeof *instants), instant_count = 0;
     for (uint64_t i = 0; i < history->count; i++) {
-        moments[moment_count] = history->operations[i].answered;
-        moment_count += moments[moment_count] != 0;
+        instants[instant_count] = history->operations[i].answered;
+        instant_count += instants[instant_count] != 0;
     }
-    qsort(moments, moment_count, sizeof *moments, compare_u64);
-    struct graph graph = { .node_count = history->count + moment_count };
+    qsort(instants, instant_count, sizeof *instants, compare_u64);
+    struct graph graph = { .node_count = history->count + instant_count };
     graph.first = mem_zalloc((graph.node_count + 1) * sizeof *graph.first);
     connect_lists(&graph, history);
-    connect_moments(&graph, history, moments, moment_count);
+    connect_instants(&graph, history, instants, instant_count);
     bool is_right = is_ordered(&graph, history, text, size);
     mem_free(graph.first);
     mem_free(graph.edges);
-    mem_free(moments);
+    mem_free(instants);
     return is_right;
 }

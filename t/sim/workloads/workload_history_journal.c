@@ -261,8 +261,8 @@ static size_t count_entries(const struct log_call *log, const struct ledger_chan
 static bool is_due(const struct log_call *log, const struct ledger_change *change, uint64_t now,
                    bool has_gaps)
 {
-    bool is_cut = log->call.status != 0 || log->count == log->options.limit;
-    if (is_cut &&
+    bool is_partial = log->call.status != 0 || log->count == log->options.limit;
+    if (is_partial &&
         (log->count == 0 ||
          compare_commits(log, change->commit, log->seen[log->count - 1].entry.commit) >= 0)) {
         return false;

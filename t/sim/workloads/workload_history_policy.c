@@ -467,14 +467,15 @@ void past_judge_policy(struct past *past)
     for (size_t i = 0; i < past->snapshots.count; i++) {
         const struct past_snapshot *snapshot = past->snapshots.items[i];
         if (snapshot->time != 0) {
-            past_judge_cut(past, &snapshot->create, snapshot->known_us, snapshot->time, true);
+            past_judge_snapshot_time(past, &snapshot->create, snapshot->known_us, snapshot->time,
+                                     true);
             past->checked[CHECKED_SNAPSHOTS]++;
         }
     }
     for (size_t i = 0; i < past->questions.count; i++) {
         const struct question *question = past->questions.items[i];
         if (question->now_time != 0) {
-            past_judge_cut(past, &question->call, 0, question->now_time, false);
+            past_judge_snapshot_time(past, &question->call, 0, question->now_time, false);
         }
     }
 }

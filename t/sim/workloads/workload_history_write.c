@@ -297,8 +297,8 @@ void past_judge_writes(struct past *past)
 }
 
 /* H2 */
-void past_judge_cut(struct past *past, const struct past_call *call, uint64_t known_us,
-                    uint64_t time, bool is_strict)
+void past_judge_snapshot_time(struct past *past, const struct past_call *call, uint64_t known_us,
+                              uint64_t time, bool is_strict)
 {
     const struct write *last_in = NULL, *first_out = NULL;
     for (size_t i = 0; i < past->writes.count; i++) {

@@ -9,7 +9,7 @@
 
 #include "sim/workloads/workload_module.h"
 
-enum { FOLDERS = 12, NAME_BYTES = 40 };
+enum { DIRECTORIES = 12, NAME_BYTES = 40 };
 
 /* One session's key in one directory. The times are positions in real-time order, or 0 for "not
  * so". After an unknown outcome the session uses a new name, because the old key may still
@@ -22,46 +22,46 @@ struct item {
     uint32_t name;
 };
 
-struct look_part {
-    struct item items[FOLDERS][WORKLOAD_SESSIONS_MAX];
-    bool is_haunted[FOLDERS]; /* a write with an unknown outcome may still apply */
-    uint32_t look_percent, txn_percent, delete_percent;
+struct lookup_part {
+    struct item items[DIRECTORIES][WORKLOAD_SESSIONS_MAX];
+    bool is_in_doubt[DIRECTORIES]; /* a write with an unknown outcome may still apply */
+    uint32_t lookup_percent, txn_percent, delete_percent;
 };
 
-struct look_session {
-    uint32_t folders[2], count; /* of the write in flight */
+struct lookup_session {
+    uint32_t directories[2], count; /* of the write in flight */
     bool is_delete, looks_at_own;
     uint32_t looked;
     uint64_t begin;
 };
 
-static struct item *item_of(const struct session *session, uint32_t folder)
+static struct item *item_of(const struct session *session, uint32_t directory)
 {
-    return &((struct look_part *)session->part->own)->items[folder][session->number];
+    return &((struct lookup_part *)session->part->own)->items[directory][session->number];
 }
 
-static void name_folder(uint32_t folder, char name[NAME_BYTES])
+static void name_directory(uint32_t directory, char name[NAME_BYTES])
 {
-    snprintf(name, NAME_BYTES, "look/%02u", folder);
+    snprintf(name, NAME_BYTES, "look/%02u", directory);
 }
 
-static void name_item(const struct session *session, uint32_t folder, char name[NAME_BYTES])
+static void name_item(const struct session *session, uint32_t directory, char name[NAME_BYTES])
 {
-    snprintf(name, NAME_BYTES, "look/%02u/%02u-%u", folder, session->number,
-             item_of(session, folder)->name);
+    snprintf(name, NAME_BYTES, "look/%02u/%02u-%u", directory, session->number,
+             item_of(session, directory)->name);
 }
 
 /* --- Writing */
 
 static void note_written(struct session *session, enum linear_outcome outcome)
 {
-    struct look_part *part = session->part->own;
-    const struct look_session *own = session->own;
+    struct lookup_part *part = session->part->own;
+    const struct lookup_session *own = session->own;
     uint64_t now = session_place(session);
     for (uint32_t i = 0; i < own->count; i++) {
-        struct item *item = item_of(session, own->folders[i]);
+        struct item *item = item_of(session, own->directories[i]);
         if (outcome == LINEAR_UNKNOWN) {
-            part->is_haunted[own->folders[i]] = true;
+            part->is_in_doubt[own->directories[i]] = true;
             *item = (struct item){ .name = item->name + 1 };
         } else if (outcome == LINEAR_OK && own->is_delete) {
             *item = (struct item){ .name = item->name, .gone_since = now };
@@ -75,7 +75,7 @@ static void note_written(struct session *session, enum linear_outcome outcome)
 
 static void hear_written(struct session *session, const struct cairn_result *result, size_t count)
 {
-    const struct look_session *own = session->own;
+    const struct lookup_session *own = session->own;
     (void)count;
     note_written(session,
                  session_outcome(own->is_delete ? CAIRN_DELETE : CAIRN_PUT, result->status));
@@ -90,23 +90,24 @@ static void hear_transacted(struct session *session, const struct cairn_outcome 
 
 static void ask_write(struct session *session)
 {
-    struct look_part *part = session->part->own;
-    struct look_session *own = session->own;
+    struct lookup_part *part = session->part->own;
+    struct lookup_session *own = session->own;
     struct random *random = &session->part->random;
     char names[2][NAME_BYTES];
     struct cairn_request requests[2] = { 0 };
     uint64_t now = session_place(session);
     own->is_delete = random_percent(random, part->delete_percent);
     own->count = random_percent(random, part->txn_percent) ? 2 : 1;
-    own->folders[0] = (uint32_t)random_below(random, FOLDERS);
-    own->folders[1] = (own->folders[0] + 1 + (uint32_t)random_below(random, FOLDERS - 1)) % FOLDERS;
+    own->directories[0] = (uint32_t)random_below(random, DIRECTORIES);
+    own->directories[1] =
+        (own->directories[0] + 1 + (uint32_t)random_below(random, DIRECTORIES - 1)) % DIRECTORIES;
     for (uint32_t i = 0; i < own->count; i++) {
-        struct item *item = item_of(session, own->folders[i]);
+        struct item *item = item_of(session, own->directories[i]);
         item->sure_since = 0;
         if (!own->is_delete) {
             item->maybe_since = item->maybe_since ? item->maybe_since : now;
         }
-        name_item(session, own->folders[i], names[i]);
+        name_item(session, own->directories[i], names[i]);
         requests[i] = (struct cairn_request){ .verb = own->is_delete ? CAIRN_DELETE : CAIRN_PUT,
                                               .key = names[i],
                                               .key_size = strlen(names[i]) };
@@ -124,7 +125,7 @@ static void ask_write(struct session *session)
 
 static void check_own(struct session *session, const struct cairn_look *found)
 {
-    const struct look_session *own = session->own;
+    const struct lookup_session *own = session->own;
     const struct item *item = item_of(session, own->looked);
     if (found->has_key != (item->sure_since != 0)) {
         part_fail(session->part, "a look at the own key in look/%02u says that it is %s",
@@ -132,11 +133,11 @@ static void check_own(struct session *session, const struct cairn_look *found)
     }
 }
 
-static void check_folder(struct session *session, const struct cairn_look *found)
+static void check_directory(struct session *session, const struct cairn_look *found)
 {
-    const struct look_part *part = session->part->own;
-    const struct look_session *own = session->own;
-    bool is_sure = false, is_possible = part->is_haunted[own->looked];
+    const struct lookup_part *part = session->part->own;
+    const struct lookup_session *own = session->own;
+    bool is_sure = false, is_possible = part->is_in_doubt[own->looked];
     for (uint32_t i = 0; i < session->part->session_count; i++) {
         const struct item *item = &part->items[own->looked][i];
         is_sure = is_sure || (item->sure_since != 0 && item->sure_since < own->begin);
@@ -151,66 +152,66 @@ static void check_folder(struct session *session, const struct cairn_look *found
     }
 }
 
-static void hear_look(struct session *session, int status, const struct cairn_look *found)
+static void hear_lookup(struct session *session, int status, const struct cairn_look *found)
 {
-    const struct look_session *own = session->own;
+    const struct lookup_session *own = session->own;
     if (status == 0) {
-        (own->looks_at_own ? check_own : check_folder)(session, found);
+        (own->looks_at_own ? check_own : check_directory)(session, found);
     }
 }
 
-static void ask_look(struct session *session)
+static void ask_lookup(struct session *session)
 {
-    struct look_session *own = session->own;
+    struct lookup_session *own = session->own;
     char name[NAME_BYTES];
-    own->looked = (uint32_t)random_below(&session->part->random, FOLDERS);
+    own->looked = (uint32_t)random_below(&session->part->random, DIRECTORIES);
     own->looks_at_own = random_percent(&session->part->random, 20);
     own->begin = session_place(session);
     (own->looks_at_own ? (void)name_item(session, own->looked, name)
-                       : name_folder(own->looked, name));
-    session_look(session, span_of_string(name), hear_look);
+                       : name_directory(own->looked, name));
+    session_look(session, span_of_string(name), hear_lookup);
 }
 
-static void look_ask(struct session *session)
+static void lookup_ask(struct session *session)
 {
-    const struct look_part *part = session->part->own;
-    if (random_percent(&session->part->random, part->look_percent)) {
-        ask_look(session);
+    const struct lookup_part *part = session->part->own;
+    if (random_percent(&session->part->random, part->lookup_percent)) {
+        ask_lookup(session);
     } else {
         ask_write(session);
     }
 }
 
-static bool look_ask_final(struct session *session)
+static bool lookup_ask_final(struct session *session)
 {
-    struct look_session *own = session->own;
+    struct lookup_session *own = session->own;
     if (own->count == UINT32_MAX) {
         return false;
     }
     own->count = UINT32_MAX;
-    ask_look(session);
+    ask_lookup(session);
     return true;
 }
 
-static void look_begin(struct part *part)
+static void lookup_begin(struct part *part)
 {
-    struct look_part *own = part->own;
-    own->look_percent = (uint32_t)random_between(&part->random, 30, 80);
+    struct lookup_part *own = part->own;
+    own->lookup_percent = (uint32_t)random_between(&part->random, 30, 80);
     own->txn_percent = (uint32_t)random_below(&part->random, 50);
     own->delete_percent = (uint32_t)random_between(&part->random, 40, 80);
 }
 
-static void look_judge(struct part *part)
+static void lookup_judge(struct part *part)
 {
     (void)part;
 }
 
 const struct workload_module workload_look = { .name = "look",
-                                               .part_bytes = sizeof(struct look_part),
-                                               .session_bytes = sizeof(struct look_session),
+                                               .part_bytes = sizeof(struct lookup_part),
+                                               .session_bytes = sizeof(struct lookup_session),
                                                .pace = 1,
-                                               .begin = look_begin,
-                                               .ask = look_ask,
-                                               .ask_final = look_ask_final,
-                                               .judge = look_judge,
-                                               .fini = look_judge };
+                                               .begin = lookup_begin,
+                                               .ask = lookup_ask,
+                                               .ask_final = lookup_ask_final,
+                                               .judge = lookup_judge,
+                                               .fini = lookup_judge };

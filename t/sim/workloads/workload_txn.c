@@ -246,7 +246,7 @@ static void hear_reads(struct session *session, const struct cairn_result *resul
 
 /* --- Atomic reads, by a transaction whose condition always fails */
 
-static void hear_moment(struct session *session, const struct cairn_outcome *outcome)
+static void hear_atomic_read(struct session *session, const struct cairn_outcome *outcome)
 {
     struct txn_part *part = session->part->own;
     struct txn_session *own = session->own;
@@ -268,7 +268,7 @@ static void hear_moment(struct session *session, const struct cairn_outcome *out
     history_add(&part->history, &own->operation);
 }
 
-static void ask_moment(struct session *session)
+static void ask_atomic_read(struct session *session)
 {
     struct txn_session *own = session->own;
     struct cairn_check check = { .key = none,
@@ -284,7 +284,7 @@ static void ask_moment(struct session *session)
         .checks = &check, .check_count = 1, .reads = reads, .read_count = own->operation.key_count
     };
     own->operation.asked = session_place(session);
-    session_transact(session, &transaction, hear_moment);
+    session_transact(session, &transaction, hear_atomic_read);
 }
 
 /* --- Scans, which count as a separate read of each key */
@@ -343,7 +343,7 @@ static void ask_scan(struct session *session)
 /* --- Read snapshots, which count as one read at the time when they were opened */
 
 /* Records a read of the snapshot. Returns false if it differs from an earlier one. */
-static bool take_moment(struct session *session, const uint32_t *seen)
+static bool take_snapshot_view(struct session *session, const uint32_t *seen)
 {
     struct txn_part *part = session->part->own;
     struct txn_session *own = session->own;
@@ -374,7 +374,7 @@ static void hear_snapshot(struct session *session, const struct cairn_result *re
             return;
         }
     }
-    take_moment(session, seen);
+    take_snapshot_view(session, seen);
 }
 
 static void on_snapshot_scanned(struct session *session, int status)
@@ -386,7 +386,7 @@ static void on_snapshot_scanned(struct session *session, int status)
         seen[i] = own->scan_seen[operation->keys[i].list - own->snapshot.first];
     }
     if (status == 0) {
-        take_moment(session, seen);
+        take_snapshot_view(session, seen);
     }
 }
 
@@ -497,7 +497,7 @@ static void txn_ask(struct session *session)
     } else if (way < 88 && session->snapshot.id == 0) {
         open_snapshot(session);
     } else {
-        ask_moment(session);
+        ask_atomic_read(session);
     }
 }
 

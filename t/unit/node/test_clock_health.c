@@ -70,7 +70,7 @@ static void the_one_that_is_off_is_wrong_for_all(void **state)
         pass(&self, 15 * SECOND_US);
         assert_false(self.clocks.own.is_wrong || self.clocks.correct_us != 0);
         assert_true(self.news[CLOCK_WRONG] == 1 && self.news[CLOCK_RIGHT] == 1);
-        assert_true(self.news[CLOCK_SPLIT] == 0 && self.news[CLOCK_UNITED] == 0);
+        assert_true(self.news[CLOCK_SPLIT] == 0 && self.news[CLOCK_AGREED] == 0);
     }
 }
 
@@ -109,7 +109,7 @@ static void without_a_majority_nobody_is_wrong(void **state)
         assert_in_range(play.clocks.off_us + (int64_t)count * HOUR_US + 2000, 0, 4000);
         assert_true(play.clocks.agrees[count - 1]);
         pass(&play, 20 * SECOND_US);
-        assert_true(play.news[CLOCK_SPLIT] == 1 && play.news[CLOCK_UNITED] == 1);
+        assert_true(play.news[CLOCK_SPLIT] == 1 && play.news[CLOCK_AGREED] == 1);
         assert_true(play.news[CLOCK_WRONG] == 0 && play.news[CLOCK_RIGHT] == 0);
     }
 }

@@ -63,8 +63,8 @@ static void change(struct fixture *fixture, struct holder *holder, uint8_t kind,
 static struct holder *renew(struct fixture *fixture, uint64_t id)
 {
     struct holder *holder = cache_leases_find(&fixture->cache_leases, id);
-    int status =
-        cache_leases_renew(&fixture->cache_leases, id, holder ? holder->reign : 0, 0, &holder);
+    int status = cache_leases_renew(&fixture->cache_leases, id, holder ? holder->incarnation : 0, 0,
+                                    &holder);
     assert_int_equal(status, 0);
     holder->sequence = 1;
     return holder;
@@ -190,7 +190,7 @@ static void what_was_dropped_is_settled_when_it_is_committed_or_replaced(void **
     assert_int_equal(holder_settled(&fixture.cache_leases, holder, false), 0);
     fixture.raft.commit = 7;
     assert_int_equal(holder_settled(&fixture.cache_leases, holder, false), 1);
-    lease_gate_cut(&fixture.gate, 8);
+    lease_gate_truncate(&fixture.gate, 8);
     assert_int_equal(holder_settled(&fixture.cache_leases, holder, false), 3);
     assert_int_equal(fixture.cache_leases.recall_count, 0);
     end(&fixture);
@@ -211,10 +211,10 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     append(&fixture, 6, (struct command){ .type = COMMAND_DELETE, .key = span_of_string("a/b/e") });
     put(&fixture, 7, "a/b");
     assert_string_equal(told(&fixture, holder), "-a/b/> +a/b");
-    struct holder *late = hold(&fixture, 2, "a/"); /* it has not muted the name */
+    struct holder *late = hold(&fixture, 2, "a/"); /* it has not suppressed the name */
     put(&fixture, 8, "a/b/e");
     assert_string_equal(told(&fixture, late), "+a/b/>");
-    change(&fixture, holder, CACHE_LEASE_TREE, ""); /* a tree lease ignores mutes */
+    change(&fixture, holder, CACHE_LEASE_TREE, ""); /* a tree lease ignores suppressions */
     put(&fixture, 9, "a/b/f/g");
     assert_string_equal(told(&fixture, holder), "+a/b/f/g");
     change(&fixture, holder, CACHE_LEASE_TREE | CACHE_LEASE_RETURN, "");
@@ -368,15 +368,15 @@ static void who_has_other_rights_begins_anew(void **state)
     struct fixture fixture;
     begin(&fixture);
     struct holder *holder = hold(&fixture, 1, "a/");
-    uint64_t reign = holder->reign;
-    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, reign, 0, &holder), 0);
-    assert_int_equal(holder->reign, reign);
-    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, reign, 5, &holder), 0);
+    uint64_t incarnation = holder->incarnation;
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, incarnation, 0, &holder), 0);
+    assert_int_equal(holder->incarnation, incarnation);
+    assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, incarnation, 5, &holder), 0);
     assert_true(holder->is_ending);
     put(&fixture, 1, "a/b"); /* it may still be using its cache */
     assert_int_equal(first(&fixture), 1);
     assert_int_equal(cache_leases_renew(&fixture.cache_leases, 1, 0, 5, &holder), 0);
-    assert_int_not_equal(holder->reign, reign);
+    assert_int_not_equal(holder->incarnation, incarnation);
     assert_false(holder->is_ending);
     assert_int_equal(first(&fixture), UINT64_MAX);
     assert_int_equal(fixture.cache_leases.directories.count, 0);
