@@ -124,10 +124,10 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_history VERB_none
 #define VERB_history_step VERB_none
 #define VERB_fences VERB_none
-#define VERB_promise VERB_none
-#define VERB_hold VERB_none
-#define VERB_look VERB_none
-#define VERB_log VERB_none
+#define VERB_lease_renew VERB_none
+#define VERB_lease_acquire VERB_none
+#define VERB_lookup VERB_none
+#define VERB_journal VERB_none
 #define VERB_topology VERB_kv
 #define VERB_status VERB_kv
 #define VERB_node VERB_none

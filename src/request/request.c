@@ -582,7 +582,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_scan VERB_NAME_kv
 #define VERB_NAME_txn VERB_NAME_kv
 #define VERB_NAME_outcome VERB_NAME_kv
-#define VERB_NAME_log VERB_NAME_none
+#define VERB_NAME_journal VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_step VERB_NAME_none
@@ -593,9 +593,9 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
 #define VERB_NAME_fences VERB_NAME_none
-#define VERB_NAME_promise VERB_NAME_none
-#define VERB_NAME_hold VERB_NAME_none
-#define VERB_NAME_look VERB_NAME_none
+#define VERB_NAME_lease_renew VERB_NAME_none
+#define VERB_NAME_lease_acquire VERB_NAME_none
+#define VERB_NAME_lookup VERB_NAME_none
 #define VERB_NAME_topology VERB_NAME_kv
 #define VERB_NAME_status VERB_NAME_kv
 #define VERB_NAME_node VERB_NAME_none

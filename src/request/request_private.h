@@ -114,15 +114,15 @@ struct request {
     size_t operation_count, unfinished;
     struct list forwards;
     struct scan *scan;
-    struct log_reading *log;
+    struct journal_reading *journal;
     struct txn *txn;
     struct snapshot_opening *opening;
     struct snapshot_round *round;
     struct snapshot_pin *pin;
     struct watching *watching;
-    struct promising *promising;
-    struct holding *holding;
-    struct looking *looking;
+    struct renewal *renewal;
+    struct acquisition *acquisition;
+    struct lookup *lookup;
     struct fence_listing *fence_listing;
     struct ordering *ordering;
     union { /* by handler; verb_history_private.h */
@@ -151,10 +151,10 @@ struct request_peer {
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
 };
 
-extern const struct request_verb verb_history, verb_history_step, verb_log;
+extern const struct request_verb verb_history, verb_history_step, verb_journal;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
-    verb_node, verb_raise, verb_fences, verb_promise, verb_hold, verb_look;
+    verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
 
 /* Who asks can tell a reference to a large value from a value. */
 static inline bool request_knows_large(const struct request *request)

@@ -11,7 +11,7 @@
  * A *recall* asks a holder to drop a name from its cache, and an *incarnation*
  * (`reign` in the protocol) identifies one
  * uninterrupted lease. The client is client/cache/lease_holder.c. request.c calls the handlers
- * in verb_promise and verb_hold, and node/node.c calls requests_notify_holders to send recalls. The
+ * in verb_lease_renew and verb_lease_acquire, and node/node.c calls requests_notify_holders to send recalls. The
  * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
  * unknown holder or an old incarnation fails with ERR_NOT_FOUND, and the client repeats it after its next
  * renewal.
@@ -22,12 +22,12 @@
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
 
-struct promising {
+struct renewal {
     struct holder_question question;
     struct request *request;
 };
 
-struct holding {
+struct acquisition {
     ProtobufCBinaryData grants;
     size_t count;
     struct unsettled {
@@ -74,11 +74,11 @@ static uint64_t rights_of(const struct request *request)
 
 static void leave_holder(struct request *request)
 {
-    struct promising *promising = request->promising;
-    if (promising && promising->question.holder) {
-        promising->question.holder->seen_us = env_now_us(request->host->env);
-        promising->question.holder->question = NULL;
-        promising->question.holder = NULL;
+    struct renewal *renewal = request->renewal;
+    if (renewal && renewal->question.holder) {
+        renewal->question.holder->seen_us = env_now_us(request->host->env);
+        renewal->question.holder->question = NULL;
+        renewal->question.holder = NULL;
     }
 }
 
@@ -100,10 +100,10 @@ static int end_released_holder(const struct request *request, struct holder *hol
 /* The number of that recall. The client shifts it left by 6 bits. */
 static const uint64_t end_number = UINT64_MAX >> 8;
 
-static void promise_answer(struct request *request)
+static void renew_answer(struct request *request)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
-    struct holder *holder = request->promising->question.holder;
+    struct holder *holder = request->renewal->question.holder;
     Cairn__V1__PromiseResponse response = CAIRN__V1__PROMISE_RESPONSE__INIT;
     struct buf recalls = { 0 };
     const char *text;
@@ -141,7 +141,7 @@ static void promise_answer(struct request *request)
 /* Returns the holder's waiting promise request. */
 static struct request *request_of(const struct holder *holder)
 {
-    return container_of(holder->question, struct promising, question)->request;
+    return container_of(holder->question, struct renewal, question)->request;
 }
 
 /* Takes the acknowledgements of a request. Returns false if they end the holder. */
@@ -193,30 +193,30 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
     return status;
 }
 
-static void promise_start(struct request *request, const struct frame *frame)
+static void renew_start(struct request *request, const struct frame *frame)
 {
     const char *text;
     int status = check_level(request, &text);
     const Cairn__V1__PromiseRequest *asked = message_unpack(&cairn__v1__promise_request__descriptor,
                                                             &request->allocator, frame->message);
-    request->promising = asked ? request_try_alloc(request, sizeof *request->promising) : NULL;
-    if (!asked || !request->promising) {
+    request->renewal = asked ? request_try_alloc(request, sizeof *request->renewal) : NULL;
+    if (!asked || !request->renewal) {
         request_fail_unpack(request);
         return;
     }
     struct holder *holder = NULL;
-    *request->promising = (struct promising){ .request = request };
+    *request->renewal = (struct renewal){ .request = request };
     status = status == 0 ? renew_lease(request, asked, &holder) : status;
     if (status != 0) {
         request_fail(request, status, text);
         return;
     }
-    request->promising->question.holder = holder;
-    holder->question = &request->promising->question;
+    request->renewal->question.holder = holder;
+    holder->question = &request->renewal->question;
     uint64_t latest_us = request->started_us + CACHE_LEASE_WAIT_US;
     request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
     if (asked->at_once || asked->reign != holder->incarnation || holder_has_news(holder)) {
-        promise_answer(request);
+        renew_answer(request);
     }
 }
 
@@ -227,14 +227,14 @@ void requests_notify_holders(struct requests *requests)
         const struct holder *holder =
             container_of(list_take_first(&cache_leases->news), struct holder, in_news);
         if (holder->question && holder_has_news(holder)) {
-            promise_answer(request_of(holder));
+            renew_answer(request_of(holder));
         }
     }
 }
 
-const struct request_verb verb_promise = {
-    .start = promise_start,
-    .expire = promise_answer,
+const struct request_verb verb_lease_renew = {
+    .start = renew_start,
+    .expire = renew_answer,
     .drop = leave_holder,
 };
 
@@ -247,18 +247,19 @@ static bool is_settled(const struct request *request, const struct unsettled *un
     return !raft || raft->commit >= unsettled->index || raft->last_index < unsettled->index;
 }
 
-static void hold_check(struct request *request)
+static void acquire_check(struct request *request)
 {
-    struct holding *holding = request->holding;
-    while (holding->count > 0 && is_settled(request, &holding->of[holding->count - 1])) {
-        holding->count--;
+    struct acquisition *acquisition = request->acquisition;
+    while (acquisition->count > 0 &&
+           is_settled(request, &acquisition->of[acquisition->count - 1])) {
+        acquisition->count--;
     }
-    if (holding->count > 0) {
+    if (acquisition->count > 0) {
         request_park(request);
         return;
     }
     Cairn__V1__HoldResponse response = CAIRN__V1__HOLD_RESPONSE__INIT;
-    response.grants = holding->grants;
+    response.grants = acquisition->grants;
     request->started_us = env_now_us(request->host->env);
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
@@ -271,10 +272,10 @@ static bool note_logs(struct request *request)
     size_t count = 0;
     for (int pass = 0; pass < 2; pass++) {
         if (pass == 1) {
-            request->holding = request_try_alloc(request, sizeof *request->holding +
-                                                              count * sizeof *request->holding->of);
+            request->acquisition = request_try_alloc(
+                request, sizeof *request->acquisition + count * sizeof *request->acquisition->of);
         }
-        if (pass == 1 && !request->holding) {
+        if (pass == 1 && !request->acquisition) {
             return false;
         }
         for (size_t i = 1; i < groups->count; i++) {
@@ -283,7 +284,7 @@ static bool note_logs(struct request *request)
             if (raft && raft->last_index > raft->commit && pass == 0) {
                 count++;
             } else if (raft && raft->last_index > raft->commit) {
-                request->holding->of[request->holding->count++] =
+                request->acquisition->of[request->acquisition->count++] =
                     (struct unsettled){ (uint32_t)i, raft->last_index };
             }
         }
@@ -385,7 +386,7 @@ static int change_leases(struct request *request, const Cairn__V1__HoldRequest *
     return rest.size > 0 ? ERR_BAD_REQUEST : 0;
 }
 
-static void hold_start(struct request *request, const struct frame *frame)
+static void acquire_start(struct request *request, const struct frame *frame)
 {
     const char *text;
     int status = check_level(request, &text);
@@ -404,17 +405,17 @@ static void hold_start(struct request *request, const struct frame *frame)
         request_fail(request, status, text);
         return;
     }
-    request->holding->grants = grants;
-    hold_check(request);
+    request->acquisition->grants = grants;
+    acquire_check(request);
 }
 
-static void hold_expire(struct request *request)
+static void acquire_expire(struct request *request)
 {
     request_fail(request, ERR_UNAVAILABLE, NULL);
 }
 
-const struct request_verb verb_hold = {
-    .start = hold_start,
-    .look_again = hold_check,
-    .expire = hold_expire,
+const struct request_verb verb_lease_acquire = {
+    .start = acquire_start,
+    .look_again = acquire_check,
+    .expire = acquire_expire,
 };

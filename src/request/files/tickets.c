@@ -289,7 +289,7 @@ bool tickets_may_read_past(const struct request *request, struct span key, uint6
            (proved_at(request, internal_key_parse(key), time) & TICKET_PAST);
 }
 
-uint64_t tickets_log_end(const struct request *request, struct span key)
+uint64_t tickets_journal_end(const struct request *request, struct span key)
 {
     if (tickets_may_read(request, key)) {
         return UINT64_MAX;

@@ -30,7 +30,7 @@ bool tickets_may_read(const struct request *request, struct span key);
 /* The same for the key as it was at a commit time. */
 bool tickets_may_read_past(const struct request *request, struct span key, uint64_t time);
 /* Returns the latest commit time of the key's changes that the user may see; 0 if there is none. */
-uint64_t tickets_log_end(const struct request *request, struct span key);
+uint64_t tickets_journal_end(const struct request *request, struct span key);
 /* Whether the user may make this write to an internal key on which it has no grant. */
 bool tickets_allow_write(const struct request *request, const struct batch_item *write);
 /* Whether the user may store these attributes, which can refer to internal records. */

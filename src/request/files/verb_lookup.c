@@ -11,7 +11,7 @@
  * relevant keys are locked or expired. The client scans those groups itself.
  *
  * The client (client/files/path_lookup.c) sends the request to every node, and request.c calls
- * the handlers in verb_look. A lookup is never forwarded, and its state is freed with the request.
+ * the handlers in verb_lookup. A lookup is never forwarded, and its state is freed with the request.
  * It fails with ERR_UNSUPPORTED if the user may not read the whole directory or the node has no
  * replica. It fails with ERR_UNAVAILABLE if the primaries are not confirmed in time. After either
  * error the client falls back to a get and a scan. */
@@ -20,7 +20,7 @@
 
 enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
 
-struct looking {
+struct lookup {
     struct request *request;
     struct read_all read;
     struct span key, directory, end; /* the keys below are [directory, end) */
@@ -56,17 +56,17 @@ static bool find(struct request *request, struct store_replica *store, struct sp
  * and a negative number if that cannot be determined now. */
 static int find_below(struct request *request, struct store_replica *store)
 {
-    const struct looking *looking = request->looking;
+    const struct lookup *lookup = request->lookup;
     struct store_cursor *cursor;
     struct span key;
     struct err err;
-    if (store_range_is_due(store, looking->directory, looking->end, request->started_us) ||
-        store_cursor_open(store, looking->directory, looking->end, false, &cursor, &err) != 0) {
+    if (store_range_is_due(store, lookup->directory, lookup->end, request->started_us) ||
+        store_cursor_open(store, lookup->directory, lookup->end, false, &cursor, &err) != 0) {
         return -1;
     }
     store_cursor_keys_only(cursor);
     int status = store_cursor_next(cursor, &key, NULL, &err);
-    bool is_marker = status == 1 && key.size == looking->directory.size;
+    bool is_marker = status == 1 && key.size == lookup->directory.size;
     if (is_marker) {
         status = store_cursor_next(cursor, &key, NULL, &err);
     } else if (status == 0) {
@@ -79,12 +79,12 @@ static int find_below(struct request *request, struct store_replica *store)
 /* Clears the bits of the groups in which a prepared transaction may write keys in the directory. */
 static void exclude_locked(struct request *request, uint64_t *groups)
 {
-    const struct looking *looking = request->looking;
+    const struct lookup *lookup = request->lookup;
     const struct groups *known = request->host->groups;
     for (size_t group = 1; group < known->count; group++) {
         if (has_bit(groups, group) &&
-            store_range_is_locked(replica_store(known->replicas[group]), looking->directory,
-                                  looking->end, UINT64_MAX)) {
+            store_range_is_locked(replica_store(known->replicas[group]), lookup->directory,
+                                  lookup->end, UINT64_MAX)) {
             groups[group / 64] &= ~((uint64_t)1 << group % 64);
         }
     }
@@ -106,17 +106,17 @@ static struct store_replica *any_store(const struct request *request)
 static void check_below(struct request *request, const struct store_replica *store,
                         uint64_t *groups, size_t words)
 {
-    struct looking *looking = request->looking;
+    struct lookup *lookup = request->lookup;
     struct replica *const *replicas = request->host->groups->replicas;
     uint64_t possible[BITS_WORDS];
     memcpy(possible, groups, words * sizeof *possible);
-    store_find_directory(store, looking->directory, possible, words);
+    store_find_directory(store, lookup->directory, possible, words);
     for (size_t i = 0; i < words; i++) {
-        while (possible[i] != 0 && !looking->response.has_more) {
+        while (possible[i] != 0 && !lookup->response.has_more) {
             size_t bit = (size_t)__builtin_ctzll(possible[i]);
             possible[i] &= possible[i] - 1;
             int status = find_below(request, replica_store(replicas[i * 64 + bit]));
-            looking->response.has_more = status == 1;
+            lookup->response.has_more = status == 1;
             groups[i] &= ~((uint64_t)(status < 0) << bit);
         }
     }
@@ -124,15 +124,15 @@ static void check_below(struct request *request, const struct store_replica *sto
 
 static void read_records(struct request *request, uint64_t *groups)
 {
-    struct looking *looking = request->looking;
+    struct lookup *lookup = request->lookup;
     const struct topology *topology = request->host->groups->topology;
     const struct {
         struct span key;
         struct request_meta *room;
         Cairn__V1__Meta **meta;
     } records[] = {
-        { looking->key, &looking->key_meta, &looking->response.key },
-        { looking->directory, &looking->marker_meta, &looking->response.marker },
+        { lookup->key, &lookup->key_meta, &lookup->response.key },
+        { lookup->directory, &lookup->marker_meta, &lookup->response.marker },
     };
     for (size_t i = 0; i < 2; i++) {
         uint32_t group = topology->partitions[topology_locate(topology, records[i].key)].group;
@@ -147,8 +147,8 @@ static void read_records(struct request *request, uint64_t *groups)
 
 static void on_read(struct read_all *read, const uint64_t *groups)
 {
-    struct looking *looking = container_of(read, struct looking, read);
-    struct request *request = looking->request;
+    struct lookup *lookup = container_of(read, struct lookup, read);
+    struct request *request = lookup->request;
     size_t words = (request->host->groups->count + 63) / 64;
     uint64_t answered[BITS_WORDS] = { 0 };
     const struct store_replica *store = any_store(request);
@@ -161,15 +161,15 @@ static void on_read(struct read_all *read, const uint64_t *groups)
         read_records(request, answered);
     }
     for (size_t i = 0; i < words; i++) {
-        put_u64(looking->groups + 8 * i, answered[i]);
+        put_u64(lookup->groups + 8 * i, answered[i]);
     }
-    looking->response.groups = (ProtobufCBinaryData){ words * 8, looking->groups };
-    request_answer(request, 0, 0, &looking->response.base, NULL, 0);
+    lookup->response.groups = (ProtobufCBinaryData){ words * 8, lookup->groups };
+    request_answer(request, 0, 0, &lookup->response.base, NULL, 0);
 }
 
 /* Builds the key and the directory's range in the request's memory. Returns false if out of
  * memory. */
-static bool set_range(struct looking *looking, struct request *request, struct span key)
+static bool set_range(struct lookup *lookup, struct request *request, struct span key)
 {
     uint8_t *bytes = request_try_alloc(request, 2 * (key.size + 1));
     if (!bytes) {
@@ -180,9 +180,9 @@ static bool set_range(struct looking *looking, struct request *request, struct s
     memcpy(end, key.data, key.size);
     bytes[key.size] = '/';
     end[key.size] = '/' + 1;
-    looking->key = span_of(bytes, key.size);
-    looking->directory = span_of(bytes, key.size + 1);
-    looking->end = span_of(end, key.size + 1);
+    lookup->key = span_of(bytes, key.size);
+    lookup->directory = span_of(bytes, key.size + 1);
+    lookup->end = span_of(end, key.size + 1);
     return true;
 }
 
@@ -190,18 +190,18 @@ static bool set_range(struct looking *looking, struct request *request, struct s
  * which filter by grants. */
 static bool may_read_all(struct request *request)
 {
-    const struct looking *looking = request->looking;
-    struct span from = looking->directory, to = looking->end, next;
+    const struct lookup *lookup = request->lookup;
+    struct span from = lookup->directory, to = lookup->end, next;
     if (!request_is_judged(request)) {
         return true;
     }
     const struct rights_user *user = request->origin->principal->user;
-    return rights_allow(user, RIGHTS_READ, looking->key) &&
+    return rights_allow(user, RIGHTS_READ, lookup->key) &&
            rights_narrow(user, false, &from, &to, &next) && next.size == 0 &&
-           span_equal(from, looking->directory) && span_equal(to, looking->end);
+           span_equal(from, lookup->directory) && span_equal(to, lookup->end);
 }
 
-static void look_start(struct request *request, const struct frame *frame)
+static void lookup_start(struct request *request, const struct frame *frame)
 {
     Cairn__V1__LookRequest *asked =
         message_unpack(&cairn__v1__look_request__descriptor, &request->allocator, frame->message);
@@ -213,15 +213,15 @@ static void look_start(struct request *request, const struct frame *frame)
         request_fail(request, asked->key.len == 0 ? ERR_KEY_EMPTY : ERR_KEY_TOO_LONG, NULL);
         return;
     }
-    struct looking *looking = request_try_alloc(request, sizeof *looking);
-    if (!looking || !set_range(looking, request, span_of(asked->key.data, asked->key.len))) {
+    struct lookup *lookup = request_try_alloc(request, sizeof *lookup);
+    if (!lookup || !set_range(lookup, request, span_of(asked->key.data, asked->key.len))) {
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    looking->request = request;
-    looking->read.done = on_read;
-    cairn__v1__look_response__init(&looking->response);
-    request->looking = looking;
+    lookup->request = request;
+    lookup->read.done = on_read;
+    cairn__v1__look_response__init(&lookup->response);
+    request->lookup = lookup;
     struct store_replica *store = any_store(request);
     if (!may_read_all(request) || !store) {
         request_fail(request, ERR_UNSUPPORTED, NULL);
@@ -229,24 +229,24 @@ static void look_start(struct request *request, const struct frame *frame)
     }
     request->host->counters->looks++;
     store_directories_want(store, (uint32_t)request->host->groups->count);
-    read_index_all(request->host->reads, &looking->read);
+    read_index_all(request->host->reads, &lookup->read);
 }
 
-static void look_drop(struct request *request)
+static void lookup_drop(struct request *request)
 {
-    if (request->looking && request->looking->read.link.next) {
-        list_remove(&request->looking->read.link);
+    if (request->lookup && request->lookup->read.link.next) {
+        list_remove(&request->lookup->read.link);
     }
-    request->looking = NULL;
+    request->lookup = NULL;
 }
 
-static void look_expire(struct request *request)
+static void lookup_expire(struct request *request)
 {
     request_fail(request, ERR_UNAVAILABLE, "no other node responded in time to confirm the lookup");
 }
 
-const struct request_verb verb_look = {
-    .start = look_start,
-    .expire = look_expire,
-    .drop = look_drop,
+const struct request_verb verb_lookup = {
+    .start = lookup_start,
+    .expire = lookup_expire,
+    .drop = lookup_drop,
 };

@@ -41,7 +41,7 @@ static struct span end_of_prefix(struct span prefix, uint8_t room[LIMIT_KEY_BYTE
     return span_of(room, prefix.size);
 }
 
-void log_keys_init(struct log_keys *out, const Cairn__V1__JournalRequest *asked)
+void journal_keys_init(struct journal_keys *out, const Cairn__V1__JournalRequest *asked)
 {
     struct span key = span_of_bytes(asked->key);
     out->key = out->from = out->to = span_of(NULL, 0);
@@ -57,7 +57,7 @@ void log_keys_init(struct log_keys *out, const Cairn__V1__JournalRequest *asked)
 }
 
 /* Finds the `since` from which the journal is complete enough for the request. */
-static int find_since(const Cairn__V1__JournalRequest *asked, const struct log_keys *keys,
+static int find_since(const Cairn__V1__JournalRequest *asked, const struct journal_keys *keys,
                       const struct store_replica *store, uint64_t *since, struct err *err)
 {
     *since = asked->since;
@@ -236,11 +236,12 @@ static int fold(struct store_replica *store, uint64_t until, Cairn__V1__JournalR
     return 0;
 }
 
-int log_page_read(struct request *request, const Cairn__V1__JournalRequest *asked,
-                  struct store_replica *store, Cairn__V1__JournalResponse *page, struct err *err)
+int journal_page_read(struct request *request, const Cairn__V1__JournalRequest *asked,
+                      struct store_replica *store, Cairn__V1__JournalResponse *page,
+                      struct err *err)
 {
-    struct log_keys keys;
-    log_keys_init(&keys, asked);
+    struct journal_keys keys;
+    journal_keys_init(&keys, asked);
     int status = find_since(asked, &keys, store, &page->since, err);
     if (status != 0 || page->since >= asked->until) {
         return status;

@@ -7,17 +7,17 @@
 #include "request/request_private.h"
 
 /* The keys that a request is about: `key` if it is not empty, else [from, to). */
-struct log_keys {
+struct journal_keys {
     struct span key, from, to;
     uint8_t room[LIMIT_KEY_BYTES];
 };
 
 /* The request's key must be within LIMIT_KEY_BYTES. *out borrows from it. */
-void log_keys_init(struct log_keys *out, const Cairn__V1__JournalRequest *asked);
+void journal_keys_init(struct journal_keys *out, const Cairn__V1__JournalRequest *asked);
 
 /* Fills *page with copies in the request's memory. `asked->after` and page->resume are positions of
  * the store. Returns 0, ERR_NO_HISTORY, ERR_NO_MEMORY or an error of the store. */
-int log_page_read(struct request *request, const Cairn__V1__JournalRequest *asked,
+int journal_page_read(struct request *request, const Cairn__V1__JournalRequest *asked,
                   struct store_replica *store, Cairn__V1__JournalResponse *page, struct err *err);
 
 #endif

@@ -14,19 +14,19 @@
 #include "request/history/verb_history_private.h"
 #include "wire/attributes_message.h"
 
-enum log_state { LOG_NEW, LOG_READING, LOG_READABLE, LOG_FORWARDED };
+enum journal_state { JOURNAL_NEW, JOURNAL_READING, JOURNAL_READABLE, JOURNAL_FORWARDED };
 
-struct log_reading {
+struct journal_reading {
     struct request *request;
     Cairn__V1__JournalRequest *asked;
-    struct log_keys keys;
+    struct journal_keys keys;
     uint64_t shown_until; /* for one key: the user may not see later changes */
-    enum log_state state;
+    enum journal_state state;
     struct replica *replica; /* while LOG_READING */
     struct replica_read read;
 };
 
-static void log_dispatch(struct request *request);
+static void journal_dispatch(struct request *request);
 
 /* --- Rights */
 
@@ -44,16 +44,17 @@ static bool is_internal_scope(const Cairn__V1__JournalRequest *asked)
 /* Returns 0, or ERR_DENIED if the user may see none of the keys. */
 static int judge_keys(struct request *request)
 {
-    struct log_reading *log = request->log;
-    if (log->keys.key.size > 0) {
-        log->shown_until =
-            request_is_judged(request) ? tickets_log_end(request, log->keys.key) : UINT64_MAX;
-        return log->shown_until != 0 ? 0 : request_deny(request, "read", log->keys.key);
+    struct journal_reading *journal = request->journal;
+    if (journal->keys.key.size > 0) {
+        journal->shown_until = request_is_judged(request)
+                                   ? tickets_journal_end(request, journal->keys.key)
+                                   : UINT64_MAX;
+        return journal->shown_until != 0 ? 0 : request_deny(request, "read", journal->keys.key);
     }
-    return !request_is_judged(request) || is_internal_scope(log->asked) ||
-                   rights_list_some(request->origin->principal->user, log->keys.from)
+    return !request_is_judged(request) || is_internal_scope(journal->asked) ||
+                   rights_list_some(request->origin->principal->user, journal->keys.from)
                ? 0
-               : request_deny(request, "list", log->keys.from);
+               : request_deny(request, "list", journal->keys.from);
 }
 
 static bool may_list(const struct request *request, ProtobufCBinaryData key)
@@ -64,13 +65,13 @@ static bool may_list(const struct request *request, ProtobufCBinaryData key)
 
 static bool is_shown(const struct request *request, const Cairn__V1__JournalEntry *entry)
 {
-    const Cairn__V1__JournalRequest *asked = request->log->asked;
+    const Cairn__V1__JournalRequest *asked = request->journal->asked;
     if (is_internal_scope(asked)) {
         bool is_forwarded = request->origin && request->origin->is_node;
         return !asked->is_commit || is_forwarded || !may_list(request, entry->key);
     }
-    return request->log->keys.key.size > 0 ? entry->time <= request->log->shown_until
-                                           : may_list(request, entry->key);
+    return request->journal->keys.key.size > 0 ? entry->time <= request->journal->shown_until
+                                               : may_list(request, entry->key);
 }
 
 /* Returns false if out of memory. */
@@ -97,7 +98,7 @@ static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
  * partition. The client then asks about those for which it has tickets (journal_links.c). */
 static void hide_internal(const struct request *request, Cairn__V1__JournalResponse *page)
 {
-    const Cairn__V1__JournalRequest *asked = request->log->asked;
+    const Cairn__V1__JournalRequest *asked = request->journal->asked;
     if (!is_internal_scope(asked) || page->n_entries == 0 ||
         may_list(request, page->entries[0]->key)) {
         return;
@@ -132,12 +133,12 @@ static int seal_resume(struct request *request, Cairn__V1__JournalResponse *page
     if (!secret_of(request) || page->resume.len > HISTORY_POSITION_BYTES_MAX) {
         return ERR_UNAVAILABLE; /* the cluster creates its secret soon after the level has risen */
     }
-    uint8_t *sealed = request_try_alloc(request, LOG_POSITION_SEALED_BYTES);
+    uint8_t *sealed = request_try_alloc(request, JOURNAL_POSITION_SEALED_BYTES);
     if (!sealed) {
         return ERR_NO_MEMORY;
     }
-    log_position_seal(secret_of(request), span_of(page->resume.data, page->resume.len), sealed);
-    page->resume = (ProtobufCBinaryData){ LOG_POSITION_SEALED_BYTES, sealed };
+    journal_position_seal(secret_of(request), span_of(page->resume.data, page->resume.len), sealed);
+    page->resume = (ProtobufCBinaryData){ JOURNAL_POSITION_SEALED_BYTES, sealed };
     return 0;
 }
 
@@ -168,7 +169,7 @@ static void answer(struct request *request, Cairn__V1__JournalResponse *page)
         return;
     }
     Cairn__V1__Hint hint;
-    request_make_hint(request, request->log->asked->group, &hint);
+    request_make_hint(request, request->journal->asked->group, &hint);
     Cairn__V1__JournalResponse response = *page;
     response.hint = &hint;
     request_answer(request, 0, 0, &response.base, NULL, 0);
@@ -178,16 +179,16 @@ static void answer(struct request *request, Cairn__V1__JournalResponse *page)
 
 static void start_again(struct request *request)
 {
-    request->log->state = LOG_NEW;
+    request->journal->state = JOURNAL_NEW;
     request_park(request);
 }
 
 static void read_when_final(struct request *request)
 {
-    const struct log_reading *log = request->log;
-    const struct log_keys *keys = &log->keys;
-    uint64_t until = log->asked->until;
-    struct replica *replica = groups_find(request->host->groups, log->asked->group);
+    const struct journal_reading *journal = request->journal;
+    const struct journal_keys *keys = &journal->keys;
+    uint64_t until = journal->asked->until;
+    struct replica *replica = groups_find(request->host->groups, journal->asked->group);
     if (!replica || !replica_is_primary(replica) || !replica_is_readable(replica)) {
         start_again(request);
         return;
@@ -203,10 +204,10 @@ static void read_when_final(struct request *request)
     }
     Cairn__V1__JournalResponse page = CAIRN__V1__JOURNAL_RESPONSE__INIT;
     struct err err;
-    int status = log_page_read(request, log->asked, replica_store(replica), &page, &err);
+    int status = journal_page_read(request, journal->asked, replica_store(replica), &page, &err);
     if (status == 0) {
-        if (log->asked->since != 0 && !is_internal_scope(log->asked)) {
-            history_spare(request_owner(request), replica_store(replica), log->asked->since);
+        if (journal->asked->since != 0 && !is_internal_scope(journal->asked)) {
+            history_spare(request_owner(request), replica_store(replica), journal->asked->since);
         }
         answer(request, &page);
     } else if (store_replica_is_damaged(replica_store(replica)) &&
@@ -219,51 +220,51 @@ static void read_when_final(struct request *request)
 
 static void on_confirmed(struct replica_read *read, int status)
 {
-    struct log_reading *log = container_of(read, struct log_reading, read);
-    log->state = LOG_READABLE;
+    struct journal_reading *journal = container_of(read, struct journal_reading, read);
+    journal->state = JOURNAL_READABLE;
     if (status == 0) {
-        read_when_final(log->request);
+        read_when_final(journal->request);
     } else if (status == ERR_NOT_PRIMARY) {
-        start_again(log->request);
+        start_again(journal->request);
     } else {
-        request_fail(log->request, status, NULL);
+        request_fail(journal->request, status, NULL);
     }
 }
 
 /* --- Routing */
 
-static void log_dispatch(struct request *request)
+static void journal_dispatch(struct request *request)
 {
-    struct log_reading *log = request->log;
-    uint32_t group = log->asked->group;
+    struct journal_reading *journal = request->journal;
+    uint32_t group = journal->asked->group;
     struct replica *replica = groups_find(request->host->groups, group);
-    if (log->state == LOG_READABLE) {
+    if (journal->state == JOURNAL_READABLE) {
         read_when_final(request);
-    } else if (log->state == LOG_NEW && replica && replica_is_primary(replica)) {
-        log->state = LOG_READING;
-        log->replica = replica;
-        log->read = (struct replica_read){ .done = on_confirmed };
-        replica_read(replica, &log->read);
-    } else if (log->state == LOG_NEW) {
+    } else if (journal->state == JOURNAL_NEW && replica && replica_is_primary(replica)) {
+        journal->state = JOURNAL_READING;
+        journal->replica = replica;
+        journal->read = (struct replica_read){ .done = on_confirmed };
+        replica_read(replica, &journal->read);
+    } else if (journal->state == JOURNAL_NEW) {
         int status;
         struct peer_link *link = request_link_to(request, group, &status);
         if (status != 0) {
             request_fail_elsewhere(request, status, group);
-        } else if (link &&
-                   request_forward(request, link, group, VERB_LOG, &log->asked->base, NULL, 0)) {
-            log->state = LOG_FORWARDED;
+        } else if (link && request_forward(request, link, group, VERB_LOG, &journal->asked->base,
+                                           NULL, 0)) {
+            journal->state = JOURNAL_FORWARDED;
         } else {
             request_park(request);
         }
     }
 }
 
-static void log_lost(struct forward *forward)
+static void journal_lost(struct forward *forward)
 {
     start_again(forward->request);
 }
 
-static void log_answered(struct forward *forward, const struct frame *frame)
+static void journal_answered(struct forward *forward, const struct frame *frame)
 {
     struct request *request = forward->request;
     if (request_is_elsewhere(frame->status)) {
@@ -294,10 +295,10 @@ static void log_answered(struct forward *forward, const struct frame *frame)
 static bool open_position(const struct request *request, ProtobufCBinaryData *after)
 {
     struct span position;
-    if (after->len != LOG_POSITION_SEALED_BYTES) {
+    if (after->len != JOURNAL_POSITION_SEALED_BYTES) {
         return after->len <= HISTORY_POSITION_BYTES_MAX;
     }
-    if (!secret_of(request) || !log_position_open(secret_of(request), after->data, &position)) {
+    if (!secret_of(request) || !journal_position_open(secret_of(request), after->data, &position)) {
         return false;
     }
     *after = (ProtobufCBinaryData){ position.size, (uint8_t *)(uintptr_t)position.data };
@@ -322,22 +323,23 @@ static int take_request(struct request *request, Cairn__V1__JournalRequest *aske
     if (asked->group == 0 || !topology_find_group(topology, asked->group)) {
         return ERR_WRONG_PARTITION;
     }
-    struct log_reading *log = request_try_alloc(request, sizeof *log + tickets.size);
-    if (!log) {
+    struct journal_reading *journal = request_try_alloc(request, sizeof *journal + tickets.size);
+    if (!journal) {
         return ERR_NO_MEMORY;
     }
-    log->request = request;
-    log->asked = asked;
-    log_keys_init(&log->keys, asked);
-    request->log = log;
+    journal->request = request;
+    journal->asked = asked;
+    journal_keys_init(&journal->keys, asked);
+    request->journal = journal;
     if (tickets.size > 0) {
-        ProtobufCBinaryData kept = { tickets.size, memcpy(log + 1, tickets.data, tickets.size) };
+        ProtobufCBinaryData kept = { tickets.size,
+                                     memcpy(journal + 1, tickets.data, tickets.size) };
         status = tickets_take(request, kept, (ProtobufCBinaryData){ 0 }, span_of(NULL, 0));
     }
     return status ? status : judge_keys(request);
 }
 
-static void log_start(struct request *request, const struct frame *frame)
+static void journal_start(struct request *request, const struct frame *frame)
 {
     request_set_kind(request, MEM_SCAN);
     Cairn__V1__JournalRequest *asked = message_unpack(&cairn__v1__journal_request__descriptor,
@@ -354,36 +356,37 @@ static void log_start(struct request *request, const struct frame *frame)
                                                  : NULL);
         return;
     }
-    log_dispatch(request);
+    journal_dispatch(request);
 }
 
-static void log_expire(struct request *request)
+static void journal_expire(struct request *request)
 {
-    const struct log_reading *log = request->log;
+    const struct journal_reading *journal = request->journal;
     request_fail(request, ERR_UNAVAILABLE,
-                 log->state == LOG_READABLE ? past_waiting_text
-                                            : request_tell_reach(request, log->asked->group));
+                 journal->state == JOURNAL_READABLE
+                     ? past_waiting_text
+                     : request_tell_reach(request, journal->asked->group));
 }
 
-static bool log_is_stranded(const struct request *request)
+static bool journal_is_stranded(const struct request *request)
 {
-    return request_is_stranded(request, request->log->asked->group);
+    return request_is_stranded(request, request->journal->asked->group);
 }
 
-static void log_drop(struct request *request)
+static void journal_drop(struct request *request)
 {
-    if (request->log && request->log->state == LOG_READING) {
-        replica_read_forget(request->log->replica, &request->log->read);
+    if (request->journal && request->journal->state == JOURNAL_READING) {
+        replica_read_forget(request->journal->replica, &request->journal->read);
     }
-    request->log = NULL;
+    request->journal = NULL;
 }
 
-const struct request_verb verb_log = {
-    .start = log_start,
-    .look_again = log_dispatch,
-    .answered = log_answered,
-    .lost = log_lost,
-    .expire = log_expire,
-    .is_stranded = log_is_stranded,
-    .drop = log_drop,
+const struct request_verb verb_journal = {
+    .start = journal_start,
+    .look_again = journal_dispatch,
+    .answered = journal_answered,
+    .lost = journal_lost,
+    .expire = journal_expire,
+    .is_stranded = journal_is_stranded,
+    .drop = journal_drop,
 };

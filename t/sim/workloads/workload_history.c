@@ -170,7 +170,7 @@ static void history_ask(struct session *session)
     if (draw < 30) {
         ask_read(session, 75);
     } else if (draw < 33) {
-        past_ask_log(session);
+        past_ask_journal(session);
     } else if (draw < 35) {
         past_ask_diff(session);
     } else if (draw < 39) {

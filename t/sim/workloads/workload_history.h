@@ -125,7 +125,7 @@ void past_judge_reads(struct past *past);
 
 /* --- workload_history_journal.c */
 
-void past_ask_log(struct session *session);
+void past_ask_journal(struct session *session);
 void past_ask_diff(struct session *session);
 void past_close_streams(struct session *session);
 void past_judge_logs(struct past *past);

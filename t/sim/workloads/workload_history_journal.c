@@ -11,21 +11,21 @@
 #include "base/check.h"
 #include "client/history/undo.h"
 
-enum { LOG_ENTRIES_MAX = 200 };
+enum { JOURNAL_ENTRIES_MAX = 200 };
 
-struct log_seen {
+struct journal_seen {
     struct cairn_log_entry entry; /* without its pointers */
     const struct ledger_key *key, *other, *internal;
     char claim[CAIRN_CLAIM_BYTES_MAX + 1];
 };
 
-struct log_call {
+struct journal_call {
     struct past_call call;
     struct past_range range;
     struct cairn_log_options options;
     uint64_t since; /* in effect */
     size_t count;
-    struct log_seen seen[];
+    struct journal_seen seen[];
 };
 
 struct diff_call {
@@ -67,24 +67,25 @@ static const struct ledger_key *find_key(struct past *past, const void *key, siz
     return size > 0 ? ledger_key(past->ledger, span_of(key, size)) : NULL;
 }
 
-static void read_log(void *arg, int ignored)
+static void read_journal(void *arg, int ignored)
 {
     struct session *session = arg;
     struct past_session *own = session->own;
     struct past *past = past_of(session);
-    struct log_call *log = own->call;
+    struct journal_call *journal = own->call;
     struct cairn_log_entry entry;
     int status;
     while ((status = core_log_try(own->log, &entry)) == 1) {
-        if (log->since == 0) {
-            log->since = core_log_since(own->log);
+        if (journal->since == 0) {
+            journal->since = core_log_since(own->log);
         }
         if (undo_key_is_copy(span_of(entry.key, entry.key_size))) {
-            log->options.limit--;
+            journal->options.limit--;
             continue;
         }
-        CHECK(log->count < log->options.limit && strlen(entry.claim) <= CAIRN_CLAIM_BYTES_MAX);
-        struct log_seen *seen = &log->seen[log->count++];
+        CHECK(journal->count < journal->options.limit &&
+              strlen(entry.claim) <= CAIRN_CLAIM_BYTES_MAX);
+        struct journal_seen *seen = &journal->seen[journal->count++];
         seen->entry = entry;
         seen->key = find_key(past, entry.key, entry.key_size);
         seen->other = find_key(past, entry.other_key, entry.other_key_size);
@@ -92,19 +93,19 @@ static void read_log(void *arg, int ignored)
         memcpy(seen->claim, entry.claim, strlen(entry.claim) + 1);
     }
     if (status == ERR_BUSY) {
-        status = core_log_fetch(own->log, read_log, session, caller_now_us(session->caller));
+        status = core_log_fetch(own->log, read_journal, session, caller_now_us(session->caller));
         CHECK(status == 0);
         session_submitted(session);
         return;
     }
     /* Trimming may end a log earlier than it promised, but must not leave a hole in it. */
-    if (log->since == 0 || (log->options.since == 0 && log->options.newest_first)) {
-        log->since = core_log_since(own->log);
+    if (journal->since == 0 || (journal->options.since == 0 && journal->options.newest_first)) {
+        journal->since = core_log_since(own->log);
     }
     end_stream(session, "a log", status);
 }
 
-void past_ask_log(struct session *session)
+void past_ask_journal(struct session *session)
 {
     struct past *past = past_of(session);
     struct past_range range = past_draw_range(past, 30);
@@ -112,7 +113,7 @@ void past_ask_log(struct session *session)
     const struct ledger_change *change = past_draw_change(past, 100);
     uint64_t kind = past_draw(past, 100);
     options.newest_first = past_draw(past, 2) == 0;
-    options.limit = 1 + past_draw(past, LOG_ENTRIES_MAX);
+    options.limit = 1 + past_draw(past, JOURNAL_ENTRIES_MAX);
     options.by = past_draw(past, 4) == 0 ? past_authors[past_draw(past, PAST_AUTHORS)] : NULL;
     options.until =
         change && change->commit.time > options.since && kind % 2 == 0 ? change->commit.time : 0;
@@ -128,11 +129,11 @@ void past_ask_log(struct session *session)
         options.prefix = range.text.data;
         options.prefix_size = range.text.size;
     }
-    struct log_call *log =
-        past_begin(session, &past->logs, sizeof *log + options.limit * sizeof log->seen[0]);
-    log->range = range;
-    log->options = options;
-    log->since = options.since;
+    struct journal_call *journal =
+        past_begin(session, &past->logs, sizeof *journal + options.limit * sizeof journal->seen[0]);
+    journal->range = range;
+    journal->options = options;
+    journal->since = options.since;
     LOG_DEBUG(session->part->workload->logger,
               "history: client=%u log of %s since=%016lx until=%016lx by=%s gaps=%d reverse=%d",
               session->writer, ledger_name(range.text), options.since, options.until,
@@ -140,7 +141,7 @@ void past_ask_log(struct session *session)
     struct past_session *own = session->own;
     int status = core_log_open(session->caller->core, &options, session_begin(session), &own->log);
     CHECK(status == 0);
-    read_log(session, 0);
+    read_journal(session, 0);
 }
 
 static void read_diff(void *arg, int ignored)
@@ -204,15 +205,15 @@ static enum cairn_log_kind kind_of(const struct ledger_change *change)
     }
 }
 
-static bool is_selected(const struct log_call *log, const struct ledger_change *change)
+static bool is_selected(const struct journal_call *journal, const struct ledger_change *change)
 {
-    return change->commit.time > log->options.since &&
-           (log->options.until == 0 || change->commit.time <= log->options.until) &&
-           (!log->options.by || strcmp(log->options.by, change->claim) == 0);
+    return change->commit.time > journal->options.since &&
+           (journal->options.until == 0 || change->commit.time <= journal->options.until) &&
+           (!journal->options.by || strcmp(journal->options.by, change->claim) == 0);
 }
 
 /* Returns what is wrong with an entry, or NULL. */
-static const char *find_flaw(const struct log_call *log, const struct log_seen *seen)
+static const char *find_flaw(const struct journal_call *journal, const struct journal_seen *seen)
 {
     const struct cairn_log_entry *entry = &seen->entry;
     const struct ledger_change *change =
@@ -224,7 +225,7 @@ static const char *find_flaw(const struct log_call *log, const struct log_seen *
     if (strcmp(seen->claim, change->claim) != 0) {
         return "its author is wrong";
     }
-    if (!past_range_has(log->range, seen->key) || !is_selected(log, change)) {
+    if (!past_range_has(journal->range, seen->key) || !is_selected(journal, change)) {
         return "it was not asked for";
     }
     if (seen->internal) {
@@ -238,18 +239,19 @@ static const char *find_flaw(const struct log_call *log, const struct log_seen *
     return change->other && change->other != seen->other ? "the rename's other key is wrong" : NULL;
 }
 
-static int compare_commits(const struct log_call *log, struct cairn_commit a, struct cairn_commit b)
+static int compare_commits(const struct journal_call *journal, struct cairn_commit a,
+                           struct cairn_commit b)
 {
     int order = a.time != b.time ? (a.time > b.time) - (a.time < b.time)
                                  : (a.partition > b.partition) - (a.partition < b.partition);
-    return log->options.newest_first ? -order : order;
+    return journal->options.newest_first ? -order : order;
 }
 
-static size_t count_entries(const struct log_call *log, const struct ledger_change *change)
+static size_t count_entries(const struct journal_call *journal, const struct ledger_change *change)
 {
     size_t count = 0;
-    for (size_t i = 0; i < log->count; i++) {
-        const struct log_seen *seen = &log->seen[i];
+    for (size_t i = 0; i < journal->count; i++) {
+        const struct journal_seen *seen = &journal->seen[i];
         count += !seen->internal && seen->key == change->key &&
                  seen->entry.commit.time == change->commit.time;
     }
@@ -258,20 +260,20 @@ static size_t count_entries(const struct log_call *log, const struct ledger_chan
 
 /* Whether the log must report a change that it selects. `now` is the least time that an open end can
  * stand for. */
-static bool is_due(const struct log_call *log, const struct ledger_change *change, uint64_t now,
-                   bool has_gaps)
+static bool is_due(const struct journal_call *journal, const struct ledger_change *change,
+                   uint64_t now, bool has_gaps)
 {
-    bool is_partial = log->call.status != 0 || log->count == log->options.limit;
-    if (is_partial &&
-        (log->count == 0 ||
-         compare_commits(log, change->commit, log->seen[log->count - 1].entry.commit) >= 0)) {
+    bool is_partial = journal->call.status != 0 || journal->count == journal->options.limit;
+    if (is_partial && (journal->count == 0 ||
+                       compare_commits(journal, change->commit,
+                                       journal->seen[journal->count - 1].entry.commit) >= 0)) {
         return false;
     }
-    if (change->commit.time <= log->since) {
+    if (change->commit.time <= journal->since) {
         return false;
     }
-    bool is_first = !change->previous || change->previous->commit.time <= log->since;
-    return (log->options.until != 0 || change->commit.time <= now) && (is_first || !has_gaps);
+    bool is_first = !change->previous || change->previous->commit.time <= journal->since;
+    return (journal->options.until != 0 || change->commit.time <= now) && (is_first || !has_gaps);
 }
 
 /* Returns the newest commit time that was decided before the call. */
@@ -288,17 +290,17 @@ static uint64_t find_least_now(const struct past *past, const struct past_call *
 }
 
 /* H7 */
-static void judge_entries(struct past *past, const struct log_call *log, bool has_gaps)
+static void judge_entries(struct past *past, const struct journal_call *journal, bool has_gaps)
 {
-    uint64_t now = find_least_now(past, &log->call);
-    for (size_t i = 0; i < log->count; i++) {
-        const struct log_seen *seen = &log->seen[i];
-        const char *flaw = find_flaw(log, seen);
-        if (i > 0 && compare_commits(log, seen[-1].entry.commit, seen->entry.commit) > 0) {
+    uint64_t now = find_least_now(past, &journal->call);
+    for (size_t i = 0; i < journal->count; i++) {
+        const struct journal_seen *seen = &journal->seen[i];
+        const char *flaw = find_flaw(journal, seen);
+        if (i > 0 && compare_commits(journal, seen[-1].entry.commit, seen->entry.commit) > 0) {
             flaw = "it is out of order";
         }
         if (flaw) {
-            past_fail(past, &log->call, "a log has %s of %s at %016lx-%u by '%s', but %s",
+            past_fail(past, &journal->call, "a log has %s of %s at %016lx-%u by '%s', but %s",
                       cairn_log_kind_name(seen->entry.kind), ledger_name(seen->key->name),
                       seen->entry.commit.time, seen->entry.commit.partition, seen->claim, flaw);
             return;
@@ -307,31 +309,32 @@ static void judge_entries(struct past *past, const struct log_call *log, bool ha
     }
     for (size_t i = 0; i < past->ledger->changes.count; i++) {
         const struct ledger_change *change = past->ledger->changes.items[i];
-        if (!is_selected(log, change) || !past_range_has(log->range, change->key)) {
+        if (!is_selected(journal, change) || !past_range_has(journal->range, change->key)) {
             continue;
         }
-        size_t count = count_entries(log, change);
-        if (count > 1 || (count == 0 && is_due(log, change, now, has_gaps))) {
-            past_fail(past, &log->call, "a log since %016lx has %zu entries for %s at %016lx",
-                      log->since, count, ledger_name(change->key->name), change->commit.time);
+        size_t count = count_entries(journal, change);
+        if (count > 1 || (count == 0 && is_due(journal, change, now, has_gaps))) {
+            past_fail(past, &journal->call, "a log since %016lx has %zu entries for %s at %016lx",
+                      journal->since, count, ledger_name(change->key->name), change->commit.time);
             return;
         }
     }
-    past->checked[CHECKED_LOG_ENTRIES] += log->count;
+    past->checked[CHECKED_LOG_ENTRIES] += journal->count;
 }
 
-static void judge_log(struct past *past, const struct log_call *log)
+static void judge_journal(struct past *past, const struct journal_call *journal)
 {
-    const struct cairn_log_options *options = &log->options;
-    bool is_ruled = past_rule_covers(past, &log->call, log->range, options->since);
-    bool is_held =
-        options->allows_gaps && past_snapshot_covers(past, &log->call, log->range, options->since);
-    if (log->call.status == CAIRN_NO_HISTORY && options->since != 0 && (is_ruled || is_held)) {
-        past_fail(
-            past, &log->call, "a log of %s since %016lx finds no history, although %s covers it",
-            ledger_name(log->range.text), options->since, is_ruled ? "a rule" : "a named snapshot");
+    const struct cairn_log_options *options = &journal->options;
+    bool is_ruled = past_rule_covers(past, &journal->call, journal->range, options->since);
+    bool is_held = options->allows_gaps &&
+                   past_snapshot_covers(past, &journal->call, journal->range, options->since);
+    if (journal->call.status == CAIRN_NO_HISTORY && options->since != 0 && (is_ruled || is_held)) {
+        past_fail(past, &journal->call,
+                  "a log of %s since %016lx finds no history, although %s covers it",
+                  ledger_name(journal->range.text), options->since,
+                  is_ruled ? "a rule" : "a named snapshot");
     }
-    judge_entries(past, log, options->allows_gaps && !is_ruled);
+    judge_entries(past, journal, options->allows_gaps && !is_ruled);
 }
 
 /* --- Judging differences */
@@ -416,7 +419,7 @@ static void judge_diff(struct past *past, const struct diff_call *diff)
 void past_judge_logs(struct past *past)
 {
     for (size_t i = 0; i < past->logs.count; i++) {
-        judge_log(past, past->logs.items[i]);
+        judge_journal(past, past->logs.items[i]);
     }
     for (size_t i = 0; i < past->diffs.count; i++) {
         judge_diff(past, past->diffs.items[i]);

@@ -162,17 +162,17 @@ static void only_a_node_may_name_the_user(void **state)
 
 static void a_sealed_position_hides_its_key(void **state)
 {
-    uint8_t secret[RIGHTS_SECRET_BYTES] = { 1 }, sealed[LOG_POSITION_SEALED_BYTES];
+    uint8_t secret[RIGHTS_SECRET_BYTES] = { 1 }, sealed[JOURNAL_POSITION_SEALED_BYTES];
     struct span position = span_of_string("secret/key"), opened;
-    log_position_seal(secret, position, sealed);
+    journal_position_seal(secret, position, sealed);
     assert_null(memmem(sealed, sizeof sealed, "secret", strlen("secret")));
-    assert_true(log_position_open(secret, sealed, &opened) && span_equal(opened, position));
-    log_position_seal(secret, position, sealed);
+    assert_true(journal_position_open(secret, sealed, &opened) && span_equal(opened, position));
+    journal_position_seal(secret, position, sealed);
     sealed[sizeof sealed - 1] ^= 1;
-    assert_false(log_position_open(secret, sealed, &opened));
-    log_position_seal(secret, position, sealed);
+    assert_false(journal_position_open(secret, sealed, &opened));
+    journal_position_seal(secret, position, sealed);
     secret[0]++;
-    assert_false(log_position_open(secret, sealed, &opened));
+    assert_false(journal_position_open(secret, sealed, &opened));
 }
 
 int main(void)

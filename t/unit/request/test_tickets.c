@@ -256,7 +256,7 @@ static void a_past_ticket_reads_only_its_own_time(void **state)
     struct batch_item relink = put("a/new", hard_link);
     assert_false(tickets_allow_write(request, &write));
     assert_false(tickets_allow_references(request, &relink));
-    assert_int_equal(tickets_log_end(request, content), 1001);
+    assert_int_equal(tickets_journal_end(request, content), 1001);
     assert_int_equal(tickets_issue(request, content, &inode, 1000, next).len, TICKET_BYTES);
     assert_int_equal(ticket_time(next), 1000);
     assert_int_equal(tickets_issue(request, content, &inode, 0, next).len, 0);
