@@ -41,7 +41,7 @@ struct plan {
     struct topology *topology;
     const uint64_t *bytes;
     uint64_t *on;   /* for each partition, a bitmap of the nodes that hold it */
-    uint64_t *held; /* the inverse: for each node, a bitmap of `words` words */
+    uint64_t *hosted; /* the inverse: for each node, a bitmap of `words` words */
     size_t words;
     uint32_t *movable; /* room for two lists of partitions */
     struct tally nodes[LIMIT_NODES];
@@ -78,7 +78,7 @@ static int place_of(const struct topology *topology, size_t partition, size_t no
     return at;
 }
 
-static bool holds(const struct plan *plan, size_t partition, size_t node)
+static bool has_replica(const struct plan *plan, size_t partition, size_t node)
 {
     return plan->on[partition] >> node & 1;
 }
@@ -87,7 +87,7 @@ static bool holds(const struct plan *plan, size_t partition, size_t node)
 static void toggle(struct plan *plan, size_t partition, size_t node)
 {
     plan->on[partition] ^= 1ull << node;
-    plan->held[node * plan->words + partition / 64] ^= 1ull << partition % 64;
+    plan->hosted[node * plan->words + partition / 64] ^= 1ull << partition % 64;
     for (uint64_t left = plan->on[partition]; left != 0; left &= left - 1) {
         plan->nodes[__builtin_ctzll(left)].blocked = 0;
     }
@@ -135,7 +135,7 @@ static void begin(struct plan *plan)
     }
     plan->on = mem_zalloc(topology->partition_count * sizeof *plan->on);
     plan->words = topology->partition_count / 64 + 1;
-    plan->held = mem_zalloc(LIMIT_NODES * plan->words * sizeof *plan->held);
+    plan->hosted = mem_zalloc(LIMIT_NODES * plan->words * sizeof *plan->hosted);
     plan->movable = mem_zalloc(2 * topology->partition_count * sizeof *plan->movable);
     for (size_t i = 0; i < topology->partition_count; i++) {
         for (int j = 0; j < topology->partitions[i].replica_count; j++) {
@@ -149,7 +149,7 @@ static void begin(struct plan *plan)
 static void end(struct plan *plan)
 {
     mem_free(plan->on);
-    mem_free(plan->held);
+    mem_free(plan->hosted);
     mem_free(plan->movable);
 }
 
@@ -196,7 +196,7 @@ static void add(struct plan *plan, size_t partition, int at, size_t node)
 {
     struct topology_partition *of = &plan->topology->partitions[partition];
     CHECK(node < plan->topology->node_count);
-    CHECK(of->replica_count < LIMIT_REPLICAS && !holds(plan, partition, node));
+    CHECK(of->replica_count < LIMIT_REPLICAS && !has_replica(plan, partition, node));
     memmove(&of->replicas[at + 1], &of->replicas[at],
             (size_t)(of->replica_count - at) * sizeof *of->replicas);
     of->replicas[at] = (struct topology_replica){ plan->topology->next_replica_id++,
@@ -229,7 +229,7 @@ static size_t find_taker(const struct plan *plan, size_t partition, size_t but)
     size_t best = SIZE_MAX;
     int least = 0;
     for (size_t i = 0; i < plan->topology->node_count; i++) {
-        if (plan->nodes[i].weight == 0 || holds(plan, partition, i)) {
+        if (plan->nodes[i].weight == 0 || has_replica(plan, partition, i)) {
             continue;
         }
         int crowded = crowd(plan, partition, i, but) + (is_away(plan, i) ? AWAY : 0);
@@ -313,7 +313,7 @@ static size_t list_movable(const struct plan *plan, size_t from, size_t to, uint
     size_t count = 0;
     for (size_t word = 0; word < plan->words; word++) {
         uint64_t left =
-            plan->held[from * plan->words + word] & ~plan->held[to * plan->words + word];
+            plan->hosted[from * plan->words + word] & ~plan->hosted[to * plan->words + word];
         for (; left != 0; left &= left - 1) {
             size_t i = word * 64 + (size_t)__builtin_ctzll(left);
             uint64_t others = plan->on[i] & ~(1ull << from);
@@ -530,8 +530,8 @@ enum plan_move plan_move(struct topology *topology, size_t partition, size_t fro
     struct plan plan = { .topology = topology };
     begin(&plan);
     enum plan_move result =
-        !holds(&plan, partition, from) ? PLAN_HAS_NONE
-        : holds(&plan, partition, to)  ? PLAN_HAS_ONE
+        !has_replica(&plan, partition, from) ? PLAN_HAS_NONE
+        : has_replica(&plan, partition, to)  ? PLAN_HAS_ONE
         : crowd(&plan, partition, to, from) > crowd(&plan, partition, from, SIZE_MAX)
             ? PLAN_IS_CROWDED
             : PLAN_MOVED;

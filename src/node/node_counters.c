@@ -64,7 +64,7 @@ static void count_history(const struct store_replica *store, struct counters *ou
     while (store_history_rule(store, out->history_rules)) {
         out->history_rules++;
     }
-    while (store_history_hold(store, out->named_snapshots)) {
+    while (store_history_snapshot(store, out->named_snapshots)) {
         out->named_snapshots++;
     }
 }

@@ -163,7 +163,7 @@ static void leave_silent(struct read_index *reads, uint64_t now_us)
 
 static void settle_answered(struct read_index *reads)
 {
-    env_timer_stop(reads->env, &reads->hold);
+    env_timer_stop(reads->env, &reads->delay_timer);
     for (size_t i = 0; i < reads->links->count; i++) {
         struct read_round *round = &reads->rounds[i];
         if (round->is_answered) {
@@ -192,8 +192,8 @@ void read_index_answered(struct read_index *reads, const struct peer_link *link)
     end_for_all(reads, round, link->peer.changes == round->ride_changes);
     for (size_t i = 0; i < reads->links->count; i++) {
         if (!reads->rounds[i].is_late && is_in_flight(reads, i, now_us)) {
-            if (reads->hold.due_us == 0) {
-                env_timer_start(reads->env, &reads->hold, PATIENCE_US);
+            if (reads->delay_timer.due_us == 0) {
+                env_timer_start(reads->env, &reads->delay_timer, PATIENCE_US);
             }
             return;
         }
@@ -203,7 +203,7 @@ void read_index_answered(struct read_index *reads, const struct peer_link *link)
 
 static void stop_waiting(struct env_timer *timer)
 {
-    struct read_index *reads = container_of(timer, struct read_index, hold);
+    struct read_index *reads = container_of(timer, struct read_index, delay_timer);
     for (size_t i = 0; i < reads->links->count; i++) {
         const struct peer *peer = &reads->links->items[i]->peer;
         reads->rounds[i].is_late |= peer->conn && !peer_round_is_free(peer);
@@ -437,7 +437,7 @@ void read_index_fit(struct read_index *reads)
 {
     size_t room = reads->groups->count;
     bool has_grown = room > reads->group_room;
-    reads->hold.fire = stop_waiting;
+    reads->delay_timer.fire = stop_waiting;
     if (!reads->rounds) {
         reads->rounds = mem_zalloc(LIMIT_NODES * sizeof *reads->rounds);
         list_init(&reads->all_waiting);
@@ -499,7 +499,7 @@ void read_index_drop(struct read_index *reads, uint32_t group)
 
 void read_index_stop(struct read_index *reads)
 {
-    env_timer_stop(reads->env, &reads->hold);
+    env_timer_stop(reads->env, &reads->delay_timer);
 }
 
 void read_index_fini(struct read_index *reads)

@@ -307,7 +307,7 @@ static enum truth test_comparison(const struct query_step *step, const struct qu
     }
 }
 
-static bool condition_holds(const struct query_row *row)
+static bool is_condition_true(const struct query_row *row)
 {
     uint8_t stack[LIMIT_QUERY_STEPS];
     uint8_t top = IS_TRUE; /* the top of the stack is kept outside the array */
@@ -344,7 +344,7 @@ enum query_verdict query_row_judge(struct query_row *row, struct span key, struc
     if (status != JSON_IS_OBJECT || (is_exotic && !is_exact) || !convert_fields(row, key)) {
         return QUERY_UNDECIDED;
     }
-    return condition_holds(row) ? QUERY_YES : QUERY_NO;
+    return is_condition_true(row) ? QUERY_YES : QUERY_NO;
 }
 
 size_t query_row_project(const struct query_row *row, uint8_t *out)

@@ -46,7 +46,7 @@ void move_pace_update(struct move_pace *pace, const struct move_pace_view *view)
     pace->held_below = view->held_below;
 }
 
-bool move_pace_holds(const struct move_pace *pace, uint64_t replica)
+bool move_pace_delays(const struct move_pace *pace, uint64_t replica)
 {
     return replica < pace->held_below;
 }

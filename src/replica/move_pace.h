@@ -52,7 +52,7 @@ enum move_part { MOVE_IMAGE, MOVE_ENTRIES };
 void move_pace_update(struct move_pace *pace, const struct move_pace_view *view);
 /* Whether `topology pause` holds the move to this replica. If so, no replica snapshot is opened and
  * no entry is read for it. */
-bool move_pace_holds(const struct move_pace *pace, uint64_t replica);
+bool move_pace_delays(const struct move_pace *pace, uint64_t replica);
 /* Whether the entry `index` is in the backlog of the move to `replica`. The first call for a
  * replica sets the end of its backlog to `last_index`. */
 bool move_backlog_has(struct move_backlog *backlog, uint64_t replica, uint64_t index,

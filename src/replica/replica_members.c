@@ -180,7 +180,7 @@ bool replica_is_moving_to(const struct replica *replica, uint64_t id)
 
 bool replica_holds_move_to(const struct replica *replica, uint64_t id)
 {
-    return move_pace_holds(replica->host->move_pace, id) &&
+    return move_pace_delays(replica->host->move_pace, id) &&
            replica->group.replica_count >= replica->target.replica_count &&
            !raft_members_find(raft_members_newest(&replica->raft), id);
 }

@@ -18,13 +18,13 @@
 
 enum {
     RECORDS_SHARE = 2, /* records get 1/2 of the memory */
-    VALUES_SHARE = 4,  /* copied values get 1/4, and so do referenced ("held") blobs */
+    VALUES_SHARE = 4,  /* copied values get 1/4, and so do referenced blobs */
     ALIGNMENT = 8,
     BYTES_MIN = 4 << 10, /* room for several records */
     FILLER = UINT32_MAX, /* the group number of a filler */
 };
 
-enum place { PLACE_RING, PLACE_HELD }; /* where a value is stored */
+enum place { PLACE_RING, PLACE_BLOB }; /* where a value is stored */
 
 struct slot {
     uint32_t size;   /* of the whole slot; a multiple of ALIGNMENT */
@@ -36,8 +36,8 @@ struct slot {
     uint8_t kind;
     bool has_attributes;
     uint64_t time, value_size;
-    uint64_t value_at; /* PLACE_RING: offset in `values`; PLACE_HELD: sequence number of the blob */
-    const uint8_t *value; /* PLACE_HELD: the bytes, valid while the blob is held */
+    uint64_t value_at; /* PLACE_RING: offset in `values`; PLACE_BLOB: sequence number of the blob */
+    const uint8_t *value; /* PLACE_BLOB: the bytes, valid while the blob is referenced */
     uint8_t place;
     uint8_t rest[]; /* attributes, key */
 };
@@ -55,9 +55,9 @@ struct changes {
     uint8_t *records, *values;          /* NULL until something changes */
     uint64_t tail, head;                /* C2 */
     uint64_t values_head;
-    /* A circular array of referenced blobs, with the sequence numbers [held_first, held_last). */
-    struct blob **held;
-    uint64_t held_capacity, held_first, held_last, held_bytes;
+    /* A circular array of referenced blobs, with the sequence numbers [blob_first, blob_last). */
+    struct blob **blobs;
+    uint64_t blob_capacity, blob_first, blob_last, blob_bytes;
     uint64_t begun;
     struct group_state *groups; /* indexed by group number */
     size_t group_count;
@@ -74,24 +74,24 @@ struct changes *changes_new(uint64_t bytes)
     bytes = bytes > BYTES_MIN ? bytes : BYTES_MIN;
     changes->record_bytes = power_of_two(bytes / RECORDS_SHARE);
     changes->value_bytes = power_of_two(bytes / VALUES_SHARE);
-    changes->held_capacity = changes->value_bytes / BLOB_SUM_MIN;
+    changes->blob_capacity = changes->value_bytes / BLOB_SUM_MIN;
     return changes;
 }
 
-static void drop_held(struct changes *changes)
+static void drop_blob(struct changes *changes)
 {
-    struct blob *oldest = changes->held[changes->held_first++ % changes->held_capacity];
-    changes->held_bytes -= oldest->size;
+    struct blob *oldest = changes->blobs[changes->blob_first++ % changes->blob_capacity];
+    changes->blob_bytes -= oldest->size;
     blob_unref(oldest);
 }
 
 void changes_free(struct changes *changes)
 {
     if (changes) {
-        while (changes->held_first < changes->held_last) {
-            drop_held(changes);
+        while (changes->blob_first < changes->blob_last) {
+            drop_blob(changes);
         }
-        mem_free(changes->held);
+        mem_free(changes->blobs);
         mem_free(changes->records);
         mem_free(changes->values);
         mem_free(changes->groups);
@@ -188,36 +188,36 @@ static void copy_value(struct changes *changes, struct span value, struct slot *
 }
 
 /* Takes a reference to the value's blob, and releases older blobs to stay within the limits. The
- * newest blob is always held, however large it is. */
-static void hold_value(struct changes *changes, const struct overlay_entry *entry,
-                       struct slot *slot)
+ * newest blob is always referenced, however large it is. */
+static void share_value(struct changes *changes, const struct overlay_entry *entry,
+                        struct slot *slot)
 {
-    while (changes->held_last > changes->held_first &&
-           (changes->held_last - changes->held_first == changes->held_capacity ||
-            changes->held_bytes + entry->blob->size > changes->value_bytes)) {
-        drop_held(changes);
+    while (changes->blob_last > changes->blob_first &&
+           (changes->blob_last - changes->blob_first == changes->blob_capacity ||
+            changes->blob_bytes + entry->blob->size > changes->value_bytes)) {
+        drop_blob(changes);
     }
-    slot->place = PLACE_HELD;
-    slot->value_at = changes->held_last;
+    slot->place = PLACE_BLOB;
+    slot->value_at = changes->blob_last;
     slot->value = entry->value.data;
-    changes->held[changes->held_last++ % changes->held_capacity] = blob_ref(entry->blob);
-    changes->held_bytes += entry->blob->size;
+    changes->blobs[changes->blob_last++ % changes->blob_capacity] = blob_ref(entry->blob);
+    changes->blob_bytes += entry->blob->size;
 }
 
 static bool take_memory(struct changes *changes)
 {
     uint8_t *records = mem_try_alloc(NULL, changes->record_bytes);
     uint8_t *values = mem_try_alloc(NULL, changes->value_bytes);
-    struct blob **held = mem_try_alloc(NULL, changes->held_capacity * sizeof(struct blob *));
-    if (!records || !values || !held) {
+    struct blob **blobs = mem_try_alloc(NULL, changes->blob_capacity * sizeof(struct blob *));
+    if (!records || !values || !blobs) {
         mem_free(records);
         mem_free(values);
-        mem_free(held);
+        mem_free(blobs);
         return false;
     }
     changes->records = records;
     changes->values = values;
-    changes->held = held;
+    changes->blobs = blobs;
     return true;
 }
 
@@ -245,7 +245,7 @@ void changes_note(struct changes *changes, uint32_t number, enum change_kind kin
     slot->time = entry->time;
     slot->value_size = entry->value.size;
     if (entry->blob) {
-        hold_value(changes, entry, slot);
+        share_value(changes, entry, slot);
     } else {
         copy_value(changes, entry->value, slot);
     }
@@ -308,9 +308,9 @@ bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t 
 /* Returns the change's value, or an empty span if it is no longer stored. */
 static struct span value_of(const struct changes *changes, const struct slot *slot)
 {
-    if (slot->place == PLACE_HELD) {
-        bool is_held = slot->value_at >= changes->held_first;
-        return span_of(is_held ? slot->value : NULL, is_held ? slot->value_size : 0);
+    if (slot->place == PLACE_BLOB) {
+        bool is_referenced = slot->value_at >= changes->blob_first;
+        return span_of(is_referenced ? slot->value : NULL, is_referenced ? slot->value_size : 0);
     }
     if (changes->values_head - slot->value_at > changes->value_bytes) {
         return span_of(NULL, 0);

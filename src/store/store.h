@@ -219,7 +219,7 @@ struct large_item;
 int store_upload_key(struct store_replica *replica, const struct large_item *upload, struct span *key, struct err *err);
 int store_note_chunks(struct store_replica *replica, const struct large_item *note, uint32_t from, uint8_t *keys, uint32_t most, struct err *err);
 /* Whether history may keep some of these chunks of a note, so that they must be offered before they
- * are dropped (store_history_pins.c). Returns 1, 0 or an error. A wide note is offered to all
+ * are dropped (store_history_chunks.c). Returns 1, 0 or an error. A wide note is offered to all
  * partitions, and any other only to its own. */
 int store_note_needs_offer(struct store_replica *replica, const struct large_item *note,
                            struct span chunks, struct err *err);

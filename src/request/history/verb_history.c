@@ -144,7 +144,7 @@ struct purging {
     size_t done;              /* keys that are finished: the requested one, inodes, then lists */
     uint64_t resume;
     uint64_t purged;
-    struct buf holds; /* ids of the snapshots that still have a value, 8 bytes each */
+    struct buf snapshots; /* ids of the snapshots that still have a value, 8 bytes each */
 };
 
 static bool has_number(const struct buf *set, uint64_t number)
@@ -200,7 +200,7 @@ static void answer_purge(struct history_request *history)
     report.purged = history->purging->purged;
     report.snapshots = all->snapshots;
     for (size_t i = 0; i < all->n_snapshots; i++) {
-        if (has_number(&history->purging->holds, all->snapshots[i]->id)) {
+        if (has_number(&history->purging->snapshots, all->snapshots[i]->id)) {
             all->snapshots[i]->token = 0;
             report.snapshots[report.n_snapshots++] = all->snapshots[i];
         }
@@ -267,7 +267,7 @@ static void purged(struct broadcast *broadcast)
     purging->purged += answer ? answer->purged : 0;
     if (!answer || !add_numbers(&purging->inodes, gate, answer->inodes, answer->n_inodes) ||
         !add_lists(&purging->lists, gate, answer) ||
-        !add_numbers(&purging->holds, gate, answer->holds, answer->n_holds)) {
+        !add_numbers(&purging->snapshots, gate, answer->holds, answer->n_holds)) {
         request_park(history->request);
         return;
     }
@@ -472,7 +472,7 @@ static void history_drop(struct request *request)
     broadcast_stop(&history->broadcast);
     buf_fini(&history->purging->inodes);
     buf_fini(&history->purging->lists);
-    buf_fini(&history->purging->holds);
+    buf_fini(&history->purging->snapshots);
     request->history = NULL;
 }
 

@@ -7,7 +7,7 @@
  * Steps with nothing to do are skipped. A step that fails leads to a rest and then to the next
  * edit. No progress is kept outside the catalog, so a new coordinator simply begins with an edit.
  *
- * A snapshot takes two cycles. The first installs it as a pending hold and makes a *barrier*: all
+ * A snapshot takes two cycles. The first installs it as pending and makes a *barrier*: all
  * primaries pause, the latest of their clocks is the barrier's time, and each resumes with a later
  * entry. The second cycle stores that time and pushes it.
  *

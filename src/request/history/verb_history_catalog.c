@@ -173,9 +173,9 @@ static int judge_create(const struct catalog *catalog, const HistoryRequest *ask
     if (snapshot) {
         return err_set(err, ERR_EXISTS, "a snapshot named %s already exists", asked->name);
     }
-    if (catalog->message->n_snapshots >= HISTORY_HOLDS_MAX) {
+    if (catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX) {
         return err_set(err, ERR_LIMIT, "a cluster can have %d named snapshots; remove one first",
-                       HISTORY_HOLDS_MAX);
+                       HISTORY_SNAPSHOTS_MAX);
     }
     return CATALOG_APPLIES;
 }
@@ -332,7 +332,7 @@ bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
     HistoryCatalog *all = catalog->message;
     HistoryRequest asked = CAIRN__V1__HISTORY_REQUEST__INIT;
     const struct history_rule_state *rule;
-    const struct history_hold_state *hold;
+    const struct history_snapshot_state *stored;
     catalog->is_edited = true;
     for (size_t i = 0; (rule = store_history_rule(store, i)); i++) {
         asked.prefix = field_of_span(rule->rule.prefix);
@@ -342,17 +342,17 @@ bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
             return false;
         }
     }
-    for (size_t i = 0; (hold = store_history_hold(store, i)); i++) {
-        asked.prefix = field_of_span(hold->hold.prefix);
+    for (size_t i = 0; (stored = store_history_snapshot(store, i)); i++) {
+        asked.prefix = field_of_span(stored->snapshot.prefix);
         asked.name = arena_try_alloc(&catalog->arena, NAME_BYTES);
         if (!asked.name || !add_pending(catalog, &asked)) {
             return false;
         }
         NamedSnapshot *snapshot = all->snapshots[all->n_snapshots - 1];
-        snprintf(asked.name, NAME_BYTES, "recovered-%llu", (unsigned long long)hold->hold.id);
-        snapshot->id = hold->hold.id;
-        snapshot->time = hold->hold.time;
-        snapshot->created_us = hlc_to_us(hold->hold.time);
+        snprintf(asked.name, NAME_BYTES, "recovered-%llu", (unsigned long long)stored->snapshot.id);
+        snapshot->id = stored->snapshot.id;
+        snapshot->time = stored->snapshot.time;
+        snapshot->created_us = hlc_to_us(stored->snapshot.time);
     }
     return true;
 }

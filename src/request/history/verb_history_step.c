@@ -25,9 +25,9 @@ struct step_part {
     struct replica_write write;
 };
 
-/* A snapshot of the payload, in the order of the store's holds. */
-struct sorted_hold {
-    struct history_hold hold;
+/* A snapshot of the payload, in the order of the store's snapshots. */
+struct sorted_snapshot {
+    struct history_snapshot snapshot;
     size_t position; /* in the payload */
 };
 
@@ -35,7 +35,7 @@ struct step_work {
     struct request *request;
     const StepRequest *asked;
     const HistoryCatalog *catalog; /* the payload; PUSH and MEASURE only */
-    struct sorted_hold *holds;
+    struct sorted_snapshot *snapshots;
     struct step_part *parts; /* by group */
     size_t part_count, open_count;
     StepResponse response;
@@ -112,7 +112,7 @@ static void read_part(struct step_work *work, struct replica *replica)
 
 /* --- PUSH */
 
-static int compare_holds(const struct history_hold *a, const struct history_hold *b)
+static int compare_snapshots(const struct history_snapshot *a, const struct history_snapshot *b)
 {
     int order = span_compare(a->prefix, b->prefix);
     return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
@@ -120,8 +120,8 @@ static int compare_holds(const struct history_hold *a, const struct history_hold
 
 static int compare_sorted(const void *a, const void *b)
 {
-    return compare_holds(&((const struct sorted_hold *)a)->hold,
-                         &((const struct sorted_hold *)b)->hold);
+    return compare_snapshots(&((const struct sorted_snapshot *)a)->snapshot,
+                             &((const struct sorted_snapshot *)b)->snapshot);
 }
 
 static bool take_catalog(struct step_work *work, struct span payload)
@@ -130,44 +130,45 @@ static bool take_catalog(struct step_work *work, struct span payload)
     work->catalog =
         message_unpack(&cairn__v1__history_catalog__descriptor, &request->allocator, payload);
     size_t count = work->catalog ? work->catalog->n_snapshots : 0;
-    work->holds = request_try_alloc(request, (count + 1) * sizeof *work->holds);
-    if (!work->catalog || !work->holds) {
+    work->snapshots = request_try_alloc(request, (count + 1) * sizeof *work->snapshots);
+    if (!work->catalog || !work->snapshots) {
         return false;
     }
     for (size_t i = 0; i < count; i++) {
         const NamedSnapshot *from = work->catalog->snapshots[i];
-        work->holds[i] =
-            (struct sorted_hold){ { span_of_field(from->prefix), from->id, from->time }, i };
+        work->snapshots[i] =
+            (struct sorted_snapshot){ { span_of_field(from->prefix), from->id, from->time }, i };
     }
-    qsort(work->holds, count, sizeof *work->holds, compare_sorted);
+    qsort(work->snapshots, count, sizeof *work->snapshots, compare_sorted);
     return true;
 }
 
-/* Lists the holds in which the catalog differs from the store. Returns false if the whole list is
+/* Lists the snapshots in which the catalog differs from the store. Returns false if the whole list is
  * shorter. */
 static bool list_differences(const struct step_work *work, const struct store_replica *store,
                              struct history_policy *policy)
 {
     size_t count = work->catalog->n_snapshots, wanted_at = 0, found_at = 0;
     for (;;) {
-        const struct history_hold_state *found = store_history_hold(store, found_at);
-        const struct history_hold *wanted = wanted_at < count ? &work->holds[wanted_at].hold : NULL;
+        const struct history_snapshot_state *found = store_history_snapshot(store, found_at);
+        const struct history_snapshot *wanted =
+            wanted_at < count ? &work->snapshots[wanted_at].snapshot : NULL;
         if (!found && !wanted) {
             return true;
         }
-        int order = !found ? -1 : !wanted ? 1 : compare_holds(wanted, &found->hold);
+        int order = !found ? -1 : !wanted ? 1 : compare_snapshots(wanted, &found->snapshot);
         wanted_at += order <= 0;
         found_at += order >= 0;
-        if (order == 0 && wanted->time == found->hold.time) {
+        if (order == 0 && wanted->time == found->snapshot.time) {
             continue;
         }
-        if (policy->hold_count == count) {
+        if (policy->snapshot_count == count) {
             return false;
         }
-        policy->holds[policy->hold_count++] =
-            order <= 0
-                ? *wanted
-                : (struct history_hold){ found->hold.prefix, found->hold.id, HISTORY_HOLD_REMOVED };
+        policy->snapshots[policy->snapshot_count++] =
+            order <= 0 ? *wanted
+                       : (struct history_snapshot){ found->snapshot.prefix, found->snapshot.id,
+                                                    HISTORY_SNAPSHOT_REMOVED };
     }
 }
 
@@ -183,8 +184,8 @@ static bool pack_policy(const struct step_work *work, const struct store_replica
         .rules = mem_try_alloc(gate, (catalog->n_rules + 1) * sizeof *policy.rules),
         .rule_count = catalog->n_rules,
     };
-    policy.holds = mem_try_alloc(gate, (catalog->n_snapshots + 1) * sizeof *policy.holds);
-    bool is_packed = policy.rules && policy.holds;
+    policy.snapshots = mem_try_alloc(gate, (catalog->n_snapshots + 1) * sizeof *policy.snapshots);
+    bool is_packed = policy.rules && policy.snapshots;
     for (size_t i = 0; is_packed && i < catalog->n_rules; i++) {
         const HistoryRule *rule = catalog->rules[i];
         policy.rules[i] =
@@ -192,13 +193,15 @@ static bool pack_policy(const struct step_work *work, const struct store_replica
     }
     if (is_packed && (policy.base == 0 || !list_differences(work, store, &policy))) {
         policy.base = 0;
-        for (policy.hold_count = 0; policy.hold_count < catalog->n_snapshots; policy.hold_count++) {
-            policy.holds[policy.hold_count] = work->holds[policy.hold_count].hold;
+        for (policy.snapshot_count = 0; policy.snapshot_count < catalog->n_snapshots;
+             policy.snapshot_count++) {
+            policy.snapshots[policy.snapshot_count] =
+                work->snapshots[policy.snapshot_count].snapshot;
         }
     }
     is_packed = is_packed && history_policy_pack(&policy, gate, out);
     mem_free(policy.rules);
-    mem_free(policy.holds);
+    mem_free(policy.snapshots);
     return is_packed;
 }
 
@@ -246,19 +249,19 @@ uint64_t history_rule_bytes(const struct history_rule_state *rule)
 static bool make_usage(struct step_work *work)
 {
     StepResponse *out = &work->response;
-    size_t rule_count = work->catalog->n_rules, hold_count = work->catalog->n_snapshots;
-    uint64_t *numbers =
-        request_try_alloc(work->request, (3 * rule_count + 2 * hold_count + 1) * sizeof *numbers);
+    size_t rule_count = work->catalog->n_rules, snapshot_count = work->catalog->n_snapshots;
+    uint64_t *numbers = request_try_alloc(work->request, (3 * rule_count + 2 * snapshot_count + 1) *
+                                                             sizeof *numbers);
     if (!numbers) {
         return false;
     }
     out->n_rule_bytes = out->n_rule_since = out->n_rule_oldest = rule_count;
-    out->n_hold_bytes = out->n_hold_losses = hold_count;
+    out->n_hold_bytes = out->n_hold_losses = snapshot_count;
     out->rule_bytes = numbers;
     out->rule_since = out->rule_bytes + rule_count;
     out->rule_oldest = out->rule_since + rule_count;
     out->hold_bytes = out->rule_oldest + rule_count;
-    out->hold_losses = out->hold_bytes + hold_count;
+    out->hold_losses = out->hold_bytes + snapshot_count;
     memset(out->rule_oldest, 0xff, rule_count * sizeof *numbers);
     return true;
 }
@@ -288,22 +291,22 @@ static void measure_rules(struct step_work *work, struct store_replica *store)
     }
 }
 
-static void measure_holds(struct step_work *work, const struct store_replica *store)
+static void measure_snapshots(struct step_work *work, const struct store_replica *store)
 {
-    /* Every partition had the hold before it got its time. A newer policy may have removed it. */
+    /* Every partition had the snapshot before it got its time. A newer policy may have removed it. */
     bool must_have = store_history_generation(store) <= work->catalog->generation;
-    const struct history_hold_state *found;
+    const struct history_snapshot_state *found;
     size_t at = 0;
     for (size_t i = 0; i < work->catalog->n_snapshots; i++) {
-        const struct sorted_hold *wanted = &work->holds[i];
-        while ((found = store_history_hold(store, at)) &&
-               compare_holds(&found->hold, &wanted->hold) < 0) {
+        const struct sorted_snapshot *wanted = &work->snapshots[i];
+        while ((found = store_history_snapshot(store, at)) &&
+               compare_snapshots(&found->snapshot, &wanted->snapshot) < 0) {
             at++;
         }
-        bool is_found = found && found->hold.id == wanted->hold.id;
+        bool is_found = found && found->snapshot.id == wanted->snapshot.id;
         work->response.hold_bytes[wanted->position] += is_found ? found->bytes : 0;
         work->response.hold_losses[wanted->position] +=
-            is_found ? found->hold.time != 0 && !found->is_complete : must_have;
+            is_found ? found->snapshot.time != 0 && !found->is_complete : must_have;
     }
 }
 
@@ -311,10 +314,10 @@ void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcas
 {
     for (size_t i = 0; i < broadcast->answer_count; i++) {
         const StepResponse *from = broadcast->answers[i];
-        size_t rule_count = catalog->n_rules, hold_count = catalog->n_snapshots;
+        size_t rule_count = catalog->n_rules, snapshot_count = catalog->n_snapshots;
         if (from->n_rule_bytes != rule_count || from->n_rule_since != rule_count ||
-            from->n_rule_oldest != rule_count || from->n_hold_bytes != hold_count ||
-            from->n_hold_losses != hold_count) {
+            from->n_rule_oldest != rule_count || from->n_hold_bytes != snapshot_count ||
+            from->n_hold_losses != snapshot_count) {
             continue;
         }
         for (size_t j = 0; j < rule_count; j++) {
@@ -325,7 +328,7 @@ void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcas
                 rule->oldest = from->rule_oldest[j];
             }
         }
-        for (size_t j = 0; j < hold_count; j++) {
+        for (size_t j = 0; j < snapshot_count; j++) {
             catalog->snapshots[j]->bytes += from->hold_bytes[j];
             catalog->snapshots[j]->is_incomplete |= from->hold_losses[j] > 0;
         }
@@ -430,16 +433,17 @@ static bool list_targets(struct step_work *work, struct store_replica *store, ui
 static bool list_holders(struct step_work *work, struct store_replica *store)
 {
     StepResponse *out = &work->response;
-    const struct history_hold_state *found;
+    const struct history_snapshot_state *found;
     struct err err;
-    out->holds = request_try_alloc(work->request, HISTORY_HOLDS_MAX * sizeof *out->holds);
-    for (size_t i = 0; out->holds && (found = store_history_hold(store, i)); i++) {
-        int holds = store_history_holds_value(store, i, span_of_field(work->asked->key), &err);
-        if (holds < 0) {
+    out->holds = request_try_alloc(work->request, HISTORY_SNAPSHOTS_MAX * sizeof *out->holds);
+    for (size_t i = 0; out->holds && (found = store_history_snapshot(store, i)); i++) {
+        int has_value =
+            store_history_snapshot_has_value(store, i, span_of_field(work->asked->key), &err);
+        if (has_value < 0) {
             return false;
         }
-        if (holds) {
-            out->holds[out->n_holds++] = found->hold.id;
+        if (has_value) {
+            out->holds[out->n_holds++] = found->snapshot.id;
         }
     }
     return out->holds != NULL;
@@ -591,7 +595,7 @@ static void on_read(struct replica_read *read, int status)
         work->response.time = time > work->response.time ? time : work->response.time;
         if (work->catalog) {
             measure_rules(work, replica_store(replica));
-            measure_holds(work, replica_store(replica));
+            measure_snapshots(work, replica_store(replica));
         }
         cover(work, replica_group(replica));
     }

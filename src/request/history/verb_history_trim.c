@@ -218,9 +218,9 @@ static void age_spared(struct history_trimmer *trimmer, uint64_t now_us)
 void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since)
 {
     struct history_trimmer *trimmer = &requests->history->trimmer;
-    const struct history_hold_state *hold;
-    for (size_t i = 0; (hold = store_history_hold(store, i)); i++) {
-        if (hold->hold.time == since) {
+    const struct history_snapshot_state *stored;
+    for (size_t i = 0; (stored = store_history_snapshot(store, i)); i++) {
+        if (stored->snapshot.time == since) {
             return; /* a named snapshot keeps that state, and may be very old */
         }
     }

@@ -29,9 +29,9 @@ struct query_page {
     bool is_reverse;
     struct span last_key;
     size_t examined, work, work_max, record_work;
-    size_t entries, entries_max, bytes, bytes_max; /* sent or held */
-    struct scan_page_entry *held;                  /* the flags of a displaced entry are 0 */
-    size_t held_count, held_capacity;
+    size_t entries, entries_max, bytes, bytes_max; /* sent or deferred */
+    struct scan_page_entry *deferred;              /* the flags of a displaced entry are 0 */
+    size_t deferred_count, deferred_capacity;
     struct buf projected;
 };
 
@@ -99,19 +99,19 @@ static bool send_entry(struct query_page *page, const struct scan_page_entry *en
     return true;
 }
 
-static bool hold_entry(struct query_page *page, const struct scan_page_entry *entry)
+static bool defer_entry(struct query_page *page, const struct scan_page_entry *entry)
 {
-    if (page->held_count == page->held_capacity) {
-        size_t capacity = mem_try_grow(page->gate, &page->held, page->held_capacity,
-                                       page->held_count + 1, sizeof *entry);
+    if (page->deferred_count == page->deferred_capacity) {
+        size_t capacity = mem_try_grow(page->gate, &page->deferred, page->deferred_capacity,
+                                       page->deferred_count + 1, sizeof *entry);
         if (capacity == 0) {
             return false;
         }
-        page->held_capacity = capacity;
+        page->deferred_capacity = capacity;
     }
-    page->held[page->held_count++] = *entry;
+    page->deferred[page->deferred_count++] = *entry;
     if (page->run.displaced != QUERY_NO_TAG) {
-        struct scan_page_entry *displaced = &page->held[page->run.displaced];
+        struct scan_page_entry *displaced = &page->deferred[page->run.displaced];
         page->entries--;
         page->bytes -= scan_page_entry_size(displaced);
         displaced->flags = 0;
@@ -130,13 +130,13 @@ int query_page_add(struct query_page *page, const struct scan_page_entry *entry,
     page->examined++;
     page->work += page->record_work;
     page->last_key = entry->key;
-    enum query_verdict verdict = query_run_feed(&page->run, entry, (uint32_t)page->held_count);
+    enum query_verdict verdict = query_run_feed(&page->run, entry, (uint32_t)page->deferred_count);
     if (verdict == QUERY_NO) {
         return 0;
     }
     struct scan_page_entry sent = *entry;
-    bool is_held = page->program->top > 0;
-    if (verdict == QUERY_YES && page->program->projects && !is_held &&
+    bool is_deferred = page->program->top > 0;
+    if (verdict == QUERY_YES && page->program->projects && !is_deferred &&
         buf_try_reserve(&page->projected, page->gate, entry->value.size)) {
         sent.size = query_row_project(&page->run.row, page->projected.data);
         sent.value = span_of(page->projected.data, sent.size);
@@ -144,7 +144,7 @@ int query_page_add(struct query_page *page, const struct scan_page_entry *entry,
     }
     page->entries++;
     page->bytes += scan_page_entry_size(&sent);
-    if (!(is_held ? hold_entry(page, &sent) : send_entry(page, &sent))) {
+    if (!(is_deferred ? defer_entry(page, &sent) : send_entry(page, &sent))) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a page of scan results");
     }
     return 0;
@@ -153,8 +153,8 @@ int query_page_add(struct query_page *page, const struct scan_page_entry *entry,
 /* Returns false if there is no memory. */
 static bool complete(struct query_page *page, bool has_more, Cairn__V1__ScanResponse *response)
 {
-    for (size_t i = 0; i < page->held_count; i++) {
-        if (page->held[i].flags != 0 && !send_entry(page, &page->held[i])) {
+    for (size_t i = 0; i < page->deferred_count; i++) {
+        if (page->deferred[i].flags != 0 && !send_entry(page, &page->deferred[i])) {
             return false;
         }
     }
@@ -185,6 +185,6 @@ int query_page_end(struct query_page *page, int status, Cairn__V1__ScanResponse 
     }
     query_run_fini(&page->run);
     buf_fini(&page->projected);
-    mem_free(page->held);
+    mem_free(page->deferred);
     return status;
 }

@@ -12,7 +12,7 @@ enum { POLICY_HEAD_BYTES = 25, ITEM_HEAD_BYTES = 18 };
 _Static_assert(HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES ==
                    HISTORY_OFFER_CHUNKS * CHUNK_KEY_BYTES,
                "an offer is the largest step");
-_Static_assert(POLICY_HEAD_BYTES + (HISTORY_RULES_MAX + HISTORY_HOLDS_MAX) *
+_Static_assert(POLICY_HEAD_BYTES + (HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX) *
                                        (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) <=
                    LIMIT_VALUE_BYTES,
                "a policy fits one entry");
@@ -23,9 +23,9 @@ static int compare_rules(const void *a, const void *b)
     return span_compare(left->prefix, right->prefix);
 }
 
-static int compare_holds(const void *a, const void *b)
+static int compare_snapshots(const void *a, const void *b)
 {
-    const struct history_hold *left = a, *right = b;
+    const struct history_snapshot *left = a, *right = b;
     int order = span_compare(left->prefix, right->prefix);
     return order != 0 ? order : (left->id > right->id) - (left->id < right->id);
 }
@@ -42,13 +42,14 @@ static void pack_item(struct buf *out, uint64_t first, uint64_t second, struct s
 
 bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, struct buf *out)
 {
-    CHECK(policy->rule_count <= HISTORY_RULES_MAX && policy->hold_count <= HISTORY_HOLDS_MAX);
+    CHECK(policy->rule_count <= HISTORY_RULES_MAX &&
+          policy->snapshot_count <= HISTORY_SNAPSHOTS_MAX);
     size_t size = POLICY_HEAD_BYTES;
     for (size_t i = 0; i < policy->rule_count; i++) {
         size += ITEM_HEAD_BYTES + policy->rules[i].prefix.size;
     }
-    for (size_t i = 0; i < policy->hold_count; i++) {
-        size += ITEM_HEAD_BYTES + policy->holds[i].prefix.size;
+    for (size_t i = 0; i < policy->snapshot_count; i++) {
+        size += ITEM_HEAD_BYTES + policy->snapshots[i].prefix.size;
     }
     if (!buf_try_reserve(out, gate, size)) {
         return false;
@@ -56,22 +57,23 @@ bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, s
     if (policy->rule_count > 1) {
         qsort(policy->rules, policy->rule_count, sizeof *policy->rules, compare_rules);
     }
-    if (policy->hold_count > 1) {
-        qsort(policy->holds, policy->hold_count, sizeof *policy->holds, compare_holds);
+    if (policy->snapshot_count > 1) {
+        qsort(policy->snapshots, policy->snapshot_count, sizeof *policy->snapshots,
+              compare_snapshots);
     }
     uint8_t *head = buf_extend(out, POLICY_HEAD_BYTES);
     head[0] = HISTORY_POLICY;
     put_u64(head + 1, policy->generation);
     put_u64(head + 9, policy->base);
     put_u32(head + 17, (uint32_t)policy->rule_count);
-    put_u32(head + 21, (uint32_t)policy->hold_count);
+    put_u32(head + 21, (uint32_t)policy->snapshot_count);
     for (size_t i = 0; i < policy->rule_count; i++) {
         const struct history_rule *rule = &policy->rules[i];
         pack_item(out, rule->keep_us, rule->max_bytes, rule->prefix);
     }
-    for (size_t i = 0; i < policy->hold_count; i++) {
-        const struct history_hold *hold = &policy->holds[i];
-        pack_item(out, hold->id, hold->time, hold->prefix);
+    for (size_t i = 0; i < policy->snapshot_count; i++) {
+        const struct history_snapshot *snapshot = &policy->snapshots[i];
+        pack_item(out, snapshot->id, snapshot->time, snapshot->prefix);
     }
     return true;
 }

@@ -3,10 +3,10 @@
  * malformed value is applied with the status ERR_BAD_REQUEST and changes nothing.
  *
  * The value begins with the action in 1 byte. The other fields, with sizes in bytes:
- *   HISTORY_POLICY  generation 8, base 8, rule count 4, hold count 4, the rules sorted by prefix,
- *                   and the holds sorted by prefix and id
+ *   HISTORY_POLICY  generation 8, base 8, rule count 4, snapshot count 4, the rules sorted by prefix,
+ *                   and the snapshots sorted by prefix and id
  *                   a rule: keep_us 8, max_bytes 8, size of the prefix 2, prefix
- *                   a hold: id 8, time 8, size of the prefix 2, prefix
+ *                   a snapshot: id 8, time 8, size of the prefix 2, prefix
  *   all others      time 8, number 8, generation 8, bytes to the end */
 #ifndef STORE_COMMAND_HISTORY_H
 #define STORE_COMMAND_HISTORY_H
@@ -16,7 +16,7 @@
 
 enum {
     HISTORY_RULES_MAX = 256,
-    HISTORY_HOLDS_MAX = 4096,
+    HISTORY_SNAPSHOTS_MAX = 4096,
     HISTORY_OFFER_CHUNKS = 64, /* one bit each in the result */
     HISTORY_STEP_HEAD_BYTES = 25,
     HISTORY_STEP_BYTES_MAX = HISTORY_STEP_HEAD_BYTES + 1280,
@@ -32,17 +32,17 @@ enum history_action {
      * `time`, but no more once the rule has lost `number` bytes (0: no such limit). The result's
      * version is the number of bytes that the rule has lost. An unknown rule is ignored. */
     HISTORY_TRIM,
-    /* Removes entries that a removed rule or hold has left; see store_history_has_garbage. */
+    /* Removes entries that a removed rule or snapshot has left; see store_history_has_garbage. */
     HISTORY_SWEEP,
     /* Erases the values that the changes of the key `bytes` in (number, time] replaced, except those
-     * that holds need. Begin with `number` 0, and continue with the result's time until that is 0.
+     * that snapshots need. Begin with `number` 0, and continue with the result's time until that is 0.
      * The result's version counts the erased values. */
     HISTORY_PURGE,
     /* Says that the partition may have lost writes between `time` (0: its previous entry) and this
      * entry. It can never be read at those times. Several gaps merge into one that spans them.
      * It is ignored if `number` is not 0 and the partition's versions have reached it. */
     HISTORY_GAP,
-    /* Offers the chunks whose keys are in `bytes` before they are freed (store_history_pins.c).
+    /* Offers the chunks whose keys are in `bytes` before they are freed (store_history_chunks.c).
      * `number` is 1 if they are offered to all partitions. Bit i of the result's version says that
      * this partition has adopted chunk i. With the status ERR_BUSY, offer them again later. */
     HISTORY_OFFER,
@@ -55,27 +55,27 @@ struct history_rule {
     uint64_t keep_us, max_bytes;
 };
 
-/* Keeps the state of a prefix at one commit time. A hold is identified by its prefix and id, and
- * its time changes only once, from 0. Policies are applied fastest if later holds have greater
+/* Keeps the state of a prefix at one commit time. A snapshot is identified by its prefix and id, and
+ * its time changes only once, from 0. Policies are applied fastest if later snapshots have greater
  * ids. */
-struct history_hold {
+struct history_snapshot {
     struct span prefix;
     uint64_t id;
-    uint64_t time; /* 0: pending, which keeps every change since the hold was installed */
+    uint64_t time; /* 0: pending, which keeps every change since the snapshot was installed */
 };
 
-/* As a hold's time in a policy with a base: removes the hold. */
-#define HISTORY_HOLD_REMOVED UINT64_MAX
+/* As a snapshot's time in a policy with a base: removes the snapshot. */
+#define HISTORY_SNAPSHOT_REMOVED UINT64_MAX
 
 struct history_policy {
     uint64_t generation; /* not 0 */
-    /* If not 0, the entry is ignored unless this generation is in effect, and `holds` lists only
-     * the holds that are added, changed or removed. `rules` always lists all. */
+    /* If not 0, the entry is ignored unless this generation is in effect, and `snapshots` lists only
+     * the snapshots that are added, changed or removed. `rules` always lists all. */
     uint64_t base;
     struct history_rule *rules;
     size_t rule_count;
-    struct history_hold *holds;
-    size_t hold_count;
+    struct history_snapshot *snapshots;
+    size_t snapshot_count;
 };
 
 /* Sorts the policy's arrays, and appends the value of HISTORY_POLICY to *out. Returns false if out

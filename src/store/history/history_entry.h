@@ -12,7 +12,7 @@ enum {
     HISTORY_ABBREVIATED,  /* the same for the other changes */
     HISTORY_DELETED,      /* by key, in order: the keys with history that may be absent */
     HISTORY_DELETED_LONG, /* the ends of those keys that are too long for HISTORY_DELETED */
-    HISTORY_PIN,          /* by chunk: how many entries name it */
+    HISTORY_REFCOUNT,          /* by chunk: how many entries name it */
     HISTORY_ARRIVAL,      /* by key: its large value was moved here from another key */
 };
 
@@ -83,7 +83,7 @@ bool history_entry_unpack(struct span position, struct span packed, struct histo
 uint64_t history_entry_cost(const struct history_entry *entry);
 
 /* Whether the entry keeps the chunks of a large value from being freed. */
-static inline bool history_entry_pins(const struct history_entry *entry)
+static inline bool history_entry_has_chunks(const struct history_entry *entry)
 {
     return entry->flags == 0 && entry->old.attributes.form != FORM_INLINE;
 }

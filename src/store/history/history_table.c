@@ -2,9 +2,9 @@
  *
  * The stored form, with sizes in bytes. A position or a prefix is preceded by its size in 2 bytes:
  *   generation 8, bytes 8, newest 8, gap 8 + 8, end of the sweep 8, start of the next sweep 8,
- *   rule count 4, hold count 4, position of the sweep
+ *   rule count 4, snapshot count 4, position of the sweep
  *   each rule: keep_us 8, max_bytes 8, prefix, bytes 8, shared bytes 8, position
- *   each hold: id 8, time 8, prefix, bytes 8, time of installation 8 */
+ *   each snapshot: id 8, time 8, prefix, bytes 8, time of installation 8 */
 #include "store/history/history_table.h"
 
 #include <stdlib.h>
@@ -20,27 +20,27 @@ enum { TABLE_HEAD_BYTES = 64, ITEM_HEAD_BYTES = 18, SIZE_BYTES = 2 };
 /* A table that is being filled in order. */
 struct builder {
     struct history_table *table;
-    struct table_hold **listed; /* room for the scopes' lists of holds */
+    struct table_snapshot **listed; /* room for the scopes' lists of snapshots */
     uint8_t *text;              /* room for prefixes */
 };
 
 static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t rules,
-                          size_t holds, size_t text_bytes)
+                          size_t snapshots, size_t text_bytes)
 {
     struct history_table *table = mem_try_alloc(
-        gate, sizeof *table + rules * sizeof *table->rules + holds * sizeof *table->holds +
-                  (rules + holds) * sizeof *table->scopes + holds * sizeof(struct table_hold *) +
-                  text_bytes);
+        gate, sizeof *table + rules * sizeof *table->rules + snapshots * sizeof *table->snapshots +
+                  (rules + snapshots) * sizeof *table->scopes +
+                  snapshots * sizeof(struct table_snapshot *) + text_bytes);
     if (!table) {
         return false;
     }
     *table = (struct history_table){ .sweep.next_after = UINT64_MAX };
     table->rules = (struct table_rule *)(table + 1);
-    table->holds = (struct table_hold *)(table->rules + rules);
-    table->scopes = (struct history_scope *)(table->holds + holds);
+    table->snapshots = (struct table_snapshot *)(table->rules + rules);
+    table->scopes = (struct history_scope *)(table->snapshots + snapshots);
     builder->table = table;
-    builder->listed = (struct table_hold **)(table->scopes + rules + holds);
-    builder->text = (uint8_t *)(builder->listed + holds);
+    builder->listed = (struct table_snapshot **)(table->scopes + rules + snapshots);
+    builder->text = (uint8_t *)(builder->listed + snapshots);
     return true;
 }
 
@@ -54,7 +54,7 @@ static struct span copy_prefix(struct builder *builder, struct span prefix)
     return copy;
 }
 
-static int compare_holds(const struct history_hold *a, const struct history_hold *b)
+static int compare_snapshots(const struct history_snapshot *a, const struct history_snapshot *b)
 {
     int order = span_compare(a->prefix, b->prefix);
     return order != 0 ? order : (a->id > b->id) - (a->id < b->id);
@@ -72,13 +72,14 @@ static bool add_rule(struct builder *builder, const struct table_rule *rule)
            span_compare(added[-1].state.rule.prefix, added->state.rule.prefix) < 0;
 }
 
-static bool add_hold(struct builder *builder, const struct table_hold *hold)
+static bool add_snapshot(struct builder *builder, const struct table_snapshot *snapshot)
 {
     struct history_table *table = builder->table;
-    struct table_hold *added = &table->holds[table->hold_count++];
-    *added = *hold;
-    added->state.hold.prefix = copy_prefix(builder, hold->state.hold.prefix);
-    return table->hold_count == 1 || compare_holds(&added[-1].state.hold, &added->state.hold) < 0;
+    struct table_snapshot *added = &table->snapshots[table->snapshot_count++];
+    *added = *snapshot;
+    added->state.snapshot.prefix = copy_prefix(builder, snapshot->state.snapshot.prefix);
+    return table->snapshot_count == 1 ||
+           compare_snapshots(&added[-1].state.snapshot, &added->state.snapshot) < 0;
 }
 
 static bool is_in_gap(const struct history_table *table, uint64_t time)
@@ -86,47 +87,51 @@ static bool is_in_gap(const struct history_table *table, uint64_t time)
     return table->gap_after < time && time < table->gap_before;
 }
 
-static bool is_in_time(const struct table_hold *hold)
+static bool is_in_time(const struct table_snapshot *snapshot)
 {
-    return hold->state.hold.time == 0 || hold->state.hold.time >= hold->installed;
+    return snapshot->state.snapshot.time == 0 ||
+           snapshot->state.snapshot.time >= snapshot->installed;
 }
 
-static void judge_holds(struct history_table *table)
+static void judge_snapshots(struct history_table *table)
 {
-    for (size_t i = 0; i < table->hold_count; i++) {
-        struct table_hold *hold = &table->holds[i];
-        hold->state.is_complete = is_in_time(hold) && !is_in_gap(table, hold->state.hold.time);
+    for (size_t i = 0; i < table->snapshot_count; i++) {
+        struct table_snapshot *snapshot = &table->snapshots[i];
+        snapshot->state.is_complete =
+            is_in_time(snapshot) && !is_in_gap(table, snapshot->state.snapshot.time);
     }
 }
 
-/* Pending holds first, then by descending time. */
+/* Pending snapshots first, then by descending time. */
 static int compare_listed(const void *a, const void *b)
 {
-    const struct history_hold *left = &(*(struct table_hold *const *)a)->state.hold;
-    const struct history_hold *right = &(*(struct table_hold *const *)b)->state.hold;
+    const struct history_snapshot *left = &(*(struct table_snapshot *const *)a)->state.snapshot;
+    const struct history_snapshot *right = &(*(struct table_snapshot *const *)b)->state.snapshot;
     uint64_t left_rank = left->time - 1, right_rank = right->time - 1; /* 0 wraps around */
     return left_rank != right_rank ? (left_rank < right_rank) - (left_rank > right_rank)
                                    : (left->id < right->id) - (left->id > right->id);
 }
 
-static void list_holds(struct builder *builder, struct history_scope *scope,
-                       struct table_hold *holds, size_t count)
+static void list_snapshots(struct builder *builder, struct history_scope *scope,
+                           struct table_snapshot *snapshots, size_t count)
 {
     bool is_sorted = true;
-    scope->holds = builder->listed;
+    scope->snapshots = builder->listed;
     while (count-- > 0) {
-        if (!is_in_time(&holds[count])) {
+        if (!is_in_time(&snapshots[count])) {
             continue;
         }
-        struct table_hold **place = &scope->holds[scope->hold_count++];
-        *place = &holds[count];
-        scope->pending_count += holds[count].state.hold.time == 0;
-        is_sorted = is_sorted && (place == scope->holds || compare_listed(place - 1, place) < 0);
+        struct table_snapshot **place = &scope->snapshots[scope->snapshot_count++];
+        *place = &snapshots[count];
+        scope->pending_count += snapshots[count].state.snapshot.time == 0;
+        is_sorted =
+            is_sorted && (place == scope->snapshots || compare_listed(place - 1, place) < 0);
     }
     if (!is_sorted) {
-        qsort(scope->holds, scope->hold_count, sizeof(struct table_hold *), compare_listed);
+        qsort(scope->snapshots, scope->snapshot_count, sizeof(struct table_snapshot *),
+              compare_listed);
     }
-    builder->listed += scope->hold_count;
+    builder->listed += scope->snapshot_count;
 }
 
 /* Returns `scope` or the first of its parents whose prefix begins the key. */
@@ -147,32 +152,33 @@ static void mark_first_byte(struct history_table *table, struct span prefix)
     }
 }
 
-/* Merges the rules and holds, which are sorted by prefix, into scopes. */
+/* Merges the rules and snapshots, which are sorted by prefix, into scopes. */
 static void builder_finish(struct builder *builder)
 {
     struct history_table *table = builder->table;
     struct table_rule *rule = table->rules, *rules_end = rule + table->rule_count;
-    struct table_hold *hold = table->holds, *holds_end = hold + table->hold_count;
-    while (rule < rules_end || hold < holds_end) {
-        bool has_rule = rule < rules_end &&
-                        (hold == holds_end ||
-                         span_compare(rule->state.rule.prefix, hold->state.hold.prefix) <= 0);
-        struct span prefix = has_rule ? rule->state.rule.prefix : hold->state.hold.prefix;
+    struct table_snapshot *snapshot = table->snapshots,
+                          *snapshots_end = snapshot + table->snapshot_count;
+    while (rule < rules_end || snapshot < snapshots_end) {
+        bool has_rule = rule < rules_end && (snapshot == snapshots_end ||
+                                             span_compare(rule->state.rule.prefix,
+                                                          snapshot->state.snapshot.prefix) <= 0);
+        struct span prefix = has_rule ? rule->state.rule.prefix : snapshot->state.snapshot.prefix;
         struct history_scope *scope = &table->scopes[table->scope_count++];
         *scope = (struct history_scope){
             .prefix = prefix,
             .parent = enclosing(scope == table->scopes ? NULL : scope - 1, prefix),
             .rule = has_rule ? rule++ : NULL,
         };
-        struct table_hold *first = hold;
-        while (hold < holds_end && span_equal(hold->state.hold.prefix, prefix)) {
-            hold++;
+        struct table_snapshot *first = snapshot;
+        while (snapshot < snapshots_end && span_equal(snapshot->state.snapshot.prefix, prefix)) {
+            snapshot++;
         }
-        list_holds(builder, scope, first, (size_t)(hold - first));
+        list_snapshots(builder, scope, first, (size_t)(snapshot - first));
         mark_first_byte(table, prefix);
         mark_first_byte(table, span_of_string(INTERNAL_PREFIX));
     }
-    judge_holds(table);
+    judge_snapshots(table);
 }
 
 struct history_table *history_table_new(struct mem_gate *gate)
@@ -199,13 +205,13 @@ static struct history_rule read_rule(struct reader *reader)
     return rule;
 }
 
-static struct history_hold read_hold(struct reader *reader)
+static struct history_snapshot read_snapshot(struct reader *reader)
 {
-    struct history_hold hold;
-    hold.id = reader_u64(reader);
-    hold.time = reader_u64(reader);
-    hold.prefix = read_sized(reader, LIMIT_KEY_BYTES);
-    return hold;
+    struct history_snapshot snapshot;
+    snapshot.id = reader_u64(reader);
+    snapshot.time = reader_u64(reader);
+    snapshot.prefix = read_sized(reader, LIMIT_KEY_BYTES);
+    return snapshot;
 }
 
 void history_table_next_sweep(struct history_table *table)
@@ -267,48 +273,50 @@ static bool change_rules(struct builder *builder, const struct history_table *ol
     return true;
 }
 
-/* The hold is removed, or stops being pending. */
-static void release_hold(struct history_table *table, const struct table_hold *hold)
+/* The snapshot is removed, or stops being pending. */
+static void release_snapshot(struct history_table *table, const struct table_snapshot *snapshot)
 {
-    const struct history_hold *given = &hold->state.hold;
-    request_sweep(table, given->prefix, given->time != 0 ? given->time : hold->installed);
+    const struct history_snapshot *given = &snapshot->state.snapshot;
+    request_sweep(table, given->prefix, given->time != 0 ? given->time : snapshot->installed);
 }
 
-/* Handles an old hold that the entry does not list. */
-static bool pass_hold(struct builder *builder, const struct table_hold *hold, bool is_delta)
+/* Handles an old snapshot that the entry does not list. */
+static bool pass_snapshot(struct builder *builder, const struct table_snapshot *snapshot,
+                          bool is_delta)
 {
     if (!is_delta) {
-        release_hold(builder->table, hold);
+        release_snapshot(builder->table, snapshot);
     }
-    return !is_delta || add_hold(builder, hold);
+    return !is_delta || add_snapshot(builder, snapshot);
 }
 
-static bool change_holds(struct builder *builder, const struct history_table *old,
-                         struct reader *reader, size_t count, bool is_delta, uint64_t time)
+static bool change_snapshots(struct builder *builder, const struct history_table *old,
+                             struct reader *reader, size_t count, bool is_delta, uint64_t time)
 {
-    const struct table_hold *known = old->holds, *end = known + old->hold_count;
+    const struct table_snapshot *known = old->snapshots, *end = known + old->snapshot_count;
     bool is_sound = true;
     for (size_t i = 0; i < count && is_sound; i++) {
-        struct history_hold given = read_hold(reader);
-        struct table_hold hold = { .state.hold = given, .installed = time };
+        struct history_snapshot given = read_snapshot(reader);
+        struct table_snapshot snapshot = { .state.snapshot = given, .installed = time };
         int order = 1;
-        while (known < end && (order = compare_holds(&known->state.hold, &given)) < 0) {
-            is_sound = pass_hold(builder, known++, is_delta) && is_sound;
+        while (known < end && (order = compare_snapshots(&known->state.snapshot, &given)) < 0) {
+            is_sound = pass_snapshot(builder, known++, is_delta) && is_sound;
         }
         if (order == 0) {
-            hold = *known++;
-            bool gets_time = hold.state.hold.time == 0 && given.time != 0;
-            if (gets_time || given.time == HISTORY_HOLD_REMOVED) {
-                release_hold(builder->table, &hold);
-                hold.state.hold.time = given.time;
+            snapshot = *known++;
+            bool gets_time = snapshot.state.snapshot.time == 0 && given.time != 0;
+            if (gets_time || given.time == HISTORY_SNAPSHOT_REMOVED) {
+                release_snapshot(builder->table, &snapshot);
+                snapshot.state.snapshot.time = given.time;
             }
         }
-        is_sound = is_sound && (given.time == HISTORY_HOLD_REMOVED || add_hold(builder, &hold));
+        is_sound = is_sound &&
+                   (given.time == HISTORY_SNAPSHOT_REMOVED || add_snapshot(builder, &snapshot));
     }
     while (known < end && is_sound) {
-        is_sound = pass_hold(builder, known++, is_delta);
+        is_sound = pass_snapshot(builder, known++, is_delta);
     }
-    return is_sound && builder->table->hold_count <= HISTORY_HOLDS_MAX;
+    return is_sound && builder->table->snapshot_count <= HISTORY_SNAPSHOTS_MAX;
 }
 
 int history_table_change(const struct history_table *old, struct span value, uint64_t time,
@@ -325,20 +333,20 @@ int history_table_change(const struct history_table *old, struct span value, uin
     uint64_t generation = reader_u64(&reader);
     uint64_t base = reader_u64(&reader);
     size_t rules = reader_u32(&reader);
-    size_t holds = reader_u32(&reader);
+    size_t snapshots = reader_u32(&reader);
     *out = NULL;
-    if (reader.bad || rules > HISTORY_RULES_MAX || holds > HISTORY_HOLDS_MAX) {
+    if (reader.bad || rules > HISTORY_RULES_MAX || snapshots > HISTORY_SNAPSHOTS_MAX) {
         return ERR_BAD_REQUEST;
     }
     if (generation <= old->generation || (base != 0 && base != old->generation)) {
         return 0;
     }
-    size_t holds_max = holds, text_bytes = reader.left;
-    for (size_t i = 0; base != 0 && i < old->hold_count; i++, holds_max++) {
-        text_bytes += old->holds[i].state.hold.prefix.size;
+    size_t snapshots_max = snapshots, text_bytes = reader.left;
+    for (size_t i = 0; base != 0 && i < old->snapshot_count; i++, snapshots_max++) {
+        text_bytes += old->snapshots[i].state.snapshot.prefix.size;
     }
     struct builder builder;
-    if (!builder_begin(&builder, gate, rules, holds_max, text_bytes)) {
+    if (!builder_begin(&builder, gate, rules, snapshots_max, text_bytes)) {
         return ERR_NO_MEMORY;
     }
     struct history_table *table = builder.table;
@@ -349,7 +357,7 @@ int history_table_change(const struct history_table *old, struct span value, uin
     table->gap_before = old->gap_before;
     table->sweep = old->sweep;
     if (!change_rules(&builder, old, &reader, rules, time) ||
-        !change_holds(&builder, old, &reader, holds, base != 0, time) || reader.bad ||
+        !change_snapshots(&builder, old, &reader, snapshots, base != 0, time) || reader.bad ||
         reader.left != 0) {
         mem_free(table);
         return ERR_BAD_REQUEST;
@@ -368,7 +376,7 @@ void history_table_add_gap(struct history_table *table, uint64_t after, uint64_t
         table->gap_after = after;
     }
     table->gap_before = before;
-    judge_holds(table);
+    judge_snapshots(table);
 }
 
 /* --- The stored form */
@@ -394,8 +402,8 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
         size +=
             ITEM_HEAD_BYTES + rule->state.rule.prefix.size + 16 + SIZE_BYTES + rule->trimmed.size;
     }
-    for (size_t i = 0; i < table->hold_count; i++) {
-        size += ITEM_HEAD_BYTES + table->holds[i].state.hold.prefix.size + 16;
+    for (size_t i = 0; i < table->snapshot_count; i++) {
+        size += ITEM_HEAD_BYTES + table->snapshots[i].state.snapshot.prefix.size + 16;
     }
     struct blob *blob = blob_try_new(gate, size);
     if (!blob) {
@@ -405,7 +413,7 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
     at = write_u64(write_u64(write_u64(at, table->newest), table->gap_after), table->gap_before);
     at = write_u64(write_u64(at, table->sweep.until), table->sweep.next_after);
     put_u32(at, (uint32_t)table->rule_count);
-    put_u32(at + 4, (uint32_t)table->hold_count);
+    put_u32(at + 4, (uint32_t)table->snapshot_count);
     at = write_sized(at + 8, history_position_span(&table->sweep.at));
     for (size_t i = 0; i < table->rule_count; i++) {
         const struct history_rule_state *state = &table->rules[i].state;
@@ -414,17 +422,18 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
         at = write_u64(at, state->shared_bytes);
         at = write_sized(at, history_position_span(&table->rules[i].trimmed));
     }
-    for (size_t i = 0; i < table->hold_count; i++) {
-        const struct history_hold_state *state = &table->holds[i].state;
-        at = write_u64(write_u64(at, state->hold.id), state->hold.time);
-        at = write_u64(write_sized(at, state->hold.prefix), state->bytes);
-        at = write_u64(at, table->holds[i].installed);
+    for (size_t i = 0; i < table->snapshot_count; i++) {
+        const struct history_snapshot_state *state = &table->snapshots[i].state;
+        at = write_u64(write_u64(at, state->snapshot.id), state->snapshot.time);
+        at = write_u64(write_sized(at, state->snapshot.prefix), state->bytes);
+        at = write_u64(at, table->snapshots[i].installed);
     }
     CHECK(at == blob->data + size);
     return blob;
 }
 
-static bool unpack_items(struct builder *builder, struct reader *reader, size_t rules, size_t holds)
+static bool unpack_items(struct builder *builder, struct reader *reader, size_t rules,
+                         size_t snapshots)
 {
     for (size_t i = 0; i < rules; i++) {
         struct table_rule rule = { .state.rule = read_rule(reader) };
@@ -435,11 +444,11 @@ static bool unpack_items(struct builder *builder, struct reader *reader, size_t 
             return false;
         }
     }
-    for (size_t i = 0; i < holds; i++) {
-        struct table_hold hold = { .state.hold = read_hold(reader) };
-        hold.state.bytes = reader_u64(reader);
-        hold.installed = reader_u64(reader);
-        if (!add_hold(builder, &hold)) {
+    for (size_t i = 0; i < snapshots; i++) {
+        struct table_snapshot snapshot = { .state.snapshot = read_snapshot(reader) };
+        snapshot.state.bytes = reader_u64(reader);
+        snapshot.installed = reader_u64(reader);
+        if (!add_snapshot(builder, &snapshot)) {
             return false;
         }
     }
@@ -452,12 +461,12 @@ int history_table_unpack(struct span packed, struct history_table **out)
         return ERR_CORRUPT;
     }
     size_t rules = get_u32(packed.data + TABLE_HEAD_BYTES - 8);
-    size_t holds = get_u32(packed.data + TABLE_HEAD_BYTES - 4);
-    if (rules > HISTORY_RULES_MAX || holds > HISTORY_HOLDS_MAX) {
+    size_t snapshots = get_u32(packed.data + TABLE_HEAD_BYTES - 4);
+    if (rules > HISTORY_RULES_MAX || snapshots > HISTORY_SNAPSHOTS_MAX) {
         return ERR_CORRUPT;
     }
     struct builder builder;
-    if (!builder_begin(&builder, NULL, rules, holds, packed.size)) {
+    if (!builder_begin(&builder, NULL, rules, snapshots, packed.size)) {
         return ERR_NO_MEMORY;
     }
     struct history_table *table = builder.table;
@@ -471,7 +480,7 @@ int history_table_unpack(struct span packed, struct history_table **out)
     table->sweep.next_after = reader_u64(&reader);
     reader_u64(&reader); /* the counts */
     history_position_copy(read_sized(&reader, HISTORY_POSITION_BYTES_MAX), &table->sweep.at);
-    if (!unpack_items(&builder, &reader, rules, holds)) {
+    if (!unpack_items(&builder, &reader, rules, snapshots)) {
         mem_free(table);
         return ERR_CORRUPT;
     }
@@ -490,9 +499,10 @@ uint64_t history_table_digest(const struct history_table *table)
         digest = hash_u64(digest) + rule->state.shared_bytes;
         digest = hash_key(digest + rule->state.bytes, history_position_span(&rule->trimmed));
     }
-    for (size_t i = 0; i < table->hold_count; i++) {
-        const struct table_hold *hold = &table->holds[i];
-        digest = hash_u64(digest + hold->state.hold.time) + hold->installed + hold->state.bytes;
+    for (size_t i = 0; i < table->snapshot_count; i++) {
+        const struct table_snapshot *snapshot = &table->snapshots[i];
+        digest = hash_u64(digest + snapshot->state.snapshot.time) + snapshot->installed +
+                 snapshot->state.bytes;
     }
     return digest;
 }
@@ -603,13 +613,13 @@ uint64_t history_table_since(const struct history_table *table, struct span from
     return since;
 }
 
-/* Returns the index of the scope's first hold whose time is before `time`. */
-static size_t first_hold_before(const struct history_scope *scope, uint64_t time)
+/* Returns the index of the scope's first snapshot whose time is before `time`. */
+static size_t first_snapshot_before(const struct history_scope *scope, uint64_t time)
 {
-    size_t low = scope->pending_count, high = scope->hold_count;
+    size_t low = scope->pending_count, high = scope->snapshot_count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (scope->holds[middle]->state.hold.time >= time) {
+        if (scope->snapshots[middle]->state.snapshot.time >= time) {
             low = middle + 1;
         } else {
             high = middle;
@@ -618,17 +628,17 @@ static size_t first_hold_before(const struct history_scope *scope, uint64_t time
     return low;
 }
 
-bool history_holds_need(const struct history_cover *cover, uint64_t began, uint64_t time)
+bool history_snapshots_need(const struct history_cover *cover, uint64_t began, uint64_t time)
 {
     FOR_SCOPES(scope, cover)
     {
         for (size_t i = 0; i < scope->pending_count; i++) {
-            if (scope->holds[i]->installed < time) {
+            if (scope->snapshots[i]->installed < time) {
                 return true;
             }
         }
-        size_t at = first_hold_before(scope, time);
-        if (at < scope->hold_count && scope->holds[at]->state.hold.time >= began) {
+        size_t at = first_snapshot_before(scope, time);
+        if (at < scope->snapshot_count && scope->snapshots[at]->state.snapshot.time >= began) {
             return true;
         }
     }
@@ -648,8 +658,8 @@ bool history_table_covers(const struct history_table *table, struct span from, s
             return true;
         }
     }
-    /* The holds that answer for `time` are those that need a version which is current only then. */
-    return history_holds_need(&cover, time, time + 1);
+    /* The snapshots that answer for `time` are those that need a version which is current only then. */
+    return history_snapshots_need(&cover, time, time + 1);
 }
 
 /* --- What a change is needed for */
@@ -670,11 +680,11 @@ bool history_rules_need(const struct history_cover *cover, struct span position)
     return false;
 }
 
-bool history_cover_has_holds(const struct history_cover *cover)
+bool history_cover_has_snapshots(const struct history_cover *cover)
 {
     FOR_SCOPES(scope, cover)
     {
-        if (scope->hold_count > 0) {
+        if (scope->snapshot_count > 0) {
             return true;
         }
     }
@@ -692,19 +702,20 @@ void history_rules_charge(const struct history_cover *cover, struct span positio
     }
 }
 
-void history_holds_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
-                          uint64_t bytes)
+void history_snapshots_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
+                              uint64_t bytes)
 {
     FOR_SCOPES(scope, cover)
     {
         for (size_t i = 0; i < scope->pending_count; i++) {
-            /* Only a key's first change after the installation, as if that were the hold's time. */
-            struct table_hold *hold = scope->holds[i];
-            hold->state.bytes += began <= hold->installed && hold->installed < time ? bytes : 0;
+            /* Only a key's first change after the installation, as if that were the snapshot's time. */
+            struct table_snapshot *snapshot = scope->snapshots[i];
+            snapshot->state.bytes +=
+                began <= snapshot->installed && snapshot->installed < time ? bytes : 0;
         }
-        for (size_t i = first_hold_before(scope, time);
-             i < scope->hold_count && scope->holds[i]->state.hold.time >= began; i++) {
-            scope->holds[i]->state.bytes += bytes;
+        for (size_t i = first_snapshot_before(scope, time);
+             i < scope->snapshot_count && scope->snapshots[i]->state.snapshot.time >= began; i++) {
+            scope->snapshots[i]->state.bytes += bytes;
         }
     }
 }

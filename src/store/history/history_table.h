@@ -1,11 +1,11 @@
-/* A replica's history policy in memory: its rules and holds, how far each has been trimmed, and what
+/* A replica's history policy in memory: its rules and named snapshots, how far each has been trimmed, and what
  * it keeps. The table decides which changes are needed. It is replicated: only log entries change
  * it, and each flush stores it in the replica's state (store_history.c).
  *
- * A *scope* is a prefix that has a rule, holds, or both. A change is needed by
+ * A *scope* is a prefix that has a rule, snapshots, or both. A change is needed by
  *   a rule          if its position is after the rule's;
- *   a pending hold  if it is later than the hold's installation;
- *   any other hold  if the version that it replaces was current at the hold's time. */
+ *   a pending snapshot  if it is later than the snapshot's installation;
+ *   any other snapshot  if the version that it replaces was current at the snapshot's time. */
 #ifndef STORE_HISTORY_TABLE_H
 #define STORE_HISTORY_TABLE_H
 
@@ -16,8 +16,8 @@ struct table_rule {
     struct history_position trimmed; /* the last change that it has given up */
 };
 
-struct table_hold {
-    struct history_hold_state state;
+struct table_snapshot {
+    struct history_snapshot_state state;
     uint64_t installed; /* the time of the entry that brought it */
 };
 
@@ -25,10 +25,10 @@ struct history_scope {
     struct span prefix;
     const struct history_scope *parent; /* the longest other scope that contains it, or NULL */
     struct table_rule *rule;            /* may be NULL */
-    /* Pending holds first, then the others by descending time. A hold that was installed after its
+    /* Pending snapshots first, then the others by descending time. A snapshot that was installed after its
      * time needs nothing, and is not listed. */
-    struct table_hold **holds;
-    size_t pending_count, hold_count;
+    struct table_snapshot **snapshots;
+    size_t pending_count, snapshot_count;
 };
 
 /* The work of HISTORY_SWEEP. A new request waits for the running pass instead of restarting it. */
@@ -44,8 +44,8 @@ struct history_table {
     size_t scope_count;
     uint64_t generation;
     struct table_rule *rules;
-    struct table_hold *holds;
-    size_t rule_count, hold_count;
+    struct table_snapshot *snapshots;
+    size_t rule_count, snapshot_count;
     uint64_t bytes;                 /* of all entries */
     uint64_t newest;                /* the latest time that was ever recorded */
     uint64_t gap_after, gap_before; /* the times between these are lost; 0 and 0: none */
@@ -94,11 +94,11 @@ bool history_table_covers(const struct history_table *table, struct span from, s
 
 bool history_rules_need(const struct history_cover *cover, struct span position);
 /* `began` is when the replaced version became current, and `time` is that of the change. */
-bool history_holds_need(const struct history_cover *cover, uint64_t began, uint64_t time);
-bool history_cover_has_holds(const struct history_cover *cover);
-/* Add to the bytes of the rules, and of the holds, that need the change. */
+bool history_snapshots_need(const struct history_cover *cover, uint64_t began, uint64_t time);
+bool history_cover_has_snapshots(const struct history_cover *cover);
+/* Add to the bytes of the rules, and of the snapshots, that need the change. */
 void history_rules_charge(const struct history_cover *cover, struct span position, int64_t bytes);
-void history_holds_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
+void history_snapshots_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
                           uint64_t bytes);
 
 #endif

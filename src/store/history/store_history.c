@@ -32,8 +32,8 @@ struct history_planned {
     struct blob *packed; /* the journal entry; NULL: nothing needs the change */
     bool is_abbreviated;
     unsigned missing; /* for history_deleted_add */
-    uint64_t began, cost, held_bytes;
-    struct pin_plan pins;
+    uint64_t began, cost, snapshot_bytes;
+    struct refcount_plan refcounts;
     struct history_position position;
 };
 
@@ -61,11 +61,11 @@ const struct history_rule_state *store_history_rule(const struct store_replica *
     return table && index < table->rule_count ? &table->rules[index].state : NULL;
 }
 
-const struct history_hold_state *store_history_hold(const struct store_replica *replica,
-                                                    size_t index)
+const struct history_snapshot_state *store_history_snapshot(const struct store_replica *replica,
+                                                            size_t index)
 {
     const struct history_table *table = replica->history;
-    return table && index < table->hold_count ? &table->holds[index].state : NULL;
+    return table && index < table->snapshot_count ? &table->snapshots[index].state : NULL;
 }
 
 uint64_t store_history_bytes(const struct store_replica *replica)
@@ -318,7 +318,7 @@ void store_history_set_old(struct history_planned *history, const struct record 
 void store_history_fini(struct history_planned *history)
 {
     blob_unref(history->packed);
-    history_pins_fini(&history->pins);
+    history_refcounts_fini(&history->refcounts);
     mem_free(history);
 }
 
@@ -399,13 +399,14 @@ static int plan_entry(struct recording *recording, struct store_planned *planned
         entry.old.value.size = old->attributes.form == FORM_INLINE ? 0 : REFERENCE_HEAD_BYTES;
     }
     int rc = 0;
-    if (history_entry_pins(&entry)) {
+    if (history_entry_has_chunks(&entry)) {
         /* A value that moves to a kept key is charged when it leaves that key. */
         bool stays_kept = planned->is_moved && store_history_keeps(replica, entry.change.other_key);
         entry.chunk_bytes = stays_kept ? 0 : store_large_replaced_bytes(old, new);
-        rc = history_pins_add(replica, &history->pins, old->value, err);
-        rc =
-            rc == 0 ? history_pins_plan(replica, &history->pins, 1, planned->entry.index, err) : rc;
+        rc = history_refcounts_add(replica, &history->refcounts, old->value, err);
+        rc = rc == 0 ? history_refcounts_plan(replica, &history->refcounts, 1, planned->entry.index,
+                                              err)
+                     : rc;
     }
     if (rc != 0) {
         return rc;
@@ -416,10 +417,10 @@ static int plan_entry(struct recording *recording, struct store_planned *planned
     }
     history_entry_pack(&entry, history->packed->data);
     history->cost = history_entry_cost(&entry);
-    history->held_bytes = old->version == 0 ? 0
-                          : old->attributes.form == FORM_INLINE
-                              ? history->cost
-                              : history->cost - entry.chunk_bytes + entry.change.old_size;
+    history->snapshot_bytes = old->version == 0 ? 0
+                              : old->attributes.form == FORM_INLINE
+                                  ? history->cost
+                                  : history->cost - entry.chunk_bytes + entry.change.old_size;
     recording->copied_bytes += entry.old.value.size;
     return 0;
 }
@@ -442,16 +443,18 @@ static int plan_change(struct recording *recording, struct store_planned *planne
     history_position_make(origin->time, origin->home, planned->command.key, &history->position);
     history->began = history->old.time;
     int rc = 0;
-    if (history->old.version == 0 && history_cover_has_holds(&history->cover)) {
+    if (history->old.version == 0 && history_cover_has_snapshots(&history->cover)) {
         /* The time of the deletion may not be recorded. The last recorded change serves as well,
-         * because the deletion would have been recorded for a hold between the two. */
+         * because the deletion would have been recorded for a snapshot between the two. */
         rc = find_last_time(replica, history, &history->began, err);
     }
-    bool is_held = history_holds_need(&history->cover, history->began, origin->time);
+    bool is_in_snapshot = history_snapshots_need(&history->cover, history->began, origin->time);
     bool has_entries =
-        is_held || history_rules_need(&history->cover, history_position_span(&history->position));
+        is_in_snapshot ||
+        history_rules_need(&history->cover, history_position_span(&history->position));
     if (rc == 0 && has_entries) {
-        history->is_abbreviated = !is_held && new.version != 0 && extends(&history->old, &new);
+        history->is_abbreviated =
+            !is_in_snapshot && new.version != 0 && extends(&history->old, &new);
         rc = plan_entry(recording, planned, &new, err);
     } else if (rc == 0 && new.version == 0) {
         uint64_t last_time = 0;
@@ -503,7 +506,7 @@ size_t store_history_changes(const struct history_planned *history, size_t *valu
     const struct blob *packed = history->packed;
     *value_bytes += packed && packed->size <= OVERLAY_VALUE_MAX ? packed->size : 0;
     return (packed ? 2 : 0) + (history->missing ? HISTORY_DELETED_CHANGES : 0) +
-           history->pins.count;
+           history->refcounts.count;
 }
 
 void store_history_install(struct store_replica *replica, struct store_planned *planned)
@@ -523,12 +526,12 @@ void store_history_install(struct store_replica *replica, struct store_planned *
     store_state_add_empty(
         replica, history_key_index(history->is_abbreviated ? HISTORY_ABBREVIATED : HISTORY_WHOLE,
                                    position, &room));
-    history_pins_install(replica, &history->pins, planned->entry.index);
+    history_refcounts_install(replica, &history->refcounts, planned->entry.index);
     history_rules_charge(&history->cover, position, (int64_t)history->cost);
-    if (history->held_bytes > 0) {
+    if (history->snapshot_bytes > 0) {
         CHECK(!history->is_abbreviated ||
-              !history_holds_need(&history->cover, history->began, time)); /* H2 */
-        history_holds_charge(&history->cover, history->began, time, history->held_bytes);
+              !history_snapshots_need(&history->cover, history->began, time)); /* H2 */
+        history_snapshots_charge(&history->cover, history->began, time, history->snapshot_bytes);
     }
     table->bytes += history->cost;
     table->newest = time > table->newest ? time : table->newest;

@@ -26,9 +26,9 @@ struct history_origin {
 
 /* The generation of the policy in effect; 0: the replica never had one. */
 uint64_t store_history_generation(const struct store_replica *replica);
-/* Whether the policy has any rule or hold. */
+/* Whether the policy has any rule or snapshot. */
 bool store_history_is_on(const struct store_replica *replica);
-/* Whether a rule or a hold covers the key, so that its changes may be recorded. */
+/* Whether a rule or a snapshot covers the key, so that its changes may be recorded. */
 bool store_history_keeps(const struct store_replica *replica, struct span key);
 
 struct history_rule_state {
@@ -38,17 +38,17 @@ struct history_rule_state {
     uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
 };
 
-struct history_hold_state {
-    struct history_hold hold;
-    uint64_t bytes;   /* of the versions that it keeps, approximately; holds share versions */
+struct history_snapshot_state {
+    struct history_snapshot snapshot;
+    uint64_t bytes;   /* of the versions that it keeps, approximately; snapshots share versions */
     bool is_complete; /* it was installed before its time, which is not in a gap */
 };
 
-/* These return the rule or hold with this index, in the order of the packed policy, or NULL after
+/* These return the rule or snapshot with this index, in the order of the packed policy, or NULL after
  * the last. The result is valid until the replica applies another entry. */
 const struct history_rule_state *store_history_rule(const struct store_replica *replica,
                                                     size_t index);
-const struct history_hold_state *store_history_hold(const struct store_replica *replica,
+const struct history_snapshot_state *store_history_snapshot(const struct store_replica *replica,
                                                     size_t index);
 /* The size of all history, with each change counted once. It includes garbage. */
 uint64_t store_history_bytes(const struct store_replica *replica);
@@ -65,14 +65,14 @@ int store_history_oldest(struct store_replica *replica, size_t rule_index, uint6
                          uint64_t *wall_us, struct err *err);
 /* Whether HISTORY_SWEEP has work to do. */
 bool store_history_has_garbage(const struct store_replica *replica);
-/* Returns 1 if this hold keeps an old value of the key, which a purge does not erase, else 0. */
-int store_history_holds_value(struct store_replica *replica, size_t hold_index, struct span key,
+/* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else 0. */
+int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index, struct span key,
                               struct err *err);
 
 /* --- Completeness
  *
  * A range is [from, to), and an empty bound is open. It must lie within the prefix of one rule or
- * hold. Every rule and hold also covers .cairn-links/ and .cairn-xattrs/. */
+ * snapshot. Every rule and snapshot also covers .cairn-links/ and .cairn-xattrs/. */
 
 /* The earliest time from which a rule has all changes of the range; UINT64_MAX: there is no rule.
  * The journal is complete for (since, until] if `since` is at least that and there is no gap. */
@@ -80,7 +80,7 @@ uint64_t store_history_since(const struct store_replica *replica, struct span fr
 uint64_t store_history_key_since(const struct store_replica *replica, struct span key);
 /* Whether the partition may have lost changes in (since, until]; see HISTORY_GAP. */
 bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until);
-/* Whether the range can be read at `time`: by a rule, by a hold with that time, or by a pending hold
+/* Whether the range can be read at `time`: by a rule, by a snapshot with that time, or by a pending snapshot
  * that is not younger. The journal then has at least each key's first change after `time`. */
 bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,
                           uint64_t time);

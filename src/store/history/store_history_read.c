@@ -60,9 +60,10 @@ static int refuse_uncovered(const struct store_replica *replica, uint64_t since,
                             struct err *err)
 {
     const struct history_table *table = replica->history;
-    const struct history_hold_state *named = NULL;
-    for (size_t i = 0; table && i < table->hold_count; i++) {
-        named = table->holds[i].state.hold.time == time ? &table->holds[i].state : named;
+    const struct history_snapshot_state *named = NULL;
+    for (size_t i = 0; table && i < table->snapshot_count; i++) {
+        named =
+            table->snapshots[i].state.snapshot.time == time ? &table->snapshots[i].state : named;
     }
     if ((named && !named->is_complete) || since <= time) {
         return err_set(err, ERR_NO_HISTORY, "a recovery may have lost changes at that time");
@@ -214,17 +215,18 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
     return rc == ERR_NOT_FOUND ? err_set(err, rc, "no such key") : rc;
 }
 
-int store_history_holds_value(struct store_replica *replica, size_t hold_index, struct span key,
-                              struct err *err)
+int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index,
+                                     struct span key, struct err *err)
 {
-    const struct table_hold *hold = &replica->history->holds[hold_index];
+    const struct table_snapshot *snapshot = &replica->history->snapshots[snapshot_index];
     struct history_cover cover = history_table_cover(replica->history, key);
     const struct history_scope *scope = cover.first;
-    while (scope && !span_equal(scope->prefix, hold->state.hold.prefix)) {
+    while (scope && !span_equal(scope->prefix, snapshot->state.snapshot.prefix)) {
         scope = history_cover_next(&cover, scope);
     }
-    uint64_t time = hold->state.hold.time != 0 ? hold->state.hold.time : hold->installed;
-    if (!scope || time < hold->installed) {
+    uint64_t time =
+        snapshot->state.snapshot.time != 0 ? snapshot->state.snapshot.time : snapshot->installed;
+    if (!scope || time < snapshot->installed) {
         return 0;
     }
     struct state_seeker seeker;

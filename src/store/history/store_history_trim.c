@@ -1,4 +1,4 @@
-/* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and holds have
+/* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and snapshots have
  * left, and HISTORY_PURGE for the old values of one key.
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
@@ -10,7 +10,7 @@
 
 enum {
     STEP_ENTRIES = 512, /* examined in one step */
-    STEP_CHUNKS = 4096, /* a step ends with the entry that brings it above this many pins */
+    STEP_CHUNKS = 4096, /* a step ends with the entry that brings it above this many refcounts */
 };
 
 struct victim {
@@ -26,7 +26,7 @@ struct step {
     struct state_seeker seeker;
     struct victim *victims;
     size_t count, capacity, examined;
-    struct pin_plan pins;
+    struct refcount_plan refcounts;
     struct history_position at; /* the last entry examined */
 };
 
@@ -43,13 +43,13 @@ static void step_end(struct step *step)
         blob_unref(step->victims[i].purged);
     }
     mem_free(step->victims);
-    history_pins_fini(&step->pins);
+    history_refcounts_fini(&step->refcounts);
     store_state_seeker_close(&step->seeker);
 }
 
 static bool step_is_full(const struct step *step)
 {
-    return step->examined >= STEP_ENTRIES || step->pins.count >= STEP_CHUNKS;
+    return step->examined >= STEP_ENTRIES || step->refcounts.count >= STEP_CHUNKS;
 }
 
 /* Moves to the next journal entry. Returns ERR_NOT_FOUND if there is none up to `until`. */
@@ -78,18 +78,20 @@ static int step_add(struct step *step, const struct history_found *found, bool s
     step->victims[step->count++] = (struct victim){ .found = *found,
                                                     .cost = history_entry_cost(&found->entry),
                                                     .stays = stays };
-    if (stays || !history_entry_pins(&found->entry)) {
+    if (stays || !history_entry_has_chunks(&found->entry)) {
         return 0;
     }
     int rc = store_state_verify_item(&step->seeker, &found->item, err);
-    return rc == 0 ? history_pins_add(step->replica, &step->pins, found->entry.old.value, err) : rc;
+    return rc == 0
+               ? history_refcounts_add(step->replica, &step->refcounts, found->entry.old.value, err)
+               : rc;
 }
 
 /* After this, the step needs no more memory. */
 static int step_reserve(struct step *step, struct err *err)
 {
-    int rc = history_pins_plan(step->replica, &step->pins, -1, step->index, err);
-    size_t changes = step->count * (2 + HISTORY_DELETED_CHANGES) + step->pins.count + 1;
+    int rc = history_refcounts_plan(step->replica, &step->refcounts, -1, step->index, err);
+    size_t changes = step->count * (2 + HISTORY_DELETED_CHANGES) + step->refcounts.count + 1;
     return rc == 0 && !store_state_reserve(step->replica, changes) ? history_refuse_starved(err)
                                                                    : rc;
 }
@@ -100,7 +102,7 @@ static int step_remove(struct step *step, struct err *err)
     struct store_replica *replica = step->replica;
     int rc = 0;
     replica->history->is_dirty = true;
-    history_pins_install(replica, &step->pins, step->index);
+    history_refcounts_install(replica, &step->refcounts, step->index);
     for (size_t i = 0; i < step->count && rc == 0; i++) {
         const struct victim *victim = &step->victims[i];
         const struct history_change *change = &victim->found.entry.change;
@@ -119,9 +121,9 @@ static int step_remove(struct step *step, struct err *err)
     return rc;
 }
 
-static bool is_held(const struct history_cover *cover, const struct history_entry *entry)
+static bool is_in_snapshot(const struct history_cover *cover, const struct history_entry *entry)
 {
-    return history_holds_need(cover, entry->began, entry->change.origin.time);
+    return history_snapshots_need(cover, entry->began, entry->change.origin.time);
 }
 
 /* --- Trimming */
@@ -163,9 +165,10 @@ static int collect_trimmed(struct step *step, struct table_rule *rule,
         if (cover_has_rule(&cover, rule)) {
             *bytes += history_entry_cost(&found.entry);
             *shared_bytes += cover.last ? history_entry_cost(&found.entry) : 0;
-            rc = step_add(
-                step, &found,
-                history_rules_need(&cover, change->position) || is_held(&cover, &found.entry), err);
+            rc = step_add(step, &found,
+                          history_rules_need(&cover, change->position) ||
+                              is_in_snapshot(&cover, &found.entry),
+                          err);
         }
     }
     return rc == ERR_NOT_FOUND ? 0 : rc;
@@ -223,7 +226,7 @@ int history_apply_sweep(struct store_replica *replica, uint64_t index, struct er
         }
         struct history_cover cover = history_table_cover(table, found.entry.change.key);
         if (!history_rules_need(&cover, found.entry.change.position) &&
-            !is_held(&cover, &found.entry)) {
+            !is_in_snapshot(&cover, &found.entry)) {
             rc = step_add(&step, &found, false, err);
         }
     }
@@ -281,7 +284,7 @@ static int collect_purged(struct step *step, const struct history_cover *cover, 
         }
         rc = history_journal_get(&step->seeker, history_position_span(&step->at), &found, err);
         if (rc == 0 && found.entry.old.version != 0 && !(found.entry.flags & ENTRY_PURGED) &&
-            !is_held(cover, &found.entry)) {
+            !is_in_snapshot(cover, &found.entry)) {
             rc = add_purged(step, &found, err);
         }
     }
@@ -292,7 +295,7 @@ static void install_purged(struct step *step, const struct history_cover *cover)
 {
     struct store_replica *replica = step->replica;
     replica->history->is_dirty = true;
-    history_pins_install(replica, &step->pins, step->index);
+    history_refcounts_install(replica, &step->refcounts, step->index);
     for (size_t i = 0; i < step->count; i++) {
         struct victim *victim = &step->victims[i];
         const struct state_item *item = &victim->found.item;

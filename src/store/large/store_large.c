@@ -17,7 +17,7 @@
  * chunks that it may have written. All of this is idempotent, so a new primary can continue where
  * the old one stopped.
  *
- * History keeps the chunks of old versions beyond their note; see store_history_pins.c.
+ * History keeps the chunks of old versions beyond their note; see store_history_chunks.c.
  *
  * A chunk may still arrive after that, if its client or the network stalled. So a partition that is
  * told to drop a chunk it does not have remembers for a day that the upload has ended, and refuses

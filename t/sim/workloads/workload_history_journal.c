@@ -326,9 +326,11 @@ static void judge_journal(struct past *past, const struct journal_call *journal)
 {
     const struct cairn_log_options *options = &journal->options;
     bool is_ruled = past_rule_covers(past, &journal->call, journal->range, options->since);
-    bool is_held = options->allows_gaps &&
-                   past_snapshot_covers(past, &journal->call, journal->range, options->since);
-    if (journal->call.status == CAIRN_NO_HISTORY && options->since != 0 && (is_ruled || is_held)) {
+    bool is_in_snapshot =
+        options->allows_gaps &&
+        past_snapshot_covers(past, &journal->call, journal->range, options->since);
+    if (journal->call.status == CAIRN_NO_HISTORY && options->since != 0 &&
+        (is_ruled || is_in_snapshot)) {
         past_fail(past, &journal->call,
                   "a log of %s since %016lx finds no history, although %s covers it",
                   ledger_name(journal->range.text), options->since,

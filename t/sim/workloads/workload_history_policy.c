@@ -429,8 +429,8 @@ bool past_may_be_purged(const struct past *past, const struct past_call *call,
 }
 
 /* Whether a named snapshot, finished or not, may have protected the version from the purge. */
-static bool may_be_held(const struct past *past, const struct purge *purge,
-                        const struct ledger_change *record)
+static bool may_be_in_snapshot(const struct past *past, const struct purge *purge,
+                               const struct ledger_change *record)
 {
     for (size_t i = 0; i < past->snapshots.count; i++) {
         const struct past_snapshot *snapshot = past->snapshots.items[i];
@@ -455,7 +455,8 @@ bool past_must_be_purged(const struct past *past, const struct past_call *call,
         const struct purge *purge = past->purges.items[i];
         if (purge->key == record->key && purge->call.status == 0 &&
             purge->call.end_us + SECOND_US < call->begin_us &&
-            record->next->decided_us < purge->call.begin_us && !may_be_held(past, purge, record)) {
+            record->next->decided_us < purge->call.begin_us &&
+            !may_be_in_snapshot(past, purge, record)) {
             return true;
         }
     }

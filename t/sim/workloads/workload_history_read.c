@@ -174,21 +174,22 @@ static void judge_records(struct past *past, const struct read *read)
 static void judge_status(struct past *past, const struct read *read)
 {
     const struct past_call *call = &read->call;
-    bool is_held = past_snapshot_covers(past, call, read->range, read->at.id);
+    bool is_in_snapshot = past_snapshot_covers(past, call, read->range, read->at.id);
     bool may_be_purged =
-        !is_held && read->has_values && past_may_be_purged(past, call, read->range);
+        !is_in_snapshot && read->has_values && past_may_be_purged(past, call, read->range);
     bool is_missing =
         call->status == CAIRN_NO_HISTORY || (call->status == CAIRN_SNAPSHOT_LOST && !may_be_purged);
-    if ((is_missing && (is_held || past_rule_covers(past, call, read->range, read->at.id))) ||
+    if ((is_missing &&
+         (is_in_snapshot || past_rule_covers(past, call, read->range, read->at.id))) ||
         (call->status == CAIRN_PURGED && !may_be_purged)) {
         past_fail(past, call, "a read of %s at %016lx fails with %s, although %s",
                   ledger_name(read->range.text), read->at.id, err_info(call->status)->name,
-                  is_held      ? "a named snapshot covers it"
-                  : is_missing ? "a rule covers it"
-                               : "it needs no purged value");
+                  is_in_snapshot ? "a named snapshot covers it"
+                  : is_missing   ? "a rule covers it"
+                                 : "it needs no purged value");
     }
     past->checked[read->range.is_key ? CHECKED_GETS : CHECKED_SCANS] += call->status == 0;
-    past->checked[CHECKED_AT_SNAPSHOTS] += call->status == 0 && is_held;
+    past->checked[CHECKED_AT_SNAPSHOTS] += call->status == 0 && is_in_snapshot;
     past->checked[CHECKED_UNDER_RULES] +=
         call->status == 0 && past_rule_covers(past, call, read->range, read->at.id);
     past->checked[CHECKED_MISSING] += is_missing;

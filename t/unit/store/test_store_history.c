@@ -44,20 +44,20 @@ static void keep(struct fixture *fixture, const char *prefix)
     set_policy(fixture, (struct history_policy){ .rules = &rule, .rule_count = 1 });
 }
 
-/* Adds, changes or removes one hold, and removes all rules. */
-static void set_hold(struct fixture *fixture, uint64_t id, uint64_t time)
+/* Adds, changes or removes one snapshot, and removes all rules. */
+static void set_snapshot(struct fixture *fixture, uint64_t id, uint64_t time)
 {
-    struct history_hold hold = { .id = id, .time = time };
+    struct history_snapshot snapshot = { .id = id, .time = time };
     set_policy(fixture, (struct history_policy){ .base = store_history_generation(fixture->replica),
-                                                 .holds = &hold,
-                                                 .hold_count = 1 });
+                                                 .snapshots = &snapshot,
+                                                 .snapshot_count = 1 });
 }
 
 static uint64_t take_snapshot(struct fixture *fixture, uint64_t id)
 {
-    set_hold(fixture, id, 0);
+    set_snapshot(fixture, id, 0);
     uint64_t time = fixture->time;
-    set_hold(fixture, id, time);
+    set_snapshot(fixture, id, time);
     return time;
 }
 
@@ -227,13 +227,13 @@ static void old_and_malformed_policies_change_nothing(void **state)
     assert_int_equal(store_replica_sessions_digest(fixture->replica), digest);
 }
 
-static void a_hold_that_comes_after_its_time_is_incomplete(void **state)
+static void a_snapshot_that_comes_after_its_time_is_incomplete(void **state)
 {
     struct fixture *fixture = *state;
     uint64_t time = fixture_put(fixture, "k", "old").time;
     fixture_put(fixture, "k", "new");
-    set_hold(fixture, 1, time);
-    assert_false(store_history_hold(fixture->replica, 0)->is_complete);
+    set_snapshot(fixture, 1, time);
+    assert_false(store_history_snapshot(fixture->replica, 0)->is_complete);
     expect_status(fixture, "k", time, ERR_NO_HISTORY);
 }
 
@@ -241,25 +241,25 @@ static void times_in_a_gap_cannot_be_read(void **state)
 {
     struct fixture *fixture = *state;
     uint64_t early = (fixture_put(fixture, "k", "old"), take_snapshot(fixture, 1));
-    set_hold(fixture, 2, 0);
+    set_snapshot(fixture, 2, 0);
     uint64_t lost = fixture->time + 50;
     fixture->time += 100;
     step(fixture, (struct history_step){ .action = HISTORY_GAP, .number = 1 }); /* a repetition */
     expect(fixture, "k", lost, "old");
     step(fixture, (struct history_step){ .action = HISTORY_GAP, .time = lost - 10 });
-    set_hold(fixture, 2, lost);
+    set_snapshot(fixture, 2, lost);
     fixture_put(fixture, "k", "new");
     fixture_flush(fixture);
     fixture_reopen(fixture);
     expect(fixture, "k", early, "old");
     expect_status(fixture, "k", lost, ERR_NO_HISTORY);
-    assert_true(store_history_hold(fixture->replica, 0)->is_complete);
-    assert_false(store_history_hold(fixture->replica, 1)->is_complete);
+    assert_true(store_history_snapshot(fixture->replica, 0)->is_complete);
+    assert_false(store_history_snapshot(fixture->replica, 1)->is_complete);
     assert_true(store_history_has_gap(fixture->replica, early, lost));
     assert_false(store_history_has_gap(fixture->replica, 0, early));
 }
 
-static void a_hold_records_only_first_changes(void **state)
+static void a_snapshot_records_only_first_changes(void **state)
 {
     struct fixture *fixture = *state;
     fixture_put(fixture, "k", "held");
@@ -268,7 +268,7 @@ static void a_hold_records_only_first_changes(void **state)
     fixture_put(fixture, "k", "later");
     fixture_put(fixture, "new", "later");
     uint64_t bytes = store_history_bytes(fixture->replica);
-    assert_in_range(store_history_hold(fixture->replica, 0)->bytes, 1, bytes - 1);
+    assert_in_range(store_history_snapshot(fixture->replica, 0)->bytes, 1, bytes - 1);
     for (int i = 0; i < 10; i++) {
         fixture_delete(fixture, "k");
         fixture_put(fixture, "k", "again");
@@ -277,18 +277,19 @@ static void a_hold_records_only_first_changes(void **state)
     }
     assert_int_equal(store_history_bytes(fixture->replica), bytes);
     expect(fixture, "k", time, "held");
-    assert_int_equal(store_history_holds_value(fixture->replica, 0, span_of_string("k"), NULL), 1);
-    assert_int_equal(store_history_holds_value(fixture->replica, 0, span_of_string("new"), NULL),
-                     0);
+    assert_int_equal(
+        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("k"), NULL), 1);
+    assert_int_equal(
+        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("new"), NULL), 0);
 }
 
-static void each_of_many_holds_keeps_its_version(void **state)
+static void each_of_many_snapshots_keeps_its_version(void **state)
 {
-    enum { HOLDS = 1000 };
+    enum { SNAPSHOTS = 1000 };
     struct fixture *fixture = *state;
-    static uint64_t times[HOLDS];
+    static uint64_t times[SNAPSHOTS];
     char value[16];
-    for (int i = 0; i < HOLDS; i++) {
+    for (int i = 0; i < SNAPSHOTS; i++) {
         snprintf(value, sizeof value, "v%d", i);
         fixture_put(fixture, "k", value);
         times[i] = take_snapshot(fixture, 1 + (uint64_t)i);
@@ -296,7 +297,7 @@ static void each_of_many_holds_keeps_its_version(void **state)
     }
     fixture_flush(fixture);
     fixture_reopen(fixture);
-    for (int i = 0; i < HOLDS; i++) {
+    for (int i = 0; i < SNAPSHOTS; i++) {
         snprintf(value, sizeof value, "v%d", i);
         expect(fixture, "k", times[i], value);
     }
@@ -535,10 +536,10 @@ static void a_value_that_moved_away_is_adopted_and_freed_later(void **state)
     fixture_apply(fixture, history_settle_command(1, commit_time, room));
     assert_int_equal(step(fixture, offer).version, 1);
     assert_null(last_note(fixture));
-    assert_in_range(store_history_hold(fixture->replica, 0)->bytes, HISTORY_CHUNK_BYTES,
+    assert_in_range(store_history_snapshot(fixture->replica, 0)->bytes, HISTORY_CHUNK_BYTES,
                     2 * HISTORY_CHUNK_BYTES);
 
-    set_hold(fixture, 1, HISTORY_HOLD_REMOVED);
+    set_snapshot(fixture, 1, HISTORY_SNAPSHOT_REMOVED);
     step(fixture, (struct history_step){ .action = HISTORY_SWEEP });
     fixture_flush(fixture);
     fixture_reopen(fixture);
@@ -588,10 +589,10 @@ int main(void)
         TEST(a_scan_does_not_visit_other_versions),
         TEST(a_range_must_lie_within_a_prefix),
         TEST(old_and_malformed_policies_change_nothing),
-        TEST(a_hold_that_comes_after_its_time_is_incomplete),
+        TEST(a_snapshot_that_comes_after_its_time_is_incomplete),
         TEST(times_in_a_gap_cannot_be_read),
-        TEST(a_hold_records_only_first_changes),
-        TEST(each_of_many_holds_keeps_its_version),
+        TEST(a_snapshot_records_only_first_changes),
+        TEST(each_of_many_snapshots_keeps_its_version),
         TEST(trimming_and_purging_take_bounded_steps),
         TEST(a_start_skips_history_and_a_scrub_reads_it),
         TEST(a_damaged_record_does_not_become_history),

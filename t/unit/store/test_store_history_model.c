@@ -14,7 +14,7 @@
 
 #include "history_fixture.h"
 
-enum { STEPS = 700, KEYS = 16, PREFIXES = 5, HOLDS_MAX = 6, CHUNKS_MAX = STEPS + 1, HOME = 9 };
+enum { STEPS = 700, KEYS = 16, PREFIXES = 5, SNAPSHOTS_MAX = 6, CHUNKS_MAX = STEPS + 1, HOME = 9 };
 
 static const char *const prefixes[PREFIXES] = { "", "a/", "a/b/", "b", "l" };
 
@@ -33,8 +33,8 @@ struct key {
     bool is_lock;
 };
 
-struct hold {
-    struct history_hold hold;
+struct snapshot {
+    struct history_snapshot snapshot;
     uint64_t installed;
 };
 
@@ -44,8 +44,8 @@ struct model {
     uint64_t random, generation, number;
     struct key keys[KEYS];         /* sorted */
     uint64_t rule_since[PREFIXES]; /* from when a rule must be complete; 0: there is no rule */
-    struct hold holds[HOLDS_MAX];
-    size_t hold_count;
+    struct snapshot snapshots[SNAPSHOTS_MAX];
+    size_t snapshot_count;
     uint32_t chunk_count;
     bool is_dropped[CHUNKS_MAX + 1];
     bool is_frozen;
@@ -321,23 +321,23 @@ static void rename_key(struct model *model, struct key *from, struct key *to)
 /* --- The policy */
 
 /* Sends the whole policy, or only `changed` if that is not NULL. */
-static void push_policy(struct model *model, struct history_hold *changed)
+static void push_policy(struct model *model, struct history_snapshot *changed)
 {
     struct history_rule rules[PREFIXES];
-    struct history_hold holds[HOLDS_MAX];
-    struct history_policy policy = { .rules = rules, .holds = holds };
+    struct history_snapshot snapshots[SNAPSHOTS_MAX];
+    struct history_policy policy = { .rules = rules, .snapshots = snapshots };
     for (size_t i = 0; i < PREFIXES; i++) {
         if (model->rule_since[i] != 0) {
             rules[policy.rule_count++] = (struct history_rule){ span_of_string(prefixes[i]), 1, 0 };
         }
     }
-    for (size_t i = 0; i < model->hold_count; i++) {
-        holds[policy.hold_count++] = model->holds[i].hold;
+    for (size_t i = 0; i < model->snapshot_count; i++) {
+        snapshots[policy.snapshot_count++] = model->snapshots[i].snapshot;
     }
     if (changed && model->generation != 0 && any(model, 2)) {
         policy.base = model->generation;
-        policy.holds = changed;
-        policy.hold_count = 1;
+        policy.snapshots = changed;
+        policy.snapshot_count = 1;
     }
     policy.generation = model->generation += 1 + any(model, 2);
     struct buf room = { 0 };
@@ -354,37 +354,41 @@ static void toggle_rule(struct model *model)
     *since = *since ? model->plain.time : 0;
 }
 
-static void change_hold(struct model *model)
+static void change_snapshot(struct model *model)
 {
-    size_t at = any(model, HOLDS_MAX);
-    struct hold *hold = &model->holds[at < model->hold_count ? at : model->hold_count];
-    struct history_hold changed = hold->hold;
-    if (at >= model->hold_count) {
-        changed = (struct history_hold){ .prefix = span_of_string(prefixes[any(model, PREFIXES)]) };
+    size_t at = any(model, SNAPSHOTS_MAX);
+    struct snapshot *snapshot =
+        &model->snapshots[at < model->snapshot_count ? at : model->snapshot_count];
+    struct history_snapshot changed = snapshot->snapshot;
+    if (at >= model->snapshot_count) {
+        changed =
+            (struct history_snapshot){ .prefix = span_of_string(prefixes[any(model, PREFIXES)]) };
         changed.id = any(model, 1000) * 10000 + model->generation;
-        hold->hold = changed;
-        model->hold_count++;
+        snapshot->snapshot = changed;
+        model->snapshot_count++;
         push_policy(model, &changed);
-        hold->installed = model->plain.time;
-    } else if (hold->hold.time == 0) {
-        changed.time = hold->installed + any(model, model->plain.time - hold->installed + 9);
-        hold->hold = changed;
+        snapshot->installed = model->plain.time;
+    } else if (snapshot->snapshot.time == 0) {
+        changed.time =
+            snapshot->installed + any(model, model->plain.time - snapshot->installed + 9);
+        snapshot->snapshot = changed;
         push_policy(model, &changed);
     } else if (any(model, 2)) {
-        changed.time = HISTORY_HOLD_REMOVED;
-        *hold = model->holds[--model->hold_count];
+        changed.time = HISTORY_SNAPSHOT_REMOVED;
+        *snapshot = model->snapshots[--model->snapshot_count];
         push_policy(model, &changed);
     }
 }
 
-/* Whether a hold may need the version; a pending one needs all that ended after it came. */
-static bool is_held(const struct model *model, const struct key *key, const struct version *version)
+/* Whether a snapshot may need the version; a pending one needs all that ended after it came. */
+static bool is_in_snapshot(const struct model *model, const struct key *key,
+                           const struct version *version)
 {
-    for (size_t i = 0; i < model->hold_count; i++) {
-        const struct hold *hold = &model->holds[i];
-        uint64_t time = hold->hold.time, end = version[1].time;
-        if (is_under(key, hold->hold.prefix) &&
-            (time == 0 ? hold->installed < end : version->time <= time && time < end)) {
+    for (size_t i = 0; i < model->snapshot_count; i++) {
+        const struct snapshot *snapshot = &model->snapshots[i];
+        uint64_t time = snapshot->snapshot.time, end = version[1].time;
+        if (is_under(key, snapshot->snapshot.prefix) &&
+            (time == 0 ? snapshot->installed < end : version->time <= time && time < end)) {
             return true;
         }
     }
@@ -398,7 +402,7 @@ static void purge(struct model *model, struct key *key)
         step.number = apply_step(model, step).time;
     } while (step.number != 0);
     for (struct version *version = key->versions; version < present(key); version++) {
-        version->is_purged |= version->number != 0 && !is_held(model, key, version);
+        version->is_purged |= version->number != 0 && !is_in_snapshot(model, key, version);
     }
 }
 
@@ -441,10 +445,11 @@ static bool must_cover(const struct model *model, const struct key *key, uint64_
             return true;
         }
     }
-    for (size_t i = 0; i < model->hold_count; i++) {
-        const struct hold *hold = &model->holds[i];
-        if (is_under(key, hold->hold.prefix) &&
-            (hold->hold.time == 0 ? hold->installed <= time : hold->hold.time == time)) {
+    for (size_t i = 0; i < model->snapshot_count; i++) {
+        const struct snapshot *snapshot = &model->snapshots[i];
+        if (is_under(key, snapshot->snapshot.prefix) &&
+            (snapshot->snapshot.time == 0 ? snapshot->installed <= time
+                                          : snapshot->snapshot.time == time)) {
             return true;
         }
     }
@@ -588,7 +593,9 @@ static void check_journal(struct model *model, struct key *only, uint64_t until)
 static uint64_t any_time(struct model *model)
 {
     uint64_t now = model->plain.time;
-    uint64_t held = model->hold_count ? model->holds[any(model, model->hold_count)].hold.time : 0;
+    uint64_t held = model->snapshot_count
+                        ? model->snapshots[any(model, model->snapshot_count)].snapshot.time
+                        : 0;
     uint64_t span = any(model, 2) ? 200 : now - model->first_time + 1;
     return held != 0 && held <= now && any(model, 2) ? held : now - any(model, span);
 }
@@ -658,7 +665,7 @@ static void change(struct model *model)
     } else if (choice < 76) {
         toggle_rule(model);
     } else if (choice < 83) {
-        change_hold(model);
+        change_snapshot(model);
     } else if (choice < 88) {
         trim(model, any_time(model));
     } else if (choice < 91) {
@@ -676,7 +683,7 @@ static void change(struct model *model)
 static void check_nothing_is_left(struct model *model)
 {
     memset(model->rule_since, 0, sizeof model->rule_since);
-    model->hold_count = 0;
+    model->snapshot_count = 0;
     push_policy(model, NULL);
     while (store_history_has_garbage(model->plain.replica)) {
         apply_step(model, (struct history_step){ .action = HISTORY_SWEEP });

@@ -1,77 +1,78 @@
-/* Keeps the chunks of old large values. A *pin* counts the entries of this partition's history that
+/* Keeps the chunks of old large values. A *refcount* counts the entries of this partition's history that
  * name a chunk (H4), wherever that chunk is stored.
  *
  * A chunk that loses its reference gets a note as usual (store_large.c). Before the note's primary
- * drops the chunk, it *offers* it to the partitions that may have pinned it (request/large/verb_large.c).
- * A partition with a pin *adopts* the chunk, which is then not dropped. When an adopted chunk loses
- * its last pin, that partition writes a new note, and the same begins again. So nothing polls, and
+ * drops the chunk, it *offers* it to the partitions that may need it (request/large/verb_large.c).
+ * A partition with a refcount *adopts* the chunk, which is then not dropped. When an adopted chunk loses
+ * its last refcount, that partition writes a new note, and the same begins again. So nothing polls, and
  * the last partition to need a chunk frees it.
  *
- * Only the key's own partition can have pinned a chunk, unless the reference was moved from another
+ * Only the key's own partition can have a refcount for a chunk, unless the reference was moved from another
  * key. HISTORY_ARRIVAL marks such keys, and their notes are *wide*: they are offered to all
- * partitions. No pin appears after an offer, because a pin is made from a present reference. The
+ * partitions. No refcount appears after an offer, because a refcount is made from a present reference. The
  * exception is the old key of a move that is not settled yet, so such a partition refuses offers.
  *
- * A pin's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in 1. */
+ * A refcount's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in 1. */
 #include "store/history/store_history_private.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
 
-enum { PIN_BYTES = 5, PIN_ADOPTED = 1, PIN_WIDE = 2 };
+enum { REFCOUNT_BYTES = 5, REFCOUNT_ADOPTED = 1, REFCOUNT_WIDE = 2 };
 
-struct pin {
+struct refcount {
     uint32_t count; /* 0: there is none */
     uint8_t flags;
 };
 
-struct pin_change {
+struct refcount_change {
     uint8_t chunk[CHUNK_KEY_BYTES];
-    struct pin before, after;
+    struct refcount before, after;
 };
 
-static struct span pin_key(const uint8_t *chunk, struct history_key *room)
+static struct span refcount_key(const uint8_t *chunk, struct history_key *room)
 {
-    return history_key_plain(HISTORY_PIN, span_of(chunk, CHUNK_KEY_BYTES), room);
+    return history_key_plain(HISTORY_REFCOUNT, span_of(chunk, CHUNK_KEY_BYTES), room);
 }
 
-static struct span pin_pack(struct pin pin, uint8_t room[PIN_BYTES])
+static struct span refcount_pack(struct refcount refcount, uint8_t room[REFCOUNT_BYTES])
 {
-    put_u32(room, pin.count);
-    room[4] = pin.flags;
-    return span_of(room, PIN_BYTES);
+    put_u32(room, refcount.count);
+    room[4] = refcount.flags;
+    return span_of(room, REFCOUNT_BYTES);
 }
 
-static int pin_read(struct store_replica *replica, const uint8_t *chunk, struct pin *out,
-                    struct err *err)
+static int refcount_read(struct store_replica *replica, const uint8_t *chunk, struct refcount *out,
+                         struct err *err)
 {
     struct history_key room;
     struct span value;
-    int rc = store_state_get(replica, pin_key(chunk, &room), &value, err);
-    CHECK(rc != 0 || value.size == PIN_BYTES);
-    *out = rc == 0 ? (struct pin){ get_u32(value.data), value.data[4] } : (struct pin){ 0 };
+    int rc = store_state_get(replica, refcount_key(chunk, &room), &value, err);
+    CHECK(rc != 0 || value.size == REFCOUNT_BYTES);
+    *out =
+        rc == 0 ? (struct refcount){ get_u32(value.data), value.data[4] } : (struct refcount){ 0 };
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
-static void pin_write(struct store_replica *replica, const struct pin_change *change)
+static void refcount_write(struct store_replica *replica, const struct refcount_change *change)
 {
     struct history_key room;
-    uint8_t packed[PIN_BYTES];
-    struct span key = pin_key(change->chunk, &room);
+    uint8_t packed[REFCOUNT_BYTES];
+    struct span key = refcount_key(change->chunk, &room);
     if (change->before.count > 0) {
         store_state_drop(replica, key,
-                         record_content_checksum(key, pin_pack(change->before, packed)));
+                         record_content_checksum(key, refcount_pack(change->before, packed)));
     }
     if (change->after.count > 0) {
-        store_state_add(replica, key, pin_pack(change->after, packed), NULL);
+        store_state_add(replica, key, refcount_pack(change->after, packed), NULL);
     }
 }
 
 /* --- Counting */
 
-int history_pins_add(struct store_replica *replica, struct pin_plan *plan, struct span packed,
-                     struct err *err)
+int history_refcounts_add(struct store_replica *replica, struct refcount_plan *plan,
+                          struct span packed, struct err *err)
 {
     struct reference reference;
     if (!reference_unpack(packed, &reference)) {
@@ -96,7 +97,7 @@ int history_pins_add(struct store_replica *replica, struct pin_plan *plan, struc
 /* By upload and number, so that a note has few ranges. */
 static int compare_changes(const void *a, const void *b)
 {
-    const struct pin_change *left = a, *right = b;
+    const struct refcount_change *left = a, *right = b;
     int order = memcmp(left->chunk, right->chunk, REFERENCE_UPLOAD_BYTES);
     uint32_t left_number = get_u32(left->chunk + REFERENCE_UPLOAD_BYTES);
     uint32_t right_number = get_u32(right->chunk + REFERENCE_UPLOAD_BYTES);
@@ -104,34 +105,34 @@ static int compare_changes(const void *a, const void *b)
 }
 
 /* Merges the changes of the same chunk, and computes the new counts. */
-static int merge_changes(struct store_replica *replica, struct pin_plan *plan, int step,
+static int merge_changes(struct store_replica *replica, struct refcount_plan *plan, int step,
                          struct err *err)
 {
     size_t count = 0;
     qsort(plan->changes, plan->count, sizeof *plan->changes, compare_changes);
     for (size_t i = 0; i < plan->count; i++) {
         if (count == 0 || compare_changes(&plan->changes[count - 1], &plan->changes[i]) != 0) {
-            struct pin_change *first = &plan->changes[count++];
+            struct refcount_change *first = &plan->changes[count++];
             memmove(first->chunk, plan->changes[i].chunk, CHUNK_KEY_BYTES);
-            int rc = pin_read(replica, first->chunk, &first->before, err);
+            int rc = refcount_read(replica, first->chunk, &first->before, err);
             if (rc != 0) {
                 return rc;
             }
             first->after = first->before;
         }
-        struct pin *pin = &plan->changes[count - 1].after;
-        if (step < 0 && pin->count == 0) {
-            err_set(err, ERR_CORRUPT, "history names a chunk that has no pin");
+        struct refcount *refcount = &plan->changes[count - 1].after;
+        if (step < 0 && refcount->count == 0) {
+            err_set(err, ERR_CORRUPT, "history names a chunk that has no refcount");
             return store_read_failed(replica, ERR_CORRUPT, true, err);
         }
-        pin->count += (uint32_t)step;
+        refcount->count += (uint32_t)step;
     }
     plan->count = count;
     return 0;
 }
 
-int history_pins_plan(struct store_replica *replica, struct pin_plan *plan, int step,
-                      uint64_t index, struct err *err)
+int history_refcounts_plan(struct store_replica *replica, struct refcount_plan *plan, int step,
+                           uint64_t index, struct err *err)
 {
     int rc = plan->count > 0 ? merge_changes(replica, plan, step, err) : 0;
     if (rc != 0) {
@@ -139,28 +140,29 @@ int history_pins_plan(struct store_replica *replica, struct pin_plan *plan, int 
     }
     struct chunk_ranges freed = { .gate = history_gate(replica) };
     for (size_t i = 0; i < plan->count; i++) {
-        const struct pin_change *change = &plan->changes[i];
-        if (change->after.count == 0 && (change->after.flags & PIN_ADOPTED)) {
+        const struct refcount_change *change = &plan->changes[i];
+        if (change->after.count == 0 && (change->after.flags & REFCOUNT_ADOPTED)) {
             store_large_add_range(&freed, change->chunk,
                                   get_u32(change->chunk + REFERENCE_UPLOAD_BYTES), 1);
-            plan->is_note_wide = plan->is_note_wide || (change->after.flags & PIN_WIDE);
+            plan->is_note_wide = plan->is_note_wide || (change->after.flags & REFCOUNT_WIDE);
         }
     }
     struct note_name name = { .index = index, .is_wide = plan->is_note_wide };
     return store_large_plan_note(replica, &name, &freed, &plan->note, err);
 }
 
-void history_pins_install(struct store_replica *replica, struct pin_plan *plan, uint64_t index)
+void history_refcounts_install(struct store_replica *replica, struct refcount_plan *plan,
+                               uint64_t index)
 {
     for (size_t i = 0; i < plan->count; i++) {
         CHECK(plan->changes[i].after.count != plan->changes[i].before.count); /* H4 */
-        pin_write(replica, &plan->changes[i]);
+        refcount_write(replica, &plan->changes[i]);
     }
     struct note_name name = { .index = index, .is_wide = plan->is_note_wide };
     store_large_install_note(replica, &name, &plan->note);
 }
 
-void history_pins_fini(struct pin_plan *plan)
+void history_refcounts_fini(struct refcount_plan *plan)
 {
     mem_free(plan->changes);
     blob_unref(plan->note);
@@ -199,16 +201,16 @@ int history_apply_offer(struct store_replica *replica, const struct history_step
         return history_refuse_starved(err);
     }
     for (size_t i = 0; i < count; i++) {
-        struct pin_change change;
+        struct refcount_change change;
         memcpy(change.chunk, step->bytes.data + i * CHUNK_KEY_BYTES, CHUNK_KEY_BYTES);
-        int rc = pin_read(replica, change.chunk, &change.before, err);
+        int rc = refcount_read(replica, change.chunk, &change.before, err);
         if (rc != 0) {
             return rc; /* damage, which stops the replica */
         }
         if (change.before.count > 0) {
             change.after = change.before;
-            change.after.flags |= PIN_ADOPTED | (is_wide ? PIN_WIDE : 0);
-            pin_write(replica, &change);
+            change.after.flags |= REFCOUNT_ADOPTED | (is_wide ? REFCOUNT_WIDE : 0);
+            refcount_write(replica, &change);
             result->version |= 1ull << i;
         }
     }
@@ -225,9 +227,9 @@ int store_note_needs_offer(struct store_replica *replica, const struct large_ite
         return 1;
     }
     for (size_t at = 0; at < chunks.size; at += CHUNK_KEY_BYTES) {
-        struct pin pin;
-        int rc = pin_read(replica, chunks.data + at, &pin, err);
-        if (rc != 0 || pin.count > 0) {
+        struct refcount refcount;
+        int rc = refcount_read(replica, chunks.data + at, &refcount, err);
+        if (rc != 0 || refcount.count > 0) {
             return rc != 0 ? rc : 1;
         }
     }
