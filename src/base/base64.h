@@ -1,5 +1,6 @@
-/* Base64 (RFC 4648). All functions append to `out`, without a terminating NUL. They allocate nothing
- * if the caller has reserved base64_size bytes for encoding, or the text's size for decoding. */
+/* Base64 (RFC 4648). All functions append to `out`, without a terminating NUL. They allocate
+ * nothing if the caller has reserved base64_size bytes for encoding, or the text's size for
+ * decoding. */
 #ifndef BASE_BASE64_H
 #define BASE_BASE64_H
 

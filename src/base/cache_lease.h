@@ -35,8 +35,8 @@ enum {
     CACHE_LEASE_ITEM_BYTES = 3 + LIMIT_KEY_BYTES, /* at most */
 };
 
-/* The kind of an item in a hold request. Its path is a directory. A *suppression* on "a/b/" stops the
- * lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it. */
+/* The kind of an item in a HoldRequest. Its path is a directory. A *suppression* on "a/b/" stops
+ * the lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it. */
 enum cache_lease_kind {
     CACHE_LEASE_DIRECTORY,
     CACHE_LEASE_TREE,

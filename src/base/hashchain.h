@@ -57,7 +57,8 @@ static inline struct hashchain_node *hashchain_find(const struct hashchain *tabl
     return hashchain_match(hashchain_bucket(table, hash), hash);
 }
 
-/* Loops over the nodes with one hash, in no particular order. The table must not change meanwhile. */
+/* Loops over the nodes with one hash, in no particular order. The table must not change
+ * meanwhile. */
 #define HASHCHAIN_FOR(node, table, wanted) \
     for (struct hashchain_node *(node) = hashchain_find(table, wanted); (node); \
          (node) = hashchain_match((node)->next, (node)->hash))

@@ -1,9 +1,8 @@
 /* A binary heap in an array that the caller owns and grows. The first item is items[0], and the
  * children of items[i] are items[2i + 1] and items[2i + 2]. Nothing here allocates or fails.
  *
- *     static const struct heap_type by_due = { .item_bytes = sizeof timer, .is_before = is_sooner };
- *     heap_push(&by_due, timers, &count, &timer);
- *     heap_remove(&by_due, timers, &count, 0);
+ *     static const struct heap_type by_due = { .item_bytes = sizeof timer, .is_before = is_sooner
+ *     }; heap_push(&by_due, timers, &count, &timer); heap_remove(&by_due, timers, &count, 0);
  *
  * Every request sets a timer, so the functions are always inlined. With a constant type, the
  * compiler then inlines the callbacks and the copies too. */

@@ -1,4 +1,5 @@
-/* Numbers as Protocol Buffers write them: seven bits a byte, the lowest first, the highest bit of a byte says that more follow. */
+/* Numbers as Protocol Buffers write them: seven bits a byte, the lowest first, the highest bit of a
+ * byte says that more follow. */
 #ifndef BASE_VARINT_H
 #define BASE_VARINT_H
 

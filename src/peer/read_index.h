@@ -57,7 +57,7 @@ struct read_index {
     uint32_t *wanted;  /* groups with reads that wait for a round */
     size_t wanted_count;
     size_t next_asked;                  /* slot that the next round begins with */
-    struct env_timer delay_timer;              /* limits how long answered rounds wait for the others */
+    struct env_timer delay_timer;       /* limits how long answered rounds wait for the others */
     struct read_round *rounds;          /* by link slot; NULL before read_index_fit */
     struct list all_waiting, all_asked; /* struct read_all: waiting for a round, for its answers */
     size_t all_awaited;                 /* peers that still owe an answer for all_asked */

@@ -69,8 +69,8 @@ struct cache_leases {
     size_t live_count, overdue_count, recall_count;
     bool is_handing_back; /* the node is stopping */
     uint64_t visits;
-    /* Remembers suppressions that all holders of a directory have, each mixed with quiet_salt. The salt
-     * changes whenever one of them may no longer be true. */
+    /* Remembers suppressions that all holders of a directory have, each mixed with quiet_salt. The
+     * salt changes whenever one of them may no longer be true. */
     uint64_t quiet[CACHE_LEASES_QUIET_SLOTS], quiet_salt;
     /* metrics: recalls issued; leases that expired while a write waited; leases granted; renewals */
     uint64_t asked, lapsed, granted, renewed;
@@ -116,7 +116,8 @@ struct holder {
     uint32_t recall_count;
     uint64_t last, sent, ever_sent, settled;
     uint64_t visit;               /* the last key for which it was found */
-    struct hashtab leases, suppressed; /* by the directory's hash plus the kind; by cache_leases_suppression */
+    struct hashtab leases;        /* by the directory's hash plus the kind */
+    struct hashtab suppressed;    /* by cache_leases_suppression */
     struct list in_news;
     struct holder_question *question; /* NULL: none */
 };
@@ -143,8 +144,8 @@ struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id)
  * are too many. */
 int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t incarnation,
                        uint64_t rights, struct holder **out);
-/* Adds a lease or a suppression, or removes it if the kind has CACHE_LEASE_RETURN. Returns 0, ERR_LIMIT or
- * ERR_NO_MEMORY. */
+/* Adds a lease or a suppression, or removes it if the kind has CACHE_LEASE_RETURN. Returns 0,
+ * ERR_LIMIT or ERR_NO_MEMORY. */
 int holder_change(struct cache_leases *cache_leases, struct holder *holder,
                   struct cache_lease_item item, bool is_partial);
 /* Returns the key in holder->suppressed for a name's hash and CACHE_LEASE_ADDS or _REMOVES. */
@@ -153,7 +154,8 @@ static inline uint64_t cache_leases_suppression(uint64_t name_hash, uint8_t chan
     return (name_hash & ~CACHE_LEASE_HASH_BELOW) | (change == CACHE_LEASE_REMOVES);
 }
 /* Adds such a key. If that fails, the holder only gets needless recalls. */
-void holder_suppress(struct cache_leases *cache_leases, struct holder *holder, uint64_t suppression);
+void holder_suppress(struct cache_leases *cache_leases, struct holder *holder,
+                     uint64_t suppression);
 /* Sets is_ending. */
 void holder_hand_back(struct cache_leases *cache_leases, struct holder *holder);
 /* Ends the lease, because the holder has dropped everything or is no longer waited for. May free

@@ -1,16 +1,16 @@
-/* Sends one message to all nodes, including this one, and reports their answers. The coordinators of
- * read snapshots (verb_snapshot.c) and of history (verb_history_broadcast.c) use it to reach all
+/* Sends one message to all nodes, including this one, and reports their answers. The coordinators
+ * of read snapshots (verb_snapshot.c) and of history (verb_history_broadcast.c) use it to reach all
  * primaries.
  *
  * The sender does not need to know where the primaries are. Each node acts in the partitions whose
- * primary it has, and names them in its answer. A struct coverage records which partitions are still
- * missing, so a dead node that has no primaries delays nothing. Timeouts and retries are up to the
- * caller.
+ * primary it has, and names them in its answer. A struct coverage records which partitions are
+ * still missing, so a dead node that has no primaries delays nothing. Timeouts and retries are up
+ * to the caller.
  *
  * Invariants
  *   O1  `heard` is called at most once for each node, and only for the latest message.
- *   O2  Sending to this node is the last thing that fanout_send does. That may call `heard` at once,
- *       which may send again, or stop the fan-out and free it. */
+ *   O2  Sending to this node is the last thing that fanout_send does. That may call `heard` at
+ *       once, which may send again, or stop the fan-out and free it. */
 #ifndef REQUEST_FANOUT_H
 #define REQUEST_FANOUT_H
 

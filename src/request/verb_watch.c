@@ -263,8 +263,8 @@ static int64_t find_slot(const struct watching *watching, const struct change *c
     return is_new ? (int64_t)slot - 1 : -1;
 }
 
-/* Adds the matching changes to the page, and sets *has_more if more remain to be examined. Returns 0
- * or ERR_NO_MEMORY. */
+/* Adds the matching changes to the page, and sets *has_more if more remain to be examined. Returns
+ * 0 or ERR_NO_MEMORY. */
 static int fill_page(struct watching *watching, struct buf *page, bool *has_more)
 {
     struct mem_gate *gate = env_gate(watching->request->host->env, MEM_SCAN);

@@ -27,7 +27,8 @@ void store_check_replica(const struct store_replica *replica)
     CHECK(replica->flushed <= replica->applied);             /* I3 */
     CHECK(replica->frozen_applied <= replica->applied);      /* I3 */
     CHECK(replica->generation <= replica->generation_last); /* I7 */
-    /* The count comes from the disk, where damage may still be unnoticed. So only tests check it. */
+    /* The count comes from the disk, where damage may still be unnoticed. So only tests check
+     * it. */
     int64_t keys = replica->keys + (int64_t)(replica->blind + replica->frozen_blind);
     CHECK(!check_turns || keys >= 0 || replica->is_damaged); /* I5 */
 }

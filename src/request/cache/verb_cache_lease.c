@@ -8,13 +8,12 @@
  * A hold request adds directories to the lease. Its answer waits until every entry that was already
  * in this node's logs is committed or replaced, because no recall was sent for those entries.
  *
- * A *recall* asks a holder to drop a name from its cache, and an *incarnation*
- * (`reign` in the protocol) identifies one
- * uninterrupted lease. The client is client/cache/lease_holder.c. request.c calls the handlers
- * in verb_lease_renew and verb_lease_acquire, and node/node.c calls requests_notify_holders to send recalls. The
- * holders belong to struct cache_leases, and a waiting request only points to one. A hold for an
- * unknown holder or an old incarnation fails with ERR_NOT_FOUND, and the client repeats it after its next
- * renewal.
+ * A *recall* asks a holder to drop a name from its cache, and an *incarnation* (`reign` in the
+ * protocol) identifies one uninterrupted lease. The client is client/cache/lease_holder.c.
+ * request.c calls the handlers in verb_lease_renew and verb_lease_acquire, and node/node.c calls
+ * requests_notify_holders to send recalls. The holders belong to struct cache_leases, and a waiting
+ * request only points to one. A hold for an unknown holder or an old incarnation fails with
+ * ERR_NOT_FOUND, and the client repeats it after its next renewal.
  *
  * A client of 0.1.0 sends no sequence numbers. It gets name hashes for recalls, holds only
  * directories, and takes every successful response for a renewal. */

@@ -11,10 +11,10 @@
  * relevant keys are locked or expired. The client scans those groups itself.
  *
  * The client (client/files/path_lookup.c) sends the request to every node, and request.c calls
- * the handlers in verb_lookup. A lookup is never forwarded, and its state is freed with the request.
- * It fails with ERR_UNSUPPORTED if the user may not read the whole directory or the node has no
- * replica. It fails with ERR_UNAVAILABLE if the primaries are not confirmed in time. After either
- * error the client falls back to a get and a scan. */
+ * the handlers in verb_lookup. A lookup is never forwarded, and its state is freed with the
+ * request. It fails with ERR_UNSUPPORTED if the user may not read the whole directory or the node
+ * has no replica. It fails with ERR_UNAVAILABLE if the primaries are not confirmed in time. After
+ * either error the client falls back to a get and a scan. */
 #include "cluster/rights.h"
 #include "request/request_private.h"
 

@@ -16,10 +16,10 @@ enum {
 };
 
 void journal_position_seal(const uint8_t secret[RIGHTS_SECRET_BYTES], struct span position,
-                       uint8_t out[JOURNAL_POSITION_SEALED_BYTES]);
+                           uint8_t out[JOURNAL_POSITION_SEALED_BYTES]);
 /* Decrypts in place, and points *position into `sealed`. Returns false if it was not sealed with
  * this secret. */
 bool journal_position_open(const uint8_t secret[RIGHTS_SECRET_BYTES],
-                       uint8_t sealed[JOURNAL_POSITION_SEALED_BYTES], struct span *position);
+                           uint8_t sealed[JOURNAL_POSITION_SEALED_BYTES], struct span *position);
 
 #endif

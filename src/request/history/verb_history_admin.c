@@ -16,11 +16,12 @@
  * A1 Only a committed catalog is pushed. So a deposed coordinator can push nothing but an older
  *    generation, which partitions ignore.
  * A2 A barrier gives its time only to snapshots that every partition had before the pause began.
- * A3 A barrier is valid only if every partition is covered by a node that paused before the first one
- *    resumed, and that committed its next entry in the same term. At one instant no time was being
- *    given anywhere; all earlier entries are at or below the barrier's time, and all later ones above.
- * A4 Writes are paused only right after all primaries have answered a broadcast. So a dead or stalled
- *    node causes at most one pause, and each node ends its pause by its own timer.
+ * A3 A barrier is valid only if every partition is covered by a node that paused before the first
+ *    one resumed, and that committed its next entry in the same term. At one instant no time was
+ *    being given anywhere; all earlier entries are at or below the barrier's time, and all later
+ *    ones above.
+ * A4 Writes are paused only right after all primaries have answered a broadcast. So a dead or
+ *    stalled node causes at most one pause, and each node ends its pause by its own timer.
  * A5 A pending snapshot for which no request waits is removed. */
 #include "base/check.h"
 #include "base/level.h"

@@ -2,8 +2,8 @@
  * the fan-out (fanout.h), and collects the answers. The broadcast ends when all partitions are
  * covered, when all nodes have answered, or at its timeout.
  *
- * The forwards belong to a request of the node itself. broadcast_stop only detaches that request, and
- * the next sweep frees it, because a sweep does not allow one request to free another. */
+ * The forwards belong to a request of the node itself. broadcast_stop only detaches that request,
+ * and the next sweep frees it, because a sweep does not allow one request to free another. */
 #include "request/history/verb_history_private.h"
 
 enum { DEADLINE_LEAST_MS = 1000 };

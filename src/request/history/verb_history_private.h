@@ -1,13 +1,13 @@
 /* Declarations that are private to the files which administer history. The design is in
  * docs/internals/history-snapshots.md.
  *
- *   verb_history.c          a client's request: rights, routing, LIST and PURGE
- *   verb_history_resolve.c  turns points into commit times, and watches the clocks for that
- *   verb_history_catalog.c  the catalog of rules and named snapshots, and its changes
- *   verb_history_admin.c    the coordinator: writes the catalog, pushes it, and creates snapshots
- *   verb_history_broadcast.c   sends one step to all nodes and collects the answers
- *   verb_history_step.c     a node's part in such a step
- *   verb_history_trim.c     each primary trims its own partition's history
+ *   verb_history.c            a client's request: rights, routing, LIST and PURGE
+ *   verb_history_resolve.c    turns points into commit times, and watches the clocks for that
+ *   verb_history_catalog.c    the catalog of rules and named snapshots, and its changes
+ *   verb_history_admin.c      the coordinator: writes the catalog, pushes it, and creates snapshots
+ *   verb_history_broadcast.c  sends one step to all nodes and collects the answers
+ *   verb_history_step.c       a node's part in such a step
+ *   verb_history_trim.c       each primary trims its own partition's history
  *
  * The *coordinator* is the node that has the primary of the control group. */
 #ifndef REQUEST_VERB_HISTORY_PRIVATE_H
@@ -69,7 +69,8 @@ struct broadcast_plan {
 };
 
 /* Stops the previous attempt and begins one. Without memory it ends as incomplete. */
-void broadcast_begin(struct broadcast *broadcast, struct requests *requests, const struct broadcast_plan *plan);
+void broadcast_begin(struct broadcast *broadcast, struct requests *requests,
+                     const struct broadcast_plan *plan);
 /* Must be called before the broadcast's memory is freed. It is harmless on an idle broadcast. */
 void broadcast_stop(struct broadcast *broadcast);
 

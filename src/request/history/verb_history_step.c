@@ -1,6 +1,6 @@
-/* The verb history_step: a node's part in a broadcast (verb_history_broadcast.c). The node performs the
- * step in each partition whose primary it has, and answers with the groups in which it succeeded.
- * It retries nothing; the sender repeats the broadcast.
+/* The verb history_step: a node's part in a broadcast (verb_history_broadcast.c). The node performs
+ * the step in each partition whose primary it has, and answers with the groups in which it
+ * succeeded. It retries nothing; the sender repeats the broadcast.
  *
  * A node has one pause at a time. It ends with RESUME, with CANCEL, or by its timer. A RESUME for a
  * pause that has ended covers no group, and neither does a primary whose term has changed. */
@@ -143,8 +143,8 @@ static bool take_catalog(struct step_work *work, struct span payload)
     return true;
 }
 
-/* Lists the snapshots in which the catalog differs from the store. Returns false if the whole list is
- * shorter. */
+/* Lists the snapshots in which the catalog differs from the store. Returns false if the whole list
+ * is shorter. */
 static bool list_differences(const struct step_work *work, const struct store_replica *store,
                              struct history_policy *policy)
 {
@@ -293,7 +293,8 @@ static void measure_rules(struct step_work *work, struct store_replica *store)
 
 static void measure_snapshots(struct step_work *work, const struct store_replica *store)
 {
-    /* Every partition had the snapshot before it got its time. A newer policy may have removed it. */
+    /* Every partition had the snapshot before it got its time. A newer policy may have removed
+     * it. */
     bool must_have = store_history_generation(store) <= work->catalog->generation;
     const struct history_snapshot_state *found;
     size_t at = 0;

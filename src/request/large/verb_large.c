@@ -230,7 +230,8 @@ static void offered(struct request *request)
     }
 }
 
-/* Offers chunks to the partitions whose history may name them (store/history/store_history_chunks.c). */
+/* Offers chunks to the partitions whose history may name them
+ * (store/history/store_history_chunks.c). */
 static void offer_chunks(struct requests *requests, uint32_t group, struct large_item *note,
                          const uint8_t *keys, uint32_t count)
 {

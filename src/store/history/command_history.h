@@ -3,8 +3,8 @@
  * malformed value is applied with the status ERR_BAD_REQUEST and changes nothing.
  *
  * The value begins with the action in 1 byte. The other fields, with sizes in bytes:
- *   HISTORY_POLICY  generation 8, base 8, rule count 4, snapshot count 4, the rules sorted by prefix,
- *                   and the snapshots sorted by prefix and id
+ *   HISTORY_POLICY  generation 8, base 8, rule count 4, snapshot count 4, the rules sorted by
+ *                   prefix, and the snapshots sorted by prefix and id
  *                   a rule: keep_us 8, max_bytes 8, size of the prefix 2, prefix
  *                   a snapshot: id 8, time 8, size of the prefix 2, prefix
  *   all others      time 8, number 8, generation 8, bytes to the end */
@@ -35,8 +35,8 @@ enum history_action {
     /* Removes entries that a removed rule or snapshot has left; see store_history_has_garbage. */
     HISTORY_SWEEP,
     /* Erases the values that the changes of the key `bytes` in (number, time] replaced, except those
-     * that snapshots need. Begin with `number` 0, and continue with the result's time until that is 0.
-     * The result's version counts the erased values. */
+     * that snapshots need. Begin with `number` 0, and continue with the result's time until that is
+     * 0. The result's version counts the erased values. */
     HISTORY_PURGE,
     /* Says that the partition may have lost writes between `time` (0: its previous entry) and this
      * entry. It can never be read at those times. Several gaps merge into one that spans them.
@@ -55,9 +55,9 @@ struct history_rule {
     uint64_t keep_us, max_bytes;
 };
 
-/* Keeps the state of a prefix at one commit time. A snapshot is identified by its prefix and id, and
- * its time changes only once, from 0. Policies are applied fastest if later snapshots have greater
- * ids. */
+/* Keeps the state of a prefix at one commit time. A snapshot is identified by its prefix and id,
+ * and its time changes only once, from 0. Policies are applied fastest if later snapshots have
+ * greater ids. */
 struct history_snapshot {
     struct span prefix;
     uint64_t id;
@@ -69,8 +69,8 @@ struct history_snapshot {
 
 struct history_policy {
     uint64_t generation; /* not 0 */
-    /* If not 0, the entry is ignored unless this generation is in effect, and `snapshots` lists only
-     * the snapshots that are added, changed or removed. `rules` always lists all. */
+    /* If not 0, the entry is ignored unless this generation is in effect, and `snapshots` lists
+     * only the snapshots that are added, changed or removed. `rules` always lists all. */
     uint64_t base;
     struct history_rule *rules;
     size_t rule_count;

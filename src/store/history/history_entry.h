@@ -12,7 +12,7 @@ enum {
     HISTORY_ABBREVIATED,  /* the same for the other changes */
     HISTORY_DELETED,      /* by key, in order: the keys with history that may be absent */
     HISTORY_DELETED_LONG, /* the ends of those keys that are too long for HISTORY_DELETED */
-    HISTORY_REFCOUNT,          /* by chunk: how many entries name it */
+    HISTORY_REFCOUNT,     /* by chunk: how many entries name it */
     HISTORY_ARRIVAL,      /* by key: its large value was moved here from another key */
 };
 

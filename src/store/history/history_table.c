@@ -658,7 +658,8 @@ bool history_table_covers(const struct history_table *table, struct span from, s
             return true;
         }
     }
-    /* The snapshots that answer for `time` are those that need a version which is current only then. */
+    /* The snapshots that answer for `time` are those that need a version which is current only
+     * then. */
     return history_snapshots_need(&cover, time, time + 1);
 }
 
@@ -708,7 +709,8 @@ void history_snapshots_charge(const struct history_cover *cover, uint64_t began,
     FOR_SCOPES(scope, cover)
     {
         for (size_t i = 0; i < scope->pending_count; i++) {
-            /* Only a key's first change after the installation, as if that were the snapshot's time. */
+            /* Only a key's first change after the installation, as if that were the snapshot's
+             * time. */
             struct table_snapshot *snapshot = scope->snapshots[i];
             snapshot->state.bytes +=
                 began <= snapshot->installed && snapshot->installed < time ? bytes : 0;

@@ -1,9 +1,9 @@
-/* A replica's history policy in memory: its rules and named snapshots, how far each has been trimmed, and what
- * it keeps. The table decides which changes are needed. It is replicated: only log entries change
- * it, and each flush stores it in the replica's state (store_history.c).
+/* A replica's history policy in memory: its rules and named snapshots, how far each has been
+ * trimmed, and what it keeps. The table decides which changes are needed. It is replicated: only
+ * log entries change it, and each flush stores it in the replica's state (store_history.c).
  *
  * A *scope* is a prefix that has a rule, snapshots, or both. A change is needed by
- *   a rule          if its position is after the rule's;
+ *   a rule              if its position is after the rule's;
  *   a pending snapshot  if it is later than the snapshot's installation;
  *   any other snapshot  if the version that it replaces was current at the snapshot's time. */
 #ifndef STORE_HISTORY_TABLE_H
@@ -25,8 +25,8 @@ struct history_scope {
     struct span prefix;
     const struct history_scope *parent; /* the longest other scope that contains it, or NULL */
     struct table_rule *rule;            /* may be NULL */
-    /* Pending snapshots first, then the others by descending time. A snapshot that was installed after its
-     * time needs nothing, and is not listed. */
+    /* Pending snapshots first, then the others by descending time. A snapshot that was installed
+     * after its time needs nothing, and is not listed. */
     struct table_snapshot **snapshots;
     size_t pending_count, snapshot_count;
 };
@@ -99,6 +99,6 @@ bool history_cover_has_snapshots(const struct history_cover *cover);
 /* Add to the bytes of the rules, and of the snapshots, that need the change. */
 void history_rules_charge(const struct history_cover *cover, struct span position, int64_t bytes);
 void history_snapshots_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
-                          uint64_t bytes);
+                              uint64_t bytes);
 
 #endif

@@ -44,12 +44,12 @@ struct history_snapshot_state {
     bool is_complete; /* it was installed before its time, which is not in a gap */
 };
 
-/* These return the rule or snapshot with this index, in the order of the packed policy, or NULL after
- * the last. The result is valid until the replica applies another entry. */
+/* These return the rule or snapshot with this index, in the order of the packed policy, or NULL
+ * after the last. The result is valid until the replica applies another entry. */
 const struct history_rule_state *store_history_rule(const struct store_replica *replica,
                                                     size_t index);
 const struct history_snapshot_state *store_history_snapshot(const struct store_replica *replica,
-                                                    size_t index);
+                                                            size_t index);
 /* The size of all history, with each change counted once. It includes garbage. */
 uint64_t store_history_bytes(const struct store_replica *replica);
 
@@ -65,9 +65,10 @@ int store_history_oldest(struct store_replica *replica, size_t rule_index, uint6
                          uint64_t *wall_us, struct err *err);
 /* Whether HISTORY_SWEEP has work to do. */
 bool store_history_has_garbage(const struct store_replica *replica);
-/* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else 0. */
-int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index, struct span key,
-                              struct err *err);
+/* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else
+ * 0. */
+int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index,
+                                     struct span key, struct err *err);
 
 /* --- Completeness
  *
@@ -80,8 +81,9 @@ uint64_t store_history_since(const struct store_replica *replica, struct span fr
 uint64_t store_history_key_since(const struct store_replica *replica, struct span key);
 /* Whether the partition may have lost changes in (since, until]; see HISTORY_GAP. */
 bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until);
-/* Whether the range can be read at `time`: by a rule, by a snapshot with that time, or by a pending snapshot
- * that is not younger. The journal then has at least each key's first change after `time`. */
+/* Whether the range can be read at `time`: by a rule, by a snapshot with that time, or by a pending
+ * snapshot that is not younger. The journal then has at least each key's first change after
+ * `time`. */
 bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,
                           uint64_t time);
 bool store_history_covers_key(const struct store_replica *replica, struct span key, uint64_t time);

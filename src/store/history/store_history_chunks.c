@@ -1,18 +1,20 @@
-/* Keeps the chunks of old large values. A *refcount* counts the entries of this partition's history that
- * name a chunk (H4), wherever that chunk is stored.
+/* Keeps the chunks of old large values. A *refcount* counts the entries of this partition's history
+ * that name a chunk (H4), wherever that chunk is stored.
  *
  * A chunk that loses its reference gets a note as usual (store_large.c). Before the note's primary
  * drops the chunk, it *offers* it to the partitions that may need it (request/large/verb_large.c).
- * A partition with a refcount *adopts* the chunk, which is then not dropped. When an adopted chunk loses
- * its last refcount, that partition writes a new note, and the same begins again. So nothing polls, and
- * the last partition to need a chunk frees it.
+ * A partition with a refcount *adopts* the chunk, which is then not dropped. When an adopted chunk
+ * loses its last refcount, that partition writes a new note, and the same begins again. So nothing
+ * polls, and the last partition to need a chunk frees it.
  *
- * Only the key's own partition can have a refcount for a chunk, unless the reference was moved from another
- * key. HISTORY_ARRIVAL marks such keys, and their notes are *wide*: they are offered to all
- * partitions. No refcount appears after an offer, because a refcount is made from a present reference. The
- * exception is the old key of a move that is not settled yet, so such a partition refuses offers.
+ * Only the key's own partition can have a refcount for a chunk, unless the reference was moved from
+ * another key. HISTORY_ARRIVAL marks such keys, and their notes are *wide*: they are offered to all
+ * partitions. No refcount appears after an offer, because a refcount is made from a present
+ * reference. The exception is the old key of a move that is not settled yet, so such a partition
+ * refuses offers.
  *
- * A refcount's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in 1. */
+ * A refcount's key is the kind and the chunk's key. Its value is the count in 4 bytes, and flags in
+ * 1. */
 #include "store/history/store_history_private.h"
 
 #include <stdlib.h>

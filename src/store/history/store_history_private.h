@@ -1,17 +1,17 @@
 /* What the files of history share, and what the rest of the store calls.
  *
- *   store_history.c       records changes, applies the policy, loads and stores the table
- *   store_history_read.c  gets, cursors and the journal
- *   store_history_trim.c  trimming, sweeping and purging
- *   store_history_index.c finds a key's changes, and the deleted keys in order
+ *   store_history.c         records changes, applies the policy, loads and stores the table
+ *   store_history_read.c    gets, cursors and the journal
+ *   store_history_trim.c    trimming, sweeping and purging
+ *   store_history_index.c   finds a key's changes, and the deleted keys in order
  *   store_history_chunks.c  keeps the chunks of old large values
  *
  * Invariants
- *   H1  Every change that a rule or snapshot needs (history_table.h) has a journal entry, and each entry
- *       has one key in HISTORY_WHOLE or HISTORY_ABBREVIATED.
+ *   H1  Every change that a rule or snapshot needs (history_table.h) has a journal entry, and each
+ *       entry has one key in HISTORY_WHOLE or HISTORY_ABBREVIATED.
  *   H2  The old value of an abbreviated entry is the beginning of that of the key's next whole
- *       entry, or else of its present value. No snapshot needs an abbreviated entry, and a rule that
- *       needs one also needs all later ones, so that value is never removed first.
+ *       entry, or else of its present value. No snapshot needs an abbreviated entry, and a rule
+ *       that needs one also needs all later ones, so that value is never removed first.
  *   H3  A kept key that has a whole entry, and is absent or a lock, is in HISTORY_DELETED. A key
  *       leaves that index with its last whole entry.
  *   H4  A chunk's refcount counts the whole, unpurged entries whose reference names it. */
@@ -37,19 +37,20 @@ static inline int history_refuse_starved(struct err *err)
 struct refcount_plan {
     struct refcount_change *changes;
     size_t count, capacity;
-    struct blob *note; /* of the adopted chunks that lose their last refcount; NULL: there are none */
+    struct blob *note; /* of the adopted chunks that lose their last refcount, or NULL */
     bool is_note_wide;
 };
 
 /* Adds the chunks that a reference names. Returns 0, ERR_NO_MEMORY or ERR_CORRUPT. */
-int history_refcounts_add(struct store_replica *replica, struct refcount_plan *plan, struct span reference,
-                     struct err *err);
-/* Looks up the refcounts, which will each gain (`step` 1) or lose (-1) one count for each time that they
- * were added. `index` is that of the log entry. */
+int history_refcounts_add(struct store_replica *replica, struct refcount_plan *plan,
+                          struct span reference, struct err *err);
+/* Looks up the refcounts, which will each gain (`step` 1) or lose (-1) one count for each time that
+ * they were added. `index` is that of the log entry. */
 int history_refcounts_plan(struct store_replica *replica, struct refcount_plan *plan, int step,
-                      uint64_t index, struct err *err);
+                           uint64_t index, struct err *err);
 /* Cannot fail once plan->count + 1 changes of state are reserved. */
-void history_refcounts_install(struct store_replica *replica, struct refcount_plan *plan, uint64_t index);
+void history_refcounts_install(struct store_replica *replica, struct refcount_plan *plan,
+                               uint64_t index);
 void history_refcounts_fini(struct refcount_plan *plan);
 int history_apply_offer(struct store_replica *replica, const struct history_step *step,
                         struct store_result *result, struct err *err);

@@ -1,9 +1,9 @@
 /* Checks histories of transactions; see history.h.
  *
  * The graph has a node for each operation. To express real-time order, it also has a node for each
- * *instant* at which a response arrived. Edges lead from an operation to the instant of its response,
- * from each instant to the next, and from the last instant before a request to that request's
- * operation. The number of real-time edges is thus linear in the number of operations. */
+ * *instant* at which a response arrived. Edges lead from an operation to the instant of its
+ * response, from each instant to the next, and from the last instant before a request to that
+ * request's operation. The number of real-time edges is thus linear in the number of operations. */
 #include "sim/checkers/history.h"
 
 #include <stdio.h>

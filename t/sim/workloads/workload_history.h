@@ -115,7 +115,7 @@ void past_judge_writes(struct past *past);
 /* Checks that `time` is after all writes that were acknowledged before the call. If is_strict, also
  * that it is before all that began after `known_us`, and respects the real-time order of writes. */
 void past_judge_snapshot_time(struct past *past, const struct past_call *call, uint64_t known_us,
-                    uint64_t time, bool is_strict);
+                              uint64_t time, bool is_strict);
 
 /* --- workload_history_read.c */
 
