@@ -399,8 +399,8 @@ static void scan_on(struct client *client)
         cluster->scan = NULL;
         return;
     }
-    if (status != ERR_BUSY ||
-        core_scan_fetch(cluster->scan, on_page, client, caller_now_us(caller)) != 0) {
+    if (status != ERR_BUSY || cursor_fetch(core_scan_cursor(cluster->scan), on_page, client,
+                                           caller_now_us(caller)) != 0) {
         fail("a scan failed");
     }
     caller_wake(caller);

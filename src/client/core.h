@@ -175,6 +175,18 @@ bool core_may_write(struct core *core, struct span key, uint64_t now_us);
 void core_note_lock_place(struct core *core, struct span place, uint64_t now_us);
 void core_cache_access(struct core *core, struct span key, uint64_t now_us);
 
+/* --- What scans, logs, diffs and watches share (cursor.h) */
+
+struct cursor;
+/* Calls back once, from a later core_step, with 0 when the cursor's try function can continue or
+ * with the error that has ended it. Returns ERR_USAGE if a fetch is pending, or ERR_NO_MEMORY. */
+int cursor_fetch(struct cursor *cursor, void (*done)(void *arg, int status), void *arg,
+                 uint64_t now_us);
+/* Ends the pending fetch, if there is one, without its callback. */
+void cursor_cancel_fetch(struct cursor *cursor);
+/* Like cursor_cancel_fetch, and ends the cursor with this error unless it has already failed. */
+void cursor_fail(struct cursor *cursor, int status);
+
 /* --- Scans; see cairn.h */
 
 struct core_scan;
@@ -189,24 +201,18 @@ struct scan_query *core_scan_query(const struct core_scan *scan);
 int core_scan_try(struct core_scan *scan, struct cairn_entry *entry);
 /* After core_scan_try gave an entry: the next step has a page to ask for. */
 bool core_scan_wants_page(const struct core_scan *scan);
-/* Calls back once, from a later core_step, when core_scan_try has something to say. ERR_USAGE: a
- * fetch is under way. */
-int core_scan_fetch(struct core_scan *scan, void (*done)(void *arg, int status), void *arg,
-                    uint64_t now_us);
+struct cursor *core_scan_cursor(struct core_scan *scan);
 uint64_t core_scan_staleness_ms(const struct core_scan *scan);
 uint32_t core_scan_partitions(const struct core_scan *scan, uint32_t *all);
 uint64_t core_scan_counted(const struct core_scan *scan);
 uint64_t core_scan_counted_bytes(const struct core_scan *scan);
-/* Ends it with this status; a fetch under way is forgotten. */
-void core_scan_fail(struct core_scan *scan, int status);
-/* Like core_scan_fail, and sets the last error. `detail` may be NULL. */
+/* Like cursor_fail, and sets the last error. `detail` may be NULL. */
 void core_scan_fail_with(struct core_scan *scan, int status, const char *detail);
 void core_scan_close(struct core_scan *scan);
 
 /* --- The log of changes, and differences; see cairn.h. Close them before the core.
  *
- * The try functions may submit requests, whose timeouts count from the core's clock. The fail
- * functions end with that status and forget a pending fetch. */
+ * The try functions may submit requests, whose timeouts count from the core's clock. */
 
 struct core_log;
 int core_log_open(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
@@ -215,21 +221,17 @@ int core_log_open(struct core *core, const struct cairn_log_options *options, ui
 int core_log_open_raw(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
                       struct core_log **out);
 int core_log_try(struct core_log *log, struct cairn_log_entry *entry);
-int core_log_fetch(struct core_log *log, void (*done)(void *arg, int status), void *arg,
-                   uint64_t now_us);
+struct cursor *core_log_cursor(struct core_log *log);
 /* The period that is in effect, once an entry or the end has been returned. */
 uint64_t core_log_since(const struct core_log *log);
 uint64_t core_log_until(const struct core_log *log);
-void core_log_fail(struct core_log *log, int status);
 void core_log_close(struct core_log *log);
 
 struct core_diff;
 int core_diff_open(struct core *core, const struct cairn_diff_options *options, uint64_t now_us,
                    struct core_diff **out);
 int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry);
-int core_diff_fetch(struct core_diff *diff, void (*done)(void *arg, int status), void *arg,
-                    uint64_t now_us);
-void core_diff_fail(struct core_diff *diff, int status);
+struct cursor *core_diff_cursor(struct core_diff *diff);
 void core_diff_close(struct core_diff *diff);
 
 /* --- Watches; see cairn.h */
@@ -238,10 +240,7 @@ struct core_watch;
 int core_watch_open(struct core *core, const struct cairn_watch_options *options, uint64_t now_us, struct core_watch **out);
 /* 1 and *change; ERR_BUSY: there is none now; or why the watch ended. */
 int core_watch_try(struct core_watch *watch, struct cairn_change *change);
-/* Calls back once, from a later core_step, when core_watch_try has something to say. ERR_USAGE: a fetch is under way. */
-int core_watch_fetch(struct core_watch *watch, void (*done)(void *arg, int status), void *arg, uint64_t now_us);
-/* Forgets the fetch. */
-void core_watch_unfetch(struct core_watch *watch);
+struct cursor *core_watch_cursor(struct core_watch *watch);
 const char *core_watch_token(struct core_watch *watch);
 /* The token that core_watch_token returned last, or the one that resumed the watch, or "". */
 const char *core_watch_last_token(const struct core_watch *watch);

@@ -1,78 +1,71 @@
-/* The functions of cairn.h for the log of changes and for differences. They wrap
- * history/journal_read.c and history/journal_diff.c, and add the waiting. */
-#include "client/client_private.h"
+/* The functions of cairn.h for the log of changes and for differences. They are cursors
+ * (client_cursor.h) over journal_read.c and journal_diff.c. */
+#include "client/client_cursor.h"
+
+/* --- The log */
 
 struct cairn_log {
-    struct cairn *cairn;
+    struct client_cursor base;
     struct core_log *log;
 };
 
-struct cairn_diff {
-    struct cairn *cairn;
-    struct core_diff *diff;
-};
-
-static void note_fetched(void *arg, int status)
+static int journal_open(struct client_cursor *base, const void *options, uint64_t now_us)
 {
-    *(bool *)arg = true;
-}
-
-/* Returns 0, or the error with which the wait hook gave up. */
-static int wait_until(struct cairn *cairn, const bool *is_done)
-{
-    int status = 0;
-    while (status == 0 && !*is_done) {
-        status = client_turn(cairn, is_done);
-    }
+    struct cairn_log *log = container_of(base, struct cairn_log, base);
+    int status = core_log_open(base->cairn->core, options, now_us, &log->log);
+    base->inner = status == 0 ? core_log_cursor(log->log) : NULL;
     return status;
 }
 
-/* --- The log */
+static void journal_close(struct client_cursor *base)
+{
+    core_log_close(container_of(base, struct cairn_log, base)->log);
+}
+
+static int journal_try(struct client_cursor *base, void *entry)
+{
+    core_set_now(base->cairn->core, sockets_now_us()); /* for the timeouts of new requests */
+    return core_log_try(container_of(base, struct cairn_log, base)->log, entry);
+}
+
+static const struct client_cursor_kind journal_kind = {
+    .size = sizeof(struct cairn_log),
+    .open = journal_open,
+    .try_next = journal_try,
+    .close = journal_close,
+};
 
 int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
                    struct cairn_log **out)
 {
-    struct cairn_log *log = MEM_TRY_NEW(NULL, struct cairn_log);
-    int status =
-        log ? core_log_open(cairn->core, options, sockets_now_us(), &log->log) : ERR_NO_MEMORY;
-    if (status != 0) {
-        mem_free(log);
-        return status;
+    int status;
+    struct cairn_log *log = client_cursor_open(cairn, &journal_kind, options, &status);
+    if (log) {
+        *out = log;
     }
-    log->cairn = cairn;
-    *out = log;
-    return 0;
+    return status;
 }
 
 int cairn_log_try(struct cairn_log *log, struct cairn_log_entry *entry)
 {
-    sockets_touch(log->cairn->sockets); /* it may submit requests */
-    core_set_now(log->cairn->core, sockets_now_us());
-    return core_log_try(log->log, entry);
+    return client_cursor_try(&log->base, entry);
 }
 
 int cairn_log_fetch(struct cairn_log *log, void (*done)(void *arg, int status), void *arg)
 {
-    sockets_touch(log->cairn->sockets);
-    return core_log_fetch(log->log, done, arg, sockets_now_us());
+    return client_cursor_fetch(&log->base, done, arg);
 }
 
 int cairn_log_next(struct cairn_log *log, struct cairn_log_entry *entry)
 {
-    int status;
-    while ((status = cairn_log_try(log, entry)) == ERR_BUSY) {
-        bool is_done = false;
-        status = cairn_log_fetch(log, note_fetched, &is_done);
-        if (status != 0) {
-            break;
-        }
-        status = wait_until(log->cairn, &is_done);
-        if (status != 0) {
-            core_log_fail(log->log, status);
-            break;
-        }
+    return client_cursor_next(&log->base, entry, -1);
+}
+
+void cairn_log_close(struct cairn_log *log)
+{
+    if (log) {
+        client_cursor_close(&log->base);
     }
-    return status;
 }
 
 uint64_t cairn_log_since(const struct cairn_log *log)
@@ -80,67 +73,68 @@ uint64_t cairn_log_since(const struct cairn_log *log)
     return core_log_since(log->log);
 }
 
-void cairn_log_close(struct cairn_log *log)
+/* --- Differences */
+
+struct cairn_diff {
+    struct client_cursor base;
+    struct core_diff *diff;
+};
+
+static int diff_open(struct client_cursor *base, const void *options, uint64_t now_us)
 {
-    if (log) {
-        core_log_close(log->log);
-        mem_free(log);
-    }
+    struct cairn_diff *diff = container_of(base, struct cairn_diff, base);
+    int status = core_diff_open(base->cairn->core, options, now_us, &diff->diff);
+    base->inner = status == 0 ? core_diff_cursor(diff->diff) : NULL;
+    return status;
 }
 
-/* --- Differences */
+static void diff_close(struct client_cursor *base)
+{
+    core_diff_close(container_of(base, struct cairn_diff, base)->diff);
+}
+
+static int diff_try(struct client_cursor *base, void *entry)
+{
+    core_set_now(base->cairn->core, sockets_now_us()); /* for the timeouts of new requests */
+    return core_diff_try(container_of(base, struct cairn_diff, base)->diff, entry);
+}
+
+static const struct client_cursor_kind diff_kind = {
+    .size = sizeof(struct cairn_diff),
+    .open = diff_open,
+    .try_next = diff_try,
+    .close = diff_close,
+};
 
 int cairn_diff_open(struct cairn *cairn, const struct cairn_diff_options *options,
                     struct cairn_diff **out)
 {
-    struct cairn_diff *diff = MEM_TRY_NEW(NULL, struct cairn_diff);
-    int status =
-        diff ? core_diff_open(cairn->core, options, sockets_now_us(), &diff->diff) : ERR_NO_MEMORY;
-    if (status != 0) {
-        mem_free(diff);
-        return status;
+    int status;
+    struct cairn_diff *diff = client_cursor_open(cairn, &diff_kind, options, &status);
+    if (diff) {
+        *out = diff;
     }
-    diff->cairn = cairn;
-    *out = diff;
-    return 0;
+    return status;
 }
 
 int cairn_diff_try(struct cairn_diff *diff, struct cairn_diff_entry *entry)
 {
-    sockets_touch(diff->cairn->sockets); /* it may submit requests */
-    core_set_now(diff->cairn->core, sockets_now_us());
-    return core_diff_try(diff->diff, entry);
+    return client_cursor_try(&diff->base, entry);
 }
 
 int cairn_diff_fetch(struct cairn_diff *diff, void (*done)(void *arg, int status), void *arg)
 {
-    sockets_touch(diff->cairn->sockets);
-    return core_diff_fetch(diff->diff, done, arg, sockets_now_us());
+    return client_cursor_fetch(&diff->base, done, arg);
 }
 
 int cairn_diff_next(struct cairn_diff *diff, struct cairn_diff_entry *entry)
 {
-    int status;
-    while ((status = cairn_diff_try(diff, entry)) == ERR_BUSY) {
-        bool is_done = false;
-        status = cairn_diff_fetch(diff, note_fetched, &is_done);
-        if (status != 0) {
-            break;
-        }
-        status = wait_until(diff->cairn, &is_done);
-        if (status != 0) {
-            core_diff_fail(diff->diff, status);
-            break;
-        }
-    }
-    return status;
+    return client_cursor_next(&diff->base, entry, -1);
 }
 
 void cairn_diff_close(struct cairn_diff *diff)
 {
     if (diff) {
-        sockets_touch(diff->cairn->sockets); /* it may release a read snapshot */
-        core_diff_close(diff->diff);
-        mem_free(diff);
+        client_cursor_close(&diff->base);
     }
 }

@@ -16,8 +16,8 @@
 #include "base/hash.h"
 #include "base/internal_key.h"
 #include "client/history/journal_merge.h"
-#include "client/history/pending_fetch.h"
 #include "client/large/value_compare.h"
+#include "client/cursor.h"
 
 enum {
     BATCH_KEYS = 128,
@@ -39,12 +39,11 @@ struct pair {
 };
 
 struct core_diff {
-    struct core *core;
+    struct cursor cursor;
     struct cairn_log_options options; /* the key or prefix is in key_bytes */
     struct cairn_snapshot sides[2];   /* from, to */
     bool is_to_now, has_reported;
     enum phase phase;
-    int status;
     struct core_log *log;
     bool is_log_fetching;
     struct arena arena;
@@ -60,11 +59,12 @@ struct core_diff {
     struct cairn_result results[2 * BATCH_KEYS];
     size_t asked_count, asked_at;
     struct value_compare *compare;
-    struct core_fetch fetch;
     uint8_t key_bytes[LIMIT_KEY_BYTES];
 };
 
-static void moved(void *arg);
+static int advance(struct cursor *cursor);
+
+static const struct cursor_kind diff_kind = { .advance = advance };
 
 int core_diff_open(struct core *core, const struct cairn_diff_options *options, uint64_t now_us,
                    struct core_diff **out)
@@ -79,7 +79,7 @@ int core_diff_open(struct core *core, const struct cairn_diff_options *options, 
         return ERR_NO_MEMORY;
     }
     bool is_backward = options->to != 0 && options->to < options->from;
-    diff->core = core;
+    cursor_init(&diff->cursor, core, &diff_kind, now_us);
     diff->arena.gate = core->gate;
     diff->is_to_now = options->to == 0;
     diff->sides[0] = (struct cairn_snapshot){ .id = options->from, .is_past = true };
@@ -119,14 +119,14 @@ void core_diff_close(struct core_diff *diff)
     if (!diff) {
         return;
     }
-    struct core *core = diff->core;
+    struct core *core = diff->cursor.core;
     if (diff->request != 0) {
         core_abandon(core, diff->request);
     }
     if (!diff->sides[1].is_past && diff->sides[1].id != 0) {
         core_snapshot_close(core, diff->sides[1].id, core->now_us);
     }
-    core_fetch_forget(core, &diff->fetch);
+    cursor_fini(&diff->cursor);
     core_log_close(diff->log);
     value_compare_free(diff->compare);
     drop_results(diff);
@@ -140,7 +140,7 @@ void core_diff_close(struct core_diff *diff)
 
 static int add_key(struct core_diff *diff, struct span key)
 {
-    struct mem_gate *gate = diff->core->gate;
+    struct mem_gate *gate = diff->cursor.core->gate;
     uint64_t hash = hash_bytes(key.data, key.size);
     for (struct changed_key *at = hashtab_find(&diff->by_hash, hash); at; at = at->next) {
         if (span_equal(at->key, key)) {
@@ -148,7 +148,7 @@ static int add_key(struct core_diff *diff, struct span key)
         }
     }
     if (diff->key_count == KEYS_MAX) {
-        core_set_error(diff->core, ERR_LIMIT,
+        core_set_error(diff->cursor.core, ERR_LIMIT,
                        "a diff covers at most 16 million changed keys; choose a longer prefix");
         return ERR_LIMIT;
     }
@@ -157,7 +157,7 @@ static int add_key(struct core_diff *diff, struct span key)
     diff->key_capacity = capacity ? capacity : diff->key_capacity;
     struct changed_key *changed = arena_try_alloc(&diff->arena, sizeof *changed + key.size);
     if (capacity == 0 || !changed || !hashtab_try_reserve(&diff->by_hash, gate)) {
-        core_set_error(diff->core, ERR_NO_MEMORY, NULL);
+        core_set_error(diff->cursor.core, ERR_NO_MEMORY, NULL);
         return ERR_NO_MEMORY;
     }
     changed->key = span_of(memcpy(changed + 1, key.data, key.size), key.size);
@@ -175,13 +175,13 @@ static void on_log(void *arg, int status)
 {
     struct core_diff *diff = arg;
     diff->is_log_fetching = false;
-    moved(diff); /* core_log_try returns the error */
+    cursor_resume(&diff->cursor); /* core_log_try returns the error */
 }
 
 /* Returns 0 when all keys are known, ERR_BUSY, or an error. */
 static int collect_keys(struct core_diff *diff)
 {
-    struct core *core = diff->core;
+    struct core *core = diff->cursor.core;
     if (diff->is_log_fetching) {
         return ERR_BUSY;
     }
@@ -191,7 +191,7 @@ static int collect_keys(struct core_diff *diff)
         status = add_key(diff, span_of(entry.key, entry.key_size));
     }
     if (status == ERR_BUSY) {
-        status = core_log_fetch(diff->log, on_log, diff, core->now_us);
+        status = cursor_fetch(core_log_cursor(diff->log), on_log, diff, core->now_us);
         diff->is_log_fetching = status == 0;
         return status ? status : ERR_BUSY;
     }
@@ -214,8 +214,8 @@ static void on_snapshot(void *arg, struct cairn_result *result)
     struct core_diff *diff = arg;
     diff->request = 0;
     diff->sides[1].id = result->status == 0 ? result->meta.version : 0;
-    diff->status = diff->status ? diff->status : log_final_status(result->status);
-    moved(diff);
+    cursor_note_status(&diff->cursor, log_final_status(result->status));
+    cursor_resume(&diff->cursor);
 }
 
 /* The next log ends after the read snapshot, so it has every change that the snapshot has. */
@@ -225,8 +225,8 @@ static int restart_with_snapshot(struct core_diff *diff)
     diff->phase = PHASE_KEYS;
     diff->key_at = 0;
     drop_results(diff);
-    int status = core_snapshot_open(diff->core, diff->options.timeout_ms, on_snapshot, diff,
-                                    diff->core->now_us, &diff->request);
+    int status = core_snapshot_open(diff->cursor.core, diff->options.timeout_ms, on_snapshot, diff,
+                                    diff->cursor.core->now_us, &diff->request);
     return status ? status : ERR_BUSY;
 }
 
@@ -262,7 +262,7 @@ static void on_results(void *arg, struct cairn_result *results, size_t count)
         diff->results[i] = results[i];
         results[i].value = NULL;
     }
-    moved(diff);
+    cursor_resume(&diff->cursor);
 }
 
 /* Asks for the next pairs of the round. Returns 0 if none is left, ERR_BUSY, or an error. */
@@ -300,8 +300,8 @@ static int ask_pairs(struct core_diff *diff)
     if (diff->asked_count == 0) {
         return 0;
     }
-    int status = core_submit_many(diff->core, gets, 2 * diff->asked_count, on_results, diff,
-                                  diff->core->now_us, &diff->request);
+    int status = core_submit_many(diff->cursor.core, gets, 2 * diff->asked_count, on_results, diff,
+                                  diff->cursor.core->now_us, &diff->request);
     return status ? status : ERR_BUSY;
 }
 
@@ -363,8 +363,8 @@ static int judge_results(struct core_diff *diff)
         } else if (diff->phase == PHASE_LISTS) {
             judge_lists(pair, results);
         } else {
-            int status =
-                value_compare(diff->core, &results[0], &results[1], &diff->compare, moved, diff);
+            int status = value_compare(diff->cursor.core, &results[0], &results[1], &diff->compare,
+                                       cursor_resume, &diff->cursor);
             if (status < 0) {
                 return status;
             }
@@ -418,28 +418,20 @@ static int find_difference(struct core_diff *diff)
     return ERR_BUSY;
 }
 
-static int advance(struct core_diff *diff)
+static int advance(struct cursor *cursor)
 {
-    int status = diff->status ? diff->status : find_difference(diff);
+    struct core_diff *diff = container_of(cursor, struct core_diff, cursor);
+    int status = find_difference(diff);
     if (status == ERR_NO_HISTORY && diff->is_to_now && diff->sides[1].is_past &&
         diff->phase != PHASE_KEYS && !diff->has_reported) {
         status = restart_with_snapshot(diff);
     }
-    diff->status = status < 0 && status != ERR_BUSY ? status : 0;
     return status;
-}
-
-static void moved(void *arg)
-{
-    struct core_diff *diff = arg;
-    if (core_fetch_is_waiting(&diff->fetch)) {
-        core_fetch_end(&diff->fetch, advance(diff));
-    }
 }
 
 int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry)
 {
-    int status = advance(diff);
+    int status = cursor_advance(&diff->cursor);
     if (status == 1) {
         const struct pair *pair = &diff->pairs[diff->pair_at++];
         diff->has_reported = true;
@@ -452,17 +444,7 @@ int core_diff_try(struct core_diff *diff, struct cairn_diff_entry *entry)
     return status;
 }
 
-int core_diff_fetch(struct core_diff *diff, void (*done)(void *arg, int status), void *arg,
-                    uint64_t now_us)
+struct cursor *core_diff_cursor(struct core_diff *diff)
 {
-    struct core *core = diff->core;
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    return diff->fetch.done ? ERR_USAGE
-                            : core_fetch_begin(core, &diff->fetch, advance(diff), done, arg);
-}
-
-void core_diff_fail(struct core_diff *diff, int status)
-{
-    core_fetch_forget(diff->core, &diff->fetch);
-    diff->status = diff->status ? diff->status : status;
+    return &diff->cursor;
 }

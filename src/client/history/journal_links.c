@@ -338,7 +338,7 @@ static int scan_holders(struct log_links *links)
         }
     }
     if (status == ERR_BUSY) {
-        status = core_scan_fetch(links->scan, on_scanned, links, core->now_us);
+        status = cursor_fetch(core_scan_cursor(links->scan), on_scanned, links, core->now_us);
         links->is_scan_fetching = status == 0;
         return status ? status : ERR_BUSY;
     }

@@ -9,12 +9,12 @@
 #include <stdlib.h>
 
 #include "client/history/journal_links.h"
-#include "client/history/pending_fetch.h"
+#include "client/cursor.h"
 
 enum phase { PHASE_PERIOD, PHASE_WINDOW, PHASE_LINKS, PHASE_ENTRIES };
 
 struct core_log {
-    struct core *core;
+    struct cursor cursor;
     struct log_merge_options options;
     Cairn__V1__JournalRequest__Scope scope;
     struct span key; /* or the prefix; in key_bytes */
@@ -23,7 +23,6 @@ struct core_log {
     uint64_t counted;     /* in WINDOW */
     uint64_t links_since; /* changes of internal records up to this time cannot be reported */
     enum phase phase;
-    int status;
     uint64_t request; /* of PERIOD */
     struct log_links *links;
     struct log_merge *merge;
@@ -32,12 +31,13 @@ struct core_log {
     const struct log_referrer *referrer;
     struct cairn_log_entry next; /* if has_next */
     bool has_next;
-    struct core_fetch fetch;
     char by[AUTHOR_CLAIM_BYTES_MAX + 1];
     uint8_t key_bytes[LIMIT_KEY_BYTES];
 };
 
-static void moved(void *arg);
+static int advance(struct cursor *cursor);
+
+static const struct cursor_kind journal_kind = { .advance = advance };
 
 /* Returns what is wrong with the options, or NULL. */
 static const char *find_mistake(const struct cairn_log_options *options)
@@ -79,8 +79,8 @@ static void take_options(struct core_log *log, const struct cairn_log_options *o
     request->folds = options->folds;
     request->allows_gaps = options->allows_gaps;
     log->options.timeout_ms = options->timeout_ms;
-    log->options.moved = moved;
-    log->options.arg = log;
+    log->options.moved = cursor_resume;
+    log->options.arg = &log->cursor;
     log->options.limit = options->limit;
     log->links_since = request->since;
 }
@@ -99,8 +99,7 @@ static int open_log(struct core *core, const struct cairn_log_options *options, 
         core_set_error(core, status, mistake);
         return status;
     }
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    log->core = core;
+    cursor_init(&log->cursor, core, &journal_kind, now_us);
     log->scope =
         is_key ? CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY : CAIRN__V1__JOURNAL_REQUEST__SCOPE__PREFIX;
     log->key = span_of(log->key_bytes, key.size);
@@ -131,9 +130,9 @@ void core_log_close(struct core_log *log)
         return;
     }
     if (log->request != 0) {
-        core_abandon(log->core, log->request);
+        core_abandon(log->cursor.core, log->request);
     }
-    core_fetch_forget(log->core, &log->fetch);
+    cursor_fini(&log->cursor);
     log_merge_free(log->merge);
     log_links_free(log->links);
     mem_free(log);
@@ -145,8 +144,8 @@ static void on_topology(void *arg, int status, const struct frame *frame)
 {
     struct core_log *log = arg;
     log->request = 0;
-    log->status = log_final_status(status);
-    moved(log);
+    cursor_note_status(&log->cursor, log_final_status(status));
+    cursor_resume(&log->cursor);
 }
 
 static void on_now(void *arg, int status, struct cairn_history_report *report)
@@ -162,7 +161,7 @@ static void on_now(void *arg, int status, struct cairn_history_report *report)
 
 static int fix_period(struct core_log *log)
 {
-    struct core *core = log->core;
+    struct core *core = log->cursor.core;
     struct cairn_history_request now = { .verb = CAIRN_HISTORY_RESOLVE,
                                          .name = "now",
                                          .timeout_ms = log->options.timeout_ms };
@@ -178,7 +177,7 @@ static int fix_period(struct core_log *log)
 
 static int starve(struct core_log *log)
 {
-    core_set_error(log->core, ERR_NO_MEMORY, NULL);
+    core_set_error(log->cursor.core, ERR_NO_MEMORY, NULL);
     return ERR_NO_MEMORY;
 }
 
@@ -192,7 +191,7 @@ static int find_window(struct core_log *log)
         return 0;
     }
     if (!log->merge) {
-        log->merge = log_merge_new(log->core, options);
+        log->merge = log_merge_new(log->cursor.core, options);
         if (!log->merge || log_merge_add(log->merge, log->scope, log->key, NULL, false) != 0) {
             return starve(log);
         }
@@ -224,14 +223,14 @@ static int find_links(struct core_log *log)
     if (!log->links) {
         struct log_merge_options options = log->options;
         options.request.since = log->links_since;
-        log->links = log_links_new(log->core, &options, log->scope, log->key);
+        log->links = log_links_new(log->cursor.core, &options, log->scope, log->key);
     }
     return log->links ? log_links_try(log->links) : starve(log);
 }
 
 static int start_merge(struct core_log *log)
 {
-    log->merge = log_merge_new(log->core, &log->options);
+    log->merge = log_merge_new(log->cursor.core, &log->options);
     int status =
         log->merge ? log_merge_add(log->merge, log->scope, log->key, NULL, false) : ERR_NO_MEMORY;
     status = status == 0 && log->links ? log_links_add_streams(log->links, log->merge) : status;
@@ -301,10 +300,11 @@ static int find_entry(struct core_log *log)
 }
 
 /* Returns like find_entry. */
-static int advance(struct core_log *log)
+static int advance(struct cursor *cursor)
 {
-    if (log->status != 0 || log->has_next) {
-        return log->status ? log->status : 1;
+    struct core_log *log = container_of(cursor, struct core_log, cursor);
+    if (log->has_next) {
+        return 1;
     }
     if (log->options.limit != 0 && log->given == log->options.limit) {
         return 0;
@@ -322,21 +322,12 @@ static int advance(struct core_log *log)
     }
     status = status == 0 ? find_entry(log) : status;
     log->has_next = status == 1;
-    log->status = status < 0 && status != ERR_BUSY ? status : 0;
     return status;
-}
-
-static void moved(void *arg)
-{
-    struct core_log *log = arg;
-    if (core_fetch_is_waiting(&log->fetch)) {
-        core_fetch_end(&log->fetch, advance(log));
-    }
 }
 
 int core_log_try(struct core_log *log, struct cairn_log_entry *entry)
 {
-    int status = advance(log);
+    int status = cursor_advance(&log->cursor);
     if (status == 1) {
         *entry = log->next;
         log->has_next = false;
@@ -345,19 +336,9 @@ int core_log_try(struct core_log *log, struct cairn_log_entry *entry)
     return status;
 }
 
-int core_log_fetch(struct core_log *log, void (*done)(void *arg, int status), void *arg,
-                   uint64_t now_us)
+struct cursor *core_log_cursor(struct core_log *log)
 {
-    struct core *core = log->core;
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    return log->fetch.done ? ERR_USAGE
-                           : core_fetch_begin(core, &log->fetch, advance(log), done, arg);
-}
-
-void core_log_fail(struct core_log *log, int status)
-{
-    core_fetch_forget(log->core, &log->fetch);
-    log->status = log->status ? log->status : status;
+    return &log->cursor;
 }
 
 uint64_t core_log_since(const struct core_log *log)

@@ -211,7 +211,7 @@ static int drain(struct undo *undo, int (*note)(struct undo *, const struct cair
         }
     }
     if (status == ERR_BUSY) {
-        status = core_log_fetch(undo->log, undo_fetched, undo, undo->core->now_us);
+        status = cursor_fetch(core_log_cursor(undo->log), undo_fetched, undo, undo->core->now_us);
         return status ? status : UNDO_WAITS;
     }
     core_log_close(undo->log);

@@ -183,7 +183,7 @@ static int find_survivor(struct undo *undo, const struct undo_record *marker)
         }
     }
     if (status == ERR_BUSY) {
-        status = core_scan_fetch(undo->scan, undo_fetched, undo, core->now_us);
+        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
         return status ? status : UNDO_WAITS;
     }
     core_scan_close(undo->scan);

@@ -50,7 +50,7 @@ static int scan_names(struct undo *undo, struct span prefix)
         status = core_scan_try(undo->scan, &entry);
     } while (status == 1);
     if (status == ERR_BUSY) {
-        status = core_scan_fetch(undo->scan, undo_fetched, undo, core->now_us);
+        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
         return status ? status : UNDO_WAITS;
     }
     core_scan_close(undo->scan);

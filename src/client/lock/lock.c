@@ -358,7 +358,7 @@ static void changed(void *arg, int status)
         status = 0;
     }
     if (status != ERR_BUSY ||
-        core_watch_fetch(lock->watch, changed, lock, lock->core->now_us) != 0) {
+        cursor_fetch(core_watch_cursor(lock->watch), changed, lock, lock->core->now_us) != 0) {
         stop_watching(lock); /* the next read that finds the lock taken opens a new watch */
     }
     if (is_news && lock->request == 0) {
@@ -384,7 +384,7 @@ static void wait(struct core_lock *lock)
                                                .meta_only = true };
         if (core_watch_open(core, &options, core->now_us, &lock->watch) != 0) {
             lock->watch = NULL;
-        } else if (core_watch_fetch(lock->watch, changed, lock, core->now_us) != 0) {
+        } else if (cursor_fetch(core_watch_cursor(lock->watch), changed, lock, core->now_us) != 0) {
             stop_watching(lock);
         }
     }

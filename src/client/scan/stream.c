@@ -29,8 +29,9 @@
 #include "base/merge.h"
 #include "base/reference.h"
 #include "client/core_private.h"
-#include "client/scan/scan_query.h"
 #include "client/files/ticket_cache.h"
+#include "client/cursor.h"
+#include "client/scan/scan_query.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 
@@ -70,8 +71,7 @@ struct source {
 };
 
 struct core_scan {
-    struct list node; /* in core->streams */
-    struct core *core;
+    struct cursor cursor; /* in core->streams */
     struct buf from, to;
     struct span last; /* the key that was handed out last: in a page that is still there, or in */
     struct buf last_kept;
@@ -86,7 +86,6 @@ struct core_scan {
     uint32_t page_entries;
     uint64_t signature; /* of the partitions that the sources were built for */
     uint32_t sample;    /* partitions wanted, 0: all */
-    int status;
     struct timer timer; /* waiting for a topology */
     struct list sources, retired;
     size_t source_count;
@@ -96,9 +95,6 @@ struct core_scan {
     struct source **merged; /* all sources */
     void *merge_room;
     size_t merge_capacity;
-    void (*done)(void *arg, int status);
-    void *arg;
-    uint64_t called_step;
     struct scan_query *query; /* NULL without a query */
     bool is_unordered;
 };
@@ -210,7 +206,7 @@ static bool range_reserve(struct core *core, struct buf *buf)
 /* NULL: there is no memory. */
 static struct source *source_new(struct core_scan *scan, struct span from, struct span to)
 {
-    struct core *core = scan->core;
+    struct core *core = scan->cursor.core;
     struct source *source = MEM_TRY_NEW(core->gate, struct source);
     if (!source) {
         return NULL;
@@ -240,15 +236,15 @@ static struct source *source_new(struct core_scan *scan, struct span from, struc
     list_append(&scan->sources, &source->node);
     scan->source_count++;
     scan->is_merging = false;
-    scan->core->streams_dirty = true;
+    scan->cursor.core->streams_dirty = true;
     return source;
 }
 
 static void source_free(struct core_scan *scan, struct source *source)
 {
     question_withdraw(&source->question);
-    timer_clear(scan->core, &source->timer);
-    timers_release(scan->core, 1);
+    timer_clear(scan->cursor.core, &source->timer);
+    timers_release(scan->cursor.core, 1);
     page_retire(scan, source->current);
     page_free(source->next);
     buf_fini(&source->first_from);
@@ -263,30 +259,32 @@ static void source_free(struct core_scan *scan, struct source *source)
 
 static enum cairn_consistency scan_consistency(const struct core_scan *scan)
 {
-    bool is_weakened = scan->core->reads_stale && scan->consistency == CAIRN_LINEARIZABLE;
+    bool is_weakened = scan->cursor.core->reads_stale && scan->consistency == CAIRN_LINEARIZABLE;
     return is_weakened ? CAIRN_STALE : scan->consistency;
 }
 
 /* The node to ask for a group: the one that leads it, or for stale scans the handle's replica. */
 static size_t scan_home(const struct core_scan *scan, uint32_t group)
 {
-    size_t partition = route_find_group(scan->core, group);
-    return scan_consistency(scan) == CAIRN_STALE ? route_preferred_replica(scan->core, partition)
-                                                 : route_preferred(scan->core, partition);
+    size_t partition = route_find_group(scan->cursor.core, group);
+    return scan_consistency(scan) == CAIRN_STALE
+               ? route_preferred_replica(scan->cursor.core, partition)
+               : route_preferred(scan->cursor.core, partition);
 }
 
 static void scan_fail(struct core_scan *scan, int status)
 {
-    if (!scan->status) {
-        scan->status = status;
-        scan->core->streams_dirty = true;
-        core_set_error(scan->core, status, core_trouble(scan->core));
+    if (!scan->cursor.status) {
+        scan->cursor.status = status;
+        scan->cursor.core->streams_dirty = true;
+        core_set_error(scan->cursor.core, status, core_trouble(scan->cursor.core));
     }
 }
 
 static void scan_starve(struct core_scan *scan)
 {
-    snprintf(scan->core->trouble, sizeof scan->core->trouble, "out of memory for a scan");
+    snprintf(scan->cursor.core->trouble, sizeof scan->cursor.core->trouble,
+             "out of memory for a scan");
     scan_fail(scan, ERR_NO_MEMORY);
 }
 
@@ -294,7 +292,7 @@ static void scan_starve(struct core_scan *scan)
 static void sources_deal(struct core_scan *scan, const uint32_t *groups, size_t count,
                          struct span from, struct span to)
 {
-    struct core *core = scan->core;
+    struct core *core = scan->cursor.core;
     struct source **by_node =
         mem_try_zalloc(core->gate, core->topology->node_count * sizeof *by_node);
     if (!by_node) {
@@ -331,7 +329,7 @@ static size_t scan_draw(const struct core_scan *scan, uint32_t *groups, size_t c
         return count;
     }
     for (size_t i = 0; i < scan->sample; i++) {
-        size_t drawn = i + core_random(scan->core) % (count - i);
+        size_t drawn = i + core_random(scan->cursor.core) % (count - i);
         uint32_t group = groups[drawn];
         groups[drawn] = groups[i];
         groups[i] = group;
@@ -342,7 +340,7 @@ static size_t scan_draw(const struct core_scan *scan, uint32_t *groups, size_t c
 /* Begins, or begins again behind the last key after the partitions changed. */
 static void scan_build(struct core_scan *scan)
 {
-    struct core *core = scan->core;
+    struct core *core = scan->cursor.core;
     while (!list_is_empty(&scan->sources)) {
         source_free(scan, container_of(scan->sources.next, struct source, node));
     }
@@ -811,7 +809,7 @@ void stream_refused(struct core *core, int status)
 {
     LIST_FOR(at, &core->streams)
     {
-        struct core_scan *scan = container_of(at, struct core_scan, node);
+        struct core_scan *scan = container_of(at, struct core_scan, cursor.node);
         if (!scan->is_built) {
             timer_clear(core, &scan->timer);
             scan_fail(scan, status);
@@ -823,7 +821,7 @@ void stream_fail_all(struct core *core, int status)
 {
     LIST_FOR(at, &core->streams)
     {
-        struct core_scan *scan = container_of(at, struct core_scan, node);
+        struct core_scan *scan = container_of(at, struct core_scan, cursor.node);
         timer_clear(core, &scan->timer);
         scan_fail(scan, status);
     }
@@ -845,7 +843,7 @@ void stream_excuse_all(struct core *core, uint64_t away_us)
 {
     LIST_FOR(at, &core->streams)
     {
-        struct core_scan *scan = container_of(at, struct core_scan, node);
+        struct core_scan *scan = container_of(at, struct core_scan, cursor.node);
         if (scan->timer.slot) { /* it waits for the topology */
             uint64_t since_us = scan->timer.due_us - scan->timeout_us;
             timer_set(core, &scan->timer, core_excuse(core, since_us, away_us) + scan->timeout_us);
@@ -859,7 +857,7 @@ void stream_excuse_all(struct core *core, uint64_t away_us)
 
 static void scan_drive(struct core *core, struct core_scan *scan)
 {
-    if (scan->status || scan_is_full(scan)) {
+    if (scan->cursor.status || scan_is_full(scan)) {
         return;
     }
     if (!core->topology) {
@@ -878,7 +876,7 @@ static void scan_drive(struct core *core, struct core_scan *scan)
     if (!scan->is_built || scan->signature != topology_signature(core->topology)) {
         scan_build(scan);
     }
-    if (scan->status) {
+    if (scan->cursor.status) {
         return;
     }
     LIST_FOR(at, &scan->sources)
@@ -893,7 +891,7 @@ static void scan_drive(struct core *core, struct core_scan *scan)
 /* Whether core_scan_try has something to say. */
 static bool scan_is_ready(const struct core_scan *scan)
 {
-    if (scan->status || scan_is_full(scan)) {
+    if (scan->cursor.status || scan_is_full(scan)) {
         return true;
     }
     if (!scan->is_built) {
@@ -911,8 +909,9 @@ static bool scan_is_ready(const struct core_scan *scan)
 }
 
 /* Whether core_scan_try has something to say, or to do. */
-static bool scan_has_news(const struct core_scan *scan)
+static bool scan_has_news(const struct cursor *cursor)
 {
+    const struct core_scan *scan = container_of(cursor, struct core_scan, cursor);
     return scan_partials_size(scan) > 0 || scan_is_ready(scan);
 }
 
@@ -924,41 +923,26 @@ void stream_drive(struct core *core)
     core->streams_dirty = false;
     LIST_FOR(at, &core->streams)
     {
-        struct core_scan *scan = container_of(at, struct core_scan, node);
+        struct core_scan *scan = container_of(at, struct core_scan, cursor.node);
         scan_drive(core, scan);
-        if (scan->done && scan_has_news(scan)) { /* nothing to ask for, or fetched again in its
-                                                    callback: the next step calls back */
+        if (cursor_is_due(&scan->cursor)) { /* the next step calls back */
             core->streams_dirty = true;
         }
     }
 }
 
-static struct core_scan *stream_find_ready(struct core *core)
-{
-    LIST_FOR(at, &core->streams)
-    {
-        struct core_scan *scan = container_of(at, struct core_scan, node);
-        if (scan->done && scan->called_step != core->steps && scan_has_news(scan)) {
-            return scan;
-        }
-    }
-    return NULL;
-}
-
 int stream_callbacks(struct core *core)
 {
-    int calls = 0;
-    struct core_scan *scan;
-    while ((scan = stream_find_ready(
-                core))) { /* once a scan and step; the callback may close any scan */
-        void (*done)(void *, int) = scan->done;
-        scan->done = NULL;
-        scan->called_step = core->steps;
-        done(scan->arg, scan->status);
-        calls++;
-    }
-    return calls;
+    return cursor_notify_all(&core->streams);
 }
+
+static int scan_wake(struct cursor *cursor)
+{
+    cursor->core->streams_dirty = true;
+    return 0;
+}
+
+static const struct cursor_kind scan_kind = { .wake = scan_wake, .has_news = scan_has_news };
 
 /* --- The caller's side */
 
@@ -994,9 +978,6 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
                             !key_shape_is_valid(options->shape)))) {
         return ERR_USAGE;
     }
-    if (now_us > core->now_us) {
-        core->now_us = now_us;
-    }
     struct core_scan *scan = MEM_TRY_NEW(core->gate, struct core_scan);
     bool has_memory = scan && range_reserve(core, &scan->from) && range_reserve(core, &scan->to) &&
                       range_reserve(core, &scan->last_kept);
@@ -1013,7 +994,7 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
         mem_free(scan);
         return status;
     }
-    scan->core = core;
+    cursor_init(&scan->cursor, core, &scan_kind, now_us);
     scan->is_reverse = options->reverse;
     scan->keys_only = options->keys_only;
     scan->meta_only = options->meta_only;
@@ -1033,7 +1014,7 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
     scan->timer.fire = scan_timer_fired;
     list_init(&scan->sources);
     list_init(&scan->retired);
-    list_append(&core->streams, &scan->node);
+    list_append(&core->streams, &scan->cursor.node);
     core->streams_dirty = true;
     core->stats.requests++;
     *out = scan;
@@ -1044,8 +1025,8 @@ int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_q
 {
     CHECK(!scan->query && !scan->is_built && !scan->limit && !scan->keys_only && !scan->meta_only);
     scan->is_unordered = order != CAIRN_IN_ORDER && !scan->is_reverse;
-    return scan_query_new(packed, scan->is_unordered && order == CAIRN_GATHERED, scan->core->gate,
-                          &scan->query);
+    return scan_query_new(packed, scan->is_unordered && order == CAIRN_GATHERED,
+                          scan->cursor.core->gate, &scan->query);
 }
 
 struct scan_query *core_scan_query(const struct core_scan *scan)
@@ -1079,7 +1060,7 @@ static bool source_has_entry(struct core_scan *scan, struct source *source)
 /* Room for the merge of as many sources as there are now. */
 static bool merge_reserve(struct core_scan *scan)
 {
-    struct mem_gate *gate = scan->core->gate;
+    struct mem_gate *gate = scan->cursor.core->gate;
     size_t count = scan->source_count + 1;
     if (count <= scan->merge_capacity) {
         return true;
@@ -1149,7 +1130,7 @@ static void entry_for_caller(struct core_scan *scan, const struct scan_page_entr
     entry->key = from->key.data;
     entry->key_size = from->key.size;
     entry_meta(from, &entry->meta);
-    tickets_note_record(scan->core, from->key, &entry->meta.attributes,
+    tickets_note_record(scan->cursor.core, from->key, &entry->meta.attributes,
                         (uint8_t)scan->consistency == CORE_PAST ? scan->max_staleness_ms : 0);
     if (from->flags & SCAN_PAGE_VALUE) {
         entry->value = from->value.data;
@@ -1164,7 +1145,7 @@ static inline int scan_find_source(struct core_scan *scan, struct source **out)
 {
     scan_free_retired(scan);
     if (!scan->is_merging && !scan_is_ready(scan)) {
-        scan->core->streams_dirty = true;
+        scan->cursor.core->streams_dirty = true;
         return ERR_BUSY;
     }
     if (scan->is_unordered) {
@@ -1179,7 +1160,7 @@ static inline int scan_find_source(struct core_scan *scan, struct source **out)
     }
     if (!scan->is_merging && !merge_sources(scan)) {
         scan_starve(scan);
-        return scan->status;
+        return scan->cursor.status;
     }
     uint32_t first = merge_first(&scan->merge);
     if (first == MERGE_NONE) {
@@ -1202,12 +1183,12 @@ static inline void scan_move_on(struct core_scan *scan, struct source *source)
         merge_move_on(scan, source);
     }
     scan->wants_page = source_wants_page(source);
-    scan->core->streams_dirty = scan->core->streams_dirty || scan->wants_page;
+    scan->cursor.core->streams_dirty = scan->cursor.core->streams_dirty || scan->wants_page;
 }
 
 static int scan_next_for_query(void *arg, struct scan_page_entry *entry)
 {
-    struct source *source;
+    struct source *source = NULL;
     int status = scan_find_source(arg, &source);
     if (status == 1) {
         *entry = source->current->head;
@@ -1225,7 +1206,7 @@ static int scan_try_query(struct core_scan *scan, struct cairn_entry *entry)
             source_free(scan, container_of(scan->sources.next, struct source, node));
         }
         scan->is_unordered = scan->is_built = scan->has_last = false;
-        scan->core->streams_dirty = true;
+        scan->cursor.core->streams_dirty = true;
         return ERR_BUSY;
     }
     if (status == SCAN_QUERY_ENTRY) {
@@ -1240,9 +1221,9 @@ static int scan_try_query(struct core_scan *scan, struct cairn_entry *entry)
 
 int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
 {
-    struct source *source;
-    if (scan->status) {
-        return scan->status;
+    struct source *source = NULL;
+    if (scan->cursor.status) {
+        return scan->cursor.status;
     }
     if (scan_is_full(scan)) {
         return 0;
@@ -1263,19 +1244,9 @@ bool core_scan_wants_page(const struct core_scan *scan)
     return scan->wants_page;
 }
 
-int core_scan_fetch(struct core_scan *scan, void (*done)(void *arg, int status), void *arg,
-                    uint64_t now_us)
+struct cursor *core_scan_cursor(struct core_scan *scan)
 {
-    if (scan->done) {
-        return ERR_USAGE;
-    }
-    if (now_us > scan->core->now_us) {
-        scan->core->now_us = now_us;
-    }
-    scan->done = done;
-    scan->arg = arg;
-    scan->core->streams_dirty = true;
-    return 0;
+    return &scan->cursor;
 }
 
 uint64_t core_scan_staleness_ms(const struct core_scan *scan)
@@ -1295,7 +1266,7 @@ uint64_t core_scan_counted_bytes(const struct core_scan *scan)
 
 uint32_t core_scan_partitions(const struct core_scan *scan, uint32_t *all)
 {
-    const struct topology *topology = scan->core->topology;
+    const struct topology *topology = scan->cursor.core->topology;
     uint32_t count = topology ? (uint32_t)topology->partition_count - 1 : 0;
     if (all) {
         *all = count;
@@ -1303,16 +1274,10 @@ uint32_t core_scan_partitions(const struct core_scan *scan, uint32_t *all)
     return scan->sample && scan->sample < count ? scan->sample : count;
 }
 
-void core_scan_fail(struct core_scan *scan, int status)
-{
-    scan->done = NULL;
-    scan->status = scan->status ? scan->status : status;
-}
-
 void core_scan_fail_with(struct core_scan *scan, int status, const char *detail)
 {
-    core_set_error(scan->core, status, detail);
-    core_scan_fail(scan, status);
+    core_set_error(scan->cursor.core, status, detail);
+    cursor_fail(&scan->cursor, status);
 }
 
 void core_scan_close(struct core_scan *scan)
@@ -1321,12 +1286,12 @@ void core_scan_close(struct core_scan *scan)
         source_free(scan, container_of(scan->sources.next, struct source, node));
     }
     scan_free_retired(scan);
-    timer_clear(scan->core, &scan->timer);
-    timers_release(scan->core, 1);
+    timer_clear(scan->cursor.core, &scan->timer);
+    timers_release(scan->cursor.core, 1);
     buf_fini(&scan->from);
     buf_fini(&scan->to);
     buf_fini(&scan->last_kept);
-    list_remove(&scan->node);
+    cursor_fini(&scan->cursor);
     scan_query_free(scan->query);
     mem_free(scan->merged);
     mem_free(scan->merge_room);

@@ -19,8 +19,8 @@
  * is newer than its partition's place will arrive again as a change. The watch remembers only those
  * versions (`known`) and skips them when they arrive.
  *
- * client_scan.c and lock.c call core_watch_open, then core_watch_try for each change, and
- * core_watch_fetch to wait after ERR_BUSY. core_step sends the requests (watch_drive). A watch that
+ * client_watch.c and lock.c call core_watch_open, then core_watch_try for each change, and
+ * cursor_fetch to wait after ERR_BUSY. core_step sends the requests (watch_drive). A watch that
  * has started survives outages. It ends with ERR_TOO_OLD if no replica has the history that it
  * needs, or if the partitions or the user's grants change. core_watch_try then keeps returning that
  * error. The caller must free every watch with core_watch_close before it closes the core.
@@ -40,6 +40,7 @@
 #include "base/level.h"
 #include "base/reference.h"
 #include "client/core_private.h"
+#include "client/cursor.h"
 #include "wire/change_page.h"
 
 enum {
@@ -77,13 +78,12 @@ struct source {
 };
 
 struct core_watch {
-    struct list node; /* in core->watches */
-    struct core *core;
+    struct cursor cursor; /* in core->watches */
     struct buf filter;
     bool is_key, is_initial, meta_only;
     uint64_t rights;         /* hash of the user's grants, from WatchResponse */
     bool is_built, is_ready; /* is_ready: CAIRN_CHANGE_READY was returned */
-    int status, trouble;     /* the error that ended it; the last error before it was ready */
+    int trouble;             /* the last error before it was ready */
     uint64_t timeout_us, opened_us;
     struct timer timer; /* for unassigned partitions and the timeout of the start */
     struct part *parts; /* sorted by group */
@@ -101,9 +101,6 @@ struct core_watch {
         known; /* key hash → version that the scan returned and that will come again */
     /* the last token returned; until a resumed watch is ready, the one passed in */
     struct buf token;
-    void (*done)(void *arg, int status);
-    void *arg;
-    uint64_t called_step;
 };
 
 static void source_send(struct core *core, struct question *question, uint64_t request_id);
@@ -112,9 +109,9 @@ static void source_timer_fired(struct core *core, struct timer *timer);
 
 static void watch_fail(struct core_watch *watch, int status, const char *text)
 {
-    struct core *core = watch->core;
-    if (watch->status == 0) {
-        watch->status = status;
+    struct core *core = watch->cursor.core;
+    if (watch->cursor.status == 0) {
+        watch->cursor.status = status;
         core_set_error(core, status, text ? text : core_trouble(core));
         core->watches_dirty = true;
     }
@@ -126,7 +123,7 @@ void watches_refused(struct core *core, int status)
 {
     LIST_FOR(at, &core->watches)
     {
-        struct core_watch *watch = container_of(at, struct core_watch, node);
+        struct core_watch *watch = container_of(at, struct core_watch, cursor.node);
         if (!watch->is_built) {
             watch_fail(watch, status, NULL);
         }
@@ -137,7 +134,7 @@ void watches_fail_all(struct core *core, int status)
 {
     LIST_FOR(at, &core->watches)
     {
-        watch_fail(container_of(at, struct core_watch, node), status, NULL);
+        watch_fail(container_of(at, struct core_watch, cursor.node), status, NULL);
     }
 }
 
@@ -173,8 +170,8 @@ static void free_sources(struct core_watch *watch)
     for (size_t i = 0; i < watch->source_count; i++) {
         struct source *source = &watch->sources[i];
         question_withdraw(&source->question);
-        timer_clear(watch->core, &source->timer);
-        timers_release(watch->core, 1);
+        timer_clear(watch->cursor.core, &source->timer);
+        timers_release(watch->cursor.core, 1);
         drop_page(watch, source);
         mem_free(source->parts);
     }
@@ -186,7 +183,7 @@ static void free_sources(struct core_watch *watch)
 /* Creates one source for each node. Returns false if out of memory. */
 static bool make_sources(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     size_t count = core->topology->node_count;
     watch->sources = mem_try_zalloc(core->gate, count * sizeof *watch->sources);
     if (!watch->sources) {
@@ -230,7 +227,7 @@ static int compare_parts(const void *a, const void *b)
 /* Creates the watched partitions, with places from the token if any. Returns 0 or an error. */
 static int make_parts(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     const struct topology *topology = core->topology;
     size_t first = 1, end = topology->partition_count;
     if (watch->is_key) {
@@ -257,18 +254,18 @@ static int make_parts(struct core_watch *watch)
 static bool are_parts_there(const struct core_watch *watch)
 {
     for (size_t i = 0; i < watch->part_count; i++) {
-        if (!topology_find_group(watch->core->topology, watch->parts[i].place.group)) {
+        if (!topology_find_group(watch->cursor.core->topology, watch->parts[i].place.group)) {
             return false;
         }
     }
-    size_t count = watch->core->topology->partition_count - 1;
+    size_t count = watch->cursor.core->topology->partition_count - 1;
     return watch->is_key || watch->part_count == count;
 }
 
 /* Sets up the partitions and sources, at the start and after each change of the topology. */
 static void watch_build(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     int status = 0;
     if (watch->since.places && core->has_cluster &&
         watch->since.cluster != watch_token_cluster(core->cluster_id)) {
@@ -374,7 +371,7 @@ static int32_t choose_node(struct core *core, const struct part *part, bool *rem
 
 static void assign_part(struct core_watch *watch, uint32_t number)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     struct part *part = &watch->parts[number];
     bool remember;
     int32_t node = choose_node(core, part, &remember);
@@ -405,7 +402,7 @@ static void unassign(struct core_watch *watch, struct part *part)
     part->tried |= 1ull << part->node;
     part->node = NO_NODE;
     part->retry_us = 0;
-    watch->core->watches_dirty = true;
+    watch->cursor.core->watches_dirty = true;
 }
 
 /* The node cannot be used now: unassigns all its partitions. */
@@ -413,14 +410,14 @@ static void source_lost(struct source *source)
 {
     struct core_watch *watch = source->watch;
     question_withdraw(&source->question);
-    timer_clear(watch->core, &source->timer);
+    timer_clear(watch->cursor.core, &source->timer);
     for (size_t i = 0; i < source->part_count; i++) {
         unassign(watch, &watch->parts[source->parts[i]]);
     }
     source->part_count = 0;
     source->is_changed = false;
-    watch->core->stats.retries++;
-    route_want_topology(watch->core, NULL);
+    watch->cursor.core->stats.retries++;
+    route_want_topology(watch->cursor.core, NULL);
 }
 
 static void source_timer_fired(struct core *core, struct timer *timer)
@@ -554,7 +551,7 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
             bool is_too_old = place->verdict == CAIRN__V1__WATCH_PLACE__VERDICT__TOO_OLD;
             part->too_old |= is_too_old ? bit : 0;
             if (is_too_old && part->too_old_us == 0) {
-                part->too_old_us = watch->core->now_us;
+                part->too_old_us = watch->cursor.core->now_us;
             }
             is_elsewhere = is_elsewhere || !is_too_old;
             unassign(watch, part);
@@ -566,13 +563,13 @@ static void take_verdicts(struct source *source, const Cairn__V1__WatchResponse 
         }
         part->tried = part->too_old = part->too_old_us = 0;
         part->failures = 0;
-        part->heard_us = watch->core->now_us;
+        part->heard_us = watch->cursor.core->now_us;
         part->is_heard = true;
         source->parts[kept++] = number;
     }
     source->part_count = kept;
     if (is_elsewhere) {
-        route_want_topology(watch->core, NULL); /* to learn the current primaries */
+        route_want_topology(watch->cursor.core, NULL); /* to learn the current primaries */
     }
 }
 
@@ -651,7 +648,7 @@ static bool has_places(const struct core_watch *watch)
 static bool is_late(const struct core_watch *watch)
 {
     return !watch->is_ready && !watch->scan && !has_places(watch) &&
-           watch->core->now_us >= watch->opened_us + watch->timeout_us;
+           watch->cursor.core->now_us >= watch->opened_us + watch->timeout_us;
 }
 
 static void watch_timer_fired(struct core *core, struct timer *timer)
@@ -661,9 +658,9 @@ static void watch_timer_fired(struct core *core, struct timer *timer)
 
 static void assign_all(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     uint64_t due_us = UINT64_MAX;
-    for (uint32_t i = 0; i < watch->part_count && watch->status == 0; i++) {
+    for (uint32_t i = 0; i < watch->part_count && watch->cursor.status == 0; i++) {
         struct part *part = &watch->parts[i];
         if (part->node == NO_NODE && part->retry_us <= core->now_us) {
             assign_part(watch, i);
@@ -697,8 +694,8 @@ static void return_page(struct core_watch *watch, struct source *source)
 
 static void drive(struct core_watch *watch)
 {
-    struct core *core = watch->core;
-    if (watch->status != 0) {
+    struct core *core = watch->cursor.core;
+    if (watch->cursor.status != 0) {
         return;
     }
     if (is_late(watch)) {
@@ -717,10 +714,10 @@ static void drive(struct core_watch *watch)
     if (!watch->is_built || watch->epoch != core->topology->epoch) {
         watch_build(watch);
     }
-    if (watch->status == 0) {
+    if (watch->cursor.status == 0) {
         assign_all(watch);
     }
-    for (size_t i = 0; i < watch->source_count && watch->status == 0; i++) {
+    for (size_t i = 0; i < watch->source_count && watch->cursor.status == 0; i++) {
         struct source *source = &watch->sources[i];
         if (source->is_changed && source->question.link) {
             question_withdraw(&source->question); /* the new request returns the same changes */
@@ -747,20 +744,17 @@ static bool is_holding(const struct core_watch *watch)
 static void scan_has_more(void *arg, int status)
 {
     struct core_watch *watch = arg;
-    watch->core->watches_dirty = true;
+    watch->cursor.core->watches_dirty = true;
     watch->is_scan_fetched = false;
-    void (*done)(void *, int) = watch->done;
-    watch->done = NULL;
-    if (done) {
-        done(watch->arg, watch->status);
-    }
+    cursor_notify(&watch->cursor);
 }
 
 /* Returns whether core_watch_try would return a change or an error. The initial scan reports its
  * entries through scan_has_more instead. */
-static bool has_news(const struct core_watch *watch)
+static bool has_news(const struct cursor *cursor)
 {
-    return watch->status != 0 ||
+    const struct core_watch *watch = container_of(cursor, struct core_watch, cursor);
+    return watch->cursor.status != 0 ||
            (!watch->scan && (watch->is_ready ? is_holding(watch) : has_places(watch)));
 }
 
@@ -772,30 +766,29 @@ void watch_drive(struct core *core)
     core->watches_dirty = false;
     LIST_FOR(at, &core->watches)
     {
-        struct core_watch *watch = container_of(at, struct core_watch, node);
+        struct core_watch *watch = container_of(at, struct core_watch, cursor.node);
         drive(watch);
-        core->watches_dirty = core->watches_dirty || (watch->done && has_news(watch));
+        core->watches_dirty = core->watches_dirty || cursor_is_due(&watch->cursor);
     }
 }
 
 int watch_callbacks(struct core *core)
 {
-    int calls = 0;
-    struct list *at = core->watches.next;
-    while (core->watches_dirty && at != &core->watches) {
-        struct core_watch *watch = container_of(at, struct core_watch, node);
-        at = at->next;
-        if (watch->done && watch->called_step != core->steps && has_news(watch)) {
-            void (*done)(void *, int) = watch->done;
-            watch->done = NULL;
-            watch->called_step = core->steps;
-            done(watch->arg, watch->status);
-            calls++;
-            at = core->watches.next; /* restart, because the callback may have closed any watch */
-        }
-    }
-    return calls;
+    return core->watches_dirty ? cursor_notify_all(&core->watches) : 0;
 }
+
+static int wake(struct cursor *cursor)
+{
+    struct core_watch *watch = container_of(cursor, struct core_watch, cursor);
+    cursor->core->watches_dirty = true;
+    if (!watch->scan || watch->is_scan_fetched) {
+        return 0;
+    }
+    watch->is_scan_fetched = true;
+    return cursor_fetch(core_scan_cursor(watch->scan), scan_has_more, watch, cursor->core->now_us);
+}
+
+static const struct cursor_kind watch_kind = { .wake = wake, .has_news = has_news };
 
 /* --- The caller's side */
 
@@ -843,7 +836,6 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     if (size > LIMIT_KEY_BYTES) {
         return ERR_KEY_TOO_LONG;
     }
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
     struct core_watch *watch = MEM_TRY_NEW(core->gate, struct core_watch);
     int status = watch && buf_try_reserve(&watch->filter, core->gate, size + 1) ? 0 : ERR_NO_MEMORY;
     if (status == 0 && options->since) {
@@ -859,7 +851,7 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
         return status;
     }
     buf_append(&watch->filter, filter, size);
-    watch->core = core;
+    cursor_init(&watch->cursor, core, &watch_kind, now_us);
     watch->is_key = is_key;
     watch->is_initial = options->initial;
     watch->meta_only = options->meta_only;
@@ -867,7 +859,7 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     watch->timeout_us =
         (uint64_t)(options->timeout_ms ? options->timeout_ms : core->timeout_ms) * 1000;
     watch->timer.fire = watch_timer_fired;
-    list_append(&core->watches, &watch->node);
+    list_append(&core->watches, &watch->cursor.node);
     core->watches_dirty = true;
     core->stats.requests++;
     *out = watch;
@@ -884,14 +876,14 @@ static uint64_t hash_of(struct span key)
  * as a change. */
 static int remember(struct core_watch *watch, const struct cairn_entry *entry)
 {
-    const struct topology *topology = watch->core->topology;
+    const struct topology *topology = watch->cursor.core->topology;
     struct span key = span_of(entry->key, entry->key_size);
     uint32_t group = topology->partitions[topology_locate(topology, key)].group;
     const struct part *part = find_part(watch, group);
     if (!part || entry->meta.version < part->place.from) {
         return 0;
     }
-    if (!hashtab_try_reserve(&watch->known, watch->core->gate)) {
+    if (!hashtab_try_reserve(&watch->known, watch->cursor.core->gate)) {
         return ERR_NO_MEMORY;
     }
     hashtab_put(&watch->known, hash_of(key), (void *)(uintptr_t)entry->meta.version);
@@ -929,7 +921,7 @@ static int open_scan(struct core_watch *watch)
         options.prefix = filter.data;
         options.prefix_size = filter.size;
     }
-    return core_scan_open(watch->core, &options, watch->core->now_us, &watch->scan);
+    return core_scan_open(watch->cursor.core, &options, watch->cursor.core->now_us, &watch->scan);
 }
 
 /* Like core_watch_try, for the initial scan. Returns 0 when the scan has ended. */
@@ -1014,7 +1006,7 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
         if (has_page && source->rest.size == 0) { /* consumed, so the node can be asked again */
             drop_page(watch, source);
             take_places(source);
-            watch->core->watches_dirty = true;
+            watch->cursor.core->watches_dirty = true;
         }
         if (!source->memory) {
             watch->turn++; /* after each page, or a busy node would starve the others */
@@ -1030,8 +1022,8 @@ int core_watch_try(struct core_watch *watch, struct cairn_change *change)
 {
     mem_free(watch->lent);
     watch->lent = watch->last = NULL;
-    if (watch->status != 0) {
-        return watch->status;
+    if (watch->cursor.status != 0) {
+        return watch->cursor.status;
     }
     if (watch->is_ready) {
         return try_pages(watch, change);
@@ -1043,33 +1035,15 @@ int core_watch_try(struct core_watch *watch, struct cairn_change *change)
     if (status == 0) {
         *change = (struct cairn_change){ .kind = CAIRN_CHANGE_READY };
         watch->is_ready = true;
-        watch->core->watches_dirty = true;
+        watch->cursor.core->watches_dirty = true;
         return 1;
     }
     return status;
 }
 
-int core_watch_fetch(struct core_watch *watch, void (*done)(void *arg, int status), void *arg,
-                     uint64_t now_us)
+struct cursor *core_watch_cursor(struct core_watch *watch)
 {
-    struct core *core = watch->core;
-    if (watch->done) {
-        return ERR_USAGE;
-    }
-    core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    watch->done = done;
-    watch->arg = arg;
-    core->watches_dirty = true;
-    if (!watch->scan || watch->is_scan_fetched) {
-        return 0;
-    }
-    watch->is_scan_fetched = true;
-    return core_scan_fetch(watch->scan, scan_has_more, watch, now_us);
-}
-
-void core_watch_unfetch(struct core_watch *watch)
-{
-    watch->done = NULL;
+    return &watch->cursor;
 }
 
 /* Whether a token can hold the known keys. Below LEVEL_0_2, a node's HTTP gateway may be unable to
@@ -1077,12 +1051,12 @@ void core_watch_unfetch(struct core_watch *watch)
 static bool can_make_token(const struct core_watch *watch)
 {
     return watch->known.count == 0 || (watch->known.count <= WATCH_TOKEN_KNOWN_MAX &&
-                                       watch->core->topology->feature_level >= LEVEL_0_2);
+                                       watch->cursor.core->topology->feature_level >= LEVEL_0_2);
 }
 
 const char *core_watch_token(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     if (!watch->is_ready) {
         return watch->since.places ? (const char *)watch->token.data : "";
     }
@@ -1112,7 +1086,7 @@ const char *core_watch_last_token(const struct core_watch *watch)
 int core_watch_has_reached(struct core_watch *watch, const char *token)
 {
     struct watch_token other;
-    int status = watch_token_read(watch->core->gate, token, &other);
+    int status = watch_token_read(watch->cursor.core->gate, token, &other);
     if (status != 0) {
         return status;
     }
@@ -1139,13 +1113,13 @@ uint64_t core_watch_silence_ms(const struct core_watch *watch, uint64_t now_us)
 
 void core_watch_close(struct core_watch *watch)
 {
-    struct core *core = watch->core;
+    struct core *core = watch->cursor.core;
     if (watch->scan) {
         core_scan_close(watch->scan);
     }
     free_sources(watch);
     timer_clear(core, &watch->timer);
     timers_release(core, 1);
-    list_remove(&watch->node);
+    cursor_fini(&watch->cursor);
     watch_free(watch);
 }

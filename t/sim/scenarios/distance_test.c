@@ -160,8 +160,9 @@ static bool read_snapshot(struct scenario *scenario)
     int status = core_scan_open(reader->core, &options, caller_now_us(reader), &scan), found = 0;
     CHECK(status == 0);
     while ((status = core_scan_try(scan, &entry)) == 1 ||
-           (status == ERR_BUSY && await(scenario, core_scan_fetch(scan, on_page, scenario,
-                                                                  caller_now_us(reader))) == 0)) {
+           (status == ERR_BUSY &&
+            await(scenario, cursor_fetch(core_scan_cursor(scan), on_page, scenario,
+                                         caller_now_us(reader))) == 0)) {
         found += status == 1;
     }
     core_scan_close(scan);

@@ -391,7 +391,8 @@ static int ask_scan(struct cluster *cluster)
             break;
         }
         cluster->is_answered = false;
-        status = core_scan_fetch(scan, on_fetched, cluster, caller_now_us(&cluster->caller));
+        status = cursor_fetch(core_scan_cursor(scan), on_fetched, cluster,
+                              caller_now_us(&cluster->caller));
         status = status ? status : wait_for(cluster);
         if (status != 0) {
             break;
@@ -413,7 +414,8 @@ static int next_change(struct cluster *cluster, struct core_watch *watch,
     int status;
     while ((status = core_watch_try(watch, change)) == ERR_BUSY) {
         cluster->is_answered = false;
-        status = core_watch_fetch(watch, on_fetched, cluster, caller_now_us(&cluster->caller));
+        status = cursor_fetch(core_watch_cursor(watch), on_fetched, cluster,
+                              caller_now_us(&cluster->caller));
         status = status ? status : wait_for(cluster);
         if (status != 0) {
             break;

@@ -424,7 +424,7 @@ static void open_watch(struct viewer *watch, const char *since, bool is_initial)
     int status = core_watch_open(caller->core, &options, caller_now_us(caller), &watch->core);
     CHECK(status == 0);
     CHECK(strcmp(core_watch_token(watch->core), since ? since : "") == 0);
-    status = core_watch_fetch(watch->core, on_changes, watch, caller_now_us(caller));
+    status = cursor_fetch(core_watch_cursor(watch->core), on_changes, watch, caller_now_us(caller));
     CHECK(status == 0);
     caller_wake(caller);
 }
@@ -479,7 +479,8 @@ static void on_changes(void *arg, int status)
         again_soon(watch);
         return;
     }
-    status = core_watch_fetch(watch->core, on_changes, watch, caller_now_us(&all->caller));
+    status = cursor_fetch(core_watch_cursor(watch->core), on_changes, watch,
+                          caller_now_us(&all->caller));
     CHECK(status == 0);
     caller_wake(&all->caller);
 }

@@ -617,7 +617,8 @@ static void read_on(struct session *session)
         end_scan(session, status);
         return;
     }
-    status = core_scan_fetch(session->scan, on_page, session, caller_now_us(session->caller));
+    status = cursor_fetch(core_scan_cursor(session->scan), on_page, session,
+                          caller_now_us(session->caller));
     CHECK(status == 0);
     submitted(session);
 }
@@ -647,7 +648,8 @@ void session_scan(struct session *session, const struct cairn_scan_options *opti
     int status = core_scan_open(session->caller->core, options, caller_now_us(session->caller),
                                 &session->scan);
     CHECK(status == 0);
-    status = core_scan_fetch(session->scan, on_page, session, caller_now_us(session->caller));
+    status = cursor_fetch(core_scan_cursor(session->scan), on_page, session,
+                          caller_now_us(session->caller));
     CHECK(status == 0);
     submitted(session);
 }

@@ -93,7 +93,8 @@ static void read_journal(void *arg, int ignored)
         memcpy(seen->claim, entry.claim, strlen(entry.claim) + 1);
     }
     if (status == ERR_BUSY) {
-        status = core_log_fetch(own->log, read_journal, session, caller_now_us(session->caller));
+        status = cursor_fetch(core_log_cursor(own->log), read_journal, session,
+                              caller_now_us(session->caller));
         CHECK(status == 0);
         session_submitted(session);
         return;
@@ -161,7 +162,8 @@ static void read_diff(void *arg, int ignored)
                                 entry.from.version, entry.to.version };
     }
     if (status == ERR_BUSY) {
-        status = core_diff_fetch(own->diff, read_diff, session, caller_now_us(session->caller));
+        status = cursor_fetch(core_diff_cursor(own->diff), read_diff, session,
+                              caller_now_us(session->caller));
         CHECK(status == 0);
         session_submitted(session);
         return;

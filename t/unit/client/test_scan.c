@@ -33,7 +33,8 @@ static int next(struct fake *fake, struct core_scan *scan, struct cairn_entry *e
     int status;
     while ((status = core_scan_try(scan, entry)) == ERR_BUSY) {
         struct fetched fetched = { 0 };
-        assert_int_equal(core_scan_fetch(scan, fetch_done, &fetched, fake->now_us), 0);
+        assert_int_equal(cursor_fetch(core_scan_cursor(scan), fetch_done, &fetched, fake->now_us),
+                         0);
         fake_run(fake, &fetched.is_done, 60000);
         assert_true(fetched.is_done);
         assert_int_equal(fetched.calls, 1);
@@ -354,7 +355,7 @@ static void a_scan_ends_when_nodes_stay_busy(void **state)
     assert_int_equal(core_scan_open(fake->core, &all, fake->now_us, &scan), 0);
     struct fetched fetched = { 0 };
     assert_int_equal(core_scan_try(scan, &entry), ERR_BUSY);
-    assert_int_equal(core_scan_fetch(scan, fetch_done, &fetched, fake->now_us), 0);
+    assert_int_equal(cursor_fetch(core_scan_cursor(scan), fetch_done, &fetched, fake->now_us), 0);
     fake_run(fake, &fetched.is_done, 60000);
     assert_int_equal(fetched.status, ERR_TIMEOUT);
     assert_int_equal(core_scan_try(scan, &entry), ERR_TIMEOUT);
@@ -526,7 +527,9 @@ static void fetch_again(void *arg, int status)
 {
     struct chain *chain = arg;
     if (chain->left-- > 0) {
-        assert_int_equal(core_scan_fetch(chain->scan, fetch_again, chain, chain->fake->now_us), 0);
+        assert_int_equal(
+            cursor_fetch(core_scan_cursor(chain->scan), fetch_again, chain, chain->fake->now_us),
+            0);
     } else {
         chain->is_done = true;
     }
@@ -539,7 +542,8 @@ static void a_callback_may_fetch_again(void **state)
     struct cairn_scan_options all = { 0 };
     struct chain chain = { .fake = fake, .left = 20 };
     assert_int_equal(core_scan_open(fake->core, &all, fake->now_us, &chain.scan), 0);
-    assert_int_equal(core_scan_fetch(chain.scan, fetch_again, &chain, fake->now_us), 0);
+    assert_int_equal(cursor_fetch(core_scan_cursor(chain.scan), fetch_again, &chain, fake->now_us),
+                     0);
     fake_run(fake, &chain.is_done, 1000);
     assert_true(chain.is_done);
     core_scan_close(chain.scan);
@@ -571,8 +575,9 @@ static void a_scan_may_be_closed_at_any_time(void **state)
         struct fetched fetched = { 0 };
         struct cairn_scan_options all = { .page_entries = 4 };
         assert_int_equal(core_scan_open(fake->core, &all, fake->now_us, &scan), 0);
-        assert_int_equal(core_scan_fetch(scan, fetch_done, &fetched, fake->now_us), 0);
-        assert_int_equal(core_scan_fetch(scan, fetch_done, &fetched, fake->now_us),
+        assert_int_equal(cursor_fetch(core_scan_cursor(scan), fetch_done, &fetched, fake->now_us),
+                         0);
+        assert_int_equal(cursor_fetch(core_scan_cursor(scan), fetch_done, &fetched, fake->now_us),
                          ERR_USAGE); /* one at a time */
         struct cairn_entry entry;
         for (uint64_t i = 0; i < turns; i++) {

@@ -24,7 +24,8 @@ static int next(struct fake *fake, struct core_watch *watch, struct cairn_change
     int status;
     while ((status = core_watch_try(watch, change)) == ERR_BUSY) {
         struct fetched fetched = { 0 };
-        assert_int_equal(core_watch_fetch(watch, fetch_done, &fetched, fake->now_us), 0);
+        assert_int_equal(cursor_fetch(core_watch_cursor(watch), fetch_done, &fetched, fake->now_us),
+                         0);
         fake_run(fake, &fetched.is_done, 60000);
         assert_true(fetched.is_done);
     }
