@@ -34,7 +34,9 @@ void api_start(struct api_call *call, const struct api_operation *operation,
 void api_notify_gone(struct api_call *call)
 {
     CHECK(api_is_gone(call));
-    if (call->on_gone) {
+    if (call->cursor.reader) {
+        api_fail(call, ERR_CANCELLED); /* I3 */
+    } else if (call->on_gone) {
         call->on_gone(call);
     }
 }
@@ -42,6 +44,9 @@ void api_notify_gone(struct api_call *call)
 /* Runs before the response, which may free the exchange and so the user's claim on the handle. */
 static void call_end(struct api_call *call)
 {
+    CHECK(!call->is_ending); /* I1 */
+    call->is_ending = true;
+    api_cursor_close(call);
     if (call->on_end) {
         call->on_end(call);
     }
@@ -58,6 +63,12 @@ void api_answer(struct api_call *call, const ProtobufCMessage *response)
 {
     call_end(call);
     call->front->answer(call, response);
+    call_free(call);
+}
+
+void api_finish(struct api_call *call)
+{
+    call_end(call);
     call_free(call);
 }
 
@@ -92,7 +103,8 @@ void api_fail(struct api_call *call, int code)
                   "the request's snapshot was lost, probably because a node stopped; repeat the "
                   "request");
     } else {
-        fail_with(call, code, code == ERR_DENIED ? call->operation->rights : NULL);
+        fail_with(call, code,
+                  code == ERR_DENIED && call->operation ? call->operation->rights : NULL);
     }
 }
 

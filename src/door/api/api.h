@@ -5,11 +5,16 @@
  * uses the client library as the user who sent the request, and ends with api_answer or api_fail,
  * which the front end encodes.
  *
+ * Listings and watches are calls too, and read through api_cursor.h. The routes that have a format
+ * of their own (GET /v1/kv, KV.Scan and the watches) have no struct api_operation, and encode their
+ * results themselves.
+ *
  * I1  An operation ends its call exactly once, even after the client has disconnected.
  * I2  The gateway keeps nothing between calls. What a later call needs is in the cluster or in a
  *     token that the client holds, so any node can serve that call.
- * I3  An operation that waits on a scan, a content or a lock sets on_gone and closes it there.
- *     After a disconnect it opens no other. So the library's handles can be closed at shutdown. */
+ * I3  An operation that waits on a content or a lock sets on_gone and closes it there. A cursor is
+ *     closed for it. After a disconnect it opens no other. So the library's handles can be closed
+ *     at shutdown. */
 #ifndef DOOR_API_H
 #define DOOR_API_H
 
@@ -17,6 +22,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "client/cairn.h"
+#include "door/api/api_cursor.h"
 #include "door/http/http_exchange.h"
 #include "proto/service.pb-c.h"
 
@@ -48,7 +54,8 @@ extern const struct api_operation api_undo;                 /* api_undo.c */
 extern const struct api_operation api_list_snapshots, api_create_snapshot, api_remove_snapshot,
     api_list_rules, api_keep, api_stop, api_purge; /* api_catalog.c */
 
-/* How a front end sends the result. Either function ends the exchange. */
+/* How a front end sends the result. Either function ends the exchange. Only api_answer needs
+ * `answer`. */
 struct api_front {
     void (*answer)(struct api_call *call, const ProtobufCMessage *response);
     void (*fail)(struct api_call *call, int code, const char *detail);
@@ -57,7 +64,7 @@ struct api_front {
 struct api_call {
     struct exchange *exchange;
     const struct api_front *front;
-    const struct api_operation *operation;
+    const struct api_operation *operation; /* NULL without api_start */
     const void *request; /* the operation's request message; valid until the call ends */
     struct cairn *cairn; /* the user's handle */
     uint32_t timeout_ms; /* for each request to the cluster */
@@ -65,6 +72,8 @@ struct api_call {
     void *state;         /* for the operation's use */
     void (*on_gone)(struct api_call *call); /* see I3; NULL if a pending callback ends the call */
     void (*on_end)(struct api_call *call);  /* frees what the operation holds; may be NULL */
+    struct api_cursor cursor;
+    bool is_ending;
     bool has_own_snapshot; /* the call reads from a snapshot that the client does not know */
     /* The array element being checked, which api_refuse names. item_array is NULL otherwise. */
     const char *item_array;
@@ -88,6 +97,8 @@ void api_notify_gone(struct api_call *call);
 /* --- For operations (api.c). The functions that end a call also free it. */
 
 void api_answer(struct api_call *call, const ProtobufCMessage *response);
+/* Ends the call without a response. The caller must send one afterwards. */
+void api_finish(struct api_call *call);
 /* Ends the call with an error of tbl/errors.def and a detail that is formatted like printf. */
 void api_refuse(struct api_call *call, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
@@ -159,6 +170,21 @@ static inline int api_point_error(int code)
 {
     return code == ERR_NOT_FOUND ? ERR_NO_HISTORY : code;
 }
+
+/* --- Watches (api_watch.c) */
+
+/* How a front end encodes a watch. Only add_change is required. None of these ends the call. */
+struct api_watch_format {
+    void (*add_change)(struct api_call *call, const struct cairn_change *change);
+    void (*flush)(struct api_call *call);     /* no more changes follow for now */
+    void (*on_tick)(struct api_call *call);   /* runs once a second */
+    void (*on_outage)(struct api_call *call); /* the node is cut off; the call is about to fail */
+};
+
+/* Streams changes from call->cursor.watch until the call fails, which may be before this returns.
+ * The front end must call api_cursor_drained. */
+void api_watch(struct api_call *call, const struct cairn_watch_options *options,
+               const struct api_watch_format *format);
 
 /* --- Tokens (api_token.c) */
 

@@ -11,11 +11,6 @@
 
 enum { PAGE_DEFAULT = 1000, PAGE_TEXT_BYTES = 64 };
 
-static void end_now(struct api_call *call)
-{
-    api_fail(call, ERR_CANCELLED);
-}
-
 /* Returns the size of a page, or 0 after ending the call with an error. */
 static size_t take_limit(struct api_call *call, uint32_t limit)
 {
@@ -33,22 +28,12 @@ static size_t take_limit(struct api_call *call, uint32_t limit)
  * time UNTIL, without the SEEN entries of that time that were already returned. */
 
 struct listing {
-    struct cairn_log *log;
     struct cairn_log_options options;
     Cairn__V1__ListChangesResponse page;
     size_t limit;
     uint64_t skipped;    /* SEEN of the request's token */
     uint64_t time, seen; /* the commit time of the last entry read, and how many had that time */
 };
-
-static void listing_fini(struct api_call *call)
-{
-    struct listing *listing = call->state;
-
-    if (listing->log) {
-        cairn_log_close(listing->log);
-    }
-}
 
 static Cairn__V1__LoggedChange *change_of(struct api_call *call, const struct cairn_log_entry *from)
 {
@@ -73,8 +58,9 @@ static Cairn__V1__LoggedChange *change_of(struct api_call *call, const struct ca
 }
 
 /* Adds the entry to the page. Returns false if it belongs to the next page. */
-static bool listing_take(struct api_call *call, const struct cairn_log_entry *entry)
+static bool listing_take(struct api_call *call, const union api_item *item)
 {
+    const struct cairn_log_entry *entry = &item->logged;
     struct listing *listing = call->state;
     Cairn__V1__ListChangesResponse *page = &listing->page;
 
@@ -95,27 +81,20 @@ static bool listing_take(struct api_call *call, const struct cairn_log_entry *en
     return true;
 }
 
-static void listing_on(void *arg, int status)
+static void listing_end(struct api_call *call, int status)
 {
-    struct api_call *call = arg;
     struct listing *listing = call->state;
-    struct cairn_log_entry entry;
 
-    while (status >= 0 && (status = cairn_log_try(listing->log, &entry)) != 0) {
-        if (status == CAIRN_BUSY) {
-            api_submitted(call, cairn_log_fetch(listing->log, listing_on, call));
-            return;
-        }
-        if (status == 1 && !listing_take(call, &entry)) {
-            break;
-        }
-    }
     if (status < 0) {
         api_fail_history(call, status);
     } else {
         api_answer(call, &listing->page.base);
     }
 }
+
+static const struct api_reader listing_reader = { .kind = API_JOURNAL,
+                                                  .take = listing_take,
+                                                  .end = listing_end };
 
 static void listing_begin(struct api_call *call)
 {
@@ -127,8 +106,8 @@ static void listing_begin(struct api_call *call)
     }
     cairn__v1__list_changes_response__init(&listing->page);
     listing->page.changes = api_alloc(call, listing->limit, sizeof(Cairn__V1__LoggedChange *));
-    call->on_gone = end_now;
-    listing_on(call, cairn_log_open(call->cairn, &options, &listing->log));
+    api_cursor_start(call, &listing_reader,
+                     cairn_log_open(call->cairn, &options, &call->cursor.journal));
 }
 
 static void listing_resolve_until(struct api_call *call)
@@ -163,7 +142,6 @@ static void changes_run(struct api_call *call)
     if (limit == 0) {
         return;
     }
-    call->on_end = listing_fini;
     listing->limit = limit;
     *options = (struct cairn_log_options){ .by = request->by[0] ? request->by : NULL,
                                            .newest_first = true,
@@ -200,7 +178,6 @@ static void changes_run(struct api_call *call)
 /* --- Compare */
 
 struct comparing {
-    struct cairn_diff *diff;
     struct cairn_diff_options options;
     Cairn__V1__CompareResponse page;
     size_t limit;
@@ -209,18 +186,10 @@ struct comparing {
 
 static void comparing_begin(struct api_call *call);
 
-static void comparing_fini(struct api_call *call)
-{
-    struct comparing *comparing = call->state;
-
-    if (comparing->diff) {
-        cairn_diff_close(comparing->diff);
-    }
-}
-
 /* Adds the entry to the page. Returns false if it belongs to the next page. */
-static bool comparing_take(struct api_call *call, const struct cairn_diff_entry *entry)
+static bool comparing_take(struct api_call *call, const union api_item *item)
 {
+    const struct cairn_diff_entry *entry = &item->difference;
     const Cairn__V1__CompareRequest *request = call->request;
     struct comparing *comparing = call->state;
     Cairn__V1__CompareResponse *page = &comparing->page;
@@ -245,26 +214,14 @@ static bool comparing_take(struct api_call *call, const struct cairn_diff_entry 
     return true;
 }
 
-static void comparing_on(void *arg, int status)
+static void comparing_end(struct api_call *call, int status)
 {
-    struct api_call *call = arg;
     struct comparing *comparing = call->state;
-    struct cairn_diff_entry entry;
 
-    while (status >= 0 && (status = cairn_diff_try(comparing->diff, &entry)) != 0) {
-        if (status == CAIRN_BUSY) {
-            api_submitted(call, cairn_diff_fetch(comparing->diff, comparing_on, call));
-            return;
-        }
-        if (status == 1 && !comparing_take(call, &entry)) {
-            break;
-        }
-    }
     if (status == ERR_NO_HISTORY && comparing->is_to_now && comparing->options.to != 0) {
         /* Without a rule, no history reaches the time that "now" resolved to. The present can still
          * be compared with a named snapshot, but each page then has its own present. */
-        comparing_fini(call);
-        comparing->diff = NULL;
+        api_cursor_close(call);
         comparing->options.to = 0;
         comparing_begin(call);
     } else if (status < 0) {
@@ -273,6 +230,10 @@ static void comparing_on(void *arg, int status)
         api_answer(call, &comparing->page.base);
     }
 }
+
+static const struct api_reader comparing_reader = { .kind = API_DIFF,
+                                                    .take = comparing_take,
+                                                    .end = comparing_end };
 
 static void comparing_begin(struct api_call *call)
 {
@@ -285,8 +246,8 @@ static void comparing_begin(struct api_call *call)
     page->to = comparing->options.to == 0
                    ? "now"
                    : api_commit_text(call, (struct cairn_commit){ .time = comparing->options.to });
-    call->on_gone = end_now;
-    comparing_on(call, cairn_diff_open(call->cairn, &comparing->options, &comparing->diff));
+    api_cursor_start(call, &comparing_reader,
+                     cairn_diff_open(call->cairn, &comparing->options, &call->cursor.diff));
 }
 
 static void comparing_resolve_to(struct api_call *call)
@@ -325,7 +286,6 @@ static void compare_run(struct api_call *call)
     }
     options->timeout_ms = call->timeout_ms;
     comparing->limit = limit;
-    call->on_end = comparing_fini;
     api_resolve(call, request->from, &options->from, comparing_resolve_to);
 }
 

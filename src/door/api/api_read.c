@@ -23,7 +23,6 @@ struct reading {
     /* For a read: */
     struct cairn_request *gets;
     /* For a listing: */
-    struct cairn_scan *scan;
     Cairn__V1__ListResponse page;
     size_t limit;
     uint64_t value_bytes;
@@ -85,9 +84,6 @@ static void reading_fini(struct api_call *call)
 {
     struct reading *reading = call->state;
 
-    if (reading->scan) {
-        cairn_scan_close(reading->scan);
-    }
     cairn_snapshot_detach(reading->snapshot);
     cairn_snapshot_release(call->cairn, reading->own_id);
 }
@@ -277,9 +273,10 @@ static void list_values(struct reading *reading)
 }
 
 /* Adds the entry to the page. Returns false if it belongs to the next page. */
-static bool list_take(struct reading *reading, const struct cairn_entry *entry)
+static bool list_take(struct api_call *call, const union api_item *item)
 {
-    struct api_call *call = reading->call;
+    const struct cairn_entry *entry = &item->entry;
+    struct reading *reading = call->state;
     const Cairn__V1__ListRequest *request = call->request;
     Cairn__V1__ListResponse *page = &reading->page;
 
@@ -298,35 +295,22 @@ static bool list_take(struct reading *reading, const struct cairn_entry *entry)
     return true;
 }
 
-static void list_on(void *arg, int status)
+static void list_end(struct api_call *call, int status)
 {
-    struct reading *reading = arg;
-    struct api_call *call = reading->call;
-    struct cairn_entry entry;
+    struct reading *reading = call->state;
 
-    if (api_stops(call, status)) {
+    if (status < 0) {
+        api_fail(call, status);
         return;
     }
-    do {
-        status = cairn_scan_try(reading->scan, &entry);
-    } while (status == 1 && list_take(reading, &entry));
-    if (status == CAIRN_BUSY) {
-        api_submitted(call, cairn_scan_fetch(reading->scan, list_on, reading));
-    } else if (status < 0) {
-        api_fail(call, status);
-    } else {
-        reading->page.more = status == 1;
-        cairn_scan_close(reading->scan);
-        reading->scan = NULL;
-        call->on_gone = NULL;
-        list_values(reading);
-    }
+    reading->page.more = status == 1;
+    api_cursor_close(call);
+    list_values(reading);
 }
 
-static void list_gone(struct api_call *call)
-{
-    api_fail(call, ERR_CANCELLED);
-}
+static const struct api_reader list_reader = { .kind = API_SCAN,
+                                               .take = list_take,
+                                               .end = list_end };
 
 static void list_begin(struct reading *reading)
 {
@@ -359,8 +343,8 @@ static void list_begin(struct reading *reading)
         reading->page.at = past_text(reading);
     }
     reading->page.records = api_alloc(call, reading->limit, sizeof(Cairn__V1__Record *));
-    call->on_gone = list_gone;
-    list_on(reading, cairn_scan_open(call->cairn, &options, &reading->scan));
+    api_cursor_start(call, &list_reader,
+                     cairn_scan_open(call->cairn, &options, &call->cursor.scan));
 }
 
 static void list_run(struct api_call *call)

@@ -86,6 +86,12 @@ void grpc_fail(struct grpc_call *call, int code, const char *text);
  * argument. If the submission fails, the call is ended and `done` is not called. */
 void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_done done);
 
+/* Creates the call of api.h that serves a gRPC call, as its state (grpc_api.c). The method must have
+ * grpc_api_gone as its on_gone and, if it streams a cursor, grpc_api_drained as its on_drained. */
+struct api_call *grpc_api_call_new(struct grpc_call *grpc);
+void grpc_api_gone(struct grpc_call *grpc);
+void grpc_api_drained(struct grpc_call *grpc);
+
 /* Converts metadata to its message. `to` may point to *attributes afterwards. */
 void grpc_meta(const struct cairn_meta *from, Cairn__V1__Meta *to,
                Cairn__V1__Attributes *attributes);

@@ -17,6 +17,22 @@ static void front_fail(struct api_call *call, int code, const char *detail)
 
 static const struct api_front front = { front_answer, front_fail };
 
+struct api_call *grpc_api_call_new(struct grpc_call *grpc)
+{
+    grpc->state = api_call_new(grpc->exchange, &front, grpc->timeout_ms);
+    return grpc->state;
+}
+
+void grpc_api_gone(struct grpc_call *grpc)
+{
+    api_notify_gone(grpc->state);
+}
+
+void grpc_api_drained(struct grpc_call *grpc)
+{
+    api_cursor_drained(grpc->state);
+}
+
 /* Returns this message or a nested one if it has an unknown field, and otherwise NULL. The message
  * types have no cycles, and none has a message in a oneof. */
 static const ProtobufCMessage *find_unknown(const ProtobufCMessage *message)
@@ -43,10 +59,9 @@ static const ProtobufCMessage *find_unknown(const ProtobufCMessage *message)
 
 static void run(struct grpc_call *grpc)
 {
-    struct api_call *call = api_call_new(grpc->exchange, &front, grpc->timeout_ms);
+    struct api_call *call = grpc_api_call_new(grpc);
     const ProtobufCMessage *unknown = find_unknown(grpc->request);
 
-    grpc->state = call;
     if (unknown) {
         api_refuse(call, ERR_USAGE, "%s has no field %u; this node may be older than the client",
                    unknown->descriptor->name, unknown->unknown_fields[0].tag);
@@ -55,15 +70,10 @@ static void run(struct grpc_call *grpc)
     }
 }
 
-static void gone(struct grpc_call *grpc)
-{
-    api_notify_gone(grpc->state);
-}
-
 #define METHOD(name, message, shared)                                                              \
     {                                                                                              \
         .path = "/cairn.v1." name, .request = &cairn__v1__##message##__descriptor, .run = run,     \
-        .on_gone = gone, .operation = &(shared)                                                    \
+        .on_gone = grpc_api_gone, .operation = &(shared)                                           \
     }
 
 const struct grpc_method grpc_api_methods[] = {

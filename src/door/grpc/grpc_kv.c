@@ -3,14 +3,12 @@
  * grpc.c finds the methods in grpc_kv_methods. Each uses the client library as the user who sent
  * the call, and ends the call from its completion callback. Errors become gRPC statuses through
  * grpc_fail, and a failed condition also returns the key's current version in the trailer
- * cairn-version. A scan's state belongs to the call and is freed by scan_end, also when the client
- * disconnects. */
+ * cairn-version. A scan streams through api_cursor.h. */
 #include <stdlib.h>
 
 #include "base/err.h"
 #include "base/hlc.h"
-#include "base/mem.h"
-#include "door/door_private.h"
+#include "door/api/api.h"
 #include "door/grpc/grpc.h"
 #include "proto/service.pb-c.h"
 
@@ -191,27 +189,9 @@ static void delete_run(struct grpc_call *call)
 
 /* --- Scan */
 
-struct scan {
-    struct cairn_scan *scan;
-    bool is_fetching;
-};
-
-static void scan_end(struct grpc_call *call, int status)
+static bool scan_take(struct api_call *call, const union api_item *item)
 {
-    struct scan *scan = call->state;
-    bool has_room = status != CAIRN_BUSY || exchange_has_room(call->exchange, SCAN_BYTES);
-
-    cairn_scan_close(scan->scan);
-    mem_free(scan);
-    if (status) {
-        grpc_fail(call, status, has_room ? NULL : exchange_no_room_text);
-    } else {
-        grpc_end(call, GRPC_OK, NULL);
-    }
-}
-
-static void send_entry(struct grpc_call *call, const struct cairn_entry *entry)
-{
+    const struct cairn_entry *entry = &item->entry;
     Cairn__V1__Entry message = CAIRN__V1__ENTRY__INIT;
     Cairn__V1__Meta meta;
     Cairn__V1__Attributes attributes;
@@ -222,59 +202,27 @@ static void send_entry(struct grpc_call *call, const struct cairn_entry *entry)
         grpc_meta(&entry->meta, &meta, &attributes);
         message.meta = &meta;
     }
-    grpc_send(call, &message.base);
+    grpc_send(call->exchange->state, &message.base);
+    return true;
 }
 
-static void scan_fetched(void *arg, int status);
-
-/* Sends entries until the next page must be fetched, SCAN_BYTES are unsent, or the scan ends. */
-static void scan_on(struct grpc_call *call)
+static void scan_end(struct api_call *call, int status)
 {
-    struct scan *scan = call->state;
-    struct cairn_entry entry;
-    int status = 1;
+    struct grpc_call *grpc = call->exchange->state;
 
-    if (!exchange_has_room(call->exchange, SCAN_BYTES)) {
-        scan_end(call, CAIRN_BUSY);
-        return;
-    }
-    while (status == 1 && call->exchange->built.size < SCAN_BYTES) {
-        status = cairn_scan_try(scan->scan, &entry);
-        if (status == 1) {
-            send_entry(call, &entry);
-        }
-    }
-    if (status == CAIRN_BUSY && !(status = cairn_scan_fetch(scan->scan, scan_fetched, call))) {
-        scan->is_fetching = true;
-        door_wake(call->exchange->door);
-    } else if (status != 1) {
-        scan_end(call, status);
+    if (!api_stops(call, status)) {
+        api_finish(call);
+        grpc_end(grpc, GRPC_OK, NULL);
     }
 }
 
-static void scan_fetched(void *arg, int status)
-{
-    struct grpc_call *call = arg;
-
-    ((struct scan *)call->state)->is_fetching = false;
-    if (status) {
-        scan_end(call, status);
-    } else {
-        scan_on(call);
-    }
-}
-
-static void scan_drained(struct grpc_call *call)
-{
-    if (!((struct scan *)call->state)->is_fetching) {
-        scan_on(call);
-    }
-}
-
-static void scan_gone(struct grpc_call *call)
-{
-    scan_end(call, CAIRN_CANCELLED);
-}
+static const struct api_reader scan_reader = {
+    .kind = API_SCAN,
+    .take = scan_take,
+    .end = scan_end,
+    .piece_bytes = SCAN_BYTES,
+    .needs_room = true,
+};
 
 static void scan_run(struct grpc_call *call)
 {
@@ -297,16 +245,8 @@ static void scan_run(struct grpc_call *call)
     if (!check_consistency(call, params->consistency)) {
         return;
     }
-    struct scan *scan = MEM_NEW(struct scan);
-    int status = cairn_scan_open(call->exchange->principal->cairn, &options, &scan->scan);
-
-    if (status) {
-        mem_free(scan);
-        grpc_fail(call, status, NULL);
-        return;
-    }
-    call->state = scan;
-    scan_on(call);
+    struct api_call *api = grpc_api_call_new(call);
+    api_cursor_start(api, &scan_reader, cairn_scan_open(api->cairn, &options, &api->cursor.scan));
 }
 
 const struct grpc_method grpc_kv_methods[] = {
@@ -318,7 +258,7 @@ const struct grpc_method grpc_kv_methods[] = {
     { .path = "/cairn.v1.KV/Scan",
       .request = &cairn__v1__key_range__descriptor,
       .run = scan_run,
-      .on_drained = scan_drained,
-      .on_gone = scan_gone },
+      .on_drained = grpc_api_drained,
+      .on_gone = grpc_api_gone },
     { 0 },
 };

@@ -25,6 +25,9 @@ extern const struct exchange_handler rest_openapi, rest_commit, rest_outcome, re
     rest_list_snapshots, rest_create_snapshot, rest_remove_snapshot, rest_list_rules, rest_keep,
     rest_stop, rest_purge;
 
+/* Creates the call of api.h that serves the exchange, as its state. Errors are sent as JSON. */
+struct api_call *rest_api_call_new(struct exchange *exchange);
+
 /* The query parameters consistency, max_staleness_ms and at, which reads and listings share
  * (rest_reading.c). */
 struct rest_reading {

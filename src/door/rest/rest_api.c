@@ -31,6 +31,12 @@ static void front_fail(struct api_call *call, int code, const char *detail)
 
 static const struct api_front front = { front_answer, front_fail };
 
+struct api_call *rest_api_call_new(struct exchange *exchange)
+{
+    exchange->state = api_call_new(exchange, &front, 0);
+    return exchange->state;
+}
+
 /* Returns a header that restricts a write to /v1/kv, or NULL if the request has none. Ignoring it
  * here would make the write unconditional. */
 static const char *find_misplaced_header(const struct exchange *exchange)
@@ -49,11 +55,10 @@ static const char *find_misplaced_header(const struct exchange *exchange)
 static void run(struct exchange *exchange)
 {
     const struct api_operation *operation = exchange->handler->operation;
-    struct api_call *call = api_call_new(exchange, &front, 0);
+    struct api_call *call = rest_api_call_new(exchange);
     const char *header = find_misplaced_header(exchange);
     struct err err;
 
-    exchange->state = call;
     if (header) {
         api_refuse(call, ERR_USAGE,
                    "the header %s applies only to /v1/kv; use a member of the JSON body", header);

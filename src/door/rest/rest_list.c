@@ -10,15 +10,13 @@
  *
  * serve.c routes to rest_list. Each page is a separate scan, so the pages together are not a
  * snapshot. A page is sent only when it is complete, and a failed scan gives an error response
- * instead of a partial page. The request owns its struct listing, which is freed after the response
- * or when the client disconnects. */
+ * instead of a partial page. api_cursor.h runs the scan, and the call owns the struct listing. */
 #include <string.h>
 
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "door/api/api.h"
-#include "door/door_private.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
 
@@ -30,7 +28,6 @@ enum {
 
 struct listing {
     struct exchange *exchange;
-    struct cairn_scan *scan;
     struct rest_reading reading;
     struct buf prefix, from; /* `from` is the first key that the next scan may return */
     struct buf last;         /* the page's last entry: a key or a directory */
@@ -41,11 +38,10 @@ struct listing {
     json_t *entries;
 };
 
+static void scan_begin(struct api_call *call);
+
 static void listing_free(struct listing *listing)
 {
-    if (listing->scan) {
-        cairn_scan_close(listing->scan);
-    }
     json_decref(listing->entries);
     buf_fini(&listing->prefix);
     buf_fini(&listing->from);
@@ -72,32 +68,6 @@ static void set_from(struct buf *from, struct span entry, bool is_directory)
     }
 }
 
-static int scan_begin(struct listing *listing)
-{
-    struct cairn_scan_options options = {
-        .prefix = listing->prefix.data,
-        .prefix_size = listing->prefix.size,
-        .from = listing->from.data,
-        .from_size = listing->from.size,
-        .meta_only = true,
-        .limit = listing->is_folded ? 0 : listing->limit + 1,
-        .page_entries = (uint32_t)listing->limit + 1,
-        .consistency = listing->reading.consistency,
-        .max_staleness_ms = listing->reading.max_staleness_ms,
-    };
-
-    if (listing->scan) {
-        cairn_scan_close(listing->scan);
-        listing->scan = NULL;
-    }
-    listing->skipped = 0;
-    struct cairn *cairn = listing->exchange->principal->cairn;
-    struct cairn_query query = { .where = (const char *)listing->where.data,
-                                 .where_size = listing->where.size };
-    return query.where_size > 0 ? cairn_scan_query(cairn, &options, &query, &listing->scan)
-                                : cairn_scan_open(cairn, &options, &listing->scan);
-}
-
 /* Returns the directory directly below the prefix that contains the key. Returns an empty span if
  * there is none or the listing has no delimiter. */
 static struct span directory_of(const struct listing *listing, struct span key)
@@ -110,14 +80,15 @@ static struct span directory_of(const struct listing *listing, struct span key)
 }
 
 /* Adds an entry to the page. Returns false if the page is full, so the entry starts the next
- * one. */
-static bool take_entry(struct listing *listing, const struct cairn_entry *entry)
+ * one, or if a new scan should skip the rest of a directory. */
+static bool list_take(struct api_call *call, const union api_item *item)
 {
+    const struct cairn_entry *entry = &item->entry;
+    struct listing *listing = call->state;
     struct span key = span_of(entry->key, entry->key_size), directory = directory_of(listing, key);
 
     if (listing->last_is_directory && span_has_prefix(key, buf_span(&listing->last))) {
-        listing->skipped++;
-        return true;
+        return ++listing->skipped <= FOLD_STEPS_MAX;
     }
     if (json_array_size(listing->entries) == listing->limit) {
         return false;
@@ -173,57 +144,76 @@ static const char *limit_detail(const struct cairn *cairn, char out[API_DETAIL_B
     return detail;
 }
 
-static void finish(struct listing *listing, int status)
+static void answer_page(struct api_call *call, bool has_more)
 {
-    struct exchange *exchange = listing->exchange;
+    const struct listing *listing = call->state;
+    struct exchange *exchange = call->exchange;
+    json_t *page = json_object();
 
-    if (status == ERR_LIMIT && listing->scan) {
-        char detail[API_DETAIL_BYTES];
-        exchange_fail(exchange, status, limit_detail(exchange->principal->cairn, detail));
+    json_object_set(page, "entries", listing->entries);
+    json_object_set_new(page, "next", has_more ? next_of(listing) : json_null());
+    rest_add_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(call->cursor.scan));
+    api_finish(call);
+    rest_answer_json(exchange, 200, page);
+}
+
+static void list_end(struct api_call *call, int status)
+{
+    struct listing *listing = call->state;
+    char text[API_DETAIL_BYTES];
+    const char *detail =
+        status == ERR_LIMIT && call->cursor.reader ? limit_detail(call->cairn, text) : NULL;
+
+    if (detail) {
+        api_refuse(call, status, "%s", detail);
     } else if (status < 0) {
-        exchange_fail(exchange, status, NULL);
+        api_fail(call, status);
+    } else if (listing->skipped > FOLD_STEPS_MAX) {
+        set_from(&listing->from, buf_span(&listing->last), true);
+        api_cursor_close(call);
+        scan_begin(call);
     } else {
-        json_t *page = json_object();
-        json_object_set(page, "entries", listing->entries);
-        json_object_set_new(page, "next", status ? next_of(listing) : json_null());
-        rest_add_staleness(exchange, &listing->reading, cairn_scan_staleness_ms(listing->scan));
-        rest_answer_json(exchange, 200, page);
+        answer_page(call, status == 1);
     }
-    listing_free(listing);
 }
 
-static void list_on(void *arg, int status)
+static const struct api_reader list_reader = { .kind = API_SCAN,
+                                               .take = list_take,
+                                               .end = list_end };
+
+static void scan_begin(struct api_call *call)
 {
-    struct listing *listing = arg;
-    struct cairn_entry entry;
+    struct listing *listing = call->state;
+    struct cairn_scan_options options = {
+        .prefix = listing->prefix.data,
+        .prefix_size = listing->prefix.size,
+        .from = listing->from.data,
+        .from_size = listing->from.size,
+        .meta_only = true,
+        .limit = listing->is_folded ? 0 : listing->limit + 1,
+        .page_entries = (uint32_t)listing->limit + 1,
+        .consistency = listing->reading.consistency,
+        .max_staleness_ms = listing->reading.max_staleness_ms,
+    };
+    struct cairn_query query = { .where = (const char *)listing->where.data,
+                                 .where_size = listing->where.size };
+    struct cairn_scan **scan = &call->cursor.scan;
 
-    while (!status && (status = cairn_scan_try(listing->scan, &entry)) == 1) {
-        if (!take_entry(listing, &entry)) {
-            break;
-        }
-        status = 0;
-        if (listing->skipped > FOLD_STEPS_MAX) {
-            set_from(&listing->from, buf_span(&listing->last), true);
-            status = scan_begin(listing);
-        }
-    }
-    if (status == CAIRN_BUSY) {
-        status = cairn_scan_fetch(listing->scan, list_on, listing);
-        door_wake(listing->exchange->door);
-        if (!status) {
-            return;
-        }
-    }
-    finish(listing, status);
+    listing->skipped = 0;
+    int status = query.where_size > 0 ? cairn_scan_query(call->cairn, &options, &query, scan)
+                                      : cairn_scan_open(call->cairn, &options, scan);
+    api_cursor_start(call, &list_reader, status);
 }
 
-/* The client has disconnected, so stop the scan. */
+static void list_fini(struct api_call *call)
+{
+    listing_free(call->state);
+}
+
 static void list_gone(struct exchange *exchange)
 {
-    struct listing *listing = exchange->state;
-
-    exchange_answer(exchange, 200);
-    listing_free(listing);
+    api_finish(exchange->state);
+    exchange_answer(exchange, 200); /* the metrics must not count a server error */
 }
 
 /* Returns false after sending an error. */
@@ -290,17 +280,14 @@ static void list_run(struct exchange *exchange)
 
     listing->exchange = exchange;
     listing->entries = json_array();
-    exchange->state = listing;
     if (!take_options(listing)) {
         listing_free(listing);
         return;
     }
-    int status = scan_begin(listing);
-    if (status) {
-        finish(listing, status);
-    } else {
-        list_on(listing, 0);
-    }
+    struct api_call *call = rest_api_call_new(exchange);
+    call->state = listing;
+    call->on_end = list_fini;
+    scan_begin(call);
 }
 
 const struct exchange_handler rest_list = { .run = list_run, .on_gone = list_gone };

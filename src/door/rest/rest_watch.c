@@ -7,46 +7,25 @@
  * previous ones, so a client that does not read costs one piece of buffered output.
  *
  * serve.c routes to rest_watch. After the header, an error is sent as an `error` event and ends the
- * response. That also happens when the node is stopping or is cut off (watch_outage.h). The
- * exchange owns its struct stream, which stream_free releases together with the watch and the
- * timer. */
+ * response. api_watch.c runs the watch. */
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "door/door_private.h"
+#include "door/api/api.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
-#include "door/watch_outage.h"
 
 enum {
-    PIECE_BYTES = 64 << 10,
-    TICK_US = 1000 * 1000,
     RETRY_MS = 1000, /* delay before a browser reconnects after an error */
-    MARK_TICKS =
-        /* Keepalive interval: proxies and clients drop silent connections. It also sends the
-         * current token. */
-        15,
+    /* Proxies and clients drop silent connections. A keepalive also sends the current token. */
+    KEEPALIVE_TICKS = 15,
 };
 
+/* The exchange's state. front_fail frees it. */
 struct stream {
-    struct exchange *exchange;
-    struct cairn_watch *watch;
-    struct env_timer timer;
-    struct watch_outage outage;
+    struct api_call *call;
     uint32_t quiet_ticks;
-    bool has_begun, is_sending, is_fetching;
 };
-
-static void go_on(struct stream *stream);
-
-static void stream_free(struct stream *stream)
-{
-    env_timer_stop(stream->exchange->door->env, &stream->timer);
-    if (stream->watch) {
-        cairn_watch_close(stream->watch);
-    }
-    mem_free(stream);
-}
 
 static void add_headers(struct exchange *exchange)
 {
@@ -79,39 +58,38 @@ static bool watch_answer_refusal(struct exchange *exchange, const struct exchang
     return true;
 }
 
-/* Ends the watch with an error, which is the only way that the node ends one. `detail` may be
- * NULL. */
-static void stream_end(struct stream *stream, int status, const char *detail)
+static void front_fail(struct api_call *call, int code, const char *detail)
 {
-    struct exchange *exchange = stream->exchange;
-    bool has_begun = stream->has_begun;
+    struct exchange *exchange = call->exchange;
 
-    stream_free(stream);
-    if (!has_begun && status == CAIRN_USAGE) {
+    mem_free(exchange->state);
+    if (exchange->is_answered) {
+        struct exchange_refusal refusal = { err_info(code)->http_status, code, detail };
+        add_error(exchange, &refusal);
+        exchange_end(exchange);
+    } else if (api_is_gone(call)) {
+        exchange_answer(exchange, 200); /* the metrics must not count a server error */
+    } else if (code == CAIRN_USAGE) {
         exchange_refuse(exchange, 400,
                         "invalid watch: since must be the id of an earlier event, "
                         "and key and prefix cannot be combined");
-        return;
+    } else {
+        exchange_fail(exchange, code, detail);
     }
-    if (!has_begun) {
-        exchange_fail(exchange, status, detail);
-        return;
-    }
-    struct exchange_refusal refusal = { err_info(status)->http_status, status, detail };
-    add_error(exchange, &refusal);
-    exchange_end(exchange);
 }
 
-static void add_id(struct stream *stream)
+static const struct api_front front = { .fail = front_fail };
+
+static void add_id(struct api_call *call)
 {
-    const char *token = cairn_watch_token(stream->watch);
+    const char *token = cairn_watch_token(call->cursor.watch);
 
     if (token[0]) {
-        buf_printf(&stream->exchange->built, "id: %s\n", token);
+        buf_printf(&call->exchange->built, "id: %s\n", token);
     }
 }
 
-static void add_change(struct stream *stream, const struct cairn_change *change)
+static void add_change(struct api_call *call, const struct cairn_change *change)
 {
     static const char *const kinds[] = {
         [CAIRN_CHANGE_PUT] = "put",         [CAIRN_CHANGE_DELETE] = "delete",
@@ -132,106 +110,62 @@ static void add_change(struct stream *stream, const struct cairn_change *change)
     }
     char *text = json_dumps(object, JSON_COMPACT);
     json_decref(object);
-    add_id(stream);
-    buf_printf(&stream->exchange->built, "data: %s\n\n", text ? text : "{}");
+    add_id(call);
+    buf_printf(&call->exchange->built, "data: %s\n\n", text ? text : "{}");
     free(text);
 }
 
-static void send_piece(struct stream *stream)
+/* Sends the events that were added, unless the client has yet to read the previous ones. */
+static void send_piece(struct api_call *call)
 {
-    struct exchange *exchange = stream->exchange;
+    struct exchange *exchange = call->exchange;
+    struct stream *stream = exchange->state;
 
-    stream->is_sending = true;
+    if (call->cursor.is_paused || exchange->built.size == 0) {
+        return;
+    }
+    call->cursor.is_paused = true;
     stream->quiet_ticks = 0;
-    if (stream->has_begun) {
+    if (exchange->is_answered) {
         exchange_send(exchange);
-        return;
-    }
-    stream->has_begun = true;
-    add_headers(exchange);
-    exchange_begin(exchange, 200);
-}
-
-static void on_more(void *arg, int status)
-{
-    struct stream *stream = arg;
-
-    stream->is_fetching = false;
-    if (status) {
-        stream_end(stream, status, NULL);
     } else {
-        go_on(stream);
+        add_headers(exchange);
+        exchange_begin(exchange, 200);
     }
 }
 
-/* Sends the available changes, then fetches more or waits for the client to read. */
-static void go_on(struct stream *stream)
+static void keep_alive(struct api_call *call)
 {
-    struct buf *built = &stream->exchange->built;
-    struct cairn_change change;
-    int status = 1;
+    struct exchange *exchange = call->exchange;
+    struct stream *stream = exchange->state;
 
-    while (!stream->is_sending && built->size < PIECE_BYTES &&
-           (status = cairn_watch_try(stream->watch, &change)) == 1) {
-        add_change(stream, &change);
-        stream->outage.is_ready |= change.kind == CAIRN_CHANGE_READY;
-    }
-    if (status < 0 && status != CAIRN_BUSY) {
-        stream_end(stream, status, NULL);
-        return;
-    }
-    door_wake(stream->exchange->door); /* the library may have requests to send */
-    if (!stream->is_sending && built->size > 0) {
-        send_piece(stream);
-    } else if (!stream->is_sending && !stream->is_fetching) {
-        stream->is_fetching = true;
-        if ((status = cairn_watch_fetch(stream->watch, on_more, stream))) {
-            stream_end(stream, status, NULL);
-        }
+    if (exchange->is_answered && !call->cursor.is_paused &&
+        ++stream->quiet_ticks == KEEPALIVE_TICKS) {
+        add_id(call);
+        buf_printf(&exchange->built, ":\n\n");
+        send_piece(call);
     }
 }
+
+static const struct api_watch_format format = {
+    .add_change = add_change,
+    .flush = send_piece,
+    .on_tick = keep_alive,
+    .on_outage = add_id,
+};
 
 static void watch_drained(struct exchange *exchange)
 {
-    struct stream *stream = exchange->state;
+    const struct stream *stream = exchange->state;
 
-    stream->is_sending = false;
-    go_on(stream);
-}
-
-static void on_tick(struct env_timer *timer)
-{
-    struct stream *stream = container_of(timer, struct stream, timer);
-    struct door *door = stream->exchange->door;
-
-    if (door->is_stopping) {
-        stream_end(stream, ERR_SHUTDOWN, NULL);
-        return;
-    }
-    if (watch_outage_tick(&stream->outage, stream->watch, stream->is_fetching)) {
-        add_id(stream);
-        stream_end(stream, ERR_UNAVAILABLE, watch_outage_text);
-        return;
-    }
-    env_timer_start(door->env, timer, TICK_US);
-    if (stream->has_begun && !stream->is_sending && ++stream->quiet_ticks == MARK_TICKS) {
-        add_id(stream);
-        buf_printf(&stream->exchange->built, ":\n\n");
-        send_piece(stream);
-    }
+    api_cursor_drained(stream->call);
 }
 
 static void watch_gone(struct exchange *exchange)
 {
-    struct stream *stream = exchange->state;
-    bool has_begun = stream->has_begun;
+    const struct stream *stream = exchange->state;
 
-    stream_free(stream);
-    if (has_begun) {
-        exchange_end(exchange);
-    } else {
-        exchange_answer(exchange, 200);
-    }
+    api_notify_gone(stream->call);
 }
 
 /* Reads the resume token from Last-Event-ID, which a reconnecting browser sends, or else from the
@@ -251,17 +185,11 @@ static bool take_since(struct exchange *exchange, struct buf *out)
 
 static void watch_run(struct exchange *exchange)
 {
-    struct stream *stream = MEM_NEW(struct stream);
     struct buf prefix = { 0 }, key = { 0 }, since = { 0 };
 
-    stream->exchange = exchange;
-    stream->timer.fire = on_tick;
-    exchange->state = stream;
     exchange->ends_at_eof = true; /* or only a failed keepalive would reveal a closed connection */
-    if (!rest_parameter(exchange, "prefix", &prefix) || !rest_parameter(exchange, "key", &key) ||
-        !take_since(exchange, &since)) {
-        mem_free(stream); /* an error has been sent */
-    } else {
+    if (rest_parameter(exchange, "prefix", &prefix) && rest_parameter(exchange, "key", &key) &&
+        take_since(exchange, &since)) {
         bool has_since = since.size > 1;
         struct cairn_watch_options options = {
             .prefix = prefix.data,
@@ -272,13 +200,10 @@ static void watch_run(struct exchange *exchange)
             /* A reconnecting browser repeats the original URL, so ignore `initial` then. */
             .initial = !has_since && http_text_flag(exchange->query, "initial"),
         };
-        int status = cairn_watch_open(exchange->principal->cairn, &options, &stream->watch);
-        if (status) {
-            stream_end(stream, status, NULL);
-        } else {
-            env_timer_start(exchange->door->env, &stream->timer, TICK_US);
-            go_on(stream);
-        }
+        struct stream *stream = MEM_NEW(struct stream);
+        stream->call = api_call_new(exchange, &front, 0);
+        exchange->state = stream;
+        api_watch(stream->call, &options, &format);
     }
     buf_fini(&prefix);
     buf_fini(&key);
