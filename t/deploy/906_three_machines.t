@@ -23,9 +23,9 @@ use Cairn::Packages;
 use Cairn::Pages qw(code_blocks inline_commands shows);
 
 my $GUIDE = 'docs/start/three-machines.md';
-my ($MONITORING, $USERS, $BACKUP, $UPGRADE, $RECOVERY, $MEMBERSHIP) =
-    map { "docs/operations/$_.md" } qw(monitoring users backup upgrade recovery membership);
-my @PAGES = ($GUIDE, $MONITORING, $USERS, $BACKUP, $UPGRADE, $RECOVERY, $MEMBERSHIP);
+my ($MONITORING, $USERS, $BACKUP, $EXPORT, $UPGRADE, $RECOVERY, $MEMBERSHIP) =
+    map { "docs/operations/$_.md" } qw(monitoring users backup export upgrade recovery membership);
+my @PAGES = ($GUIDE, $MONITORING, $USERS, $BACKUP, $EXPORT, $UPGRADE, $RECOVERY, $MEMBERSHIP);
 my @NAMES = qw(db1 db2 db3);
 
 if (my $why = Cairn::Packages::unavailable()) { plan skip_all => $why }
@@ -149,6 +149,7 @@ on_db1('cairn del app/mode');
 follow($BACKUP, 'Verify backups', 'Restore');
 is(on_db1('cairn get app/mode'), 'live', 'a deleted key is restored');
 follow($BACKUP);
+follow($EXPORT);
 
 follow($UPGRADE);
 
