@@ -11,6 +11,7 @@ bin=${CAIRN_BIN:-$(dirname "$0")/../build/bin}
 # Continue as a user would, with the environment that `dev up` wrote.
 . "$dir/env"
 mnt=$dir/mnt
+trap 'rm -f "$dir/may.csv"' EXIT
 
 bold='' plain=''
 if [ -t 1 ]; then
@@ -25,16 +26,31 @@ show() {
 # Remove what an earlier tour left.
 cairn snapshot remove before >/dev/null 2>&1 || true
 cairn del --prefix tour/ >/dev/null
+psql -Xq -c 'SET client_min_messages = warning; DROP SCHEMA IF EXISTS tour CASCADE'
+
+echo
+echo "== Save a JSON file, and read it as a typed row in PostgreSQL."
+show "mkdir -p $mnt/tour/users"
+show "echo '{\"name\": \"Ann\", \"age\": 30}' > $mnt/tour/users/1"
+show "psql -Xq -c 'CREATE SCHEMA tour; IMPORT FOREIGN SCHEMA tour FROM SERVER cairn INTO tour'"
+show "psql -X -c 'SELECT name, age, pg_typeof(age) FROM tour.users'"
+
+echo
+echo "== Update the row. The file changes with it."
+show "psql -X -c \"UPDATE tour.users SET age = age + 1 WHERE name = 'Ann'\""
+show "cat $mnt/tour/users/1"
+
+echo
+echo "== Copy a CSV file to the mount, and query it."
+show "printf 'city,total\\nOslo,12.50\\nRome,8.00\\nOslo,7.50\\n' > $dir/may.csv"
+show "mkdir $mnt/tour/sales && cp $dir/may.csv $mnt/tour/sales/"
+show "psql -Xq -c 'IMPORT FOREIGN SCHEMA \"tour/sales\" FROM SERVER cairn INTO tour'"
+show "psql -X -c 'SELECT city, sum(total) FROM tour.sales_rows GROUP BY city ORDER BY city'"
 
 echo
 echo "== Write a key with the command line, and read it as a file."
 show "cairn put tour/hello 'from the command line'"
 show "cat $mnt/tour/hello; echo"
-
-echo
-echo "== Write a file, and read it as a row in PostgreSQL."
-show "printf 'from a file' > $mnt/tour/file"
-show "psql -X -c \"SELECT key, value, version FROM kv WHERE key LIKE 'tour/%' ORDER BY key\""
 
 echo
 echo "== Insert a row, and read it with the command line."
@@ -51,7 +67,7 @@ echo "== Delete a directory by mistake, see who did it, and undo it."
 show "cairn history keep tour/ --for 1d"
 show "cairn snapshot create before tour/"
 show "rm -r $mnt/tour"
-show "cairn log tour/hello --limit 1"
+show "cairn log tour/users/1 --limit 1"
 show "cairn undo tour/ --to before"
 
 echo

@@ -99,7 +99,9 @@ for my $page ('README.md', 'docs/start/tour.md') {
 }
 
 like($out, qr/^from the command line$/m, 'the put is read as a file');
-like($out, qr/tour\/file\s*\|\s*from a file/, 'the file is read as a row');
+like($out, qr/Ann\s*\|\s*30 \| bigint/, 'the JSON file is read as a typed row');
+like($out, qr/^\{"name": "Ann", "age": 31\}$/m, 'the UPDATE changes the file');
+like($out, qr/Oslo \| 20\.00/, 'the CSV file is queried');
 like($out, qr/^from SQL$/m, 'the row is read by the command line');
 like($out, qr/^written after its primary was killed$/m, 'the write after the kill is there');
 
