@@ -71,6 +71,7 @@
 
 #include "client/cairn.h"
 #include "pgext/compat.h"
+#include "pgext/invariant.h"
 
 /* Initializers of the modules. Each fills in its FDW callbacks. */
 extern void plan_init(FdwRoutine *routine);

@@ -51,7 +51,7 @@ struct file_gzip *file_gzip_new(struct file_source *source, MemoryContext contex
 
 void file_gzip_start(struct file_gzip *gzip, const char *head, int size)
 {
-    Assert(size <= FILE_BLOCK_BYTES);
+    CHECK(size <= FILE_BLOCK_BYTES);
     gzip->stream.next_in = memcpy(gzip->input, head, size);
     gzip->stream.avail_in = size;
     gzip->is_between_members = true;

@@ -420,6 +420,7 @@ static bool open_file(struct file_source *source, const struct listed_file *file
         return false;
     }
     if (result->meta.attributes.form == CAIRN_LARGE) {
+        CHECK(source->content == NULL); /* I1 */
         source->content = connection_content_open(source->connection, result);
     } else {
         source->bytes = result->value;

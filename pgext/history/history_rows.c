@@ -144,7 +144,7 @@ static void begin_row(struct call *call)
 /* Adds a read of a key at a commit time. The key must stay valid until the batch ends. */
 static void batch_add(struct call *call, const char *key, int key_size, uint64 time, uint64 size)
 {
-    Assert(call->request_count < BATCH_VERSIONS);
+    CHECK(call->request_count < BATCH_VERSIONS);
     call->requests[call->request_count] = (struct cairn_request){
         .verb = CAIRN_GET,
         .key = key,

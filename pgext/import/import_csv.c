@@ -305,7 +305,7 @@ static struct head *read_head(struct file_csv *csv)
             best = best == NULL || is_better(head, best) ? head : best;
         }
     }
-    Assert(best != NULL);
+    CHECK(best != NULL);
     if (best->count > 0) {
         if (csv->options->skip_lines == 0) {
             find_start(best);

@@ -473,7 +473,7 @@ void import_type_decide(struct file_guess *guess, const List *columns,
         const char *name =
             text_from_cluster(column->name, (int)strlen(column->name), &size, &problem);
 
-        Assert(name != NULL); /* import_csv.c has checked it */
+        CHECK(name != NULL); /* import_csv.c has checked it */
         kinds = decide_column(guess, (kinds_of(column) & KIND_NUMERIC) != 0 ? &numbers : &times,
                               column, name);
         if (kinds == KIND_NUMERIC && (delimiter == ';' || delimiter == '\0')) {

@@ -86,7 +86,7 @@ static LOCKMODE mode_of(LockClauseStrength strength)
         [LCS_FORUPDATE] = AccessExclusiveLock,
     };
 
-    Assert(strength != LCS_NONE);
+    CHECK(strength != LCS_NONE);
     return modes[strength];
 }
 
@@ -155,6 +155,7 @@ static bool manager_acquire(uint64 id, LockClauseStrength strength, bool waits)
     CurrentResourceOwner = CurTransactionResourceOwner; /* I2; an abort resets it */
     result = LockAcquire(&tag, mode_of(strength), false, !waits);
     CurrentResourceOwner = owner;
+    CHECK(result == LOCKACQUIRE_OK || result == LOCKACQUIRE_NOT_AVAIL); /* I1: not held yet */
     return result != LOCKACQUIRE_NOT_AVAIL;
 }
 
@@ -162,10 +163,12 @@ static void manager_release(uint64 id, LockClauseStrength strength)
 {
     ResourceOwner owner = CurrentResourceOwner;
     LOCKTAG tag = tag_of(id);
+    bool was_owned;
 
     CurrentResourceOwner = CurTransactionResourceOwner;
-    LockRelease(&tag, mode_of(strength), false);
+    was_owned = LockRelease(&tag, mode_of(strength), false);
     CurrentResourceOwner = owner;
+    CHECK(was_owned); /* I1, I2 */
 }
 
 static void describe_wait(void *arg)
@@ -219,6 +222,8 @@ enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolic
     struct held_lock *own = find_held(id);
     bool is_upgrade = own != NULL, was_free;
 
+    CHECK(held.count == 0 ||
+          held.locks[held.count - 1].level <= GetCurrentTransactionNestLevel()); /* I1 */
     if (own != NULL && own->strength >= lock->strength) {
         own->uses++;
         return KEY_LOCK_KEPT;

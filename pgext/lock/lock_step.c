@@ -128,6 +128,7 @@ static void read_ahead(struct lock_step *step, TupleTableSlot *slot, const struc
     int row_count = 0;
     Size bytes = 0;
 
+    CHECK(step->batch_next == step->batch_count); /* I1: no earlier row is still to be locked */
     begin_batch(step);
     rows = MemoryContextAlloc(step->batch_context, sizeof(struct read_row *) * BATCH_ROWS);
     for (; slot != NULL; slot = pull(step)) {

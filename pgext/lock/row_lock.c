@@ -118,6 +118,7 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
     if (row->state == READ_UNVERIFIED) {
         row_lock_verify(&row, 1);
     }
+    CHECK(row->state != READ_UNVERIFIED);
     return row->state != READ_GONE;
 }
 
@@ -164,6 +165,7 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
         row->state = READ_CURRENT;
         return;
     }
+    CHECK(is_row || lookups->requests[index].consistency == CAIRN_LINEARIZABLE); /* I2 */
     row->scan->rereads_until = row->scan->rows_locked + REREADS_AFTER_CHANGE;
     if (IsolationUsesXactSnapshot()) {
         /* For a locking clause, PostgreSQL reports a deleted row as updated. */
@@ -194,6 +196,7 @@ void row_lock_verify(struct read_row **rows, int count)
         bool is_newer =
             lookups_found_row(lookups, i) && lookups->results[i].meta.version > rows[i]->version;
 
+        CHECK(rows[i]->scan == rows[0]->scan); /* I1 of lock_step.c */
         if (is_unchanged(rows[i], lookups, i) ||
             (is_newer && has_values == needs_values && rows[i]->is_lock_kept)) {
             settle(rows[i], lookups, i);

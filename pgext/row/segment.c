@@ -133,6 +133,8 @@ static void append_integer(StringInfo out, int64 number)
 
 bool segment_append(StringInfo out, enum table_format format, Oid type, Datum value)
 {
+    int start = out->len;
+
     switch (type) {
     case TEXTOID:
     case VARCHAROID:
@@ -148,6 +150,7 @@ bool segment_append(StringInfo out, enum table_format format, Oid type, Datum va
             appendBinaryStringInfo(out, data, size);
         } else if (type != BYTEAOID) {
             append_escaped(out, data, size);
+            CHECK(memchr(out->data + start, '/', out->len - start) == NULL); /* I2 */
         } else if (size == 0) {
             appendStringInfoChar(out, '%');
         } else {

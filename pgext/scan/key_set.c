@@ -675,6 +675,20 @@ static void turn_keys_to_ranges(struct key_set *set)
     set->key_count = 0;
 }
 
+/* I2 */
+static void check_order(const struct key_set *set)
+{
+    CHECK(set->key_count == 0 || set->range_count == 0);
+    for (int i = 1; i < set->key_count; i++) {
+        CHECK(item_compare(&set->keys[i - 1], &set->keys[i]) < 0);
+    }
+    for (int i = 1; i < set->range_count; i++) {
+        const StringInfoData *end = &set->ranges[i - 1].to, *start = &set->ranges[i].from;
+
+        CHECK(end->len > 0 && key_compare(end->data, end->len, start->data, start->len) <= 0);
+    }
+}
+
 void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                   struct key_set *out)
 {
@@ -699,4 +713,5 @@ void key_set_make(const struct table *table, const struct key_argument *argument
     } else if (out->key_count > 1) {
         key_set_unite(out);
     }
+    check_order(out);
 }

@@ -49,7 +49,7 @@ struct stored_row lookups_row(const struct lookups *lookups, int index)
     const struct cairn_request *request = &lookups->requests[index];
     const struct cairn_result *result = &lookups->results[index];
 
-    Assert(result->status == 0);
+    CHECK(result->status == 0);
     return (struct stored_row){ .key = request->key,
                                 .key_size = (int)request->key_size,
                                 .value = result->value,

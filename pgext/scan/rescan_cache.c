@@ -46,6 +46,7 @@ bool rescan_cache_rewind(ForeignScanState *node)
         return true;
     }
     if (state->is_repeatable && state->runs > 0) {
+        CHECK(!state->key_filter.depends); /* I1 */
         begin(node);
     }
     return false;

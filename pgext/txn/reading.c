@@ -89,7 +89,7 @@ static struct pair *pair_new(Snapshot local)
     struct pair *pair = MemoryContextAllocZero(TopMemoryContext, sizeof *pair);
 
     pair->local = RegisterSnapshotOnOwner(local, TopTransactionResourceOwner);
-    Assert(pair->local == local); /* the executor has registered it, so it is not copied */
+    CHECK(pair->local == local); /* I3; the executor has registered it, so it is not copied */
     dlist_push_head(&pairs, &pair->node);
     return pair;
 }

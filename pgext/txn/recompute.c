@@ -452,6 +452,6 @@ bool recompute_writes(const struct write_key *changed)
         FreeExecutorState(estate);
     }
     relation_close(relation, AccessShareLock);
-    Assert(!is_replaced || buffer_qualifies(saved->connection->buffer));
+    CHECK(!is_replaced || buffer_qualifies(saved->connection->buffer)); /* I1, I2 */
     return is_replaced;
 }

@@ -228,6 +228,8 @@ static void execute(struct repeat *repeat, Snapshot snapshot)
     QueryDesc *original = repeat->query;
     QueryDesc *query;
 
+    CHECK(!IsolationUsesXactSnapshot()); /* I1 */
+    CHECK(!statement.has_committed);     /* I2 */
     PushActiveSnapshot(snapshot);
     query = CreateQueryDesc(original->plannedstmt, original->sourceText, GetActiveSnapshot(),
                             InvalidSnapshot, repeat->receiver, original->params, original->queryEnv,

@@ -247,6 +247,7 @@ static List *unite(List *ranges, int closeness_min, int wanted)
             united = lappend(united, range);
             continue;
         }
+        CHECK(compare_items(&before->from, &range->from, 0) <= 0); /* I1: it covers both */
         count--;
         if (before->to.size != 0 &&
             (range->to.size == 0 || compare_items(&before->to, &range->to, 0) < 0)) {

@@ -98,6 +98,8 @@ static void begin_direct(ForeignScanState *node, int eflags)
     const ForeignScan *plan = (const ForeignScan *)node->ss.ps.plan;
     struct scan_state *state;
 
+    CHECK(plan->scan.plan.qual == NIL && !node->ss.ps.state->es_plannedstmt->hasReturning); /* I1 */
+    CHECK(intVal(list_nth(plan->fdw_private, SCAN_EFFECTS)) != EFFECTS_QUERIES);            /* I2 */
     scan_begin(node, eflags);
     state = node->fdw_state;
     if (state->connection != NULL) {

@@ -143,7 +143,7 @@ bool read_set_store(struct read_row *row, ItemPointer handle, TupleTableSlot *sl
     MemoryContext old;
     bool is_row;
 
-    Assert(row->meta != NULL || row->version == 0);
+    CHECK(row->meta != NULL || row->version == 0);
     if (set->decode_context == NULL) {
         set->decode_context =
             AllocSetContextCreate(set->context, "cairn_fdw locked row", ALLOCSET_DEFAULT_SIZES);

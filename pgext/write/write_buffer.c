@@ -237,6 +237,7 @@ char *write_value(const struct connection *connection, const struct write *write
     if (write->value != NULL) {
         return write->value;
     }
+    CHECK(write->place < connection->buffer->file_end); /* I5 */
     copy = MemoryContextAllocHuge(CurrentMemoryContext, write->value_size);
     seek(connection->buffer, write->place);
     if (BufFileRead(connection->buffer->file, copy, write->value_size) != write->value_size) {
@@ -354,6 +355,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     };
     struct write *write;
 
+    CHECK(buffer->top == NULL || buffer->top->level <= draft.level); /* I2 */
     connection_claim(connection);
     connection_each(refuse_second_writer, &(struct writing){ connection, request });
     trace_origin(&draft, request);
@@ -379,6 +381,7 @@ void write_buffer_lock(struct connection *connection, const char *key, int size,
     lock->size = size;
     lock->version = version;
     memcpy(lock->key, key, size);
+    CHECK(lock->below == NULL || lock->below->level <= lock->level); /* I2 */
     buffer->locks = lock;
 }
 
@@ -429,7 +432,7 @@ void write_buffer_withdraw(struct write_buffer *buffer, const List *keys)
     foreach (cell, keys) { /* marks them, so that one walk of the stack finds all */
         struct write_key *key = lfirst(cell);
 
-        Assert(key->newest != NULL && key->newest->older == NULL);
+        CHECK(key->newest != NULL && key->newest->older == NULL); /* I4 */
         key->newest = NULL;
     }
     for (int left = list_length(keys); left > 0; left--) {
