@@ -112,6 +112,13 @@ END
     is((plan_of("SELECT id FROM t WHERE g LIKE 'g1%' AND n = 1"))[2], 3, 'and a prefix');
 };
 
+subtest 'a later page' => sub {
+    my $query = 'SELECT id FROM TABLE ORDER BY n DESC, id LIMIT 3 OFFSET 500';
+    like((plan_of($query =~ s/TABLE/t/r))[0], qr/Node Top Rows By/, 'is pushed');
+    is($postgres->value($query =~ s/TABLE/t/r), $postgres->value($query =~ s/TABLE/copy/r),
+        'the nodes also keep the rows that OFFSET skips');
+};
+
 subtest 'row security' => sub {
     is($postgres->value(<<'END'), '', 'a policy that the nodes cannot evaluate hides most rows');
 CREATE TABLE guarded (id int, n numeric, g text) PARTITION BY RANGE (id);

@@ -166,5 +166,14 @@ ROLLBACK;
 ALTER SERVER cairn OPTIONS (DROP write_bytes_max);
 SELECT count(*) FROM kv WHERE key LIKE 'big%';
 DELETE FROM kv;
+-- Own writes that were made out of order are read backwards too. A cursor does not see the write
+-- that follows it, which has the same command id.
+BEGIN;
+INSERT INTO kv VALUES ('a', ''), ('c', ''), ('b', '');
+SELECT key FROM kv ORDER BY key DESC;
+DECLARE earlier CURSOR FOR SELECT key FROM kv ORDER BY key;
+INSERT INTO kv VALUES ('d', '');
+FETCH ALL earlier;
+ROLLBACK;
 DROP FOREIGN TABLE kv, kv2;
 DROP TABLE changes;
