@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# Shows that every planted bug of t/sim/mutants still applies to the sources: what a patch replaces stands there, exactly once. Whether
+# Shows that every planted bug of t/sim/mutants and t/sql/mutants still applies to the sources: what a patch replaces stands there, exactly once. Whether
 # the simulator finds them is `make mutants`'s business, which takes long. Also: a patch that does not apply is noticed.
 use strict;
 use warnings;
@@ -12,13 +12,16 @@ sub check {
     return ($? >> 8, @lines);
 }
 
-my ($status, @lines) = check('t/sim/mutants');
-for (@lines) {
-    ok !/^not/, $1 if /^(?:not )?ok \d+ - (.*)/;
-    diag $_ if /^#/;
+my %LEAST = ('t/sim/mutants' => 40, 't/sql/mutants' => 10);
+for my $directory (sort keys %LEAST) {
+    my ($status, @lines) = check($directory);
+    for (@lines) {
+        ok !/^not/, $1 if /^(?:not )?ok \d+ - (.*)/;
+        diag $_ if /^#/;
+    }
+    is $status, 0, "all of $directory apply";
+    cmp_ok scalar(grep { /^ok/ } @lines), '>=', $LEAST{$directory}, "and they are at least $LEAST{$directory}";
 }
-is $status, 0, 'all apply';
-cmp_ok scalar(grep { /^ok/ } @lines), '>=', 40, 'and they are at least 40';
 
 my $folder = tempdir(CLEANUP => 1);
 open my $out, '>', "$folder/001-stale.patch" or die $!;
@@ -33,7 +36,7 @@ print {$out} <<'END';
 +another
 END
 close $out;
-($status, @lines) = check($folder);
+my ($status, @lines) = check($folder);
 is $status, 1, 'a patch whose text is gone is refused';
 like join('', @lines), qr/^not ok 1/m, 'and named';
 

@@ -2,12 +2,16 @@
 # Proves that the simulator finds planted bugs: `make mutants`. See README.md beside this file.
 #
 #   run.pl [--build DIR] [--only NNN[-NNN],…] [--seconds N] [--first N] [--jobs N] [--sim-flags '…']
-#          [--dir DIR] [--resume] [--learn] [--keep] [--brief] [--check]
+#          [--dir DIR] [--work DIR] [--resume] [--learn] [--keep] [--brief] [--check]
 #
 # For each NNN-name.patch here: copies sources and objects to DIR/mutants/NNN, applies the patch,
 # rebuilds what depends on it, and runs the simulator until a run fails or the budget of processor
 # time ends. The failing seed must then pass without the patch.
 #
+# A patch with a "# test:" line is a bug in the PostgreSQL wrapper, which has no simulator. The named
+# system test must pass without it and fail with it (t/sql/mutants/README.md).
+#
+#   --work    where the copies and results go, instead of DIR/mutants
 #   --first   the first seed; also ignores seeds.txt
 #   --resume  skips the mutants that were found with the same simulator, patch and flags
 #   --learn   writes the seeds that found mutants to seeds.txt
@@ -33,7 +37,7 @@ my %option = (
     'elapsed'       => 1800,                   # at most, of one call of the simulator
     'slice'         => 3,                      # processor time of one call of the simulator
 );
-GetOptions(\%option, qw(build=s only=s seconds=i first=i jobs=i sim-flags=s dir=s),
+GetOptions(\%option, qw(build=s only=s seconds=i first=i jobs=i sim-flags=s dir=s work=s),
     qw(check resume learn keep brief)) && !@ARGV
   or die_usage();
 
@@ -43,8 +47,9 @@ sub die_usage {
     exit 2;
 }
 
+$option{work} //= "$option{build}/mutants";
 my $seeds_path   = "$option{dir}/seeds.txt";
-my $results_path = "$option{build}/mutants/results";
+my $results_path = "$option{work}/results";
 
 # --- Patches: unified diffs behind a few lines of comment
 
@@ -57,7 +62,7 @@ sub mutant_read {
     open my $in, '<', $path or die "$path: $!\n";
     my ($file, $hunk);
     while (my $line = <$in>) {
-        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|program|seconds|check): (.*\S)/) {
+        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|program|seconds|check|test): (.*\S)/) {
             $mutant{$1} = $2;
         } elsif ($line =~ m{^--- a/}) {
             undef $hunk;
@@ -76,7 +81,8 @@ sub mutant_read {
     for my $field (qw(bug row effect)) {
         defined $mutant{$field} or die "$path: no \"# $field:\" line\n";
     }
-    $mutant{simulator} = "$option{build}/t/$mutant{program}";
+    $mutant{binary} = "$option{build}/" . ($mutant{test} ? 'pgext/cairn_fdw.so' : "t/$mutant{program}");
+    !$mutant{test} || -f $mutant{test} or die "$path: there is no test $mutant{test}\n";
     @{ $mutant{hunks} } or die "$path: it changes nothing\n";
     return \%mutant;
 }
@@ -154,6 +160,21 @@ sub tree_build {
     die "it does not build:\n", @lines > 20 ? @lines[-20 .. -1] : @lines if $status != 0;
 }
 
+# The same for the wrapper, which has its own Makefile. The other programs are shared.
+sub wrapper_build {
+    my ($mutant, $tree) = @_;
+    my %links = ((map { $_ => $_ } qw(src sql)), map { ("build/$_" => "$option{build}/$_") } qw(bin lib t));
+    remove_tree($tree);
+    make_path("$tree/build");
+    symlink absolute($links{$_}), "$tree/$_" or die "$tree/$_: $!\n" for keys %links;
+    system('cp', '-a', 'pgext', $tree) == 0 && system('cp', '-a', "$option{build}/pgext", "$tree/build") == 0
+      or die "cannot copy the wrapper\n";
+    mutant_apply($mutant, $tree, 0);
+    my ($status, @lines) = run_quietly($option{'build-seconds'}, 'make', '-s', '-C', "$tree/pgext",
+        'BUILD=' . absolute("$tree/build"));
+    die "it does not build:\n", @lines if $status != 0;
+}
+
 # --- Running
 
 # The folders of runs that were ended from outside: named after their process, which is gone.
@@ -214,32 +235,55 @@ sub search {
             $result{other} = $text;
             next;
         }
-        my (undef, undef, $unpatched) = simulate($mutant->{simulator}, @how, '--seed', $seed);
+        my (undef, undef, $unpatched) = simulate($mutant->{binary}, @how, '--seed', $seed);
         die "--seed $seed @how fails without the patch, too: $unpatched\n" if defined $unpatched;
         return { %result, seed => $seed, like => $series->{like} // $seed, text => $text };
     }
     return \%result;
 }
 
+# Runs a system test. Returns its exit status, and the lines in which it or pg_regress reports a failure.
+sub test_run {
+    my ($test, $build) = @_;
+    local $ENV{BUILD} = absolute($build);
+    my ($status, @lines) = run_quietly($option{elapsed}, $^X, '-It/lib', $test);
+    return ($status, map { join ' ', split } grep { /^[\s#]*not ok |\.\.\. FAILED/ } @lines);
+}
+
+# Each of these two builds the mutant in $tree and tries it. They return { verdict, text, seed, like }.
+sub try_with_test {
+    my ($mutant, $tree) = @_;
+    wrapper_build($mutant, $tree);
+    my ($status, @failures) = test_run($mutant->{test}, "$tree/build");
+    my ($failure) = grep { index($_, $mutant->{check}) >= 0 } @failures;
+    return { verdict => 'found', text => "found by $mutant->{test}: $failure" } if $status != 0 && $failure;
+    return { verdict => 'survived',
+             text    => "SURVIVED $mutant->{test}" . ($status != 0 ? "; only other checks failed: @failures" : '') };
+}
+
+sub try_with_simulator {
+    my ($mutant, $tree) = @_;
+    tree_make($tree);
+    mutant_apply($mutant, $tree, 0);
+    tree_build($tree, $mutant->{binary});
+    my $result = search($mutant, "$tree/$mutant->{binary}");
+    my $effort = sprintf '%d seeds in %.1f s', $result->{runs}, processor_seconds();
+    if (!defined $result->{seed}) {
+        my $other = defined $result->{other} ? "; only other checks found it: $result->{other}" : '';
+        return { verdict => 'survived', text => "SURVIVED $effort$other" };
+    }
+    my $like = $result->{like} == $result->{seed} ? '' : " --like $result->{like}";
+    return { %$result, verdict => 'found', text => "found with $effort by seed $result->{seed}$like: $result->{text}" };
+}
+
 # Appends one line to the results: number, key, verdict, seconds, seed, like, and the text to print.
 sub mutant_run {
     my ($mutant) = @_;
-    my $tree   = "$option{build}/mutants/$mutant->{number}";
-    my $result = eval {
-        tree_make($tree);
-        mutant_apply($mutant, $tree, 0);
-        tree_build($tree, $mutant->{simulator});
-        search($mutant, "$tree/$mutant->{simulator}");
-    };
+    my $tree   = "$option{work}/$mutant->{number}";
+    my $result = eval { $mutant->{test} ? try_with_test($mutant, $tree) : try_with_simulator($mutant, $tree) }
+      // { verdict => 'error', text => "ERROR $@" };
+    my ($verdict, $text) = @$result{qw(verdict text)};
     my $took = sprintf '%.1f', processor_seconds();
-    my ($verdict, $text) = ('error', "ERROR $@");
-    if ($result && defined $result->{seed}) {
-        my $like = $result->{like} == $result->{seed} ? '' : " --like $result->{like}";
-        ($verdict, $text) = ('found', "found with $result->{runs} seeds in $took s by seed $result->{seed}$like: $result->{text}");
-    } elsif ($result) {
-        ($verdict, $text) = ('survived', "SURVIVED $result->{runs} seeds in $took s");
-        $text .= "; only other checks found it: $result->{other}" if defined $result->{other};
-    }
     remove_tree($tree) if !$option{keep};
     open my $out, '>>', $results_path or die "$results_path: $!\n";
     print {$out} join("\t", $mutant->{number}, $mutant->{key}, $verdict, $took, $result->{seed} // 0,
@@ -341,8 +385,8 @@ make_path(dirname($results_path));
 my @mutants = map { mutant_read($_) } @paths;
 my ($seeds, $earlier, %digests) = (seeds_read(), results_read());
 for my $mutant (@mutants) {
-    -x $mutant->{simulator} or die "$mutant->{simulator} is not built\n";
-    my $build    = $digests{ $mutant->{simulator} } //= digest_file($mutant->{simulator});
+    -x $mutant->{binary} or die "$mutant->{binary} is not built\n";
+    my $build    = $digests{ $mutant->{binary} } //= digest_file($mutant->{binary});
     my $result   = $earlier->{ $mutant->{number} };
     my $is_found = $result && $result->{verdict} eq 'found';
     $mutant->{key}    = Digest::MD5::md5_hex($build, digest_file($mutant->{path}), $option{'sim-flags'});
@@ -351,6 +395,12 @@ for my $mutant (@mutants) {
 }
 my @left = grep { !$_->{result} } @mutants;
 printf "%d were found before with this build\n", @mutants - @left if $option{resume};
+
+my %tests = map { $_->{test} ? ($_->{test} => 1) : () } @left;
+for my $test (sort keys %tests) {
+    my ($status, @failures) = test_run($test, $option{build});
+    die "$test fails without a patch, too: @failures\n" if $status != 0;
+}
 
 # The rare ones come last, and of these the rarest first, so that the jobs end together.
 run_all((grep { !$_->{seconds} } @left), sort { $b->{seconds} <=> $a->{seconds} } grep { $_->{seconds} } @left);
