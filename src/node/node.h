@@ -45,7 +45,7 @@ struct node_config {
     uint64_t map_bytes;        /* LMDB's map */
     uint64_t image_bytes_per_second; /* read for replicas that need an image, over all of them */
     uint64_t move_bytes_per_second;  /* the same, with entries, for moves while clients keep the node busy */
-    uint64_t reserve_bytes;    /* kept on the disk for when it is full, see reserve.h */
+    uint64_t reserve_bytes;    /* kept on the disk for when it is full, see disk_reserve.h */
     uint64_t log_cache_bytes;        /* payloads that the log keeps in memory; 0: log.h's default; smaller for tests and the simulator */
     uint64_t watch_bytes;      /* memory for what changed last, from which watchers are told */
     uint64_t value_bytes;      /* largest value that clients may store */

@@ -3,7 +3,7 @@
  * Flushing: the overlay is frozen when it is large, when the log is long, or when nothing was
  * written for a while; the flush begins when the log is durable to where the frozen generation
  * reaches; when it is done, every group tells its peers, and the log is cut below what all hold.
- * How much the log may hold meanwhile, budget.h says; how far it is cut without the peers, cut_level_of. */
+ * How much the log may hold meanwhile, log_budget.h says; how far it is cut without the peers, cut_level_of. */
 #include "node/node_private.h"
 
 enum {

@@ -1,4 +1,4 @@
-/* Raft between nodes: see peers.h for the format. */
+/* Raft between nodes: see peer_frame.h for the format. */
 #include "peer/peer_frame.h"
 
 #include "base/check.h"

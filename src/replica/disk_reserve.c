@@ -1,4 +1,4 @@
-/* The reserve: see reserve.h.
+/* The reserve: see disk_reserve.h.
  *
  *            made, or no room for it yet
  *   READY ───────── log or store short ─────────▶ SPENT: the file is removed

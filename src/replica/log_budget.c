@@ -1,4 +1,4 @@
-/* The log's budget: see budget.h.
+/* The log's budget: see log_budget.h.
  *
  * In parts of the budget:
  *

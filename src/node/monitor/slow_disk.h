@@ -40,7 +40,7 @@ struct slow_disk {
 
 /* The measure: what a batch of the log takes (log_latency_us). */
 bool slow_disk_look_log(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, const uint64_t *others_us, size_t count);
-/* The measure: what a flush takes, the one that is under way counted in. is_felt: the log is so full that writes are slowed (budget.h),
+/* The measure: what a flush takes, the one that is under way counted in. is_felt: the log is so full that writes are slowed (log_budget.h),
  * and a flush is under way: nobody is slow whose flush holds up nothing. */
 bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, bool is_felt, const uint64_t *others_us, size_t count);
 

@@ -1,4 +1,4 @@
-/* Starts: see starts.h. Invariant: of the two slots, only the older one is ever overwritten. */
+/* Starts: see boot_history.h. Invariant: of the two slots, only the older one is ever overwritten. */
 #include "node/repair/boot_history.h"
 
 #include <string.h>
