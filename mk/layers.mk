@@ -89,6 +89,27 @@ SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/transfer   := cli history watch
 SIBLINGS_tools/watch      := cli
 
+# In the wrapper, reading and writing depend on each other: a scan shows the transaction's own writes,
+# and a write reads its row first.
+SIBLINGS_pgext/preload    :=
+SIBLINGS_pgext/row        := files/file_value.h scan/key_filter.h
+SIBLINGS_pgext/plan       := row scan/key_filter.h scan/key_set.h scan/node_aggregate.h write/fdw_modify.h
+SIBLINGS_pgext/history    := row scan/key_set.h
+SIBLINGS_pgext/scan       := history plan row lock/row_lock.h txn/reading.h txn/repeat.h txn/serial.h write/read_set.h write/write_buffer.h
+SIBLINGS_pgext/lock       := scan write/modify_state.h write/read_set.h
+SIBLINGS_pgext/write      := history lock plan row scan txn/commit.h txn/load.h txn/reading.h txn/repeat.h txn/serial.h
+SIBLINGS_pgext/txn        := lock plan row scan write
+SIBLINGS_pgext/files      := history plan row scan txn write
+SIBLINGS_pgext/import     := files row
+
+# The simulator, in t/sim.
+SIBLINGS_sim/env          :=
+SIBLINGS_sim/checkers     := env
+SIBLINGS_sim/workloads    := checkers env
+SIBLINGS_sim/world        := checkers env workloads
+SIBLINGS_sim/scenarios    := checkers env world
+SIBLINGS_sim/mount        := checkers env world
+
 LAYERS := base proto env wire cluster query raft log store replica peer request node server client fsformat health door daemon tools
 
 # The layers that a program must link if it uses layer $(1), direct and indirect.

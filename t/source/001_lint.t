@@ -43,11 +43,28 @@ my %SAMPLES = (
     'each library has one owner' =>
         [ { 'src/raft/a.h' => "#include <lmdb.h>\n" }, 'src/raft/a.h:1 includes lmdb.h' ],
     'mk/layers.mk names every subdirectory, and no other' => [
-        { 'src/node/extra/a.h' => '', 'mk/layers.mk' => "${LAYERS}SIBLINGS_node/gone :=\n" },
-        'src/node/extra is not named', 'src/node/gone does not exist' ],
+        { 'src/node/extra/a.h' => '', 'pgext/extra/b.h' => '', 'mk/layers.mk' => "${LAYERS}SIBLINGS_node/gone :=\n" },
+        'src/node/extra is not named', 'pgext/extra is not named', 'node/gone does not exist' ],
     'a subdirectory includes only the siblings that it may' => [
-        { 'src/node/repair/a.h' => qq{#include "node/monitor/reach.h"\n} },
-        'src/node/repair/a.h:1 includes node/monitor/reach.h' ],
+        { 'src/node/repair/a.h' => qq{#include "node/monitor/reach.h"\n},
+          'pgext/row/b.h' => qq{#include "pgext/row/row.h"\n#include "pgext/txn/load.h"\n},
+          't/sim/env/c.h' => qq{#include "sim/world/world.h"\n} },
+        'pgext/row/b.h:2 includes pgext/txn/load.h', 'src/node/repair/a.h:1 includes node/monitor/reach.h',
+        't/sim/env/c.h:1 includes sim/world/world.h' ],
+    "each sibling's header that is allowed by name is still needed" => [
+        { 'mk/layers.mk' => "${LAYERS}SIBLINGS_pgext/row := txn/load.h txn/serial.h\n",
+          'pgext/row/b.h' => qq{#include "pgext/txn/load.h"\n} },
+        'pgext/row does not include txn/serial.h' ],
+    'no directory has too many C files' => [
+        { map { $_ => '' } (map {"src/raft/a$_.c"} 1 .. 29), (map {"src/base/b$_.c"} 1 .. 28), 'src/base/b.h' },
+        'src/raft has 29 C files' ],
+    'comments and READMEs cite only files that exist' => [
+        { 'src/raft/a.h' => qq{/* repair/scrub.h, raft_*.c,\n * node/scrub.h and gone.c. */ f("/* text.c */", point.c);\n},
+          'src/README.md' => "`scrub.h` is tested by `t/001_gone.t`.\n" },
+        'src/README.md cites t/001_gone.t', 'src/raft/a.h cites node/scrub.h', 'src/raft/a.h cites gone.c' ],
+    'only pgext/hooks.c installs hooks in PostgreSQL' => [
+        { 'pgext/a.h' => "planner_hook = plan;\n", 'pgext/txn/b.h' => "RegisterXactCallback(end, NULL);\n" },
+        'pgext/a.h installs a hook', 'pgext/txn/b.h installs a hook' ],
     'JSON from HTTP clients goes through rest_json_parse' =>
         [ { 'src/door/a.h' => "json_loadb(body, size, 0, NULL);\n" }, 'src/door/a.h calls json_load' ],
     'file names are unique' => [ { 'src/raft/state.h' => '' }, "src/raft/state.h has another file's name" ],
@@ -75,7 +92,8 @@ sub sample_tree {
         open my $out, '>', "$root/$file" or die "$file: $!";
         print $out $files{$file};
         close $out or die "$file: $!";
-        system(qw(cc -w -c -o), $object, "$root/$file") == 0 or die "cannot compile $file" if $file =~ /\.c$/;
+        next if $file !~ /\.c$/ || $files{$file} eq '';
+        system(qw(cc -w -c -o), $object, "$root/$file") == 0 or die "cannot compile $file";
     }
     return Cairn::Lint->new($root, "$root/build");
 }

@@ -32,15 +32,26 @@ my $HOST = qr/^(?:pthread_\w+|arc4random\w*|v?syslog|v?f?printf|f?puts|perror|ge
 # From the lowest to the highest.
 my @MOUNT_LAYERS = qw(sys op inode names lock file ops past);
 
+# A directory should have about 25 C files at most. Divide it by concern before it has more than this.
+my $DIRECTORY_FILES_MAX = 28;
+
+# Files that comments may cite although they are not in the tree: those of Linux, libc, libfuse,
+# PostgreSQL and LMDB, and a generated one.
+my $EXTERNAL = qr{^(?:(?:fs|mm|linux|libpq)/.*|syslog\.h|fuse_lowlevel\.[ch]|heapam\.c|mdb\.c|pg_dirs\.h)$};
+
+# The source files that are in a subdirectory of their layer. Captures the subdirectory's path, and its
+# name in mk/layers.mk. The mount's directories have ranks instead.
+my $IN_SUBDIRECTORY = qr{^(?|(src/(\w+/\w+))|(t/(sim/\w+))|((pgext/\w+)))/};
+
 sub new {
     my ($class, $root, $build) = @_;
-    my $self = bless { root => $root, build => $build, sources => [] }, $class;
+    my $self = bless { root => $root, build => $build, files => [] }, $class;
     for ($self->lines('mk/layers.mk')) {
         my ($kind, $name, $words) = m{^(SEES|SIBLINGS|CLIENT_HEADERS)_([\w/]+)\s*:=(.*)} or next;
         $self->{$kind}{$name} = { map { $_ => 1 } split ' ', $words };
     }
-    find({ no_chdir => 1, wanted => sub { push @{ $self->{sources} }, substr $_, length "$root/" if /\.(?:[ch]|def)$/ } },
-        grep {-d} map {"$root/$_"} qw(src fuse pgext));
+    find({ no_chdir => 1, wanted => sub { push @{ $self->{files} }, substr $_, length "$root/" if -f } },
+        grep {-d} map {"$root/$_"} qw(src fuse pgext t bench examples proto mk));
     return $self;
 }
 
@@ -50,27 +61,58 @@ sub lines {
     return <$in>;
 }
 
-sub sources {
+sub files {
     my ($self, $pattern) = @_;
-    return grep {/$pattern/} sort @{ $self->{sources} };
+    return grep {/$pattern/} sort @{ $self->{files} };
 }
 
-sub layer_of { my ($file) = @_; return $file =~ m{^(?:src/)?([^/]+)} ? $1 : die "no layer: $file" }
+# The product's C files and tables.
+sub sources {
+    my ($self, $pattern) = @_;
+    return grep {m{^(?:src|fuse|pgext)/.*\.(?:[ch]|def)$}} $self->files($pattern);
+}
 
-# Each #include as { file, layer, header, is_system, where }.
+sub layer_of { my ($file) = @_; return $file =~ m{^(?:src/|t/)?([^/]+)} ? $1 : die "no layer: $file" }
+
+# Each #include of a file as { file, layer, header, is_system, where }.
+sub includes_of {
+    my ($self, $file) = @_;
+    my $number = 0;
+    return @{ $self->{includes}{$file} //= [ map {
+        $number++;
+        my ($quote, $header) = /^\s*#\s*include\s*(["<])([^">]+)/;
+        defined $header
+            ? { file => $file, layer => layer_of($file), header => $header,
+                is_system => $quote eq '<', where => "$file:$number includes $header" }
+            : ();
+    } $self->lines($file) ] };
+}
+
+# Those of the whole product.
 sub includes {
     my ($self) = @_;
-    return @{ $self->{includes} //= [ map {
-        my ($file, $number) = ($_, 0);
-        map {
-            $number++;
-            my ($quote, $header) = /^\s*#\s*include\s*(["<])([^">]+)/;
-            defined $header
-                ? { file => $file, layer => layer_of($file), header => $header,
-                    is_system => $quote eq '<', where => "$file:$number includes $header" }
-                : ();
-        } $self->lines($file);
-    } $self->sources(qr/\.[ch]$/) ] };
+    return map { $self->includes_of($_) } $self->sources(qr/\.[ch]$/);
+}
+
+# Those that go from a subdirectory to a sibling, in the simulator too. Each also has `from`, which is
+# LAYER/SUBDIRECTORY, and `sibling` and `path`, which are relative to the layer.
+sub sibling_includes {
+    my ($self) = @_;
+    return map {
+        my (undef, $from) = $_->{file} =~ $IN_SUBDIRECTORY;
+        my ($path, $sibling) = $_->{header} =~ m{^\Q$_->{layer}\E/((\w+)/.*)};
+        $sibling && $from ne "$_->{layer}/$sibling" ? { %$_, from => $from, sibling => $sibling, path => $path } : ();
+    } map { $self->includes_of($_) } $self->files(qr/$IN_SUBDIRECTORY.*\.[ch]$/);
+}
+
+# The names of source files and tests that a file mentions: in its comments, or anywhere in Markdown.
+sub citations {
+    my ($self, $file) = @_;
+    my $text = join '', $self->lines($file);
+    $text = join "\n", grep {defined} $text =~ m{"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|(/\*.*?\*/|//[^\n]*)}gs
+        if $file !~ /\.md$/;
+    $text =~ s{^(?:--- a|\+\+\+ b)/}{}mg;    # in an example of a patch
+    return $text =~ m{(?<![\w/.*<-])((?:\w+/)*\w{2,}\.(?:[cht]|def|pm|mk))(?![\w-]|\.\w)}g;
 }
 
 # The output of a tool for a source's object. A missing object would hide a violation.
@@ -147,19 +189,50 @@ our %RULES = (
 
     'mk/layers.mk names every subdirectory, and no other' => sub {
         my ($tree) = @_;
-        my %exists = map { m{^src/(\w+/\w+)/} ? ($1 => 1) : () } $tree->sources(qr/./);
-        return (map({"src/$_ is not named"} grep { !$tree->{SIBLINGS}{$_} } sort keys %exists),
-            map({"src/$_ does not exist"} grep { !$exists{$_} } sort keys %{ $tree->{SIBLINGS} }));
+        my %paths = map { reverse /$IN_SUBDIRECTORY/ } $tree->files(qr/\.[ch]$/);
+        return (map({"$paths{$_} is not named"} grep { !$tree->{SIBLINGS}{$_} } sort keys %paths),
+            map({"$_ does not exist"} grep { !$paths{$_} } sort keys %{ $tree->{SIBLINGS} }));
     },
 
     'a subdirectory includes only the siblings that it may' => sub {
         my ($tree) = @_;
         return map { $_->{where} } grep {
-            my ($own) = $_->{file} =~ m{^src/\w+/(\w+)/};
-            my ($header, $sibling) = $_->{header} =~ m{^\Q$_->{layer}\E/((\w+)/.*)};
-            my $allowed = $own && $tree->{SIBLINGS}{"$_->{layer}/$own"} || {};
-            $own && $sibling && $sibling ne $own && !$allowed->{$sibling} && !$allowed->{$header};
-        } $tree->includes;
+            my $allowed = $tree->{SIBLINGS}{ $_->{from} } // {};
+            !$allowed->{ $_->{sibling} } && !$allowed->{ $_->{path} };
+        } $tree->sibling_includes;
+    },
+
+    "each sibling's header that is allowed by name is still needed" => sub {
+        my ($tree) = @_;
+        my %is_used = map { ("$_->{from} $_->{path}" => 1) } $tree->sibling_includes;
+        return map {
+            my $from = $_;
+            map {"$from does not include $_"} grep { /\.h$/ && !$is_used{"$from $_"} } sort keys %{ $tree->{SIBLINGS}{$from} };
+        } sort keys %{ $tree->{SIBLINGS} };
+    },
+
+    'no directory has too many C files' => sub {
+        my ($tree) = @_;
+        my %count;
+        $count{ s{/[^/]*$}{}r }++ for $tree->files(qr/\.c$/);
+        return map {"$_ has $count{$_} C files"} grep { $count{$_} > $DIRECTORY_FILES_MAX } sort keys %count;
+    },
+
+    # A citation may leave out leading directories. The programs in t/released never change.
+    'comments and READMEs cite only files that exist' => sub {
+        my ($tree) = @_;
+        my %exists = map { $_ => 1 } map {m{(?:^|/)(?=(.+))}g} $tree->files(qr/./);
+        return map {
+            my $file = $_;
+            map {"$file cites $_"} grep { !$exists{$_} && !/$EXTERNAL/ } $tree->citations($file);
+        } $tree->files(qr{^(?!t/released/).*(?:\.(?:[ch]|def|proto)|README\.md)$});
+    },
+
+    'only pgext/hooks.c installs hooks in PostgreSQL' => sub {
+        my ($tree) = @_;
+        my $installs = qr/\w_hook\s*=[^=]|Register(?:Xact|SubXact|ResourceRelease|Syscache|Relcache)Callback\(/;
+        return map {"$_ installs a hook"} grep { grep {/$installs/} $tree->lines($_) }
+            $tree->sources(qr{^pgext/(?!hooks\.c$)});
     },
 
     # That function limits a body's memory. grpc_node.c and page.c parse only the cluster's status.
