@@ -4,7 +4,11 @@
 LINTED_SINCE := 98c23db
 layer_and_name = $(if $(filter src/% fuse/% pgext/% t/sim/%,$(filter-out t/sim/mount/%,$(1))),$(firstword $(subst /, ,$(1:src/%=%))):$(notdir $(1)),$(1))
 OLD_NAMES   = $(foreach file,$(shell git ls-tree -r --name-only $(LINTED_SINCE)),$(call layer_and_name,$(file)))
-ADDED_FILES = $(shell git diff --name-only --diff-filter=A -M30% -l0 $(LINTED_SINCE) HEAD)
+# A rename does not count if a file still has the old name: git has then matched a part that was split off.
+ADDED_FILES = $(shell { git ls-files; git diff --name-status -M30% -l0 $(LINTED_SINCE) HEAD; } | awk ' \
+  function name(path) { sub(/.*\//, "", path); return path } \
+  NF == 1 { exists[name($$1)] = 1 } $$1 == "A" { print $$2 } \
+  /^R[0-9]/ && name($$2) != name($$3) && name($$2) in exists { print $$3 }')
 not_among = $(foreach file,$(1),$(if $(filter $(call layer_and_name,$(file)),$(2)),,$(file)))
 NEW_FILES = $(call not_among,$(ADDED_FILES),$(OLD_NAMES))
 NEW_C     = $(filter-out t/released/%,$(filter %.c,$(NEW_FILES)))
