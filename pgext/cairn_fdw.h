@@ -1,55 +1,79 @@
 /* cairn_fdw.h: an overview of the foreign data wrapper, and the includes that all its files need.
  * Each module's declarations are in the header with its name.
  *
- *   compat.h        the differences between PostgreSQL versions
- *   option.c        options of servers, tables, columns; the validator; a table's description
- *   text.c          UTF-8 of the cluster <-> the database's encoding
- *   segment.c       key columns <-> bytes of a key
- *   document.c      a row's columns <-> one JSON object
- *   member.c        one column's value <-> JSON text
- *   row.c           entries of the store -> slots, slots -> keys and values
- *   overlap.c       defaults and constraints of columns that contain each other
- *   column_default.c  DEFAULT and GENERATED expressions
- *   pushdown.c      which clauses become keys or ranges (planner)
- *   key_set.c       which keys or ranges those are (executor)
- *   node_plan.c     what the nodes filter, aggregate or rank (planner); node_query.c (executor)
- *   node_condition.c  expressions -> the fields and steps of such a query
- *   node_aggregate.c  the nodes' partial aggregates -> PostgreSQL's transition states
- *   estimate.c      how many rows there are; ANALYZE
- *   connection.c    one handle per server and credentials; waiting on the latch; errors
- *   write_buffer.c  the transaction's writes, by key, visible by command and subtransaction
- *   load.c          sends the writes of bulk loads while they go on
- *   fdw_commit.c    sends the buffer before the local commit; commit_txn.c, commit_send.c: the two ways
- *   commit_order.c  puts that commit after everything that can fail locally
- *   move.c          what a row takes along when its key changes
- *   repeat.c        retries an autocommit statement after a conflict
- *   recompute.c     computes the writes of changed rows again after a conflict
- *   effects.c       what a statement's functions may do
- *   lookups.c       batches of single-key reads
- *   function.c      SQL functions for people
- *   fdw_changes.c   cairn_changes
- *   as_of.c         reading tables as they were: cairn.as_of and the option as_of
- *   history_rows.c  cairn_log, cairn_history, cairn_diff; history_args.c has their arguments
- *   history_manage.c  rules, named snapshots and undo
- *   truncate.c      TRUNCATE
- *   key_lock.c      locks on keys, in PostgreSQL's lock manager
- *   row_lock.c      locks rows and reads them again; SELECT … FOR UPDATE
- *   lock_step.c     locks and rechecks the rows of UPDATE and DELETE
- *   conflict.c      ON CONFLICT (key): what an inserted row meets
- *   upsert.c        ON CONFLICT (key): what the planner must not see of it
- *   unique.c        tells the planner that keys are unique
- *   import.c        IMPORT FOREIGN SCHEMA; import_sample.c and import_files.c guess the columns
- *   file_table.c    file tables (CSV, JSON lines, lines); README.md lists the other file_ files
- *   dump_loss.c     warns of what pg_dump leaves out
- *   copy_freeze.c   accepts COPY … FREEZE
- *   lookahead.c     joins that look keys up by hundreds
- *   read_set.c      what was read of the rows that a statement changes
- *   reading.c       what a statement or a transaction reads is of one moment
- *   sharing.c       whether a statement may share the snapshot of its function's caller
- *   serial.c        the reads of a SERIALIZABLE transaction, which COMMIT checks
- *   rescan_cache.c        scans that run for each row of another table read once
- *   scan_state.h    a running scan: fdw_scan.c, fdw_direct.c, scan_explain.c
- *   fdw_plan.c, fdw_scan.c, fdw_modify.c   the planner's and executor's callbacks
+ *   cairn_fdw.c         the entry points: loading, and the FDW callbacks
+ *   hooks.c             all other calls from PostgreSQL, and the control flow of a statement
+ *   option.c            options of servers, tables, columns; the validator; a table's description
+ *   connection.c        one handle per server and credentials; waiting on the latch; errors
+ *   function.c          SQL functions for people
+ *   compat.h            the differences between PostgreSQL versions
+ *   invariant.h         CHECK
+ *
+ * plan/, tested by t/sql/622_random_where.t and t/sql/660_pushdown.t
+ *   fdw_plan.c          the planner's callbacks
+ *   pushdown.c          which clauses become keys or ranges
+ *   node_plan.c         what the nodes filter, aggregate or rank
+ *   node_condition.c    expressions -> the fields and steps of such a query
+ *   estimate.c          how many rows there are; ANALYZE
+ *   effects.c           what a statement's functions may do
+ *   unique.c            tells the planner that keys are unique
+ *   upsert.c            ON CONFLICT (key): what the planner must not see of it
+ *
+ * scan/, tested by the same
+ *   fdw_scan.c          the executor's callbacks; scan_explain.c has EXPLAIN
+ *   key_set.c           the keys or ranges to read; key_filter.c tests keys before decoding
+ *   node_query.c        the query that the nodes get
+ *   node_aggregate.c    the nodes' partial aggregates -> PostgreSQL's transition states
+ *   lookups.c           batches of single-key reads
+ *   lookahead.c         joins that look keys up by hundreds
+ *   rescan_cache.c      scans that run for each row of another table read once
+ *   fdw_changes.c       cairn_changes
+ *
+ * lock/, tested by t/sql/630_isolation.t and t/sql/631_row_locks.t
+ *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
+ *   row_lock.c          locks rows and reads them again; SELECT … FOR UPDATE
+ *   lock_step.c         locks and rechecks the rows of UPDATE and DELETE
+ *
+ * write/, tested by sql/regress
+ *   fdw_modify.c        the executor's callbacks; fdw_direct.c writes one key without reading it
+ *   write_buffer.c      the transaction's writes, by key, visible by command and subtransaction
+ *   read_set.c          what was read of the rows that a statement changes
+ *   conflict.c          ON CONFLICT (key): what an inserted row meets
+ *   overlap.c           defaults and constraints of columns that contain each other
+ *   move.c              what a row takes along when its key changes
+ *   truncate.c          TRUNCATE
+ *   copy_freeze.c       accepts COPY … FREEZE
+ *
+ * txn/, tested by t/sql/621_conflict_retry.t and t/sql/646_one_transaction.t
+ *   reading.c           chooses the read snapshot of a statement or a transaction
+ *   sharing.c           whether a statement may share the snapshot of its function's caller
+ *   serial.c            the reads of a SERIALIZABLE transaction, which COMMIT checks
+ *   fdw_commit.c        sends the buffer before the local commit, by commit_txn.c or commit_send.c
+ *   commit_order.c      puts that commit after everything that can fail locally
+ *   load.c              sends the writes of bulk loads while they go on
+ *   repeat.c            retries an autocommit statement after a conflict
+ *   attempt_view.c      hides those retries from other extensions
+ *   recompute.c         computes the writes of changed rows again after a conflict
+ *
+ * row/, tested by sql/regress
+ *   row.c               entries of the store -> slots, slots -> keys and values
+ *   segment.c           key columns <-> bytes of a key
+ *   document.c          a row's columns <-> one JSON object
+ *   member.c            one column's value <-> JSON text
+ *   text.c              UTF-8 of the cluster <-> the database's encoding
+ *   column_default.c    DEFAULT and GENERATED expressions
+ *   dump_loss.c         warns of what pg_dump leaves out
+ *
+ * history/, tested by t/sql/670_sql_history.t
+ *   as_of.c             reading tables as they were: cairn.as_of and the option as_of
+ *   history_rows.c      cairn_log, cairn_history, cairn_diff; history_args.c has their arguments
+ *   history_manage.c    rules, named snapshots and undo
+ *
+ * files/, tested by t/sql/650_file_tables.t
+ *   file_table.c        file tables (CSV, JSON lines, lines); README.md lists the other files
+ *
+ * import/, tested by sql/regress
+ *   import.c            IMPORT FOREIGN SCHEMA; the other files guess the columns
  *
  * No longjmp ever crosses a frame of the client library: its wait hook catches errors and they are
  * thrown again after the library has returned. Memory follows PostgreSQL's contexts; what the
