@@ -45,7 +45,7 @@ struct core_diff {
     bool is_to_now, has_reported;
     enum phase phase;
     struct core_log *log;
-    bool is_log_fetching;
+    bool is_journal_fetching;
     struct arena arena;
     struct hashtab by_hash;
     struct span *keys;
@@ -171,10 +171,10 @@ static int compare_keys(const void *left, const void *right)
     return span_compare(*(const struct span *)left, *(const struct span *)right);
 }
 
-static void on_log(void *arg, int status)
+static void on_journal(void *arg, int status)
 {
     struct core_diff *diff = arg;
-    diff->is_log_fetching = false;
+    diff->is_journal_fetching = false;
     cursor_resume(&diff->cursor); /* core_log_try returns the error */
 }
 
@@ -182,7 +182,7 @@ static void on_log(void *arg, int status)
 static int collect_keys(struct core_diff *diff)
 {
     struct core *core = diff->cursor.core;
-    if (diff->is_log_fetching) {
+    if (diff->is_journal_fetching) {
         return ERR_BUSY;
     }
     int status = diff->log ? 0 : core_log_open(core, &diff->options, core->now_us, &diff->log);
@@ -191,8 +191,8 @@ static int collect_keys(struct core_diff *diff)
         status = add_key(diff, span_of(entry.key, entry.key_size));
     }
     if (status == ERR_BUSY) {
-        status = cursor_fetch(core_log_cursor(diff->log), on_log, diff, core->now_us);
-        diff->is_log_fetching = status == 0;
+        status = cursor_fetch(core_log_cursor(diff->log), on_journal, diff, core->now_us);
+        diff->is_journal_fetching = status == 0;
         return status ? status : ERR_BUSY;
     }
     if (status != 0) {
@@ -214,7 +214,7 @@ static void on_snapshot(void *arg, struct cairn_result *result)
     struct core_diff *diff = arg;
     diff->request = 0;
     diff->sides[1].id = result->status == 0 ? result->meta.version : 0;
-    cursor_note_status(&diff->cursor, log_final_status(result->status));
+    cursor_note_status(&diff->cursor, journal_final_status(result->status));
     cursor_resume(&diff->cursor);
 }
 
@@ -355,7 +355,7 @@ static int judge_results(struct core_diff *diff)
         for (size_t side = 0; side < 2; side++) {
             int status = results[side].status;
             if (status != 0 && (status != ERR_NOT_FOUND || diff->phase == PHASE_VALUES)) {
-                return log_final_status(status);
+                return journal_final_status(status);
             }
         }
         if (diff->phase == PHASE_METADATA) {

@@ -2,7 +2,7 @@
  *
  *   CHANGED   Lists the internal records that changed in the period, anywhere. Usually there are
  *             none, and the search ends. The log of one key skips this phase.
- *   HOLDERS   Reads the metadata of the range at the end of the period, or else in the present.
+ *   REFERRERS Reads the metadata of the range at the end of the period, or else in the present.
  *   NOW       If it was the present, finds a commit time after it, from which TRACE starts.
  *   TRACE     Walks the range's journal backwards. Each change ends the present reference of its
  *             key, and begins the one that the replaced record had.
@@ -34,7 +34,7 @@ enum {
 
 enum phase {
     PHASE_CHANGED,
-    PHASE_HOLDERS,
+    PHASE_REFERRERS,
     PHASE_NOW,
     PHASE_TRACE,
     PHASE_INODES,
@@ -42,9 +42,9 @@ enum phase {
     PHASE_DONE
 };
 
-struct log_links {
+struct journal_links {
     struct core *core;
-    struct log_merge_options options;
+    struct journal_merge_options options;
     Cairn__V1__JournalRequest__Scope scope;
     struct span key;
     enum phase phase;
@@ -52,29 +52,30 @@ struct log_links {
     struct arena arena;
     struct hashtab by_id;
     struct hashtab open; /* by key hash: referrers whose start is not known yet */
-    struct log_record *records;
+    struct journal_record *records;
     struct hashtab hidden; /* by hash: the groups with changes of records that were not named */
     bool has_list_changes;
     /* History does not cover the end of the period, so the present stands in for it. */
     bool reads_present;
     uint64_t walked_until; /* the journal is walked back from this time */
     /* What the phase waits for. */
-    struct log_merge *merge;
+    struct journal_merge *merge;
     struct core_scan *scan;
     bool is_scan_fetching;
     uint64_t request;
-    struct log_record *next_inode, *batch[INODE_BATCH], *next_probe;
+    struct journal_record *next_inode, *batch[INODE_BATCH], *next_probe;
 };
 
-static bool is_of_key(const struct log_links *links)
+static bool is_of_key(const struct journal_links *links)
 {
     return links->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY;
 }
 
-struct log_links *log_links_new(struct core *core, const struct log_merge_options *options,
-                                Cairn__V1__JournalRequest__Scope scope, struct span key)
+struct journal_links *journal_links_new(struct core *core,
+                                        const struct journal_merge_options *options,
+                                        Cairn__V1__JournalRequest__Scope scope, struct span key)
 {
-    struct log_links *links = MEM_TRY_NEW(core->gate, struct log_links);
+    struct journal_links *links = MEM_TRY_NEW(core->gate, struct journal_links);
     if (links) {
         links->core = core;
         links->arena.gate = core->gate;
@@ -84,16 +85,16 @@ struct log_links *log_links_new(struct core *core, const struct log_merge_option
         links->options.limit = 0;
         links->scope = scope;
         links->key = key;
-        links->phase = is_of_key(links) ? PHASE_HOLDERS : PHASE_CHANGED;
+        links->phase = is_of_key(links) ? PHASE_REFERRERS : PHASE_CHANGED;
         links->reads_present = options->request.is_commit;
         links->walked_until = options->request.until;
     }
     return links;
 }
 
-static void end_phase(struct log_links *links)
+static void end_phase(struct journal_links *links)
 {
-    log_merge_free(links->merge);
+    journal_merge_free(links->merge);
     links->merge = NULL;
     if (links->scan) {
         core_scan_close(links->scan);
@@ -105,7 +106,7 @@ static void end_phase(struct log_links *links)
     }
 }
 
-void log_links_free(struct log_links *links)
+void journal_links_free(struct journal_links *links)
 {
     if (links) {
         end_phase(links);
@@ -119,7 +120,7 @@ void log_links_free(struct log_links *links)
 
 /* --- Records and referrers */
 
-static int starve(struct log_links *links)
+static int starve(struct journal_links *links)
 {
     core_set_error(links->core, ERR_NO_MEMORY, NULL);
     return ERR_NO_MEMORY;
@@ -138,7 +139,8 @@ static uint64_t hash_id(struct internal_id id)
     return hash_u64(id.number) ^ id.kind;
 }
 
-static int find_or_add(struct log_links *links, struct internal_id id, struct log_record **out)
+static int find_or_add(struct journal_links *links, struct internal_id id,
+                       struct journal_record **out)
 {
     *out = hashtab_find(&links->by_id, hash_id(id));
     if (*out) {
@@ -151,7 +153,7 @@ static int find_or_add(struct log_links *links, struct internal_id id, struct lo
     if (!*out || !hashtab_try_reserve(&links->by_id, links->core->gate)) {
         return starve(links);
     }
-    **out = (struct log_record){ .next = links->records, .id = id };
+    **out = (struct journal_record){ .next = links->records, .id = id };
     if (is_of_key(links)) { /* it may have changed at any time */
         (*out)->first_change = 1;
         (*out)->last_change = links->options.request.until;
@@ -168,7 +170,7 @@ static struct span format_count(struct internal_id id, char out[INTERNAL_KEY_BYT
     return span_of_string(out);
 }
 
-static bool is_in_hidden_group(const struct log_links *links, struct span key)
+static bool is_in_hidden_group(const struct journal_links *links, struct span key)
 {
     const struct topology *topology = links->core->topology;
     return links->hidden.count > 0 &&
@@ -176,20 +178,20 @@ static bool is_in_hidden_group(const struct log_links *links, struct span key)
                         hash_u64(topology->partitions[topology_locate(topology, key)].group));
 }
 
-static bool needs_probe(const struct log_links *links, struct internal_id id)
+static bool needs_probe(const struct journal_links *links, struct internal_id id)
 {
     char room[INTERNAL_KEY_BYTES];
     return links->hidden.count > 0 && is_in_hidden_group(links, internal_key_format(id, room));
 }
 
-static bool needs_count_probe(const struct log_links *links, struct internal_id id)
+static bool needs_count_probe(const struct journal_links *links, struct internal_id id)
 {
     char room[INTERNAL_KEY_BYTES];
     return links->options.request.is_commit && id.kind == INTERNAL_CONTENT &&
            is_in_hidden_group(links, format_count(id, room));
 }
 
-static bool matters(const struct log_links *links, struct internal_id id)
+static bool matters(const struct journal_links *links, struct internal_id id)
 {
     return id.kind != INTERNAL_NONE &&
            (is_of_key(links) || (id.kind == INTERNAL_CONTENT && links->has_list_changes) ||
@@ -197,7 +199,7 @@ static bool matters(const struct log_links *links, struct internal_id id)
 }
 
 /* Notes that until `end` the key had a record with these attributes. */
-static int open_referrer(struct log_links *links, struct span key,
+static int open_referrer(struct journal_links *links, struct span key,
                          const struct attributes *attributes, uint64_t end)
 {
     struct internal_id id = internal_content_of(attributes);
@@ -205,16 +207,16 @@ static int open_referrer(struct log_links *links, struct span key,
     if (!matters(links, id) || internal_key_is_inside(key)) {
         return 0;
     }
-    struct log_record *record;
+    struct journal_record *record;
     int status = find_or_add(links, id, &record);
     if (status != 0) {
         return status;
     }
-    struct log_referrer *referrer = arena_try_alloc(&links->arena, sizeof *referrer + key.size);
+    struct journal_referrer *referrer = arena_try_alloc(&links->arena, sizeof *referrer + key.size);
     if (!referrer || !hashtab_try_reserve(&links->open, links->core->gate)) {
         return starve(links);
     }
-    *referrer = (struct log_referrer){
+    *referrer = (struct journal_referrer){
         .next = record->referrers,
         .key = span_of(memcpy(referrer + 1, key.data, key.size), key.size),
         .end = end,
@@ -226,20 +228,20 @@ static int open_referrer(struct log_links *links, struct span key,
 
 /* --- The phases. Each returns 0 when it is complete, ERR_BUSY, or an error. */
 
-static void wake(struct log_links *links, int status)
+static void wake(struct journal_links *links, int status)
 {
-    links->status = links->status ? links->status : log_final_status(status);
+    links->status = links->status ? links->status : journal_final_status(status);
     links->options.moved(links->options.arg);
 }
 
-typedef int take_fn(struct log_links *links, const Cairn__V1__JournalEntry *entry);
+typedef int take_fn(struct journal_links *links, const Cairn__V1__JournalEntry *entry);
 
-static int drain(struct log_links *links, take_fn *take)
+static int drain(struct journal_links *links, take_fn *take)
 {
     const Cairn__V1__JournalEntry *entry;
     const void *tag;
     int status;
-    while ((status = log_merge_try(links->merge, &entry, &tag)) == 1) {
+    while ((status = journal_merge_try(links->merge, &entry, &tag)) == 1) {
         status = take(links, entry);
         if (status != 0) {
             break;
@@ -248,20 +250,20 @@ static int drain(struct log_links *links, take_fn *take)
     return status;
 }
 
-static int walk(struct log_links *links, Cairn__V1__JournalRequest__Scope scope, take_fn *take)
+static int walk(struct journal_links *links, Cairn__V1__JournalRequest__Scope scope, take_fn *take)
 {
     if (!links->merge) {
-        struct log_merge_options options = links->options;
+        struct journal_merge_options options = links->options;
         options.request.until = links->walked_until;
-        links->merge = log_merge_new(links->core, &options);
-        if (!links->merge || log_merge_add(links->merge, scope, links->key, NULL, false) != 0) {
+        links->merge = journal_merge_new(links->core, &options);
+        if (!links->merge || journal_merge_add(links->merge, scope, links->key, NULL, false) != 0) {
             return starve(links);
         }
     }
     return drain(links, take);
 }
 
-static int take_hidden(struct log_links *links, uint32_t group)
+static int take_hidden(struct journal_links *links, uint32_t group)
 {
     if (!hashtab_try_reserve(&links->hidden, links->core->gate)) {
         return starve(links);
@@ -271,7 +273,7 @@ static int take_hidden(struct log_links *links, uint32_t group)
     return 0;
 }
 
-static int take_changed(struct log_links *links, const Cairn__V1__JournalEntry *entry)
+static int take_changed(struct journal_links *links, const Cairn__V1__JournalEntry *entry)
 {
     char room[INTERNAL_KEY_BYTES];
     struct span key = span_of(entry->key.data, entry->key.len);
@@ -286,7 +288,7 @@ static int take_changed(struct log_links *links, const Cairn__V1__JournalEntry *
     if (is_count && !links->options.request.is_commit) {
         return 0;
     }
-    struct log_record *record;
+    struct journal_record *record;
     int status = find_or_add(links, id, &record);
     if (status == 0 && is_count) {
         record->has_count_change = true;
@@ -304,19 +306,19 @@ static struct cairn_snapshot snapshot_at(uint64_t time)
 }
 
 /* Returns 0 for the present. */
-static uint64_t time_of_holders(const struct log_links *links)
+static uint64_t time_of_referrers(const struct journal_links *links)
 {
     return links->reads_present ? 0 : links->options.request.until;
 }
 
 static void on_scanned(void *arg, int status)
 {
-    struct log_links *links = arg;
+    struct journal_links *links = arg;
     links->is_scan_fetching = false;
     wake(links, 0); /* core_scan_try returns the error */
 }
 
-static int scan_holders(struct log_links *links)
+static int scan_referrers(struct journal_links *links)
 {
     struct core *core = links->core;
     struct cairn_snapshot snapshot = snapshot_at(links->options.request.until);
@@ -345,9 +347,9 @@ static int scan_holders(struct log_links *links)
     return status;
 }
 
-static void on_holder(void *arg, struct cairn_result *result)
+static void on_referrer(void *arg, struct cairn_result *result)
 {
-    struct log_links *links = arg;
+    struct journal_links *links = arg;
     int status = result->status;
     links->request = 0;
     if (status == ERR_NO_HISTORY && !links->reads_present) {
@@ -364,7 +366,7 @@ static void on_holder(void *arg, struct cairn_result *result)
 }
 
 /* A get of a record's own metadata. `snapshot` is at time 0 for the present. */
-static struct cairn_request read_meta(const struct log_links *links, struct span key,
+static struct cairn_request read_meta(const struct journal_links *links, struct span key,
                                       const struct cairn_snapshot *snapshot)
 {
     return (struct cairn_request){
@@ -378,27 +380,27 @@ static struct cairn_request read_meta(const struct log_links *links, struct span
     };
 }
 
-static int find_holders(struct log_links *links)
+static int find_referrers(struct journal_links *links)
 {
     if (is_of_key(links)) {
-        struct cairn_snapshot snapshot = snapshot_at(time_of_holders(links));
+        struct cairn_snapshot snapshot = snapshot_at(time_of_referrers(links));
         struct cairn_request get = read_meta(links, links->key, &snapshot);
-        int status =
-            core_submit(links->core, &get, on_holder, links, links->core->now_us, &links->request);
+        int status = core_submit(links->core, &get, on_referrer, links, links->core->now_us,
+                                 &links->request);
         return status ? status : ERR_BUSY;
     }
-    int status = scan_holders(links);
+    int status = scan_referrers(links);
     if (status == ERR_NO_HISTORY && !links->reads_present && links->options.request.allows_gaps) {
         end_phase(links);
         links->reads_present = true;
-        status = scan_holders(links);
+        status = scan_referrers(links);
     }
     return status;
 }
 
 static void on_now(void *arg, int status, struct cairn_history_report *report)
 {
-    struct log_links *links = arg;
+    struct journal_links *links = arg;
     links->request = 0;
     if (status == 0 && report->time > links->walked_until) {
         links->walked_until = report->time;
@@ -409,7 +411,7 @@ static void on_now(void *arg, int status, struct cairn_history_report *report)
 }
 
 /* A reference that ended after the period is missing from the present, but is in the journal. */
-static int find_now(struct log_links *links)
+static int find_now(struct journal_links *links)
 {
     if (!links->reads_present || links->options.request.is_commit) {
         return 0;
@@ -422,10 +424,10 @@ static int find_now(struct log_links *links)
     return status ? status : ERR_BUSY;
 }
 
-static int take_traced(struct log_links *links, const Cairn__V1__JournalEntry *entry)
+static int take_traced(struct journal_links *links, const Cairn__V1__JournalEntry *entry)
 {
     struct span key = span_of(entry->key.data, entry->key.len);
-    struct log_referrer *later = hashtab_take(&links->open, hash_bytes(key.data, key.size));
+    struct journal_referrer *later = hashtab_take(&links->open, hash_bytes(key.data, key.size));
     if (later) {
         later->start = entry->time;
     }
@@ -434,13 +436,13 @@ static int take_traced(struct log_links *links, const Cairn__V1__JournalEntry *e
     return open_referrer(links, key, &old, entry->time);
 }
 
-static int share_referrers(struct log_links *links, const struct log_record *inode,
+static int share_referrers(struct journal_links *links, const struct journal_record *inode,
                            struct internal_id id)
 {
-    struct log_record *list;
+    struct journal_record *list;
     int status = find_or_add(links, id, &list);
-    for (const struct log_referrer *at = inode->referrers; at && status == 0; at = at->next) {
-        struct log_referrer *copy = arena_try_alloc(&links->arena, sizeof *copy);
+    for (const struct journal_referrer *at = inode->referrers; at && status == 0; at = at->next) {
+        struct journal_referrer *copy = arena_try_alloc(&links->arena, sizeof *copy);
         if (!copy) {
             return starve(links);
         }
@@ -453,7 +455,7 @@ static int share_referrers(struct log_links *links, const struct log_record *ino
 
 static void on_inodes(void *arg, struct cairn_result *results, size_t count)
 {
-    struct log_links *links = arg;
+    struct journal_links *links = arg;
     int status = 0;
     links->request = 0;
     for (size_t i = 0; i < count && status == 0; i++) {
@@ -471,26 +473,26 @@ static void on_inodes(void *arg, struct cairn_result *results, size_t count)
 
 /* Returns a time at which the inode had a link and can be read, or 0 for the present. An inode
  * keeps its attribute list, so the latest such time will do. */
-static uint64_t time_of_inode(const struct log_links *links, const struct log_record *inode)
+static uint64_t time_of_inode(const struct journal_links *links, const struct journal_record *inode)
 {
     const Cairn__V1__JournalRequest *period = &links->options.request;
     uint64_t end = 0;
-    for (const struct log_referrer *at = inode->referrers; at; at = at->next) {
+    for (const struct journal_referrer *at = inode->referrers; at; at = at->next) {
         end = at->end > end ? at->end : end;
     }
-    return end == UINT64_MAX                           ? time_of_holders(links)
+    return end == UINT64_MAX                           ? time_of_referrers(links)
            : period->allows_gaps && period->since != 0 ? period->since
                                                        : end - 1;
 }
 
-static int read_inodes(struct log_links *links)
+static int read_inodes(struct journal_links *links)
 {
     struct cairn_request gets[INODE_BATCH];
     struct cairn_snapshot snapshots[INODE_BATCH];
     char keys[INODE_BATCH][INTERNAL_KEY_BYTES];
     size_t count = 0;
     for (; links->next_inode && count < INODE_BATCH; links->next_inode = links->next_inode->next) {
-        struct log_record *record = links->next_inode;
+        struct journal_record *record = links->next_inode;
         if (record->id.kind == INTERNAL_CONTENT && record->referrers) {
             snapshots[count] = snapshot_at(time_of_inode(links, record));
             gets[count] =
@@ -508,13 +510,13 @@ static int read_inodes(struct log_links *links)
 
 static int take_known(void *arg, struct internal_id id)
 {
-    struct log_links *links = arg;
-    struct log_record *record;
+    struct journal_links *links = arg;
+    struct journal_record *record;
     return needs_probe(links, id) || needs_count_probe(links, id) ? find_or_add(links, id, &record)
                                                                   : 0;
 }
 
-static int begin_probes(struct log_links *links)
+static int begin_probes(struct journal_links *links)
 {
     if (links->hidden.count == 0) {
         return 0;
@@ -526,15 +528,15 @@ static int begin_probes(struct log_links *links)
 }
 
 /* A name that was read in the present may be gone by now, and then yields no ticket. */
-static int add_probe(struct log_links *links, struct span key)
+static int add_probe(struct journal_links *links, struct span key)
 {
-    return log_merge_add(links->merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY, key, NULL,
-                         links->reads_present);
+    return journal_merge_add(links->merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY, key, NULL,
+                             links->reads_present);
 }
 
-static int open_probes(struct log_links *links)
+static int open_probes(struct journal_links *links)
 {
-    links->merge = log_merge_new(links->core, &links->options);
+    links->merge = journal_merge_new(links->core, &links->options);
     int status = links->merge ? 0 : ERR_NO_MEMORY;
     for (size_t i = 0; status == 0 && links->next_probe && i < PROBE_BATCH; i++) {
         char room[INTERNAL_KEY_BYTES];
@@ -548,7 +550,7 @@ static int open_probes(struct log_links *links)
     return status ? starve(links) : 0;
 }
 
-static int probe(struct log_links *links)
+static int probe(struct journal_links *links)
 {
     while (links->merge || links->next_probe) {
         int status = links->merge ? 0 : open_probes(links);
@@ -561,14 +563,14 @@ static int probe(struct log_links *links)
     return 0;
 }
 
-static int run_phase(struct log_links *links)
+static int run_phase(struct journal_links *links)
 {
     int status;
     switch (links->phase) {
     case PHASE_CHANGED:
         return walk(links, CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL, take_changed);
-    case PHASE_HOLDERS:
-        return find_holders(links);
+    case PHASE_REFERRERS:
+        return find_referrers(links);
     case PHASE_NOW:
         return find_now(links);
     case PHASE_TRACE:
@@ -583,7 +585,7 @@ static int run_phase(struct log_links *links)
     }
 }
 
-int log_links_try(struct log_links *links)
+int journal_links_try(struct journal_links *links)
 {
     while (links->status == 0 && links->phase != PHASE_DONE) {
         int status = links->request != 0 || links->is_scan_fetching ? ERR_BUSY : run_phase(links);
@@ -601,9 +603,9 @@ int log_links_try(struct log_links *links)
 
 /* --- The result */
 
-static bool was_changed_while_referred(const struct log_record *record)
+static bool was_changed_while_referred(const struct journal_record *record)
 {
-    for (const struct log_referrer *at = record->referrers; at; at = at->next) {
+    for (const struct journal_referrer *at = record->referrers; at; at = at->next) {
         if (at->start < record->last_change && record->first_change < at->end) {
             return true;
         }
@@ -611,22 +613,22 @@ static bool was_changed_while_referred(const struct log_record *record)
     return false;
 }
 
-int log_links_add_streams(const struct log_links *links, struct log_merge *merge)
+int journal_links_add_streams(const struct journal_links *links, struct journal_merge *merge)
 {
     const Cairn__V1__JournalRequest__Scope scope = CAIRN__V1__JOURNAL_REQUEST__SCOPE__KEY;
     bool is_commit = links->options.request.is_commit;
     size_t count = 0;
     int status = 0;
-    for (const struct log_record *at = links->records; at && status == 0; at = at->next) {
+    for (const struct journal_record *at = links->records; at && status == 0; at = at->next) {
         char room[INTERNAL_KEY_BYTES];
         struct span key = internal_key_format(at->id, room);
         if (is_commit ? at->last_change != 0 : was_changed_while_referred(at)) {
             status = ++count > STREAMS_MAX
                          ? refuse_size(links->core)
-                         : log_merge_add(merge, scope, key, is_commit ? NULL : at, is_commit);
+                         : journal_merge_add(merge, scope, key, is_commit ? NULL : at, is_commit);
         }
         if (status == 0 && at->has_count_change) {
-            status = log_merge_add(merge, scope, format_count(at->id, room), NULL, true);
+            status = journal_merge_add(merge, scope, format_count(at->id, room), NULL, true);
         }
     }
     return status;

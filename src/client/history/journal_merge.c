@@ -16,7 +16,7 @@ enum {
 };
 
 struct stream {
-    struct log_merge *merge;
+    struct journal_merge *merge;
     uint32_t group, number;
     Cairn__V1__JournalRequest__Scope scope;
     const void *tag;
@@ -29,9 +29,9 @@ struct stream {
     uint8_t key[];
 };
 
-struct log_merge {
+struct journal_merge {
     struct core *core;
-    struct log_merge_options options;
+    struct journal_merge_options options;
     struct stream **streams, **heap;
     size_t count, capacity, heap_count, heap_capacity;
     size_t started, pending;
@@ -42,10 +42,11 @@ struct log_merge {
     int status;
 };
 
-struct log_merge *log_merge_new(struct core *core, const struct log_merge_options *options)
+struct journal_merge *journal_merge_new(struct core *core,
+                                        const struct journal_merge_options *options)
 {
     CHECK(core->topology);
-    struct log_merge *merge = MEM_TRY_NEW(core->gate, struct log_merge);
+    struct journal_merge *merge = MEM_TRY_NEW(core->gate, struct journal_merge);
     if (merge) {
         merge->core = core;
         merge->options = *options;
@@ -54,7 +55,7 @@ struct log_merge *log_merge_new(struct core *core, const struct log_merge_option
     return merge;
 }
 
-static void abandon_requests(struct log_merge *merge)
+static void abandon_requests(struct journal_merge *merge)
 {
     for (size_t i = 0; i < merge->count; i++) {
         if (merge->streams[i]->request != 0) {
@@ -64,7 +65,7 @@ static void abandon_requests(struct log_merge *merge)
     }
 }
 
-void log_merge_free(struct log_merge *merge)
+void journal_merge_free(struct journal_merge *merge)
 {
     if (!merge) {
         return;
@@ -80,7 +81,7 @@ void log_merge_free(struct log_merge *merge)
     mem_free(merge);
 }
 
-static bool reserve_stream(struct log_merge *merge)
+static bool reserve_stream(struct journal_merge *merge)
 {
     struct mem_gate *gate = merge->core->gate;
     size_t capacity = mem_try_grow(gate, &merge->streams, merge->capacity, merge->count + 1,
@@ -92,8 +93,8 @@ static bool reserve_stream(struct log_merge *merge)
     return capacity != 0 && heap_capacity != 0;
 }
 
-int log_merge_add(struct log_merge *merge, Cairn__V1__JournalRequest__Scope scope, struct span key,
-                  const void *tag, bool is_optional)
+int journal_merge_add(struct journal_merge *merge, Cairn__V1__JournalRequest__Scope scope,
+                      struct span key, const void *tag, bool is_optional)
 {
     CHECK(merge->started == 0);
     const struct topology *topology = merge->core->topology;
@@ -153,7 +154,7 @@ static void on_page(void *arg, struct cairn_result *result);
 
 static int ask(struct stream *stream)
 {
-    struct log_merge *merge = stream->merge;
+    struct journal_merge *merge = stream->merge;
     struct core *core = merge->core;
     size_t share = PAGES_BYTES / merge->count;
     if (merge->options.limit != 0 && merge->options.limit < share / ENTRY_BYTES) {
@@ -203,7 +204,7 @@ static int place(struct stream *stream)
 
 static int take_page(struct stream *stream, struct span packed)
 {
-    struct log_merge *merge = stream->merge;
+    struct journal_merge *merge = stream->merge;
     bool is_bare = stream->scope == CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL;
     arena_reset(&stream->arena);
     ProtobufCAllocator allocator = message_allocator(&stream->arena);
@@ -240,7 +241,7 @@ static int take_page(struct stream *stream, struct span packed)
     return place(stream);
 }
 
-static int start_streams(struct log_merge *merge)
+static int start_streams(struct journal_merge *merge)
 {
     int status = 0;
     while (status == 0 && merge->started < merge->count && merge->pending < REQUESTS_MAX) {
@@ -249,16 +250,16 @@ static int start_streams(struct log_merge *merge)
     return status;
 }
 
-static void fail(struct log_merge *merge, int status)
+static void fail(struct journal_merge *merge, int status)
 {
-    merge->status = log_final_status(status);
+    merge->status = journal_final_status(status);
     abandon_requests(merge);
 }
 
 static void on_page(void *arg, struct cairn_result *result)
 {
     struct stream *stream = arg;
-    struct log_merge *merge = stream->merge;
+    struct journal_merge *merge = stream->merge;
     stream->request = 0;
     merge->pending--;
     int status = result->status == 0 ? take_page(stream, span_of(result->value, result->value_size))
@@ -282,7 +283,8 @@ static void note_ticket(struct core *core, const Cairn__V1__JournalEntry *entry)
     tickets_note_meta(core, span_of(entry->key.data, entry->key.len), &meta, entry->time - 1);
 }
 
-int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry, const void **tag)
+int journal_merge_try(struct journal_merge *merge, const Cairn__V1__JournalEntry **entry,
+                      const void **tag)
 {
     while (merge->status == 0) {
         struct stream *current = merge->current;
@@ -321,7 +323,7 @@ int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry
     return merge->status;
 }
 
-uint64_t log_merge_since(const struct log_merge *merge)
+uint64_t journal_merge_since(const struct journal_merge *merge)
 {
     return merge->since;
 }

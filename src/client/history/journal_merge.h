@@ -1,45 +1,45 @@
 /* Merges streams of journal entries into the order of commits. A *stream* reads one partition page
  * by page with the verb LOG, and holds one page at a time. Each request is an operation (call.c), so
  * it is retried across failovers. journal_read.c and journal_links.c are the users. */
-#ifndef CLIENT_LOG_MERGE_H
-#define CLIENT_LOG_MERGE_H
+#ifndef CLIENT_JOURNAL_MERGE_H
+#define CLIENT_JOURNAL_MERGE_H
 
 #include "client/core_private.h"
 #include "proto/log.pb-c.h"
 
-struct log_merge;
+struct journal_merge;
 
-struct log_merge_options {
+struct journal_merge_options {
     /* Everything but group, scope, key, after and page_bytes. `by` must outlive the merge. */
     Cairn__V1__JournalRequest request;
     uint64_t limit;      /* how many entries will be taken, which bounds a page; 0: all */
     uint32_t timeout_ms; /* of each page */
-    /* Called from a step when log_merge_try, which has returned ERR_BUSY, can continue. It may free
+    /* Called from a step when journal_merge_try, which has returned ERR_BUSY, can continue. It may free
      * the merge. */
     void (*moved)(void *arg);
     void *arg;
 };
 
 /* The core must have a topology. Returns NULL if out of memory. */
-struct log_merge *log_merge_new(struct core *core, const struct log_merge_options *options);
+struct journal_merge *journal_merge_new(struct core *core, const struct journal_merge_options *options);
 /* Abandons its requests. Accepts NULL. */
-void log_merge_free(struct log_merge *merge);
+void journal_merge_free(struct journal_merge *merge);
 
-/* Before the first log_merge_try: adds the stream of a key, or one stream for each partition. `key`
+/* Before the first journal_merge_try: adds the stream of a key, or one stream for each partition. `key`
  * is copied. A stream that `is_optional` ends if it is denied. Returns 0 or ERR_NO_MEMORY. */
-int log_merge_add(struct log_merge *merge, Cairn__V1__JournalRequest__Scope scope, struct span key,
+int journal_merge_add(struct journal_merge *merge, Cairn__V1__JournalRequest__Scope scope, struct span key,
                   const void *tag, bool is_optional);
 
 /* Returns 1 with the next entry and its stream's tag, 0 at the end, ERR_BUSY, or the error that has
  * ended the merge. The entry is valid until the next call. */
-int log_merge_try(struct log_merge *merge, const Cairn__V1__JournalEntry **entry, const void **tag);
+int journal_merge_try(struct journal_merge *merge, const Cairn__V1__JournalEntry **entry, const void **tag);
 
 /* The latest `since` that a partition has reported. No entry at or before it is returned. */
-uint64_t log_merge_since(const struct log_merge *merge);
+uint64_t journal_merge_since(const struct journal_merge *merge);
 
 /* Returns the status with which a log or a diff ends after a request has failed. For their callers,
  * ERR_BUSY means "try again", so the final ERR_BUSY of an overloaded node becomes ERR_TIMEOUT. */
-static inline int log_final_status(int status)
+static inline int journal_final_status(int status)
 {
     return status == ERR_BUSY ? ERR_TIMEOUT : status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
 }

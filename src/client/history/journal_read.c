@@ -15,7 +15,7 @@ enum phase { PHASE_PERIOD, PHASE_WINDOW, PHASE_LINKS, PHASE_ENTRIES };
 
 struct core_log {
     struct cursor cursor;
-    struct log_merge_options options;
+    struct journal_merge_options options;
     Cairn__V1__JournalRequest__Scope scope;
     struct span key; /* or the prefix; in key_bytes */
     bool shows_internal;
@@ -24,11 +24,11 @@ struct core_log {
     uint64_t links_since; /* changes of internal records up to this time cannot be reported */
     enum phase phase;
     uint64_t request; /* of PERIOD */
-    struct log_links *links;
-    struct log_merge *merge;
+    struct journal_links *links;
+    struct journal_merge *merge;
     /* An entry of an internal record, and the next key under which it may have to be reported. */
     const Cairn__V1__JournalEntry *shared;
-    const struct log_referrer *referrer;
+    const struct journal_referrer *referrer;
     struct cairn_log_entry next; /* if has_next */
     bool has_next;
     char by[AUTHOR_CLAIM_BYTES_MAX + 1];
@@ -85,8 +85,8 @@ static void take_options(struct core_log *log, const struct cairn_log_options *o
     log->links_since = request->since;
 }
 
-static int open_log(struct core *core, const struct cairn_log_options *options, bool is_raw,
-                    uint64_t now_us, struct core_log **out)
+static int open_journal(struct core *core, const struct cairn_log_options *options, bool is_raw,
+                        uint64_t now_us, struct core_log **out)
 {
     bool is_key = options->key_size > 0;
     struct span key = is_key ? span_of(options->key, options->key_size)
@@ -115,13 +115,13 @@ static int open_log(struct core *core, const struct cairn_log_options *options, 
 int core_log_open(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
                   struct core_log **out)
 {
-    return open_log(core, options, false, now_us, out);
+    return open_journal(core, options, false, now_us, out);
 }
 
 int core_log_open_raw(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
                       struct core_log **out)
 {
-    return open_log(core, options, true, now_us, out);
+    return open_journal(core, options, true, now_us, out);
 }
 
 void core_log_close(struct core_log *log)
@@ -133,8 +133,8 @@ void core_log_close(struct core_log *log)
         core_abandon(log->cursor.core, log->request);
     }
     cursor_fini(&log->cursor);
-    log_merge_free(log->merge);
-    log_links_free(log->links);
+    journal_merge_free(log->merge);
+    journal_links_free(log->links);
     mem_free(log);
 }
 
@@ -144,7 +144,7 @@ static void on_topology(void *arg, int status, const struct frame *frame)
 {
     struct core_log *log = arg;
     log->request = 0;
-    cursor_note_status(&log->cursor, log_final_status(status));
+    cursor_note_status(&log->cursor, journal_final_status(status));
     cursor_resume(&log->cursor);
 }
 
@@ -185,21 +185,21 @@ static int starve(struct core_log *log)
  * them, so the log ends no earlier than they do. */
 static int find_window(struct core_log *log)
 {
-    const struct log_merge_options *options = &log->options;
+    const struct journal_merge_options *options = &log->options;
     if (options->limit == 0 || !options->request.newest_first || options->request.allows_gaps ||
         log->shows_internal) {
         return 0;
     }
     if (!log->merge) {
-        log->merge = log_merge_new(log->cursor.core, options);
-        if (!log->merge || log_merge_add(log->merge, log->scope, log->key, NULL, false) != 0) {
+        log->merge = journal_merge_new(log->cursor.core, options);
+        if (!log->merge || journal_merge_add(log->merge, log->scope, log->key, NULL, false) != 0) {
             return starve(log);
         }
     }
     const Cairn__V1__JournalEntry *entry;
     const void *tag;
     int status;
-    while ((status = log_merge_try(log->merge, &entry, &tag)) == 1) {
+    while ((status = journal_merge_try(log->merge, &entry, &tag)) == 1) {
         log->counted += !internal_key_is_inside(span_of(entry->key.data, entry->key.len));
         if (log->counted == options->limit) {
             log->links_since = entry->time - 1;
@@ -209,7 +209,7 @@ static int find_window(struct core_log *log)
     if (status < 0) {
         return status;
     }
-    log_merge_free(log->merge);
+    journal_merge_free(log->merge);
     log->merge = NULL;
     return 0;
 }
@@ -221,19 +221,19 @@ static int find_links(struct core_log *log)
         return 0;
     }
     if (!log->links) {
-        struct log_merge_options options = log->options;
+        struct journal_merge_options options = log->options;
         options.request.since = log->links_since;
-        log->links = log_links_new(log->cursor.core, &options, log->scope, log->key);
+        log->links = journal_links_new(log->cursor.core, &options, log->scope, log->key);
     }
-    return log->links ? log_links_try(log->links) : starve(log);
+    return log->links ? journal_links_try(log->links) : starve(log);
 }
 
 static int start_merge(struct core_log *log)
 {
-    log->merge = log_merge_new(log->cursor.core, &log->options);
-    int status =
-        log->merge ? log_merge_add(log->merge, log->scope, log->key, NULL, false) : ERR_NO_MEMORY;
-    status = status == 0 && log->links ? log_links_add_streams(log->links, log->merge) : status;
+    log->merge = journal_merge_new(log->cursor.core, &log->options);
+    int status = log->merge ? journal_merge_add(log->merge, log->scope, log->key, NULL, false)
+                            : ERR_NO_MEMORY;
+    status = status == 0 && log->links ? journal_links_add_streams(log->links, log->merge) : status;
     return status == ERR_NO_MEMORY ? starve(log) : status;
 }
 
@@ -275,7 +275,7 @@ static int find_entry(struct core_log *log)
 {
     for (;;) {
         while (log->referrer) {
-            const struct log_referrer *referrer = log->referrer;
+            const struct journal_referrer *referrer = log->referrer;
             log->referrer = referrer->next;
             if (referrer->start < log->shared->time && log->shared->time < referrer->end) {
                 log->next = entry_under(log->shared, referrer->key);
@@ -284,13 +284,13 @@ static int find_entry(struct core_log *log)
         }
         const Cairn__V1__JournalEntry *entry;
         const void *tag;
-        int status = log_merge_try(log->merge, &entry, &tag);
+        int status = journal_merge_try(log->merge, &entry, &tag);
         if (status != 1) {
             return status;
         }
         if (tag) {
             log->shared = entry;
-            log->referrer = ((const struct log_record *)tag)->referrers;
+            log->referrer = ((const struct journal_record *)tag)->referrers;
         } else if (log->shows_internal ||
                    !internal_key_is_inside(span_of(entry->key.data, entry->key.len))) {
             log->next = entry_of(entry);
@@ -343,7 +343,7 @@ struct cursor *core_log_cursor(struct core_log *log)
 
 uint64_t core_log_since(const struct core_log *log)
 {
-    return log->merge ? log_merge_since(log->merge) : log->options.request.since;
+    return log->merge ? journal_merge_since(log->merge) : log->options.request.since;
 }
 
 uint64_t core_log_until(const struct core_log *log)
