@@ -74,7 +74,7 @@ static void node_replied(void *arg, int status, const struct frame *frame)
     overview_count(reply->overview);
 }
 
-static void topology_held(void *arg, int status, const struct frame *frame)
+static void topology_arrived(void *arg, int status, const struct frame *frame)
 {
     struct overview *overview = arg;
     const struct topology *topology = core_topology(overview->core);
@@ -106,7 +106,7 @@ int overview_begin(struct core *core, uint32_t timeout_ms, uint64_t now_us,
     overview->timeout_ms = timeout_ms;
     overview->done = done;
     overview->arg = arg;
-    int status = core_want_topology(core, topology_held, overview, timeout_ms, now_us, NULL);
+    int status = core_want_topology(core, topology_arrived, overview, timeout_ms, now_us, NULL);
     if (status) {
         mem_free(overview);
         return status;

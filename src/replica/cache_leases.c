@@ -130,7 +130,7 @@ int holder_change(struct cache_leases *cache_leases, struct holder *holder,
     } else if (item.path.size > 0) {
         uint64_t suppression = cache_leases_suppression(
             cache_lease_name_hash(span_of(item.path.data, item.path.size - 1)),
-            kind == CACHE_LEASE_MUTE_ADDS ? CACHE_LEASE_ADDS : CACHE_LEASE_REMOVES);
+            kind == CACHE_LEASE_SUPPRESS_ADDS ? CACHE_LEASE_ADDS : CACHE_LEASE_REMOVES);
         if (is_return) {
             hashtab_take(&holder->suppressed, suppression);
             forget_quiet(cache_leases);

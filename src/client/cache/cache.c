@@ -12,7 +12,7 @@
  * K2  Data is cached only if no change that affects it was open at any time since its turn. A
  *     change that opens later drops the entry.
  * K3  In a complete directory, every name that exists is in the tree and has `exists` set.
- * K4  Data that depends on the keys below a muted name is valid only under a tree lease.
+ * K4  Data that depends on the keys below a suppressed name is valid only under a tree lease.
  * K5  An own write is sent only after the caller has confirmed the drops of its names.
  * K6  Names are freed only from the timer, and leave their stamps to their directory. */
 #include "client/cache/cache.h"
@@ -24,9 +24,10 @@
 
 enum {
     IDLE_MAX = 8192,
-    RECALLS_MAX = 16,   /* per second and lease */
-    RECALL_WEIGHT = 16, /* a recall that ends in a mute weighs 1, as it will not come again */
-    MUTE_MIN_US = 5 * 1000 * 1000,
+    RECALLS_MAX = 16, /* per second and lease */
+    RECALL_WEIGHT =
+        16, /* a recall that ends in a suppression weighs 1, as it will not come again */
+    SUPPRESSION_MIN_US = 5 * 1000 * 1000,
     ENTRY_IS_READING = 32, /* beside the CAIRN_KEEP_ flags: its data has not come yet */
 };
 
@@ -49,7 +50,7 @@ struct cache_name {
     uint64_t written;    /* the same for the last own write, which changed[STAMP_SELF] omits */
     uint64_t exists;     /* the last turn at which it was seen or may have appeared; 0: absent */
     uint64_t filled;     /* the latest turn of its entries */
-    uint64_t ticket;     /* of its last drop */
+    uint64_t drop_id;    /* of its last drop */
     uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
     uint64_t incomplete; /* the latest `exists` of its freed children */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
@@ -58,7 +59,7 @@ struct cache_name {
 };
 
 struct own_write {
-    uint64_t ticket;
+    uint64_t drop_id;
     struct buf items;
 };
 
@@ -75,9 +76,9 @@ struct core_cache {
 
 /* How a change reaches the names. */
 struct change {
-    int by;               /* 1: it opens; -1: it closes; 0: its names get `ticket` */
+    int by;               /* 1: it opens; -1: it closes; 0: its names get `drop_id` */
     bool is_own, is_void; /* is_void: it closes without having taken effect */
-    uint64_t ticket;      /* the last drop of any of its names */
+    uint64_t drop_id;     /* the last drop of any of its names */
 };
 
 static uint64_t later(uint64_t a, uint64_t b)
@@ -174,7 +175,7 @@ static void prune(struct leases *leases)
     while (cache->idle_count > cache->idle_max) {
         struct cache_name *name = container_of(cache->idle.next, struct cache_name, idle);
         struct cache_name *parent = name->parent;
-        if (name->ticket > leases->confirmed) { /* K5 */
+        if (name->drop_id > leases->confirmed) { /* K5 */
             return;
         }
         parent->pruned = later(parent->pruned, later(name->pruned, name->written));
@@ -251,8 +252,8 @@ static uint64_t valid_until(const struct core_cache *cache, const struct cache_n
     if (until_us == 0 && (flags & ~(unsigned)CAIRN_KEEP_WRITTEN) == CAIRN_KEEP_MARKER) {
         until_us = covered_until(cache, name, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
     }
-    if ((flags & CAIRN_KEEP_NONE_BELOW && name->leases[CACHE_LEASE_MUTE_ADDS]) ||
-        (flags & CAIRN_KEEP_SOME_BELOW && name->leases[CACHE_LEASE_MUTE_REMOVES])) { /* K4 */
+    if ((flags & CAIRN_KEEP_NONE_BELOW && name->leases[CACHE_LEASE_SUPPRESS_ADDS]) ||
+        (flags & CAIRN_KEEP_SOME_BELOW && name->leases[CACHE_LEASE_SUPPRESS_REMOVES])) { /* K4 */
         uint64_t tree_us = covered_until(cache, name, CACHE_LEASE_TREE, turn, flags, now_us);
         until_us = tree_us < until_us ? tree_us : until_us;
     }
@@ -294,7 +295,7 @@ static void drop(struct core_cache *cache, struct cache_name *name, unsigned sta
             continue;
         }
         core_cache_forget(cache, entry);
-        name->ticket = is_own ? name->ticket : cache->leases.issued + 1;
+        name->drop_id = is_own ? name->drop_id : cache->leases.issued + 1;
         cache->has_drops = true;
         (is_own ? options->drop_own : options->events.drop)(options->arg, entry);
         entry = name->entries; /* the callback may have forgotten others */
@@ -318,15 +319,15 @@ static void drop_children(struct core_cache *cache, struct cache_name *directory
     }
 }
 
-/* Gives back the name's mutes of these stamps that are older than age_us. */
-static void unmute(struct core_cache *cache, struct cache_name *name, unsigned stamps,
-                   uint64_t age_us)
+/* Gives back the name's suppressions of these stamps that are older than age_us. */
+static void unsuppress(struct core_cache *cache, struct cache_name *name, unsigned stamps,
+                       uint64_t age_us)
 {
     for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
-        struct lease *mute = name->leases[CACHE_LEASE_MUTE_ADDS + i];
-        if (stamps >> i & 1 && mute && mute->is_wanted &&
-            cache->leases.core->now_us - mute->used_us >= age_us) {
-            lease_give_back(&cache->leases, mute, false);
+        struct lease *suppression = name->leases[CACHE_LEASE_SUPPRESS_ADDS + i];
+        if (stamps >> i & 1 && suppression && suppression->is_wanted &&
+            cache->leases.core->now_us - suppression->used_us >= age_us) {
+            lease_give_back(&cache->leases, suppression, false);
         }
     }
 }
@@ -343,11 +344,11 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
                     valid_until(cache, name, turn, flags, now_us) > 0;
     if (!(flags & (CAIRN_KEEP_ABSENT | ENTRY_IS_READING))) {
         name->exists = ++cache->leases.turns; /* K3 */
-    } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_MUTE_ADDS]) {
+    } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_SUPPRESS_ADDS]) {
         name->exists = 0;
     }
     if (!is_valid) {
-        unmute(cache, name, below, MUTE_MIN_US);
+        unsuppress(cache, name, below, SUPPRESSION_MIN_US);
         return false;
     }
     core_cache_forget(cache, entry);
@@ -417,7 +418,8 @@ bool core_cache_complete(struct core_cache *cache, struct span path, uint64_t tu
     LIST_FOR(at, &directory->children)
     {
         struct cache_name *name = container_of(at, struct cache_name, sibling);
-        if (name->exists < turn && name->written < turn && !name->leases[CACHE_LEASE_MUTE_ADDS] &&
+        if (name->exists < turn && name->written < turn &&
+            !name->leases[CACHE_LEASE_SUPPRESS_ADDS] &&
             is_calm(name, 1 << STAMP_SELF | 1 << STAMP_ADDED, turn)) {
             name->exists = 0;
         }
@@ -514,8 +516,8 @@ int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_ke
         struct lease *lease = find_tree(directory);
         lease = lease ? lease : get_lease(cache, directory, kind, path);
         if (lease && lease_want(&cache->leases, lease)) {
-            bool is_held = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
-            return is_held ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
+            bool is_valid = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
+            return is_valid ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
         }
     }
     return directory ? ERR_UNAVAILABLE : ERR_NO_MEMORY;
@@ -534,15 +536,15 @@ static void on_returning(struct leases *leases, struct lease *lease)
     }
     LIST_FOR(at, &directory->children)
     {
-        unmute(cache, container_of(at, struct cache_name, sibling), is_tree ? 0 : UINT_MAX, 0);
+        unsuppress(cache, container_of(at, struct cache_name, sibling), is_tree ? 0 : UINT_MAX, 0);
     }
 }
 
 static void on_freeing(struct leases *leases, struct lease *lease)
 {
-    if (lease->kind >= CACHE_LEASE_MUTE_ADDS) { /* changes may have gone unreported until now */
-        lease->name->changed[lease->kind - CACHE_LEASE_MUTE_ADDS] = ++leases->turns;
-        drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_MUTE_ADDS), false);
+    if (lease->kind >= CACHE_LEASE_SUPPRESS_ADDS) { /* changes may have gone unreported until now */
+        lease->name->changed[lease->kind - CACHE_LEASE_SUPPRESS_ADDS] = ++leases->turns;
+        drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_SUPPRESS_ADDS), false);
         leases_end_drops(leases);
     }
     lease->name->leases[lease->kind] = NULL;
@@ -574,17 +576,17 @@ static void note_recall(struct core_cache *cache, struct cache_name *name, unsig
         return;
     }
     for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
-        int kind = CACHE_LEASE_MUTE_ADDS + i;
+        int kind = CACHE_LEASE_SUPPRESS_ADDS + i;
         if (!(stamps >> i & 1) || !is_wanted(name->parent, CACHE_LEASE_DIRECTORY) ||
             is_wanted(name, kind) || find_tree(name)) {
             continue;
         }
-        struct lease *mute = get_lease(cache, name, kind, below);
-        if (mute) {
-            mute->ticket = cache->leases.issued + 1;
-            lease_want(&cache->leases, mute);
+        struct lease *suppression = get_lease(cache, name, kind, below);
+        if (suppression) {
+            suppression->drop_id = cache->leases.issued + 1;
+            lease_want(&cache->leases, suppression);
         }
-        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, mute ? 1 : RECALL_WEIGHT);
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, suppression ? 1 : RECALL_WEIGHT);
     }
 }
 
@@ -610,8 +612,8 @@ static void stamp(struct core_cache *cache, struct cache_name *name, unsigned st
     if (change->by > 0) {
         drop(cache, name, stamps, change->is_own);
     }
-    name->ticket = change->by == 0 ? change->ticket : name->ticket;
-    change->ticket = later(change->ticket, name->ticket);
+    name->drop_id = change->by == 0 ? change->drop_id : name->drop_id;
+    change->drop_id = later(change->drop_id, name->drop_id);
     update_idle(cache, name);
 }
 
@@ -652,10 +654,10 @@ static bool on_change(struct leases *leases, struct cache_lease_item item, int b
     return apply(cache_of(leases), item, &(struct change){ .by = by });
 }
 
-void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us)
+void core_cache_dropped(struct core_cache *cache, uint64_t drop_id, uint64_t now_us)
 {
     set_now(cache, now_us);
-    leases_confirm(&cache->leases, ticket);
+    leases_confirm(&cache->leases, drop_id);
     if (cache->writes.count > 0) {
         call_wake(cache->leases.core, &cache->leases.core->window, UINT64_MAX);
     }
@@ -726,13 +728,14 @@ int core_cache_begin_write(struct core_cache *cache, const struct operation *ope
         struct change change = { .by = 1, .is_own = true };
         cache->has_drops = false;
         apply_write(cache, write, &change);
-        write->ticket = change.ticket;
+        write->drop_id = change.drop_id;
         if (cache->has_drops && !leases_end_drops(leases)) {
-            write->ticket = leases->issued;
-            apply_write(cache, write, &(struct change){ .is_void = true, .ticket = write->ticket });
+            write->drop_id = leases->issued;
+            apply_write(cache, write,
+                        &(struct change){ .is_void = true, .drop_id = write->drop_id });
         }
     }
-    return write->ticket <= leases->confirmed ? 0 : ERR_BUSY; /* K5 */
+    return write->drop_id <= leases->confirmed ? 0 : ERR_BUSY; /* K5 */
 }
 
 void core_cache_end_write(struct core_cache *cache, const struct operation *operation, int status)

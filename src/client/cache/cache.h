@@ -35,7 +35,7 @@ bool core_cache_names(struct core_cache *cache, struct span directory, cairn_kee
 uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_kept *entry,
                             uint64_t now_us);
 void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry);
-void core_cache_dropped(struct core_cache *cache, uint64_t ticket, uint64_t now_us);
+void core_cache_dropped(struct core_cache *cache, uint64_t drop_id, uint64_t now_us);
 void core_cache_stats(const struct core_cache *cache, struct cairn_keep_stats *out,
                       uint64_t now_us);
 /* For tests: sets the recalls per second that a lease tolerates, and the unknown names kept. */

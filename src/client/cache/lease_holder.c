@@ -3,14 +3,14 @@
  * The client asks every node for each lease. A lease is valid while so many nodes count for it that
  * every majority includes one of them. One long-poll request (VERB_PROMISE) waits at each node. Its
  * response renews all leases there and lists recalls, which the next request acknowledges. Leases
- * and mutes are acquired and returned with VERB_HOLD, one request per node at a time.
+ * and suppressions are acquired and returned with VERB_HOLD, one request per node at a time.
  *
  * Invariants
  * L1  A node counts for a lease only if it has held it without a break since its grant. A node that
  *     is added to an invalid lease restarts the lease's `since`.
  * L2  A recalled change stays open until the node reports it as settled or stops counting.
- * L3  Recalls are acknowledged, and leases returned or mutes sent, only after the caller has
- *     confirmed the ticket of the entries that were dropped for them.
+ * L3  Recalls are acknowledged, and leases returned or suppressions sent, only after the caller has
+ *     confirmed that the entries which relied on them are dropped.
  * L4  A lease is timed from when its request was sent, which is before any node received it. */
 #include "client/cache/lease_holder.h"
 
@@ -31,7 +31,7 @@ enum {
     PROBES = 16, /* round trips that are measured without a pause */
 };
 
-struct hold_item {
+struct update_item {
     struct lease *lease;
     bool is_return;
 };
@@ -50,7 +50,7 @@ struct waiter {
          grantor++)
 
 static void renew(struct grantor *grantor);
-static void hold(struct grantor *grantor);
+static void update(struct grantor *grantor);
 
 /* --- Validity */
 
@@ -91,8 +91,8 @@ static void count_needed(struct leases *leases)
     size_t count = leases->core->topology->node_count, needed = 1;
     GRANTORS_FOR(leases)
     {
-        if (grantor->reign != 0 && count > needed + grantor->spare) {
-            needed = count - grantor->spare;
+        if (grantor->incarnation != 0 && count > needed + grantor->dispensable) {
+            needed = count - grantor->dispensable;
         }
     }
     if (needed < leases->needed) {
@@ -126,21 +126,21 @@ static struct link *link_of(const struct grantor *grantor)
 
 static void settle(struct grantor *grantor, uint64_t number)
 {
-    struct span rest = buf_span(&grantor->doubts);
+    struct span rest = buf_span(&grantor->unsettled);
     struct cache_lease_item item;
     while (rest.size > 0 && get_u64(rest.data) <= number) {
         rest = span_of(rest.data + 8, rest.size - 8);
         CHECK(cache_lease_next_item(&rest, &item));
         grantor->leases->events->change(grantor->leases, item, -1);
     }
-    buf_consume(&grantor->doubts, grantor->doubts.size - rest.size);
+    buf_consume(&grantor->unsettled, grantor->unsettled.size - rest.size);
 }
 
 /* Stops counting the node for any lease (L1). With is_gone, it no longer has them either. */
 static void discount(struct grantor *grantor, bool is_gone)
 {
     uint64_t others = ~bit_of(grantor);
-    question_withdraw(&grantor->hold);
+    question_withdraw(&grantor->update);
     LIST_FOR(at, &grantor->leases->all)
     {
         struct lease *lease = container_of(at, struct lease, link);
@@ -152,18 +152,19 @@ static void discount(struct grantor *grantor, bool is_gone)
 }
 
 /* The next renewal makes the node forget this client's leases, too. */
-static void end_reign(struct grantor *grantor)
+static void end_incarnation(struct grantor *grantor)
 {
     discount(grantor, true);
     settle(grantor, UINT64_MAX);
-    grantor->reign = grantor->until_us = grantor->heard = grantor->dropped = grantor->awaited = 0;
+    grantor->incarnation = grantor->until_us = grantor->heard = grantor->dropped =
+        grantor->awaited = 0;
 }
 
 static void free_slot(struct grantor *grantor)
 {
     question_withdraw(&grantor->renewal);
     timer_clear(grantor->leases->core, &grantor->timer);
-    end_reign(grantor);
+    end_incarnation(grantor);
     grantor->id = grantor->retry_us = grantor->probes = 0;
     grantor->is_near = grantor->is_refusing = false;
 }
@@ -210,7 +211,7 @@ static void renewal_send(struct core *core, struct question *question, uint64_t 
     Cairn__V1__PromiseRequest request = CAIRN__V1__PROMISE_REQUEST__INIT;
     request.holder = grantor->leases->id;
     request.sequence = ++grantor->leases->sequence;
-    request.reign = grantor->reign;
+    request.reign = grantor->incarnation;
     request.heard = grantor->heard;
     request.dropped = grantor->dropped;
     request.at_once = grantor->until_us <= core->now_us || !grantor->is_near;
@@ -236,14 +237,15 @@ static void renew(struct grantor *grantor)
     struct core *core = leases->core;
     struct link *link = link_of(grantor);
     question_withdraw(&grantor->renewal);
-    if (grantor->reign != 0 && core->now_us > grantor->until_us + CACHE_LEASE_US) {
-        end_reign(grantor); /* so that a dead node's recalls do not stay open */
+    if (grantor->incarnation != 0 && core->now_us > grantor->until_us + CACHE_LEASE_US) {
+        end_incarnation(grantor); /* so that a dead node's recalls do not stay open */
     }
     if (leases->count == 0) {
-        end_reign(grantor);
+        end_incarnation(grantor);
     } else if (core->now_us < grantor->retry_us) {
         timer_set(core, &grantor->timer, grantor->retry_us);
-    } else if (!link || (grantor->reign == 0 && grantor->ticket > leases->confirmed)) { /* L3 */
+    } else if (!link ||
+               (grantor->incarnation == 0 && grantor->drop_id > leases->confirmed)) { /* L3 */
         renew_later(grantor, AGAIN_US);
     } else {
         timer_set(core, &grantor->timer, core->now_us + CACHE_LEASE_WAIT_US + SLACK_US);
@@ -260,10 +262,10 @@ static void grantor_timer_fired(struct core *core, struct timer *timer)
 static bool acknowledge(struct grantor *grantor)
 {
     uint64_t before = grantor->dropped;
-    while (grantor->dropped < grantor->heard && grantor->ticket <= grantor->leases->confirmed) {
+    while (grantor->dropped < grantor->heard && grantor->drop_id <= grantor->leases->confirmed) {
         grantor->dropped = grantor->awaited;
         grantor->awaited = grantor->heard;
-        grantor->ticket = grantor->leases->issued;
+        grantor->drop_id = grantor->leases->issued;
     }
     return grantor->dropped > before;
 }
@@ -271,10 +273,10 @@ static bool acknowledge(struct grantor *grantor)
 /* Drops all entries and leaves the node, which asked for that or whose recall is lost. */
 static void hand_back(struct grantor *grantor)
 {
-    end_reign(grantor);
+    end_incarnation(grantor);
     grantor->leases->events->returning(grantor->leases, NULL);
     leases_end_drops(grantor->leases);
-    grantor->ticket = grantor->leases->issued;
+    grantor->drop_id = grantor->leases->issued;
 }
 
 /* Returns false if a recall is malformed or cannot be recorded (L2). */
@@ -287,12 +289,12 @@ static bool take_recalls(struct grantor *grantor, const Cairn__V1__PromiseRespon
         leases->stats.recalls++;
         bool is_key = !(item.kind & (CACHE_LEASE_BELOW | CACHE_LEASE_PREFIX));
         if ((!is_key && !cache_lease_is_directory(item.path)) ||
-            !buf_try_reserve(&grantor->doubts, leases->core->gate, 8 + CACHE_LEASE_ITEM_BYTES) ||
+            !buf_try_reserve(&grantor->unsettled, leases->core->gate, 8 + CACHE_LEASE_ITEM_BYTES) ||
             !leases->events->change(leases, item, 1)) {
             return false;
         }
-        put_u64(buf_extend(&grantor->doubts, 8), response->asked);
-        cache_lease_append_item(&grantor->doubts, item);
+        put_u64(buf_extend(&grantor->unsettled, 8), response->asked);
+        cache_lease_append_item(&grantor->unsettled, item);
     }
     settle(grantor, response->settled);
     if (response->recalls.len > 0) {
@@ -322,12 +324,12 @@ static int renewal_answered(struct core *core, struct question *question, const 
     if (!response) {
         return ERR_PROTOCOL;
     }
-    if (response->reign != grantor->reign) {
-        end_reign(grantor);
-        grantor->reign = response->reign;
+    if (response->reign != grantor->incarnation) {
+        end_incarnation(grantor);
+        grantor->incarnation = response->reign;
     }
     grantor->until_us = grantor->sent_us + CACHE_LEASE_TRUSTED_US;
-    grantor->spare = response->spare;
+    grantor->dispensable = response->spare;
     grantor->is_refusing = false;
     if (!grantor->is_near && core->now_us - grantor->sent_us <= leases->options.round_trip_max_us) {
         grantor->is_near = true;
@@ -337,7 +339,7 @@ static int renewal_answered(struct core *core, struct question *question, const 
     if (response->ends || !take_recalls(grantor, response)) {
         hand_back(grantor);
     }
-    hold(grantor);
+    update(grantor);
     if (!grantor->is_near && ++grantor->probes > PROBES) {
         renew_later(grantor, REFUSED_US);
         leases_wake(leases);
@@ -351,27 +353,27 @@ static int renewal_answered(struct core *core, struct question *question, const 
 
 bool leases_end_drops(struct leases *leases)
 {
-    uint64_t ticket = ++leases->issued;
-    if (!leases->options.events.dropped(leases->options.arg, ticket)) {
-        leases->deferred = ticket;
+    uint64_t drop_id = ++leases->issued;
+    if (!leases->options.events.dropped(leases->options.arg, drop_id)) {
+        leases->deferred = drop_id;
     } else if (leases->confirmed >= leases->deferred) {
-        leases->confirmed = ticket;
+        leases->confirmed = drop_id;
     }
-    return leases->deferred != ticket;
+    return leases->deferred != drop_id;
 }
 
-void leases_confirm(struct leases *leases, uint64_t ticket)
+void leases_confirm(struct leases *leases, uint64_t drop_id)
 {
-    if (ticket <= leases->confirmed) {
+    if (drop_id <= leases->confirmed) {
         return;
     }
-    leases->confirmed = ticket >= leases->deferred ? leases->issued : ticket;
+    leases->confirmed = drop_id >= leases->deferred ? leases->issued : drop_id;
     GRANTORS_FOR(leases)
     {
         if (acknowledge(grantor)) {
             renew(grantor);
         }
-        hold(grantor);
+        update(grantor);
     }
 }
 
@@ -383,9 +385,9 @@ static bool is_due(const struct lease *lease, uint64_t nodes)
     return (lease->is_wanted ? ~lease->nodes : lease->sent) & nodes;
 }
 
-static void hold_send(struct core *core, struct question *question, uint64_t request_id)
+static void update_send(struct core *core, struct question *question, uint64_t request_id)
 {
-    struct grantor *grantor = container_of(question, struct grantor, hold);
+    struct grantor *grantor = container_of(question, struct grantor, update);
     struct leases *leases = grantor->leases;
     Cairn__V1__HoldRequest request = CAIRN__V1__HOLD_REQUEST__INIT;
     Cairn__V1__Session exempt = CAIRN__V1__SESSION__INIT;
@@ -395,11 +397,11 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
     LIST_FOR(at, &leases->due)
     {
         struct lease *lease = container_of(at, struct lease, in_due);
-        struct hold_item item = { lease, !lease->is_wanted };
+        struct update_item item = { lease, !lease->is_wanted };
         if (grantor->batch.size == CACHE_LEASE_DIRECTORIES_MAX * sizeof item) {
             break;
         }
-        if (is_due(lease, bit) && lease->ticket <= leases->confirmed && /* L3 */
+        if (is_due(lease, bit) && lease->drop_id <= leases->confirmed && /* L3 */
             buf_try_reserve(&items, core->gate, CACHE_LEASE_ITEM_BYTES) &&
             buf_try_reserve(&grantor->batch, core->gate, sizeof item)) {
             uint8_t kind = lease->kind | (item.is_return ? CACHE_LEASE_RETURN : 0);
@@ -415,7 +417,7 @@ static void hold_send(struct core *core, struct question *question, uint64_t req
     exempt.number = leases->exempt_from;
     request.holder = leases->id;
     request.sequence = ++leases->sequence;
-    request.reign = grantor->reign;
+    request.reign = grantor->incarnation;
     request.items = (ProtobufCBinaryData){ items.size, items.data };
     request.exempt = &exempt;
     struct frame frame = {
@@ -442,10 +444,10 @@ static void take_grant(struct grantor *grantor, struct lease *lease, uint8_t gra
     lease->nodes |= bit_of(grantor);
 }
 
-static int hold_answered(struct core *core, struct question *question, const struct frame *frame)
+static int update_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct grantor *grantor = container_of(question, struct grantor, hold);
-    const struct hold_item *items = (const void *)grantor->batch.data;
+    struct grantor *grantor = container_of(question, struct grantor, update);
+    const struct update_item *items = (const void *)grantor->batch.data;
     size_t count = grantor->batch.size / sizeof *items;
     const Cairn__V1__HoldResponse *response =
         frame && frame->status == 0 && !grantor->leases->is_ending
@@ -465,39 +467,39 @@ static int hold_answered(struct core *core, struct question *question, const str
     }
     buf_clear(&grantor->batch);
     if (is_ok) { /* a failed request is repeated after the next renewal */
-        hold(grantor);
+        update(grantor);
         leases_wake(grantor->leases);
     }
     return 0;
 }
 
 /* Sends VERB_HOLD if the node has leases to grant or to take back. */
-static void hold(struct grantor *grantor)
+static void update(struct grantor *grantor)
 {
     const struct leases *leases = grantor->leases;
-    if (grantor->reign == 0 || !grantor->is_near || grantor->hold.link || leases->is_ending ||
-        !link_of(grantor)) {
+    if (grantor->incarnation == 0 || !grantor->is_near || grantor->update.link ||
+        leases->is_ending || !link_of(grantor)) {
         return;
     }
     LIST_FOR(at, &leases->due)
     {
         const struct lease *lease = container_of(at, struct lease, in_due);
-        if (is_due(lease, bit_of(grantor)) && lease->ticket <= leases->confirmed) {
+        if (is_due(lease, bit_of(grantor)) && lease->drop_id <= leases->confirmed) {
             buf_clear(&grantor->batch);
-            question_ask(leases->core, &grantor->hold, link_of(grantor));
+            question_ask(leases->core, &grantor->update, link_of(grantor));
             return;
         }
     }
 }
 
 /* Also shortens leases->due. A node that becomes usable refills it, through discount. */
-static void hold_all(struct leases *leases)
+static void update_all(struct leases *leases)
 {
     uint64_t usable = 0;
     GRANTORS_FOR(leases)
     {
-        usable |= grantor->reign != 0 && grantor->is_near ? bit_of(grantor) : 0;
-        hold(grantor);
+        usable |= grantor->incarnation != 0 && grantor->is_near ? bit_of(grantor) : 0;
+        update(grantor);
     }
     LIST_FOR_SAFE(at, &leases->due)
     {
@@ -509,7 +511,7 @@ static void hold_all(struct leases *leases)
 
 struct lease *lease_new(struct leases *leases, struct cache_lease_item item)
 {
-    size_t max = item.kind < CACHE_LEASE_MUTE_ADDS ? LEASES_MAX : LEASES_MAX / 2;
+    size_t max = item.kind < CACHE_LEASE_SUPPRESS_ADDS ? LEASES_MAX : LEASES_MAX / 2;
     struct lease *lease = leases->count < max
                               ? mem_try_zalloc(leases->core->gate, sizeof *lease + item.path.size)
                               : NULL;
@@ -539,7 +541,7 @@ bool lease_want(struct leases *leases, struct lease *lease)
         lease->is_wanted = true;
         lease->wanted = ++leases->turns;
         mark_due(leases, lease);
-        hold_all(leases);
+        update_all(leases);
     }
     return lease->is_wanted;
 }
@@ -557,8 +559,8 @@ void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off)
     lease->is_wanted = false;
     lease->nodes = lease->load = 0;
     mark_due(leases, lease);
-    if (lease->kind < CACHE_LEASE_MUTE_ADDS) {
-        lease->ticket = leases->issued + 1;
+    if (lease->kind < CACHE_LEASE_SUPPRESS_ADDS) {
+        lease->drop_id = leases->issued + 1;
         leases->events->returning(leases, lease);
     }
     leases_wake(leases);
@@ -569,7 +571,7 @@ void leases_break(struct leases *leases)
     GRANTORS_FOR(leases)
     {
         discount(grantor, false);
-        hold(grantor);
+        update(grantor);
     }
 }
 
@@ -610,7 +612,7 @@ static void free_lease(struct leases *leases, struct lease *lease)
     mem_free(lease);
 }
 
-/* Returns unused leases, and frees returned ones once their back-off is forgotten. A mute lasts as
+/* Returns unused leases, and frees returned ones once their back-off is forgotten. A suppression lasts as
  * long as its directory's lease. A lease with a waiter was used within the last review period. */
 static void review(struct leases *leases)
 {
@@ -618,13 +620,13 @@ static void review(struct leases *leases)
     LIST_FOR_SAFE(at, &leases->all)
     {
         struct lease *lease = container_of(at, struct lease, link);
-        bool is_mute = lease->kind >= CACHE_LEASE_MUTE_ADDS;
+        bool is_suppression = lease->kind >= CACHE_LEASE_SUPPRESS_ADDS;
         bool is_unused = now_us > lease->used_us + UNUSED_US;
         lease->load = 0;
-        if (lease->is_wanted && is_unused && !is_mute) {
+        if (lease->is_wanted && is_unused && !is_suppression) {
             lease_give_back(leases, lease, false);
             leases_end_drops(leases);
-        } else if (!lease->is_wanted && (is_unused || is_mute) &&
+        } else if (!lease->is_wanted && (is_unused || is_suppression) &&
                    (lease->sent | lease->asked) == 0) {
             free_lease(leases, lease);
         }
@@ -656,7 +658,7 @@ static void timer_fired(struct core *core, struct timer *timer)
         leases->review_us = core->now_us + REVIEW_US;
         review(leases);
     }
-    hold_all(leases);
+    update_all(leases);
     leases->events->reviewed(leases);
     uint64_t next_us = leases->review_us;
     if (!list_is_empty(&leases->waiters)) {
@@ -700,7 +702,7 @@ bool leases_init(struct leases *leases, struct core *core, const struct lease_ev
         *grantor = (struct grantor){
             .leases = leases,
             .renewal = { .is_patient = true, .send = renewal_send, .answered = renewal_answered },
-            .hold = { .is_patient = true, .send = hold_send, .answered = hold_answered },
+            .update = { .is_patient = true, .send = update_send, .answered = update_answered },
             .timer.fire = grantor_timer_fired,
         };
     }
@@ -712,7 +714,7 @@ void leases_end(struct leases *leases)
     leases->is_ending = true;
     GRANTORS_FOR(leases)
     {
-        if (grantor->reign != 0) {
+        if (grantor->incarnation != 0) {
             grantor->retry_us = 0;
             renew(grantor);
         }
@@ -724,9 +726,9 @@ void leases_fini(struct leases *leases)
     struct list *first;
     GRANTORS_FOR(leases)
     {
-        buf_clear(&grantor->doubts);
+        buf_clear(&grantor->unsettled);
         free_slot(grantor);
-        buf_fini(&grantor->doubts);
+        buf_fini(&grantor->unsettled);
         buf_fini(&grantor->batch);
     }
     while ((first = list_take_first(&leases->waiters))) {

@@ -7,7 +7,7 @@
 #include "base/cache_lease.h"
 #include "client/core_private.h"
 
-/* A lease or a mute (enum cache_lease_kind). Sets of nodes are bitmaps of slots in `grantors`. */
+/* A lease or a suppression (enum cache_lease_kind). Sets of nodes are bitmaps of slots in `grantors`. */
 struct lease {
     struct list link;        /* in leases->all, oldest first */
     struct list in_due;      /* in leases->due while some node may have to hear of it */
@@ -19,7 +19,7 @@ struct lease {
     uint64_t nodes, sent, asked;
     uint64_t wanted; /* the turn at which it was asked for; older entries never relied on it */
     uint64_t since;  /* the turn since which every change was recalled */
-    uint64_t ticket; /* the nodes hear nothing about it before this ticket is confirmed */
+    uint64_t drop_id; /* the nodes hear nothing about it before this drop is confirmed */
     uint64_t used_us;
     uint64_t barred_until_us, barred_for_us; /* the current or last back-off */
     uint32_t load;                           /* weighted recalls since the last review */
@@ -31,18 +31,18 @@ struct lease {
 struct grantor {
     struct leases *leases;
     uint64_t id; /* 0 if the slot is free */
-    struct question renewal, hold;
+    struct question renewal, update;
     struct timer timer;
-    uint64_t reign; /* identifies the current uninterrupted period; 0 if there is none */
+    uint64_t incarnation; /* identifies the current uninterrupted period; 0 if there is none */
     uint64_t sent_us, until_us, retry_us;
     uint64_t heard, dropped;  /* recall numbers */
-    uint64_t awaited, ticket; /* `dropped` becomes `awaited` when `ticket` is confirmed */
-    uint32_t spare;           /* how many nodes a lease can do without */
+    uint64_t awaited, drop_id; /* `dropped` becomes `awaited` when `drop_id` is confirmed */
+    uint32_t dispensable;           /* how many nodes a lease can do without */
     uint32_t probes;          /* round trips that were too long */
     bool is_near;             /* one was short enough */
     bool is_refusing;
-    struct buf doubts; /* unsettled recalls: a u64 number and an item each */
-    struct buf batch;  /* the struct hold_item of the request in flight */
+    struct buf unsettled; /* unsettled recalls: a u64 number and an item each */
+    struct buf batch;  /* the struct update_item of the request in flight */
 };
 
 struct lease_events {
@@ -62,7 +62,7 @@ struct leases {
     struct cairn_keep_stats stats;
     uint64_t id, sequence;
     uint64_t turns; /* a logical clock that orders reads, changes and grants */
-    /* Tickets: the last one issued, the last that the caller deferred, the last confirmed. */
+    /* Ids of batches of drops: the last one issued, the last that the caller deferred, the last confirmed. */
     uint64_t issued, deferred, confirmed;
     uint64_t exempt_from; /* own writes from this session number on are not recalled; 0: none */
     uint64_t epoch;       /* of the topology that `grantors` reflects */
@@ -83,10 +83,10 @@ void leases_fini(struct leases *leases);
 void leases_end(struct leases *leases);
 /* Makes all leases invalid until they are granted again. */
 void leases_break(struct leases *leases);
-/* Ends a batch of dropped entries, whose ticket is issued + 1. Returns false if the caller will
+/* Ends a batch of dropped entries, whose id is issued + 1. Returns false if the caller will
  * confirm it later. */
 bool leases_end_drops(struct leases *leases);
-void leases_confirm(struct leases *leases, uint64_t ticket);
+void leases_confirm(struct leases *leases, uint64_t drop_id);
 /* Runs the timer, and so events->reviewed, in the next step. */
 void leases_wake(struct leases *leases);
 
@@ -96,7 +96,7 @@ struct lease *lease_new(struct leases *leases, struct cache_lease_item item);
 bool lease_want(struct leases *leases, struct lease *lease);
 /* Calls `done` when a wanted lease is decided. Returns as cairn_keep_acquire does. */
 int lease_wait(struct leases *leases, struct lease *lease, void (*done)(void *arg), void *arg);
-/* Stops relying on the lease, and returns it once the next ticket is confirmed. */
+/* Stops relying on the lease, and returns it once the next drop is confirmed. */
 void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off);
 /* Returns until when the lease is valid, which may be in the past. */
 uint64_t lease_end_us(const struct leases *leases, const struct lease *lease);

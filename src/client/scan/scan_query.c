@@ -1,7 +1,7 @@
 /* The client's side of a query; see scan_query.h.
  *
  * I1: A gathering scan returns nothing before it has read everything. Until then it can start over.
- * I2: Memory is bounded: held entries by GATHERED_BYTES, and groups by GROUP_BYTES. */
+ * I2: Memory is bounded: gathered entries by GATHERED_BYTES, and groups by GROUP_BYTES. */
 #include "client/scan/scan_query.h"
 
 #include <stdlib.h>
@@ -15,7 +15,7 @@ int scan_query_new(struct span packed, bool is_gathering, struct mem_gate *gate,
     if (!query) {
         return ERR_NO_MEMORY;
     }
-    query->arena.gate = query->held_bytes.gate = gate;
+    query->arena.gate = query->gathered_bytes.gate = gate;
     uint8_t *copy = arena_try_alloc(&query->arena, packed.size);
     int status = ERR_NO_MEMORY;
     if (copy) {
@@ -37,10 +37,10 @@ static void forget_results(struct scan_query *query)
 {
     query_run_fini(&query->run);
     buf_fini(&query->partials);
-    arena_fini(&query->held_bytes);
-    mem_free(query->held);
-    query->held = NULL;
-    query->held_count = query->held_capacity = 0;
+    arena_fini(&query->gathered_bytes);
+    mem_free(query->gathered);
+    query->gathered = NULL;
+    query->gathered_count = query->gathered_capacity = 0;
 }
 
 void scan_query_free(struct scan_query *query)
@@ -55,27 +55,28 @@ void scan_query_free(struct scan_query *query)
 /* --- Gathering */
 
 /* Returns false if there is no memory. */
-static bool hold(struct scan_query *query, const struct scan_page_entry *entry)
+static bool gather_entry(struct scan_query *query, const struct scan_page_entry *entry)
 {
-    if (query->held_count == query->held_capacity) {
-        size_t capacity = mem_try_grow(query->arena.gate, &query->held, query->held_capacity,
-                                       query->held_count + 1, sizeof *entry);
+    if (query->gathered_count == query->gathered_capacity) {
+        size_t capacity =
+            mem_try_grow(query->arena.gate, &query->gathered, query->gathered_capacity,
+                         query->gathered_count + 1, sizeof *entry);
         if (capacity == 0) {
             return false;
         }
-        query->held_capacity = capacity;
+        query->gathered_capacity = capacity;
     }
-    uint8_t *copy = arena_try_alloc(&query->held_bytes, entry->key.size + entry->value.size);
+    uint8_t *copy = arena_try_alloc(&query->gathered_bytes, entry->key.size + entry->value.size);
     if (!copy) {
         return false;
     }
-    struct scan_page_entry *held = &query->held[query->held_count++];
-    *held = *entry;
+    struct scan_page_entry *gathered = &query->gathered[query->gathered_count++];
+    *gathered = *entry;
     struct buf room = { copy, 0, entry->key.size + entry->value.size };
     buf_append_span(&room, entry->key);
     buf_append_span(&room, entry->value);
-    held->key.data = copy;
-    held->value.data = copy + entry->key.size;
+    gathered->key.data = copy;
+    gathered->value.data = copy + entry->key.size;
     return true;
 }
 
@@ -84,7 +85,8 @@ static bool hold(struct scan_query *query, const struct scan_page_entry *entry)
 static bool has_gathered_too_much(const struct scan_query *query)
 {
     enum { HEAD_START = 8 }; /* partitions */
-    size_t bytes = query->held_bytes.used_bytes + query->held_count * sizeof *query->held;
+    size_t bytes =
+        query->gathered_bytes.used_bytes + query->gathered_count * sizeof *query->gathered;
     size_t done = query->program->top > 0 ? query->partitions : query->partitions_done;
     return bytes > GATHERED_BYTES / (query->partitions + HEAD_START) * (done + HEAD_START) ||
            query->run.groups.bytes > GROUP_BYTES;
@@ -163,15 +165,16 @@ static int gather(struct scan_query *query, int (*next)(void *arg, struct scan_p
     struct scan_page_entry entry = { 0 };
     int status;
     while ((status = read_entry(query, next, arg, &entry)) > 0) {
-        if ((status == SCAN_QUERY_ENTRY && !hold(query, &entry)) || has_gathered_too_much(query)) {
+        if ((status == SCAN_QUERY_ENTRY && !gather_entry(query, &entry)) ||
+            has_gathered_too_much(query)) {
             forget_results(query);
             query->counts = (struct cairn_query_counts){ 0 };
             query->is_gathering = false;
             return SCAN_QUERY_RESTART;
         }
     }
-    if (status == 0 && query->held_count > 1) {
-        qsort(query->held, query->held_count, sizeof *query->held, compare_keys);
+    if (status == 0 && query->gathered_count > 1) {
+        qsort(query->gathered, query->gathered_count, sizeof *query->gathered, compare_keys);
     }
     query->is_gathering = status != 0;
     return status;
@@ -184,8 +187,8 @@ int scan_query_next(struct scan_query *query, int (*next)(void *arg, struct scan
     if (status != 0) {
         return status;
     }
-    if (query->held_next < query->held_count) {
-        *entry = query->held[query->held_next++];
+    if (query->gathered_next < query->gathered_count) {
+        *entry = query->gathered[query->gathered_next++];
         return SCAN_QUERY_ENTRY;
     }
     if (query->next_group) {

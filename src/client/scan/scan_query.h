@@ -20,9 +20,9 @@ struct scan_query {
 
     /* A gathering scan reads without order, and holds the entries back until it can sort them. */
     bool is_gathering;
-    struct arena held_bytes;
-    struct scan_page_entry *held;
-    size_t held_count, held_capacity, held_next;
+    struct arena gathered_bytes;
+    struct scan_page_entry *gathered;
+    size_t gathered_count, gathered_capacity, gathered_next;
 
     const struct query_group *next_group; /* not NULL while the groups are being returned */
     bool has_returned_groups;             /* so the table must be emptied */

@@ -731,7 +731,7 @@ static void drive(struct core_watch *watch)
     }
 }
 
-static bool is_holding(const struct core_watch *watch)
+static bool has_buffered_page(const struct core_watch *watch)
 {
     for (size_t i = 0; i < watch->source_count; i++) {
         if (watch->sources[i].memory) {
@@ -755,7 +755,7 @@ static bool has_news(const struct cursor *cursor)
 {
     const struct core_watch *watch = container_of(cursor, struct core_watch, cursor);
     return watch->cursor.status != 0 ||
-           (!watch->scan && (watch->is_ready ? is_holding(watch) : has_places(watch)));
+           (!watch->scan && (watch->is_ready ? has_buffered_page(watch) : has_places(watch)));
 }
 
 void watch_drive(struct core *core)

@@ -218,7 +218,7 @@ static void a_recall_and_its_mute_wait_for_the_caller(void **state)
     core_cache_dropped(cache, nodes.ticket, fake->now_us);
     pass(10);
     assert_int_equal(nodes.dropped[1], 1);
-    assert_int_equal(nodes.last_kind, CACHE_LEASE_MUTE_ADDS);
+    assert_int_equal(nodes.last_kind, CACHE_LEASE_SUPPRESS_ADDS);
 }
 
 static void entries_survive_one_break_at_a_time(void **state)
@@ -247,7 +247,7 @@ static void a_mute_bars_only_what_it_could_hide(void **state)
     pass(6000);
     assert_false(fill(&kept, "a/b", EITHER_BELOW)); /* this gives the mute back */
     pass(2000);
-    assert_int_equal(nodes.last_kind, CACHE_LEASE_MUTE_ADDS | CACHE_LEASE_RETURN);
+    assert_int_equal(nodes.last_kind, CACHE_LEASE_SUPPRESS_ADDS | CACHE_LEASE_RETURN);
     assert_true(fill(&kept, "a/b", EITHER_BELOW));
 }
 

@@ -205,7 +205,7 @@ static void what_lies_deeper_touches_a_name_below(void **state)
     put(&fixture, 2, "a/b/e"); /* the same recall stands for both */
     put(&fixture, 3, "a/b/");  /* the directory's own record */
     assert_string_equal(told(&fixture, holder), "+a/b/> +a/b/");
-    change(&fixture, holder, CACHE_LEASE_MUTE_ADDS, "a/b/");
+    change(&fixture, holder, CACHE_LEASE_SUPPRESS_ADDS, "a/b/");
     put(&fixture, 4, "a/b/e");
     put(&fixture, 5, "a/b/e");
     append(&fixture, 6, (struct command){ .type = COMMAND_DELETE, .key = span_of_string("a/b/e") });
