@@ -75,7 +75,7 @@ struct door {
     struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
-    size_t held_bytes; /* headers, buffered request bodies and unsent response content */
+    size_t buffered_bytes; /* headers, buffered request bodies and unsent response content */
     size_t borrowed_bytes; /* by HTTP/2 streams that cost more than their clients sent (http2.c) */
     uint64_t now_us;   /* as of the last tick */
     char date[32];     /* see door_date */

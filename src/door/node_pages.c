@@ -160,7 +160,7 @@ static void write_own(struct buf *out, const struct door *door)
     write_head(out, "http_held_bytes", "gauge",
                "bytes of HTTP requests and responses buffered in "
                "memory");
-    buf_printf(out, "cairn_http_held_bytes %zu\n", door->held_bytes);
+    buf_printf(out, "cairn_http_held_bytes %zu\n", door->buffered_bytes);
     write_head(out, "http_answers_total", "counter",
                "HTTP responses, by the first digit of their status");
     for (int i = 2; i < 6; i++) {

@@ -65,7 +65,7 @@ struct buf http_input_answer(struct span bytes, size_t piece)
     blank_times(&answer);
     fake_conn_hang_up(conn);
     fake_env_run(&fake);
-    CHECK(door->in_flight == 0 && door->held_bytes == 0 && door->conn_count == 0);
+    CHECK(door->in_flight == 0 && door->buffered_bytes == 0 && door->conn_count == 0);
     door_close(door);
     fake_env_fini(&fake);
     door_free(door);

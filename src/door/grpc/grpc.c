@@ -379,7 +379,7 @@ static void run_single(struct grpc_call *call, struct span message)
         return;
     }
     exchange_take_body(exchange, exchange->body.size);
-    if (!exchange_hold(exchange, used)) {
+    if (!exchange_reserve(exchange, used)) {
         grpc_end(call, GRPC_UNAVAILABLE, exchange_no_room_text);
         return;
     }

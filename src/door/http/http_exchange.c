@@ -13,7 +13,7 @@
 
 enum {
     REUSED_BYTES = 16 << 10, /* larger buffers are freed between requests */
-    /* This much of a header is not counted as held, so that a full gateway still answers probes. */
+    /* This much of a header is not counted as buffered, so that a full gateway still answers probes. */
     FREE_HEADER_BYTES = 1 << 10,
 };
 
@@ -31,10 +31,10 @@ struct exchange *exchange_new(struct door *door, const struct exchange_carrier *
     return exchange;
 }
 
-static void hold(struct exchange *exchange, size_t bytes)
+static void count_buffered(struct exchange *exchange, size_t bytes)
 {
-    exchange->held += bytes;
-    exchange->door->held_bytes += bytes;
+    exchange->buffered += bytes;
+    exchange->door->buffered_bytes += bytes;
 }
 
 void exchange_count_built(struct exchange *exchange)
@@ -42,9 +42,9 @@ void exchange_count_built(struct exchange *exchange)
     struct door *door = exchange->door;
 
     /* may shrink: unsigned wraparound */
-    exchange->held += exchange->built.size - exchange->built_held;
-    door->held_bytes += exchange->built.size - exchange->built_held;
-    exchange->built_held = exchange->built.size;
+    exchange->buffered += exchange->built.size - exchange->built_buffered;
+    door->buffered_bytes += exchange->built.size - exchange->built_buffered;
+    exchange->built_buffered = exchange->built.size;
 }
 
 static void buf_keep_small(struct buf *buf)
@@ -61,7 +61,7 @@ static void buf_keep_small(struct buf *buf)
 void exchange_reset(struct exchange *exchange)
 {
     CHECK(!exchange->is_running); /* I2 */
-    exchange->door->held_bytes -= exchange->held;
+    exchange->door->buffered_bytes -= exchange->buffered;
     cairn_snapshot_detach(exchange->past);
     principal_leave(exchange);
     free(exchange->owned);
@@ -128,7 +128,7 @@ void exchange_set_method(struct exchange *exchange, struct span name)
 
 bool exchange_has_room(const struct exchange *exchange, size_t size)
 {
-    return exchange->door->held_bytes + size <= LIMIT_HTTP_HELD_BYTES;
+    return exchange->door->buffered_bytes + size <= LIMIT_HTTP_HELD_BYTES;
 }
 
 _Static_assert(LIMIT_HTTP_HELD_BYTES == 512 << 20 && LIMIT_VALUE_BYTES == 8388608,
@@ -148,15 +148,15 @@ int exchange_check_room(const struct exchange *exchange, size_t size, const char
     return exchange_has_room(exchange, size) ? 0 : ERR_BUSY;
 }
 
-bool exchange_hold(struct exchange *exchange, size_t size)
+bool exchange_reserve(struct exchange *exchange, size_t size)
 {
     bool has_room = exchange_has_room(exchange, size);
 
-    hold(exchange, has_room ? size : 0);
+    count_buffered(exchange, has_room ? size : 0);
     return has_room;
 }
 
-/* Headers count as held, because HTTP/2 can repeat a field of several KiB by sending one byte. */
+/* Headers count as buffered, because HTTP/2 can repeat a field of several KiB by sending one byte. */
 static bool text_add(struct exchange *exchange, struct span part)
 {
     size_t size = exchange->text.size + part.size;
@@ -165,7 +165,7 @@ static bool text_add(struct exchange *exchange, struct span part)
     if (size > LIMIT_HTTP_HEADER_BYTES) {
         return false;
     }
-    if ((counted && !exchange_hold(exchange, counted < part.size ? counted : part.size)) ||
+    if ((counted && !exchange_reserve(exchange, counted < part.size ? counted : part.size)) ||
         !buf_try_reserve(&exchange->text, NULL, part.size)) {
         exchange->lacks_header_room = true;
         return false;
@@ -245,7 +245,7 @@ bool exchange_add_body(struct exchange *exchange, struct span part)
         return false;
     }
     buf_append_span(&exchange->body, part);
-    hold(exchange, part.size);
+    count_buffered(exchange, part.size);
     return true;
 }
 
@@ -262,8 +262,8 @@ void exchange_pause_body(struct exchange *exchange, bool is_paused)
 void exchange_take_body(struct exchange *exchange, size_t size)
 {
     buf_consume(&exchange->body, size);
-    exchange->held -= size;
-    exchange->door->held_bytes -= size;
+    exchange->buffered -= size;
+    exchange->door->buffered_bytes -= size;
 }
 
 /* Returns the value of the next field with this name, starting at index *at, and advances *at. */
@@ -353,7 +353,7 @@ void exchange_answer_value(struct exchange *exchange, int status, void *owned, s
     exchange->owned = owned;
     exchange->content = content;
     exchange->content_size = content.size;
-    hold(exchange, content.size);
+    count_buffered(exchange, content.size);
     answer(exchange, status);
 }
 

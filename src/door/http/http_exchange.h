@@ -137,8 +137,8 @@ struct exchange {
     /* Trailer lines in the format of `head`, for HTTP/2 only. Without exchange_begin they are sent
      * with the header. */
     struct buf trailers;
-    size_t held;       /* this exchange's share of door->held_bytes */
-    size_t built_held; /* the part of `held` that is in `built` */
+    size_t buffered;       /* this exchange's share of door->buffered_bytes */
+    size_t built_buffered; /* the part of `buffered` that is in `built` */
 };
 
 /* --- For carriers */
@@ -188,7 +188,7 @@ void exchange_count_built(struct exchange *exchange);
 bool exchange_has_room(const struct exchange *exchange, size_t size);
 /* Counts `size` bytes against that limit until the exchange ends. Returns false if they do not fit.
  * Call it for memory that a handler keeps and whose size the client controls. */
-bool exchange_hold(struct exchange *exchange, size_t size);
+bool exchange_reserve(struct exchange *exchange, size_t size);
 /* Like exchange_has_room, for a response that holds a whole value. Returns 0, ERR_BUSY, or
  * ERR_VALUE_TOO_LARGE if the value can never fit. *detail names the limit. */
 int exchange_check_room(const struct exchange *exchange, size_t size, const char **detail);

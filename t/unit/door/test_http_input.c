@@ -276,7 +276,7 @@ static void test_slow_clients(void **state)
         ask(fixture, "PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nhalf");
     assert_in_range(seconds_open(fixture, half), 25, 35);
     assert_int_equal(fake_cairn_keys(fixture->door->cairn), 0);
-    assert_int_equal(fixture->door->held_bytes, 0);
+    assert_int_equal(fixture->door->buffered_bytes, 0);
 }
 
 /* --- HTTP/2 time limits, with frames written by hand */
@@ -373,7 +373,7 @@ static void test_http2_slow_clients(void **state)
     struct env_conn *deaf =
         ask_http2(fixture, no_window, "GET", "/healthz", H2_END_HEADERS | H2_END_STREAM);
     assert_in_range(seconds_until(fixture, deaf, H2_RST_STREAM), 295, 310);
-    assert_int_equal(fixture->door->held_bytes, 0);
+    assert_int_equal(fixture->door->buffered_bytes, 0);
 }
 
 /* The gateway reaches its memory limit while an upload's handler is running. */
@@ -383,9 +383,9 @@ static void test_no_room_during_upload(void **state)
     struct env_conn *conn = ask(fixture, PUT "Content-Length: 9000000\r\n\r\nfirst");
 
     assert_int_equal(fixture->door->in_flight, 1);
-    fixture->door->held_bytes += LIMIT_HTTP_HELD_BYTES;
+    fixture->door->buffered_bytes += LIMIT_HTTP_HELD_BYTES;
     fake_conn_send(conn, span_of_string("second"));
-    fixture->door->held_bytes -= LIMIT_HTTP_HELD_BYTES;
+    fixture->door->buffered_bytes -= LIMIT_HTTP_HELD_BYTES;
     fake_env_run(&fixture->fake);
     struct span answer = fake_conn_received(conn);
     assert_memory_equal(answer.data, "HTTP/1.1 503", 12);
@@ -475,14 +475,14 @@ static void test_deaf_clients(void **state)
         fake_conn_send(conn, span_of_string(get));
         fake_env_run(&fixture->fake);
     }
-    assert_in_range(fixture->door->held_bytes, LIMIT_HTTP_HELD_BYTES - VALUE_BYTES,
+    assert_in_range(fixture->door->buffered_bytes, LIMIT_HTTP_HELD_BYTES - VALUE_BYTES,
                     LIMIT_HTTP_HELD_BYTES + (1 << 20));
     struct env_conn *other = ask(fixture, get);
     fake_env_run(&fixture->fake);
     assert_memory_equal(fake_conn_received(other).data, "HTTP/1.1 503", 12);
     seconds_open(fixture, writer); /* the clients that do not read are disconnected */
     assert_int_equal(fixture->door->conn_count, 0);
-    assert_int_equal(fixture->door->held_bytes, 0);
+    assert_int_equal(fixture->door->buffered_bytes, 0);
 }
 
 /* The kernel's timeout also covers a closed window, so it must not be shorter than the gateway's. */
