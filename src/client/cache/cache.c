@@ -181,12 +181,14 @@ static void prune(struct leases *leases)
         parent->pruned = later(parent->pruned, later(name->pruned, name->written));
         parent->pruned = later(parent->pruned, name->incomplete);
         for (int i = 0; i < STAMPS; i++) {
+            CHECK(name->open[i] == 0); /* K2: an open change is never forgotten */
             parent->pruned = later(parent->pruned, name->changed[i]);
         }
         if (name->exists != 0) { /* K3 */
             parent->complete = 0;
             parent->incomplete = later(parent->incomplete, name->exists);
         }
+        CHECK(!name->entries && list_is_empty(&name->children)); /* K6 */
         list_remove(&name->idle);
         list_remove(&name->sibling);
         cache->idle_count--;
@@ -547,6 +549,7 @@ static void on_freeing(struct leases *leases, struct lease *lease)
         drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_SUPPRESS_ADDS), false);
         leases_end_drops(leases);
     }
+    CHECK(lease->name->leases[lease->kind] == lease); /* K6: a lease keeps its name */
     lease->name->leases[lease->kind] = NULL;
     update_idle(cache_of(leases), lease->name);
 }

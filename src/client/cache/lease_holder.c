@@ -156,6 +156,7 @@ static void end_incarnation(struct grantor *grantor)
 {
     discount(grantor, true);
     settle(grantor, UINT64_MAX);
+    CHECK(grantor->unsettled.size == 0); /* L2 */
     grantor->incarnation = grantor->until_us = grantor->heard = grantor->dropped =
         grantor->awaited = 0;
 }
@@ -330,6 +331,7 @@ static int renewal_answered(struct core *core, struct question *question, const 
     }
     grantor->until_us = grantor->sent_us + CACHE_LEASE_TRUSTED_US;
     grantor->dispensable = response->spare;
+    CHECK(grantor->sent_us <= core->now_us); /* L4 */
     grantor->is_refusing = false;
     if (!grantor->is_near && core->now_us - grantor->sent_us <= leases->options.round_trip_max_us) {
         grantor->is_near = true;
@@ -353,6 +355,7 @@ static int renewal_answered(struct core *core, struct question *question, const 
 
 bool leases_end_drops(struct leases *leases)
 {
+    CHECK(leases->confirmed <= leases->issued); /* L3: no drop is confirmed in advance */
     uint64_t drop_id = ++leases->issued;
     if (!leases->options.events.dropped(leases->options.arg, drop_id)) {
         leases->deferred = drop_id;
@@ -415,6 +418,7 @@ static void update_send(struct core *core, struct question *question, uint64_t r
     exempt.id_high = core->session.id_high;
     exempt.id_low = core->session.id_low;
     exempt.number = leases->exempt_from;
+    CHECK(grantor->incarnation != 0); /* L1: its end withdraws this request */
     request.holder = leases->id;
     request.sequence = ++leases->sequence;
     request.reign = grantor->incarnation;

@@ -6,6 +6,8 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
+
 enum { GATHERED_BYTES = 8 << 20, GROUP_BYTES = 8 << 20 };
 
 int scan_query_new(struct span packed, bool is_gathering, struct mem_gate *gate,
@@ -164,6 +166,7 @@ static int gather(struct scan_query *query, int (*next)(void *arg, struct scan_p
 {
     struct scan_page_entry entry = { 0 };
     int status;
+    CHECK(query->gathered_next == 0); /* I1 */
     while ((status = read_entry(query, next, arg, &entry)) > 0) {
         if ((status == SCAN_QUERY_ENTRY && !gather_entry(query, &entry)) ||
             has_gathered_too_much(query)) {

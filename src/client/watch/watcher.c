@@ -158,6 +158,7 @@ static struct part *find_part(const struct core_watch *watch, uint32_t group)
 static void drop_page(struct core_watch *watch, struct source *source)
 {
     if (source->memory && source->memory == watch->last) {
+        CHECK(!watch->lent); /* W3 */
         watch->lent = source->memory;
     } else {
         mem_free(source->memory);
@@ -377,6 +378,7 @@ static void assign_part(struct core_watch *watch, uint32_t number)
     int32_t node = choose_node(core, part, &remember);
     if (node != NO_NODE) {
         struct source *source = &watch->sources[node];
+        CHECK(part->node == NO_NODE && source->part_count < watch->part_count); /* W1 */
         part->node = node;
         part->next.from = 0;
         source->parts[source->part_count++] = number;
@@ -473,6 +475,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     request.n_places = count;
     for (size_t i = 0; i < count; i++) {
         const struct part *part = &watch->parts[source->parts[i]];
+        CHECK(part->node == source - watch->sources && !source->memory); /* W1 */
         cairn__v1__watch_place__init(&places[i]);
         places[i].group = part->place.group;
         places[i].from = part->place.from;
@@ -526,6 +529,7 @@ static int check_places(const struct source *source, const Cairn__V1__WatchRespo
 
 static void take_places(struct source *source)
 {
+    CHECK(!source->memory); /* W2 */
     struct core_watch *watch = source->watch;
     for (size_t i = 0; i < source->part_count; i++) {
         struct part *part = &watch->parts[source->parts[i]];

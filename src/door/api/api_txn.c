@@ -152,6 +152,7 @@ static void settle(struct deciding *deciding)
     struct api_call *call = deciding->call;
     struct cairn_request put = receipt_put(deciding, &deciding->receipt);
 
+    CHECK(put.condition == CAIRN_IF_ABSENT); /* I1 */
     CHECK(deciding->receipt.status != 0); /* I2 */
     api_submitted(call, door_submit(call->exchange, &put, receipt_written, deciding));
 }

@@ -61,6 +61,7 @@ static void write_answer(struct http1 *http)
                              : http->request.minor == 0 ? "connection: keep-alive\r\n"
                                                         : "";
 
+    CHECK(!http->is_writing); /* I2 */
     buf_clear(&http->head);
     buf_printf(&http->head, "HTTP/1.1 %d %s\r\ndate: %s\r\n" GUARD_HEADERS "%s", status,
                http_text_reason(status), door_date(door), connection);
@@ -96,6 +97,7 @@ static void http1_answer(struct exchange *exchange)
 {
     struct http1 *http = exchange->carrier_ctx;
 
+    CHECK(http->exchange == exchange); /* I1 */
     http->is_draining = !exchange->is_whole && can_drain(http);
     http->is_last |= exchange->goes_on || http->is_stopping ||
                      (!exchange->is_whole && !http->is_draining) ||
@@ -114,6 +116,7 @@ static void write_more(struct http1 *http)
 {
     struct exchange *exchange = http->exchange;
 
+    CHECK(!http->is_writing); /* I2 */
     if (exchange->built.size) {
         struct buf sent = http->head;
         http->head = exchange->built; /* unchanged until it has been written (I2) */

@@ -322,6 +322,7 @@ static int refuse_stream(nghttp2_session *session, int32_t id)
 static void stream_free(struct stream *stream)
 {
     CHECK(set_cost(stream->http, stream->http->cost - stream->cost));
+    CHECK(stream->exchange->carrier_ctx == stream); /* I1 */
     stream->http->idle_us = stream->http->conn->door->now_us;
     list_remove(&stream->link);
     list_remove(&stream->drained.link);

@@ -323,7 +323,7 @@ static void answer(struct exchange *exchange, int status)
 {
     struct door *door = exchange->door;
 
-    CHECK(!exchange->is_answered);
+    CHECK(!exchange->is_answered); /* I1 */
     exchange->is_answered = true;
     exchange->status = status;
     require_revalidation(exchange);
@@ -382,6 +382,7 @@ void exchange_end(struct exchange *exchange)
 {
     struct door *door = exchange->door;
 
+    CHECK(exchange->goes_on); /* I1 */
     exchange->goes_on = false;
     handler_done(exchange);
     if (exchange->carrier) {
