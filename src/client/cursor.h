@@ -1,7 +1,7 @@
 /* The base of the core's cursors: scans, watches, logs of changes and diffs.
  *
- * Each kind embeds struct cursor and has a try function, which returns 1 with an item, 0 at the end,
- * ERR_BUSY, or the error that has ended the cursor. After ERR_BUSY, the caller waits with
+ * Each kind embeds struct cursor and has a try function, which returns 1 with an item, 0 at the
+ * end, ERR_BUSY, or the error that has ended the cursor. After ERR_BUSY, the caller waits with
  * cursor_fetch (core.h). The kinds differ in who does their work:
  *
  *   - core_step drives scans and watches, and finds the ready ones with cursor_notify_all.

@@ -25,8 +25,8 @@
 enum {
     IDLE_MAX = 8192,
     RECALLS_MAX = 16, /* per second and lease */
-    RECALL_WEIGHT =
-        16, /* a recall that ends in a suppression weighs 1, as it will not come again */
+    /* A recall that ends in a suppression weighs only 1, as it will not come again. */
+    RECALL_WEIGHT = 16,
     SUPPRESSION_MIN_US = 5 * 1000 * 1000,
     ENTRY_IS_READING = 32, /* beside the CAIRN_KEEP_ flags: its data has not come yet */
 };

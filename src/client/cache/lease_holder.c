@@ -157,8 +157,8 @@ static void end_incarnation(struct grantor *grantor)
     discount(grantor, true);
     settle(grantor, UINT64_MAX);
     CHECK(grantor->unsettled.size == 0); /* L2 */
-    grantor->incarnation = grantor->until_us = grantor->heard = grantor->dropped =
-        grantor->awaited = 0;
+    grantor->incarnation = grantor->until_us = 0;
+    grantor->heard = grantor->dropped = grantor->awaited = 0;
 }
 
 static void free_slot(struct grantor *grantor)
@@ -616,8 +616,9 @@ static void free_lease(struct leases *leases, struct lease *lease)
     mem_free(lease);
 }
 
-/* Returns unused leases, and frees returned ones once their back-off is forgotten. A suppression lasts as
- * long as its directory's lease. A lease with a waiter was used within the last review period. */
+/* Returns unused leases, and frees returned ones once their back-off is forgotten. A suppression
+ * lasts as long as its directory's lease. A lease with a waiter was used within the last review
+ * period. */
 static void review(struct leases *leases)
 {
     uint64_t now_us = leases->core->now_us;

@@ -7,7 +7,8 @@
 #include "base/cache_lease.h"
 #include "client/core_private.h"
 
-/* A lease or a suppression (enum cache_lease_kind). Sets of nodes are bitmaps of slots in `grantors`. */
+/* A lease or a suppression (enum cache_lease_kind). Sets of nodes are bitmaps of slots in
+ * `grantors`. */
 struct lease {
     struct list link;        /* in leases->all, oldest first */
     struct list in_due;      /* in leases->due while some node may have to hear of it */
@@ -17,8 +18,8 @@ struct lease {
     bool is_partial; /* the user may read only some keys in the directory */
     /* Nodes that count for it; nodes that may have it; nodes with a request for it in flight. */
     uint64_t nodes, sent, asked;
-    uint64_t wanted; /* the turn at which it was asked for; older entries never relied on it */
-    uint64_t since;  /* the turn since which every change was recalled */
+    uint64_t wanted;  /* the turn at which it was asked for; older entries never relied on it */
+    uint64_t since;   /* the turn since which every change was recalled */
     uint64_t drop_id; /* the nodes hear nothing about it before this drop is confirmed */
     uint64_t used_us;
     uint64_t barred_until_us, barred_for_us; /* the current or last back-off */
@@ -35,14 +36,14 @@ struct grantor {
     struct timer timer;
     uint64_t incarnation; /* identifies the current uninterrupted period; 0 if there is none */
     uint64_t sent_us, until_us, retry_us;
-    uint64_t heard, dropped;  /* recall numbers */
+    uint64_t heard, dropped;   /* recall numbers */
     uint64_t awaited, drop_id; /* `dropped` becomes `awaited` when `drop_id` is confirmed */
-    uint32_t dispensable;           /* how many nodes a lease can do without */
-    uint32_t probes;          /* round trips that were too long */
-    bool is_near;             /* one was short enough */
+    uint32_t dispensable;      /* how many nodes a lease can do without */
+    uint32_t probes;           /* round trips that were too long */
+    bool is_near;              /* one was short enough */
     bool is_refusing;
     struct buf unsettled; /* unsettled recalls: a u64 number and an item each */
-    struct buf batch;  /* the struct update_item of the request in flight */
+    struct buf batch;     /* the struct update_item of the request in flight */
 };
 
 struct lease_events {
@@ -62,7 +63,8 @@ struct leases {
     struct cairn_keep_stats stats;
     uint64_t id, sequence;
     uint64_t turns; /* a logical clock that orders reads, changes and grants */
-    /* Ids of batches of drops: the last one issued, the last that the caller deferred, the last confirmed. */
+    /* Ids of batches of drops: the last one issued, the last that the caller deferred, the last
+     * confirmed. */
     uint64_t issued, deferred, confirmed;
     uint64_t exempt_from; /* own writes from this session number on are not recalled; 0: none */
     uint64_t epoch;       /* of the topology that `grantors` reflects */

@@ -28,8 +28,9 @@ struct journal_links;
 
 /* `options` are those of the log's own merge, and `key`, which must outlive the search, is its key
  * or prefix. Returns NULL if out of memory. */
-struct journal_links *journal_links_new(struct core *core, const struct journal_merge_options *options,
-                                Cairn__V1__JournalRequest__Scope scope, struct span key);
+struct journal_links *journal_links_new(struct core *core,
+                                        const struct journal_merge_options *options,
+                                        Cairn__V1__JournalRequest__Scope scope, struct span key);
 /* Accepts NULL. */
 void journal_links_free(struct journal_links *links);
 
@@ -38,7 +39,8 @@ void journal_links_free(struct journal_links *links);
 int journal_links_try(struct journal_links *links);
 
 /* After the search: adds the streams of the records whose changes matter. Each has its struct
- * journal_record as the tag, except in the log of a commit. Returns 0, ERR_LIMIT or ERR_NO_MEMORY. */
+ * journal_record as the tag, except in the log of a commit. Returns 0, ERR_LIMIT or
+ * ERR_NO_MEMORY. */
 int journal_links_add_streams(const struct journal_links *links, struct journal_merge *merge);
 
 #endif

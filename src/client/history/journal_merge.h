@@ -14,25 +14,27 @@ struct journal_merge_options {
     Cairn__V1__JournalRequest request;
     uint64_t limit;      /* how many entries will be taken, which bounds a page; 0: all */
     uint32_t timeout_ms; /* of each page */
-    /* Called from a step when journal_merge_try, which has returned ERR_BUSY, can continue. It may free
-     * the merge. */
+    /* Called from a step when journal_merge_try, which has returned ERR_BUSY, can continue. It may
+     * free the merge. */
     void (*moved)(void *arg);
     void *arg;
 };
 
 /* The core must have a topology. Returns NULL if out of memory. */
-struct journal_merge *journal_merge_new(struct core *core, const struct journal_merge_options *options);
+struct journal_merge *journal_merge_new(struct core *core,
+                                        const struct journal_merge_options *options);
 /* Abandons its requests. Accepts NULL. */
 void journal_merge_free(struct journal_merge *merge);
 
-/* Before the first journal_merge_try: adds the stream of a key, or one stream for each partition. `key`
- * is copied. A stream that `is_optional` ends if it is denied. Returns 0 or ERR_NO_MEMORY. */
-int journal_merge_add(struct journal_merge *merge, Cairn__V1__JournalRequest__Scope scope, struct span key,
-                  const void *tag, bool is_optional);
+/* Before the first journal_merge_try: adds the stream of a key, or one stream for each partition.
+ * `key` is copied. A stream that `is_optional` ends if it is denied. Returns 0 or ERR_NO_MEMORY. */
+int journal_merge_add(struct journal_merge *merge, Cairn__V1__JournalRequest__Scope scope,
+                      struct span key, const void *tag, bool is_optional);
 
 /* Returns 1 with the next entry and its stream's tag, 0 at the end, ERR_BUSY, or the error that has
  * ended the merge. The entry is valid until the next call. */
-int journal_merge_try(struct journal_merge *merge, const Cairn__V1__JournalEntry **entry, const void **tag);
+int journal_merge_try(struct journal_merge *merge, const Cairn__V1__JournalEntry **entry,
+                      const void **tag);
 
 /* The latest `since` that a partition has reported. No entry at or before it is returned. */
 uint64_t journal_merge_since(const struct journal_merge *merge);

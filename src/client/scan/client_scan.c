@@ -1,6 +1,6 @@
 /* The scan functions of cairn.h: a cursor (client_cursor.h) over stream.c. This file hides
- * the directory of linked inodes, resolves hard links and large values, and applies a query's filter
- * to the resolved values. Any error ends a scan. */
+ * the directory of linked inodes, resolves hard links and large values, and applies a query's
+ * filter to the resolved values. Any error ends a scan. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,8 +1,8 @@
 /* The gateway's one loop over a scan, a watch, a log of changes or a diff.
  *
  * A call (api.h) has at most one open cursor. The loop passes its items to a *reader*, which adds
- * them to a page or to a streamed response. It waits when the cluster has no more items yet, and when
- * the client of a stream has not read the earlier ones, so a slow client costs bounded memory.
+ * them to a page or to a streamed response. It waits when the cluster has no more items yet, and
+ * when the client of a stream has not read the earlier ones, so a slow client costs bounded memory.
  *
  * Ending the call closes the cursor. A disconnect ends the call with ERR_CANCELLED, without calling
  * the reader. */

@@ -86,8 +86,9 @@ void grpc_fail(struct grpc_call *call, int code, const char *text);
  * argument. If the submission fails, the call is ended and `done` is not called. */
 void grpc_submit(struct grpc_call *call, struct cairn_request *request, cairn_done done);
 
-/* Creates the call of api.h that serves a gRPC call, as its state (grpc_api.c). The method must have
- * grpc_api_gone as its on_gone and, if it streams a cursor, grpc_api_drained as its on_drained. */
+/* Creates the call of api.h that serves a gRPC call, as its state (grpc_api.c). The method must
+ * have grpc_api_gone as its on_gone and, if it streams a cursor, grpc_api_drained as its
+ * on_drained. */
 struct api_call *grpc_api_call_new(struct grpc_call *grpc);
 void grpc_api_gone(struct grpc_call *grpc);
 void grpc_api_drained(struct grpc_call *grpc);

@@ -13,7 +13,8 @@
 
 enum {
     REUSED_BYTES = 16 << 10, /* larger buffers are freed between requests */
-    /* This much of a header is not counted as buffered, so that a full gateway still answers probes. */
+    /* This much of a header is not counted as buffered, so that a full gateway still answers
+     * probes. */
     FREE_HEADER_BYTES = 1 << 10,
 };
 
@@ -156,7 +157,8 @@ bool exchange_reserve(struct exchange *exchange, size_t size)
     return has_room;
 }
 
-/* Headers count as buffered, because HTTP/2 can repeat a field of several KiB by sending one byte. */
+/* Headers count as buffered, because HTTP/2 can repeat a field of several KiB by sending one
+ * byte. */
 static bool text_add(struct exchange *exchange, struct span part)
 {
     size_t size = exchange->text.size + part.size;
