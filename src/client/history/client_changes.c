@@ -40,7 +40,7 @@ int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
 {
     int status;
     struct cairn_log *log = client_cursor_open(cairn, &journal_kind, options, &status);
-    if (log) {
+    if (status == 0) {
         *out = log;
     }
     return status;
@@ -111,7 +111,7 @@ int cairn_diff_open(struct cairn *cairn, const struct cairn_diff_options *option
 {
     int status;
     struct cairn_diff *diff = client_cursor_open(cairn, &diff_kind, options, &status);
-    if (diff) {
+    if (status == 0) {
         *out = diff;
     }
     return status;

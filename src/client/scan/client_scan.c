@@ -275,7 +275,7 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
 {
     int status;
     struct cairn_scan *scan = client_cursor_open(cairn, &scan_kind, options, &status);
-    if (scan) {
+    if (status == 0) {
         *out = scan;
     }
     return status;

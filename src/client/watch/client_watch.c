@@ -134,7 +134,7 @@ int cairn_watch_open(struct cairn *cairn, const struct cairn_watch_options *opti
 {
     int status;
     struct cairn_watch *watch = client_cursor_open(cairn, &watch_kind, options, &status);
-    if (watch) {
+    if (status == 0) {
         *out = watch;
     }
     return status;
