@@ -10,19 +10,18 @@ _Noreturn void check_failed(const char *expression, const char *file, int line, 
 #define CHECK(expression) \
     ((expression) ? (void)0 : check_failed(#expression, __FILE__, __LINE__, __func__))
 
-/* CHECK_TURN(replica_check(replica)) checks numbered invariants where a turn of the node's loop
- * ends. Doing that in every turn costs too much for release builds, so they sample: check_turns is
- * false in them, and in a program that counts instructions. */
+/* CHECK_TURN(owner, call) checks numbered invariants where a turn ends. Release builds, and programs
+ * that count instructions, only sample: check_turns is false there. `owner` points to a struct with
+ * an int member turns_to_skip, initially 0. */
 extern const bool check_turns;
 
-/* A prime, so that the samples do not keep meeting the same replicas. */
+/* A prime, so that the samples do not keep meeting the same periodic work. */
 #define CHECK_TURN_INTERVAL 251
 
-#define CHECK_TURN(call) \
+#define CHECK_TURN(owner, call) \
     do { \
-        static int turns_to_skip; \
-        if (--turns_to_skip < 0) { \
-            turns_to_skip = check_turns ? 0 : CHECK_TURN_INTERVAL - 1; \
+        if (--(owner)->turns_to_skip < 0) { \
+            (owner)->turns_to_skip = check_turns ? 0 : CHECK_TURN_INTERVAL - 1; \
             (call); \
         } \
     } while (0)

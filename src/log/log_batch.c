@@ -516,8 +516,9 @@ static void batch_start(struct log *log)
 
 void log_task_run(struct env_task *task)
 {
-    batch_start(container_of(task, struct log, task));
-    CHECK_TURN(log_check(container_of(task, struct log, task)));
+    struct log *log = container_of(task, struct log, task);
+    batch_start(log);
+    CHECK_TURN(log, log_check(log));
 }
 
 /* An entry's record is durable: its slot, if it still is this entry's, gets the place. */

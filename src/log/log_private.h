@@ -226,6 +226,7 @@ struct log {
     size_t move_next; /* the group behind that one, by its place in `groups` */
     bool is_failed, is_closing, is_telling, is_suspended;
     struct log_stats stats;
+    int turns_to_skip; /* for CHECK_TURN */
 };
 
 static inline struct log_segment *log_current(const struct log *log)

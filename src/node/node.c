@@ -377,7 +377,7 @@ static void node_turn(struct env_task *task)
     read_index_ask(&node->reads);
     send_frames(node, now_us);
     store_turn_end(node->store);
-    CHECK_TURN(request_check(&node->requests));
+    CHECK_TURN(node, request_check(&node->requests));
     if (node->awake_count > 0) {
         node_wake(node);
     }

@@ -148,6 +148,7 @@ struct node {
     uint64_t stop_deadline_us;
     struct counters counters;
     struct latencies latencies;
+    int turns_to_skip; /* for CHECK_TURN */
 };
 
 static inline bool node_is_connected(const struct node *node, uint64_t id)

@@ -726,7 +726,7 @@ void replica_turn(struct replica *replica)
     }
     note_quiet(replica);
     replica_note_behind(replica, false);
-    CHECK_TURN(replica_check(replica));
+    CHECK_TURN(replica, replica_check(replica));
 }
 
 /* Whether the member replied recently, accepts entries, and is on a node that is fit to lead. */

@@ -66,6 +66,7 @@ struct replica {
     struct replica_write fence; /* see replica_fence */
     struct replica_write mark; /* the last one proposed, linked while it waits */
     uint64_t mark_since;         /* commit index at the last replica_mark */
+    int turns_to_skip; /* for CHECK_TURN */
 };
 
 /* --- replica.c */

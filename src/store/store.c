@@ -1046,7 +1046,7 @@ void store_turn_end(struct store *store)
         store_install_end(store);
     }
     store_grow_map_if_wanted(store);
-    CHECK_TURN(store_check(store));
+    CHECK_TURN(store, store_check(store));
 }
 
 const struct changes *store_replica_changes(const struct store_replica *replica)

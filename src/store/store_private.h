@@ -298,6 +298,7 @@ struct store {
     int64_t date_us;       /* what the wall clock shows when the monotonic one is 0 */
     uint64_t next_due_us;  /* nothing is due before */
     struct store_stats stats;
+    int turns_to_skip; /* for CHECK_TURN */
 };
 
 static inline MDB_val val_of(struct span span)
