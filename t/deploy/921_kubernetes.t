@@ -315,11 +315,24 @@ change_manifest();
 $pods[1]{revision} = $set->{observed} = $generation;
 wait_until('rollout to name the node', sub { (rollout(0))[1] =~ /^waiting: cairn-1: unreachable/m || @deleted }, 60);
 is("@deleted", '', 'no pod is deleted while another node is unreachable');
+wait_probe($pods[0], 'startup');    # a node that is down does not fail the others' probes
 $pods[1]{revision}--;
 wait_until('rollout to delete a pod', sub { rollout(0); @deleted }, 60);
 is("@deleted", 'cairn-1', 'except the pod of that node');
 advance(1) while $pods[1]{deleted};
 wait_ready($pods[1]->publish);
+
+# A restarted node may connect to one peer seconds before the other. The majority then depends on
+# that one peer. A route prolongs this state. It also hides cairn-0 from the probe, so the probe runs
+# in cairn-2 as well, where it reaches both nodes.
+$pods[1]->stop;
+$pods[1]->start(blackhole => $pods[0]->address)->publish;
+my @probe = (qw(env CAIRN_NAME=cairn-1), @{ $container->{startupProbe}{exec}{command} });
+wait_until('cairn-1 to lack nothing but a link', sub { ($pods[2]->run(@probe))[1] =~ /\d +cannot reach cairn-0$/m }, 90);
+is(($pods[2]->run(@probe))[0], 1, 'the startup probe fails while the node has no link to a running peer');
+ok(!passes($pods[1], 'startup'), 'also if the probe cannot reach that peer either');
+$pods[1]->ip('route del blackhole ' . $pods[0]->address);
+wait_ready($pods[1]);
 
 # --- A lost volume
 
@@ -327,7 +340,8 @@ $pods[2]->signal('KILL')->wait_exit;
 $pods[2]{mounts} = new_mounts();
 is($pods[2]->start->publish->wait_exit, 1, 'a pod with an empty volume exits');
 like($pods[2]->log_text, qr/cairn node remove cairn-2/, 'and says what to do');
-is(($pods[0]->run(qw(cairn node remove cairn-2)))[0], 0, 'it is removed');
+my @removal = $pods[0]->run(qw(cairn node remove cairn-2));
+is($removal[0], 0, 'it is removed') or die $removal[2];
 
 # While moves are paused, the pod joins but gets no replicas.
 is(($pods[0]->run(qw(cairn topology pause)))[0], 0, 'moves are paused');

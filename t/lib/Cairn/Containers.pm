@@ -89,8 +89,9 @@ sub as_user {
 }
 
 # The network comes first, as in a pod. The container waits for it by reading its input.
+# With `blackhole => ADDRESS`, it has no route to that address.
 sub start {
-    my ($self) = @_;
+    my ($self, %options) = @_;
     die "$self->{name} runs already" if $self->{pid};
     pipe my $their_input, my $input or die "pipe: $!";
     my $pid = fork // die "fork: $!";
@@ -110,15 +111,22 @@ sub start {
     $self->{address} = ($self->{ipv6} ? 'fd78::' : '10.78.0.') . ++$last_address;
     my $network = $self->{ipv6} ? '64 nodad' : 24;
     Cairn::Network::ip(qw(link add), "veth$last_address", qw(up master switch type veth peer name eth0 netns), $self->{init});
-    my ($exit, undef, $err) = run_command([ qw(nsenter --net --target), $self->{init}, qw(ip -batch -) ],
-        input => "link set lo up\naddress add $self->{address}/$network dev eth0\nlink set eth0 up\n");
-    die "no network for $self->{name}: $err" if $exit ne '0';
+    $self->ip('link set lo up', "address add $self->{address}/$network dev eth0", 'link set eth0 up',
+        map {"route add blackhole $_"} $options{blackhole} // ());
     close $input;
     wait_until("the entry point of $self->{name}", sub {
         my $name = eval { read_page("/proc/$self->{init}/comm") };
         return !defined $name || $name =~ /^cairn/ || !$self->is_running;
     });
     return $self;
+}
+
+# Runs these commands of ip(8) in the container's network.
+sub ip {
+    my ($self, @commands) = @_;
+    my ($exit, undef, $err) = run_command([ qw(nsenter --net --target), $self->{init}, qw(ip -batch -) ],
+        input => join '', map {"$_\n"} @commands);
+    die "cannot configure the network of $self->{name}: $err" if $exit ne '0';
 }
 
 sub publish   { my ($self) = @_; $hosts{ $self->{name} } = $self->{address}; write_hosts(); return $self }
