@@ -1,4 +1,5 @@
-# An image with the node (cairnd) and the command line (cairn). Build it in the checkout's root:
+# An image with the node (cairnd), the command line (cairn) and the mount (cairn-fuse). Build it in
+# the checkout's root:
 #
 #   docker build -t cairn:0.3.0 -f deploy/Dockerfile .
 #
@@ -8,7 +9,7 @@ FROM debian:13-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends \
     gcc libc6-dev make pkgconf protobuf-c-compiler protobuf-compiler \
     libjansson-dev libllhttp-dev liblmdb-dev libnghttp2-dev libpq-dev libprotobuf-c-dev \
-    libssl-dev libuv1-dev libxxhash-dev
+    libfuse3-dev libssl-dev libuv1-dev libxxhash-dev
 WORKDIR /src
 COPY . .
 RUN make -j"$(nproc)" image-programs
@@ -16,12 +17,14 @@ RUN make -j"$(nproc)" image-programs
 FROM debian:13-slim
 RUN apt-get update && apt-get install -y --no-install-recommends \
     libjansson4 libllhttp9.2 liblmdb0 libnghttp2-14 libprotobuf-c1 libssl3t64 libuv1t64 libxxhash0 \
-    passwd && rm -rf /var/lib/apt/lists/*
+    libfuse3-4 mount passwd && rm -rf /var/lib/apt/lists/*
 RUN groupadd --gid 7400 cairn \
     && useradd --uid 7400 --gid 7400 --home-dir /var/lib/cairn --shell /usr/sbin/nologin cairn \
     && install -d -o cairn -g cairn -m 750 /var/lib/cairn
-COPY --from=build /src/build/image/bin/cairnd /src/build/image/bin/cairn /usr/local/bin/
-COPY deploy/image/cairn-entrypoint deploy/image/cairn-caught-up /usr/local/bin/
+COPY --from=build /src/build/image/bin/cairnd /src/build/image/bin/cairn \
+    /src/build/image/bin/cairn-fuse /usr/local/bin/
+COPY deploy/image/cairn-entrypoint deploy/image/cairn-caught-up deploy/image/cairn-sidecar \
+    /usr/local/bin/
 
 # The data is in a subdirectory, because the root of a volume may belong to root and hold lost+found.
 # cairnd refuses to listen on these addresses without TLS or CAIRN_INSECURE=yes. With TLS,

@@ -1,11 +1,11 @@
 # The container image (deploy/Dockerfile).
 
-# The Dockerfile's build step: the release build without a profile, and only the two programs that the
-# image has. They need neither libfuse nor PostgreSQL's server headers.
+# The Dockerfile's build step: the release build without a profile, and only the programs that the
+# image has. They do not need PostgreSQL's server headers.
 IMAGE_BUILD := $(BUILD)/image
 .PHONY: image-programs
 image-programs:
-	+@$(RELEASE_MAKE) BUILD=$(IMAGE_BUILD) STAGE=plain $(IMAGE_BUILD)/bin/cairnd $(IMAGE_BUILD)/bin/cairn \
+	+@$(RELEASE_MAKE) BUILD=$(IMAGE_BUILD) STAGE=plain $(addprefix $(IMAGE_BUILD)/bin/,cairnd cairn cairn-fuse) \
 	  CFLAGS='-fstack-protector-strong -D_FORTIFY_SOURCE=2 $(CFLAGS)' LDFLAGS='-Wl,-z,relro,-z,now $(LDFLAGS)'
 
 # Not part of the tests, because it needs a Debian mirror and takes minutes.

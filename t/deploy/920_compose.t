@@ -58,9 +58,9 @@ sub follow {
     return run_command([ shellwords($line), '--noproxy', '*', '--connect-to', "$address:" . $nodes{$name}->address . ":$port" ]);
 }
 
-# t/deploy/921_kubernetes.t runs the last two blocks.
+# t/deploy/921_kubernetes.t runs the other blocks.
 my @blocks = code_blocks($PAGE);
-is(join(' ', map { $_->{language} } @blocks), 'sh text sh text', 'the page has two examples');
+is(join(' ', map { $_->{language} } @blocks), 'sh text sh text sh text', 'the page has three examples');
 is(join(' ', inline_commands($PAGE)), '', 'and no command outside them');
 my $output;
 for my $line (split /\n/, $blocks[0]{text}) {

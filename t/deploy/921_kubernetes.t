@@ -3,13 +3,11 @@
 # updates by deploy/kubernetes/rollout, a lost volume, scaling, a move to IPv6. The pods run from the
 # image's entry point, with the manifest's environment, volumes and probes, in namespaces
 # (t/lib/Cairn/Containers.pm). This file stands in for kubectl, the StatefulSet controller, the
-# kubelet and DNS; no Kubernetes is involved.
+# kubelet and DNS; no Kubernetes is involved. The pod with the mount as a sidecar is tested here too.
 use strict;
 use warnings;
 use Test::More;
 use Cwd qw(abs_path);
-use File::Basename qw(basename);
-use File::Copy qw(copy);
 use IO::Select;
 use IO::Socket::UNIX;
 use POSIX qw(WNOHANG);
@@ -18,6 +16,7 @@ use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Containers qw(new_directory);
 use Cairn::Network;
 use Cairn::Pages qw(read_page code_blocks shows);
+use Cairn::Pod qw(environment secret_volume);
 use Cairn::Yaml qw(read_yaml);
 
 my $PAGE      = 'docs/start/containers.md';
@@ -29,6 +28,7 @@ my $home = new_directory(0, 0, 0700);    # where the reader's commands run
 my (%secrets, %objects, $set, $pod_spec, $container, @pods);
 my $generation = 0;    # counts the changes to the manifest, and is also its revision
 my @deleted;           # the pods that the last rollout deleted, in order
+my $web;               # the pod with the sidecar
 
 # --- The kubelet
 
@@ -39,22 +39,9 @@ sub new_claim {
     return $directory;
 }
 
-# The files belong to root and fsGroup, and are reached through symbolic links.
-sub mount_secret {
-    my ($secret) = @_;
-    my $directory = new_directory(0, $pod_spec->{securityContext}{fsGroup}, 02755);
-    mkdir "$directory/..data" or die "mkdir: $!";
-    for my $file (@{ $secrets{ $secret->{secretName} } // die "no secret $secret->{secretName}" }) {
-        my $name = basename $file;
-        copy($file, "$directory/..data/$name") && chmod($secret->{defaultMode}, "$directory/..data/$name")
-            && symlink("..data/$name", "$directory/$name") or die "$file: $!";
-    }
-    return $directory;
-}
-
 sub new_mounts {
     my %volumes = ((map { $_->{metadata}{name} => new_claim() } @{ $set->{spec}{volumeClaimTemplates} }),
-        map { $_->{name} => mount_secret($_->{secret}) } @{ $pod_spec->{volumes} });
+        map { $_->{name} => secret_volume($pod_spec, $_->{secret}, \%secrets) } @{ $pod_spec->{volumes} });
     return [ map { "$volumes{ $_->{name} }:$_->{mountPath}:" . ($_->{readOnly} ? 'ro' : 'rw') } @{ $container->{volumeMounts} } ];
 }
 
@@ -66,15 +53,10 @@ sub new_pod {
         'metadata.namespace'                             => $NAMESPACE,
         "metadata.labels['topology.kubernetes.io/zone']" => $generation > 1 ? 'zone-' . $ordinal % 3 : '',
     );
-    my %env;
-    for my $variable (@{ $container->{env} }) {
-        my $value = $variable->{value} // $fields{ $variable->{valueFrom}{fieldRef}{fieldPath} };
-        $env{ $variable->{name} } = $value =~ s{\$\((\w+)\)}{$env{$1} // die "$1 is used before it is set"}ger;
-    }
     die 'this test does not know `command`' if $container->{command};
     return Cairn::Containers->new(
         name   => "$name.$set->{spec}{serviceName}.$NAMESPACE.svc",
-        env    => \%env,
+        env    => environment($container, %fields),
         args   => $container->{args} // [],
         group  => $pod_spec->{securityContext}{fsGroup},
         mounts => $options{mounts} // new_mounts(),
@@ -224,9 +206,8 @@ sub rollout {
 }
 
 # The pods start before any of their names resolves.
-sub apply {
-    my ($file) = @_;
-    %objects   = map { ("$_->{kind}/$_->{metadata}{name}" => $_) } read_yaml($file);
+sub apply_set {
+    %objects   = map { ("$_->{kind}/$_->{metadata}{name}" => $_) } @_;
     $set       = $objects{'StatefulSet/cairn'};
     $pod_spec  = $set->{spec}{template}{spec};
     $container = $pod_spec->{containers}[0];
@@ -241,17 +222,31 @@ sub apply {
     $_->publish for @pods;
 }
 
+# The mount is slow to start, because the nodes do not answer at first.
+sub apply_pod {
+    my ($manifest) = @_;
+    $web = Cairn::Pod->new($manifest, namespace => $NAMESPACE, secrets => \%secrets);
+    $_->signal('STOP') for @pods;
+    ok(!$web->passes($web->container('mount')->start, 'startup'), 'the application is held back until the mount is there');
+    $_->signal('CONT') for @pods;
+    $web->start;
+}
+
 sub follow {
     my ($line) = @_;
     my (undef, @words) = shellwords($line);
     return run_command([ 'env', "--chdir=$home", bin('cairn'), @words ]) if $line =~ /^cairn cert /;
     return $pods[$1]->run(@words[ 3 .. $#words ]) if $line =~ /^kubectl exec cairn-(\d) -- /;
+    return $web->container($1)->run(@words[ 5 .. $#words ]) if $line =~ /^kubectl exec web -c (\w+) -- /;
     return rollout(120) if $line eq $ROLLOUT;
     if ($line =~ /^kubectl create secret generic (\S+)( --from-file=\S+)+$/) {
         my $name = $1;
         $secrets{$name} = [ map { "$home/$_" } $line =~ /--from-file=(\S+)/g ];
     } elsif ($line =~ /^kubectl apply -f (\S+)$/) {
-        apply($1);
+        my @objects = read_yaml($1);
+        $objects[0]{kind} eq 'Pod' ? apply_pod(@objects) : apply_set(@objects);
+    } elsif ($line =~ m{^kubectl wait --for=condition=Ready --timeout=\w+ pod/web$}) {
+        $web->wait_ready;
     } else {
         die "$PAGE: this test cannot run: $line";
     }
@@ -260,13 +255,18 @@ sub follow {
 
 # --- The page. t/deploy/920_compose.t runs its first two blocks.
 
-my (undef, undef, $commands, $shown) = code_blocks($PAGE);
-my $output;
-for my $line (split /\n/, $commands->{text}) {
-    (my $exit, $output, my $err) = follow($line);
-    is($exit, 0, $line) or die "$output$err";
+sub follow_example {
+    my ($commands, $shown) = @_;
+    my $output;
+    for my $line (split /\n/, $commands->{text}) {
+        (my $exit, $output, my $err) = follow($line);
+        is($exit, 0, $line) or die "$output$err";
+    }
+    ok(shows($output, $shown->{text}), 'the output is as shown') or diag $output;
 }
-ok(shows($output, $shown->{text}), 'the output is as shown') or diag $output;
+
+my @blocks = code_blocks($PAGE);
+follow_example(@blocks[ 2, 3 ]);
 
 for my $name (sort keys %objects) {
     my $selector = $objects{$name}{spec}{selector};
@@ -284,6 +284,55 @@ for my $name ('cairn-http', map {"cairn-http.$NAMESPACE$_"} '', '.svc', '.svc.cl
 # From here on the probes and the entry point need credentials.
 is(($pods[0]->run(qw(cairn user), @$_))[0], 0, "cairn user @$_") for [qw(add root --admin)], [qw(remove anonymous)];
 
+# --- The mount as a sidecar
+
+sub stored { return ($pods[0]->run(qw(cairn --timeout 30s get), "web/$_[0]"))[1] }
+sub in_app { return join '', ($web->container('app')->run('sh', '-ec', $_[0]))[ 1, 2 ] }
+
+# Starts a script in the application's container, and returns when it calls `pause`. The returned
+# function lets it finish, and returns its output.
+sub begin_in_app {
+    my ($script) = @_;
+    in_app('rm -f /mnt/paused /mnt/done; pause() { : >/mnt/paused; while [ -e /mnt/paused ]; do sleep 0.05; done; }; '
+            . "{ ($script) >/mnt/output 2>&1 || true; mv /mnt/output /mnt/done; } & until [ -e /mnt/paused ]; do sleep 0.05; done");
+    return sub { in_app('rm /mnt/paused; until [ -e /mnt/done ]; do sleep 0.05; done; cat /mnt/done') };
+}
+
+subtest 'the mount as a sidecar' => sub {
+    plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+    is(($pods[0]->run(qw(cairn user add web --read web/ --write web/ --no-token)))[0], 0, 'its user is added');
+    follow_example(@blocks[ 4, 5 ]);
+    my ($mount, $app) = map { $web->container($_) } qw(mount app);
+    is(stored('state'), "running\n", "the application's first write has reached the cluster");
+
+    my @seen = map { $pods[0]->run(qw(cairn put web/page), $_); in_app('cat /mnt/cairn/page /mnt/cairn/page') } qw(a long old);
+    is("@seen", 'aa longlong oldold', "it sees another client's changes at once");
+
+    my $finish = begin_in_app('{ /bin/echo one; pause; /bin/echo two; } >/mnt/cairn/page');
+    is(stored('page'), 'old', 'a file that several processes write is not stored half written');
+    is($finish->() . stored('page'), "one\ntwo\n", 'but at its last close');
+
+    $finish = begin_in_app('exec 3</mnt/cairn/page; pause; cat <&3');
+    $mount->signal('KILL')->wait_exit;
+    like(in_app('echo lost >/mnt/cairn/new'), qr/not connected/, 'writes fail after the sidecar was killed');
+    $web->start;
+    is(in_app('cat /mnt/cairn/page'), "one\ntwo\n", 'the running application gets the mount of the restarted sidecar');
+    is($web->count_mounts, 1, 'which has replaced the dead one');
+    like($finish->(), qr/not connected/, 'a descriptor from before the restart fails');
+
+    is($mount->stop, 0, 'SIGTERM stops the sidecar');
+    like(in_app($_), qr/Permission denied/, "without a mount, this fails: $_") for 'ls /mnt/cairn', 'echo lost >/mnt/cairn/new';
+    $web->start;
+
+    is($app->stop, 0, 'the application stops');
+    $web->start->wait_ready;
+    is(stored('state'), "running\n", 'and restarts on the same mount');
+
+    is_deeply({ $web->stop }, { app => 0, mount => 0 }, 'the pod terminates cleanly');
+    is(stored('state'), "stopped\n", 'what the application wrote while it stopped is stored');
+    is($web->count_mounts, 0, 'no mount is left on the worker node');
+};
+
 # --- Updates
 
 is(($pods[-1]->run(@{ $container->{lifecycle}{preStop}{exec}{command} }))[0], 0, 'the preStop hook runs');
@@ -295,7 +344,7 @@ is(($pods[-1]->run(@{ $container->{lifecycle}{preStop}{exec}{command} }))[0], 0,
 # Kubernetes itself would begin with cairn-2, and so stop the majority.
 $pods[0]->signal('KILL')->wait_exit;
 change_manifest(CAIRN_LOG_LEVEL => 'misspelt');
-(my $exit, $output) = rollout(5, '--namespace', $NAMESPACE);
+my ($exit, $output) = rollout(5, '--namespace', $NAMESPACE);
 is("@deleted", 'cairn-0', 'the pod that is down is replaced first, and a wrong manifest reaches no other');
 like("$exit $output", qr/^1 .*^waiting: not ready: cairn-0.*still outdated: cairn-2 cairn-1\./ms, 'rollout gives up and says why');
 

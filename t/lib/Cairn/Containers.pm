@@ -17,6 +17,7 @@ package Cairn::Containers;
 # host's /usr, the programs in BUILD, and the scripts that the Dockerfile copies.
 use strict;
 use warnings;
+use Cwd qw(getcwd);
 use Exporter 'import';
 use File::Basename qw(basename);
 use File::Temp qw(tempdir);
@@ -65,7 +66,8 @@ sub copy_programs {
 }
 
 # Options: name (its host name), env (added to the image's), mounts, args, group (a further group),
-# ipv6 (an IPv6 address instead of an IPv4 one).
+# ipv6 (an IPv6 address instead of an IPv4 one), command and user (instead of the image's),
+# is_privileged, pod (for each of mnt, net and pid, a process whose namespace it starts from).
 sub new {
     my ($class, %options) = @_;
     if (!@containers) {
@@ -83,9 +85,29 @@ sub new {
 sub as_user {
     my ($self, @command) = @_;
     my %env = (PATH => $PATH, %{ $image->{env} }, %{ $self->{env} });
-    my ($user, $group) = @{ $image->{user} };
+    my ($user, $group) = @{ $self->{user} // $image->{user} };
     return ('setpriv', "--reuid=$user", "--regid=$group", '--groups=' . ($self->{group} // $group),
-        qw(--no-new-privs --bounding-set=-all --pdeathsig=KILL env -i), (map { "$_=$env{$_}" } sort keys %env), @command);
+        $self->{is_privileged} ? () : qw(--no-new-privs --bounding-set=-all),
+        qw(--pdeathsig=KILL env -i), (map { "$_=$env{$_}" } sort keys %env), @command);
+}
+
+# Returns the command that forks the container's first process in its namespaces.
+sub in_namespaces {
+    my ($self) = @_;
+    my @own_processes = qw(--pid --fork --kill-child);
+    my $pod = $self->{pod} or return (qw(unshare --net --mount --ipc), @own_processes);
+    return ('nsenter', "--mount=/proc/$pod->{mnt}/ns/mnt", "--net=/proc/$pod->{net}/ns/net",
+        $pod->{pid} ? "--pid=/proc/$pod->{pid}/ns/pid" : (),
+        qw(unshare --mount --propagation unchanged --wd), getcwd, $pod->{pid} ? () : @own_processes);
+}
+
+sub connect_network {
+    my ($self, $blackhole) = @_;
+    $self->{address} = ($self->{ipv6} ? 'fd78::' : '10.78.0.') . ++$last_address;
+    my $network = $self->{ipv6} ? '64 nodad' : 24;
+    Cairn::Network::ip(qw(link add), "veth$last_address", qw(up master switch type veth peer name eth0 netns), $self->{init});
+    $self->ip('link set lo up', "address add $self->{address}/$network dev eth0", 'link set eth0 up',
+        $blackhole ? "route add blackhole $blackhole" : ());
 }
 
 # The network comes first, as in a pod. The container waits for it by reading its input.
@@ -100,23 +122,19 @@ sub start {
         open STDOUT, '>',  "$self->{home}/log" or POSIX::_exit(126);
         open STDERR, '>&', \*STDOUT            or POSIX::_exit(126);
         exec 'env', '-i', 'PATH=/usr/sbin:/usr/bin',
-            qw(setpriv --pdeathsig=KILL unshare --net --mount --ipc --pid --fork --kill-child),
+            $self->{is_privileged} ? 'DEVICES=fuse' : (), qw(setpriv --pdeathsig=KILL), $self->in_namespaces,
             'sh', '-c', 'read -r _; exec "$@"', 'sh',
             't/lib/container-init', "$self->{home}/root", $ENV{CAIRN_IMAGE} // '/', $programs, "$work/hosts",
-            @{ $self->{mounts} }, '--', $self->as_user(@{ $image->{entrypoint} }, @{ $self->{args} })
+            @{ $self->{mounts} }, '--', $self->as_user(@{ $self->{command} // $image->{entrypoint} }, @{ $self->{args} })
             or POSIX::_exit(127);
     }
-    $self->{pid}     = $pid;
-    $self->{init}    = wait_until("process 1 of $self->{name}", sub { `pgrep -P $pid` =~ /(\d+)/ && $1 });
-    $self->{address} = ($self->{ipv6} ? 'fd78::' : '10.78.0.') . ++$last_address;
-    my $network = $self->{ipv6} ? '64 nodad' : 24;
-    Cairn::Network::ip(qw(link add), "veth$last_address", qw(up master switch type veth peer name eth0 netns), $self->{init});
-    $self->ip('link set lo up', "address add $self->{address}/$network dev eth0", 'link set eth0 up',
-        map {"route add blackhole $_"} $options{blackhole} // ());
+    $self->{pid}  = $pid;
+    $self->{init} = wait_until("process 1 of $self->{name}", sub { `pgrep -P $pid` =~ /(\d+)/ && $1 });
+    $self->connect_network($options{blackhole}) if !$self->{pod};
     close $input;
     wait_until("the entry point of $self->{name}", sub {
-        my $name = eval { read_page("/proc/$self->{init}/comm") };
-        return !defined $name || $name =~ /^cairn/ || !$self->is_running;
+        my $command = eval { read_page("/proc/$self->{init}/cmdline") };
+        return $command && $command !~ /\benv\0-i\0/ || !$self->is_running;
     });
     return $self;
 }

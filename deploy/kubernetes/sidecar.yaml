@@ -1,0 +1,85 @@
+# A pod whose application sees the keys under web/ as files in /mnt/cairn. It needs Kubernetes 1.29
+# or later, the cluster of cairn.yaml, and the secret web-tls (docs/start/containers.md).
+apiVersion: v1
+kind: Pod
+metadata:
+  name: web
+spec:
+  # The mount finds a file's last close in /proc. If it cannot see the writers, it stores the file
+  # at every close, and other hosts may read it half written.
+  shareProcessNamespace: true
+  # The application must exit early enough to leave the mount its timeout, 10 s below.
+  terminationGracePeriodSeconds: 45
+  # Service links are variables named CAIRN_…, like the mount's settings.
+  enableServiceLinks: false
+  automountServiceAccountToken: false
+  initContainers:
+    - name: mount
+      image: cairn:0.3.0
+      # This makes it a sidecar, which starts before the application and stops after it.
+      restartPolicy: Always
+      command: [cairn-sidecar]
+      args:
+        - /mnt/cairn
+        - cairn-0.$(DOMAIN):7400,cairn-1.$(DOMAIN):7400,cairn-2.$(DOMAIN):7400/web
+        - -o
+        # The application's user owns the keys that have no stored owner.
+        - uid=1000,gid=1000,timeout=10s
+      env:
+        - name: NAMESPACE
+          valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+        - name: DOMAIN
+          value: cairn.$(NAMESPACE).svc
+        - { name: CAIRN_TLS_CA, value: /etc/cairn/tls/ca.crt }
+        - { name: CAIRN_TLS_CERT, value: /etc/cairn/tls/web.crt }
+        - { name: CAIRN_TLS_KEY, value: /etc/cairn/tls/web.key }
+      # Holds back the application until the mount is there. There is no liveness probe: the mount
+      # outlasts an outage of the cluster, and a restart would break all open files.
+      startupProbe:
+        exec: { command: [mountpoint, -q, /mnt/cairn] }
+        periodSeconds: 1
+        timeoutSeconds: 10
+        failureThreshold: 60
+      resources:
+        requests: { cpu: 100m, memory: 256Mi }
+      securityContext:
+        # For /dev/fuse and for Bidirectional.
+        privileged: true
+        runAsUser: 0
+        runAsGroup: 0
+        readOnlyRootFilesystem: true
+      volumeMounts:
+        # The mount point is below the volume's root, so containers can start beside a dead mount.
+        - { name: mnt, mountPath: /mnt, mountPropagation: Bidirectional }
+        # For the data of large files that are being written.
+        - { name: spill, mountPath: /var/tmp }
+        - { name: tls, mountPath: /etc/cairn/tls, readOnly: true }
+  containers:
+    # Replace the image and the command with your own.
+    - name: app
+      image: debian:13-slim
+      command:
+        - sh
+        - -ec
+        - |
+          trap 'echo stopped >/mnt/cairn/state; exit' TERM
+          echo running >/mnt/cairn/state
+          while sleep 1; do :; done
+      readinessProbe:
+        exec: { command: [grep, -q, running, /mnt/cairn/state] }
+      securityContext:
+        runAsUser: 1000
+        runAsGroup: 1000
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: { drop: [ALL] }
+      volumeMounts:
+        # HostToContainer brings in the new mount when the sidecar restarts. Do not use subPath.
+        - { name: mnt, mountPath: /mnt, mountPropagation: HostToContainer }
+  volumes:
+    - name: mnt
+      emptyDir: {}
+    - name: spill
+      emptyDir: {}
+    - name: tls
+      secret: { secretName: web-tls, defaultMode: 256 } # 0400
