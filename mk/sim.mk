@@ -52,8 +52,9 @@ $(SIM_WHOLE): $(SIM_BINARY)
 # SEEDS=n runs of at least 60 simulated seconds each, with trouble for 50 of them. FIRST=n begins there.
 CAMPAIGN_SEEDS = $(if $(SEEDS),$(SEEDS),10000)
 .PHONY: campaign
-campaign: $(SIM_WHOLE) ## run 10,000 long simulations, about an hour on two cores (SEEDS=10000 FIRST=1000000)
-	@$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(if $(FIRST),$(FIRST),1000000) --trouble 50 --least 60 $(SIM_FLAGS)
+campaign: $(SIM_WHOLE) ## run 10,000 long simulations with fresh seeds, about an hour on two cores, then campaign-tests (SEEDS, FIRST)
+	$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(or $(FIRST),$(shell shuf -i 1000000-999999999 -n 1)) --trouble 50 --least 60 $(SIM_FLAGS)
+	@$(MAKE) --no-print-directory campaign-tests
 
 # The same checker for histories of real processes (t/sim/checkers/linear_main.c says how).
 LINEAR_BINARY := $(BUILD)/t/linear

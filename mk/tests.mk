@@ -46,3 +46,11 @@ check-full: test-programs ## run all tests, without judging elapsed time
 .PHONY: check-timing
 check-timing: test-programs ## run the tests that bound elapsed time, one at a time; needs an idle machine
 	@CAIRN_TIMING=1 $(PROVE) $(TIMING_TESTS)
+
+# Tests whose random choices follow SEED.
+SEEDED_TESTS = $(shell grep -lw -e Cairn::Seed -e Cairn::History $(SYSTEM_TESTS))
+
+.PHONY: campaign-tests
+campaign-tests: test-programs ## run the system tests that make random choices, with a fresh seed (SEED=n repeats one)
+	@export SEED=$(or $(SEED),$$(shuf -i 2-999999999 -n 1)); echo "SEED=$$SEED"; \
+	$(PROVE) -j$(TEST_JOBS) $(SEEDED_TESTS) || { echo "to repeat a test, run it with SEED=$$SEED"; exit 1; }

@@ -9,6 +9,7 @@ use File::Copy qw(copy);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Seed;
 
 my $folder  = tempdir(CLEANUP => 1);
 my $backups = "$folder/backups";

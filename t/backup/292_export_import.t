@@ -8,6 +8,7 @@ use Encode qw(encode);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Seed;
 
 my $folder  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1);

@@ -8,6 +8,7 @@ use Test::More;
 use IO::Select;
 use IO::Socket::INET;
 use Cairn::Cluster qw(wait_until);
+use Cairn::Seed;
 
 my $cluster = Cairn::Cluster->new(standalone => 1);
 my $address = $cluster->address(1);

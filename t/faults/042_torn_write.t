@@ -6,6 +6,7 @@ use warnings;
 use lib 't/lib';
 use Test::More;
 use Cairn::Cluster qw(wait_until);
+use Cairn::Seed;
 
 use constant BLOCK => 4096;
 

@@ -12,11 +12,11 @@ use JSON::PP qw(decode_json);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(wait_until);
 use Cairn::History;
+use Cairn::Seed;
 
 my $end = $ENV{FAULTS_SECONDS} ? time + $ENV{FAULTS_SECONDS} : 0;
 my $most = $ENV{KILLS} // ($end ? 1e9 : 6);
-my $seed = $ENV{SEED} // int rand 1e9;
-srand $seed;
+my $seed = test_seed;
 my $cluster = Cairn::Cluster->new(nodes => 5, args => [ '--partitions', '32' ]);
 is(($cluster->cairn('mput', { input => join '', map { "kept/$_\t$_\n" } 1 .. 1000 }))[0], 0, '1000 keys are there');
 my $history = Cairn::History->start($cluster, 'moves');

@@ -11,6 +11,7 @@ use File::Find qw(find);
 use File::Temp qw(tempdir);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Past;
+use Cairn::Seed;
 use Fcntl qw(O_WRONLY O_APPEND);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';

@@ -14,6 +14,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(wait_until);
 use Cairn::Mount qw(read_bytes);
 use Cairn::Postgres;
+use Cairn::Seed;
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
 use POSIX qw(strftime);
@@ -22,9 +23,8 @@ use Time::HiRes qw(time);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my ($TIMES, $ROUNDS, $SEED) = ($ENV{TIMES} // 36, $ENV{ROUNDS} // 1, $ENV{SEED} // 1);
+my ($TIMES, $ROUNDS, $SEED) = ($ENV{TIMES} // 36, $ENV{ROUNDS} // 1, test_seed);
 my ($ACCOUNTS, $TOTAL) = (4, 4 * 1000 + 12 * 10);
-srand $SEED;
 
 my $cluster  = Cairn::Cluster->new(nodes => 4, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s', commit_timeout '30s'");

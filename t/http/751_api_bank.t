@@ -6,6 +6,7 @@ use strict;
 use warnings;
 use Test::More;
 use Cairn::Api;
+use Cairn::Seed;
 
 my $api     = Cairn::Api->new;
 my $cluster = $api->cluster;

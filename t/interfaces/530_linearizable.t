@@ -17,11 +17,12 @@ use Cairn::Doors;
 use Cairn::History;
 use Cairn::Mount;
 use Cairn::Postgres;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $seed = $ENV{SEED} // int rand 1e9;
-diag "SEED=$seed";
+my $seed = test_seed;
+note "SEED=$seed";
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1 .. 4;

@@ -15,13 +15,14 @@ use Cairn::Doors;
 use Cairn::History;
 use Cairn::Mount;
 use Cairn::Postgres;
+use Cairn::Seed;
 
 my $released = abs_path($ENV{BUILD} // 'build') . '/released/c341629/build/bin/cairn-fuse';
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 plan skip_all => 'c341629 is not built, because the git history is missing' unless -x $released;
 
-my $seed = $ENV{SEED} // int rand 1e9;
-diag "SEED=$seed";
+my $seed = test_seed;
+note "SEED=$seed";
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 my @current = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']) } 1 .. 3;

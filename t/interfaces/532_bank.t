@@ -11,6 +11,7 @@ use Time::HiRes qw(sleep time);
 use Cairn::Cluster;
 use Cairn::Mount;
 use Cairn::Postgres;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -27,9 +28,10 @@ my $end = time + $seconds;
 sub run_beside {
     my ($turn) = @_;
     pipe my $read, my $write or die;
+    my $seed = int rand 1e9;
     my $pid = fork // die;
     return [$pid, $read] if $pid;
-    srand $$;
+    srand $seed;
     my %count;
     $count{ $turn->() }++ while time < $end;
     print $write join "\t", %count;

@@ -21,6 +21,7 @@ TEMPORARY = {None, "ERR_UNKNOWN_OUTCOME", "ERR_UNAVAILABLE", "ERR_TIMEOUT", "ERR
              "ERR_CONNECT", "ERR_CLOSED", "ERR_LATE", "ERR_NOT_PRIMARY"}
 PAUSE = 0.02  # between a client's rounds; it bounds the test's use of CPU
 is_over = threading.Event()
+random.seed(os.environ.get("SEED", "1"))
 
 
 class Client(threading.Thread):

@@ -10,6 +10,7 @@ use POSIX ();
 use Time::HiRes qw(time sleep setitimer ITIMER_REAL);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
+use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';

@@ -6,15 +6,15 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(bin run_command);
 use Cairn::Mount qw(read_bytes write_bytes names);
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);
 my ($folders, $files) = (40, 5);
-my $seed = $ENV{SEED} // time % 100000;
-srand $seed;
-diag "SEED=$seed";
+my $seed = test_seed;
+note "SEED=$seed";
 
 my $moved = 0;
 my %model;    # directory → name → size

@@ -8,6 +8,7 @@ use POSIX qw(ENOENT);
 use Time::HiRes qw(sleep);
 use Cairn::Cluster;
 use Cairn::Mount;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 

@@ -9,13 +9,13 @@ use File::Temp qw(tempdir);
 use File::Path qw(remove_tree);
 use Cairn::Cluster;
 use Cairn::Mount;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $seed = $ENV{SEED} // int(rand 1e9);
+my $seed = test_seed;
 my $operations = $ENV{OPERATIONS} // 1500;
-diag "SEED=$seed";
-srand $seed;
+note "SEED=$seed";
 
 my $cluster = Cairn::Cluster->new(standalone => 1);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints);

@@ -24,16 +24,17 @@ use Time::HiRes qw(time sleep);
 use Cairn::Cluster;
 use Cairn::FileCalls qw(begin_calls draw_call begin_call do_call show_call tree_of show_tree);
 use Cairn::Mount;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $seed = $ENV{SEED} // int rand 1e9;
+my $seed = test_seed;
 my $seconds = $ENV{SECONDS} // 0;
 my $folders = $ENV{FOLDERS} // 40;
 my $repeat = $ENV{REPEAT} // 0;
 my $pause = 0.105;
 my $calls_each = 40;
-diag "SEED=$seed";
+note "SEED=$seed";
 umask 022;
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--partitions', '16']);

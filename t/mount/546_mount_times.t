@@ -11,6 +11,7 @@ use Test::More;
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names);
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 

@@ -11,12 +11,13 @@ use File::Temp qw(tempdir);
 use Test::More;
 use Cairn::Cluster qw(run_command);
 use Cairn::Mount;
+use Cairn::Seed;
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $seed = $ENV{SEED} // int rand 1e9;
+my $seed = test_seed;
 my $calls = $ENV{CALLS} // 120;
-diag "SEED=$seed";
+note "SEED=$seed";
 
 my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --keep-replaced 5s)]);
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;

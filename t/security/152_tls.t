@@ -10,6 +10,7 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
+use Cairn::Seed;
 
 delete @ENV{ grep { /^CAIRN_TLS_/ } keys %ENV };
 my $pki = tempdir('cairn-tls-XXXXXX', DIR => '/tmp', CLEANUP => 1);

@@ -6,6 +6,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
+use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(time);

@@ -10,12 +10,12 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Seed;
 use Test::More;
 
-my $seed   = $ENV{SEED}   // int rand 1e6;
+my $seed   = test_seed;
 my $rounds = $ENV{ROUNDS} // 250;
-srand $seed;
-diag "SEED=$seed";
+note "SEED=$seed";
 
 my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);

@@ -8,6 +8,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
+use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
 use Cwd qw(abs_path);
 use Test::More;

@@ -7,6 +7,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Seed;
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(time);

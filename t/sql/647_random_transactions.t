@@ -14,10 +14,11 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Postgres;
+use Cairn::Seed;
 use POSIX ();
 use Test::More;
 
-my ($seed, $transactions) = ($ENV{SEED} // 1, $ENV{TRANSACTIONS} // 30);
+my ($seed, $transactions) = (test_seed, $ENV{TRANSACTIONS} // 30);
 my ($sessions, $accounts) = (4, 12);
 note "SEED=$seed";
 

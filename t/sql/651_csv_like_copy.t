@@ -12,11 +12,11 @@ use Cairn::Cluster;
 use Cairn::FileTables qw(answer define_table);
 use Cairn::Mount qw(write_bytes);
 use Cairn::Postgres;
+use Cairn::Seed;
 
 my $BLOCK = 64 << 10;
-my ($seed, $rounds) = ($ENV{SEED} // 1, $ENV{ROUNDS} // 8);
+my ($seed, $rounds) = (test_seed, $ENV{ROUNDS} // 8);
 note "SEED=$seed";
-srand $seed;
 my $cluster  = Cairn::Cluster->new(standalone => 1);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
 

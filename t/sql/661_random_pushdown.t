@@ -10,13 +10,13 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Postgres;
+use Cairn::Seed;
 use Test::More;
 
-my $seed    = $ENV{SEED}    // 1;
+my $seed    = test_seed;
 my $queries = $ENV{QUERIES} // 200;
 my $BATCH   = $queries < 5000 ? 200 : 1000;    # queries on the same records
 $ENV{PGTZ} = 'Asia/Kolkata';
-srand $seed;
 note "SEED=$seed";
 
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 16]);

@@ -31,6 +31,7 @@ use POSIX ();
 use Time::HiRes qw(sleep clock_gettime CLOCK_MONOTONIC);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
+use Cairn::Seed;
 
 my @running;
 my $owner = $$;

@@ -17,6 +17,7 @@ use Errno ();
 use Exporter 'import';
 use Fcntl qw(:DEFAULT :mode);
 use Time::HiRes ();
+use Cairn::Seed;
 
 our @EXPORT_OK = qw(begin_calls draw_call begin_call do_call show_call tree_of show_tree);
 

@@ -14,6 +14,7 @@ use strict;
 use warnings;
 use Carp;
 use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Seed;
 
 my @running;
 my $owner = $$;
@@ -22,7 +23,7 @@ sub program { return ($ENV{BUILD} // 'build') . "/t/$_[0]" }
 
 sub start {
     my ($class, $cluster, $name, %options) = @_;
-    my $seed = $options{seed} // $ENV{SEED} // int rand 1e9;
+    my $seed = $options{seed} // test_seed;
     my $self = bless { file => $cluster->folder . "/$name.history", out => $cluster->folder . "/$name.said", seed => $seed }, $class;
     my @command = (program('history'), $options{endpoints} // $cluster->endpoints, "$name/", $options{clients} // 8, $options{keys} // 5,
         $options{timeout_ms} // 5000, $seed, $self->{file});
