@@ -84,7 +84,9 @@ matrix-arm64-data: matrix-arm64-build $(BUILD)/bin/cairnd $(BUILD)/bin/cairn
 # --- The mount on Debian's kernels, in QEMU. On Debian 12, the default packages are its own Linux 6.1
 # and the 6.12 of Debian 13.
 KERNELS      ?= linux-image-amd64 linux-image-6.12-amd64
-KERNEL_TESTS ?= $(call numbered,509 517 518 544)
+KERNEL_TESTS ?= $(call numbered,500 509 517 518 544)
+# Emulation is slow, so the timeouts of the tests and of their mounts are this many times longer.
+KERNEL_TIME_SCALE ?= 10
 
 $(BUILD)/kernels/%/vmlinuz:
 	@$(call matrix_require,busybox,busybox-static kmod xz-utils)
@@ -96,5 +98,6 @@ matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## run tes
 	@$(call matrix_require,qemu-system-x86_64,qemu-system-x86)
 	@failed=; for kernel in $(KERNELS); do \
 	  mk/kernel-vm.sh run $(BUILD)/kernels/$$kernel \
-	    'BUILD=$(abspath $(BUILD)) prove -It/lib $(PROVE_FLAGS) $(KERNEL_TESTS)' || failed="$$failed $$kernel"; \
+	    'BUILD=$(abspath $(BUILD)) CAIRN_TIME_SCALE=$(KERNEL_TIME_SCALE) prove -It/lib $(PROVE_FLAGS) $(KERNEL_TESTS)' || \
+	    failed="$$failed $$kernel"; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }

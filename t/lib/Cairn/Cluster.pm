@@ -24,10 +24,13 @@ use JSON::PP qw(decode_json);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
 
-our @EXPORT_OK = qw(run_command wait_until free_ports bin known_level);
+our @EXPORT_OK = qw(run_command wait_until free_ports bin known_level scaled);
 
 my @clusters;    # to be ended whatever happens
 my $owner = $$;
+
+# Lengthens a timeout by the factor CAIRN_TIME_SCALE, which is set under emulation.
+sub scaled { return $_[0] * ($ENV{CAIRN_TIME_SCALE} // 1) }
 
 sub bin {
     my ($name) = @_;
@@ -79,7 +82,7 @@ sub run_command {
         { no warnings; exec @$command; }
         POSIX::_exit(127);
     }
-    my $deadline = time + ($options{timeout} // 60);
+    my $deadline = time + scaled($options{timeout} // 60);
     my $exit;
     while (1) {
         if (waitpid($pid, WNOHANG) == $pid) {
@@ -106,7 +109,7 @@ sub run_command {
 # Waits until the code returns true; croaks with what it waited for after the deadline (seconds, 30).
 sub wait_until {
     my ($what, $code, $seconds) = @_;
-    my $deadline = time + ($seconds // 30);
+    my $deadline = time + scaled($seconds // 30);
     while (1) {
         my $value = $code->();
         return $value if $value;

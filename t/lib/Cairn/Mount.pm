@@ -19,7 +19,7 @@ use Fcntl;
 use File::Temp qw(tempdir);
 use POSIX qw(:sys_wait_h :errno_h);
 use Time::HiRes qw(time sleep);
-use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Cluster qw(bin run_command scaled wait_until);
 
 our @EXPORT_OK = qw(read_bytes write_bytes names error_of xattr);
 
@@ -38,6 +38,10 @@ sub new {
 sub mount {
     my ($self) = @_;
     my $options = join ',', grep { length } $ENV{MOUNT_OPTIONS} // '', $self->{options} // '';
+    if ($ENV{CAIRN_TIME_SCALE}) {
+        $options = join ',', 'timeout=5s', $options || () if $options !~ /\btimeout=/;    # the default
+        $options =~ s/\btimeout=\K(\d+)/scaled($1)/ge;
+    }
     my @command = (@{ $self->{launcher} // [] }, $self->{program} // bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
