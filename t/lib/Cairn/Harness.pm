@@ -2,9 +2,15 @@ package Cairn::Harness;
 
 # The harness that prove uses in mk/tests.mk. It lists the skips that @ALLOWED does not explain.
 # With STRICT_SKIPS=1, as in .ci/run, they fail the run: a test that skips proves nothing.
+#
+# A test's standard error is printed when the test ends, and for a failed test again, in short, after
+# the last one. If FAILURE_LOG names a file, that summary is also appended to it.
 use strict;
 use warnings;
 use parent 'TAP::Harness';
+use File::Temp ();
+use Cairn::Failures qw(summarize);
+use Cairn::Pages qw(read_page);
 
 # Every skip that CI accepts: the test, the text of the skip, and whether it is justified here.
 my @ALLOWED = (
@@ -39,15 +45,45 @@ sub is_allowed {
     return scalar grep { $test =~ $_->[0] && $reason =~ $_->[1] && $_->[2]->() } @ALLOWED;
 }
 
+# Fills %$diagnostics for the tests that fail. Standard error goes through a file, because merged
+# into the TAP stream a program's message could pass for a result.
+sub collect_diagnostics {
+    my ($self, $diagnostics) = @_;
+    my %files;
+    $self->exec(sub {
+        my (undef, $test) = @_;
+        $files{$test} = File::Temp->new;
+        return [ 'sh', '-c', 'exec "$@" 2>>"$0"', "$files{$test}", $test =~ /\.t$/ ? ($^X, $self->lib) : (), $test ];
+    });
+    $self->callback(after_test => sub {
+        my ($job, $parser) = @_;
+        my $file = delete $files{ $job->[0] };
+        my $text = read_page("$file");
+        print STDERR $text;
+        $diagnostics->{ $job->[0] } = $text if $parser->has_problems;
+    });
+}
+
+sub report {
+    my ($text) = @_;
+    print $text;
+    return if !$ENV{FAILURE_LOG};
+    open my $log, '>>', $ENV{FAILURE_LOG} or die "$ENV{FAILURE_LOG}: $!";
+    print $log $text;
+}
+
 sub runtests {
     my ($self, @tests) = @_;
-    my %skips;
+    my (%skips, %diagnostics, %failed_checks);
+    $self->collect_diagnostics(\%diagnostics);
     # The raw lines are matched, because the parser does not look into subtests.
     $self->callback(made_parser => sub {
         my ($parser, $job) = @_;
         $parser->callback(ALL => sub {
             my ($reason) = $_[0]->raw =~ /^\s*(?:(?:not )?ok\b.*?|1\.\.0\s*)(?<!\\)#\s*skip\S*\s*(.*)/i;
             $skips{ $job->[0] }{$reason} = 1 if defined $reason;
+            # cmocka explains a failure on standard output.
+            $failed_checks{ $job->[0] } .= $_[0]->raw . "\n" if !$_[0]->is_ok || $_[0]->is_comment && $failed_checks{ $job->[0] };
         });
     });
     my $results = $self->SUPER::runtests(@tests);
@@ -56,7 +92,8 @@ sub runtests {
     for my $test (sort keys %skips) {
         push @unexpected, map { "  $test: $_\n" } grep { !is_allowed($test, $_) } sort keys %{ $skips{$test} };
     }
-    print "Unexpected skips:\n", @unexpected if @unexpected;
+    report(join '', "Unexpected skips:\n", @unexpected) if @unexpected;
+    report(summarize(map { $_ => $diagnostics{$_} . ($failed_checks{$_} // '') } keys %diagnostics)) if %diagnostics;
     die "Result: FAIL (t/lib/Cairn/Harness.pm lists the skips that are allowed)\n" if @unexpected && $ENV{STRICT_SKIPS};
     return $results;
 }

@@ -1,0 +1,33 @@
+package Cairn::Failures;
+
+# Condenses what failed tests wrote to their standard error, for the end of a run's output.
+use strict;
+use warnings;
+use Exporter 'import';
+use List::Util qw(first head max);
+
+our @EXPORT_OK = qw(summarize);
+
+my $LINES_MAX   = 16;    # for all tests together; CI keeps about 20
+my $COLUMNS_MAX = 300;
+
+# Returns the first failed check, the message of a die, and then the rest. Logs that a test dumps at
+# its end thus come last.
+sub by_relevance {
+    my @lines = grep {/[^#\s]/} split /\n/, $_[0];
+    my $start = first { $lines[$_] =~ /^\s*#\s+Failed test|^not ok/ } 0 .. $#lines;
+    my $death = first { $lines[$_] =~ /^\s*[^#\s].* line \d+/ } reverse 0 .. $#lines;
+    my @rest  = grep { $_ != ($death // -1) } ($start // $death // 0) .. $#lines;
+    my @check = defined $start ? splice @rest, 0, 4 : ();
+    return @lines[ @check, $death // (), @rest ];
+}
+
+# Takes the names of the failed tests, each with its diagnostics.
+sub summarize {
+    my (%diagnostics) = @_;
+    my $share = max(1, int($LINES_MAX / keys %diagnostics) - 1);
+    return join '', map { substr($_, 0, $COLUMNS_MAX) . "\n" }
+        map { ("FAILED $_", head $share, by_relevance($diagnostics{$_})) } sort keys %diagnostics;
+}
+
+1;
