@@ -2,15 +2,14 @@
 # Shows how many requests common work takes: the kernel's requests to the mount, and the mount's
 # requests to the nodes.
 #
-# On a loaded machine a lease may lapse, and the mount then rightly asks the nodes again. Load can
-# only add requests, never remove one. So the budgets are exact, and the work is repeated until one
-# run meets them.
+# The budgets are exact, and the median of five runs must meet them. A single run may exceed them on
+# a loaded machine, where a lease can lapse. Each run has a new mount, so that it does not inherit
+# the pause that follows a lapse.
 use strict;
 use warnings;
 use Test::More;
 use Fcntl;
 use File::Temp qw(tempdir);
-use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(error_of names read_bytes write_bytes);
 
@@ -18,14 +17,13 @@ plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
 $cluster->wait_settled;    # first, so that the mount never learns a primary that is about to move
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, flags => ['-d']);
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', flags => ['-d']);
 
 sub counters {
     my %sum;
     for my $node ($cluster->nodes) {
-        my $said = decode_json(($cluster->cairn('-o', 'json', 'status', "n$node"))[1]);
-        $said = $said->{metrics} // $said->{counters} // $said;
-        $sum{$_} += $said->{$_} // die "no $_" for qw(gets scans looks puts deletes txns holders_asked);
+        my %said = ($cluster->cairn('-o', 'json', 'status', "n$node"))[1] =~ /"(\w+)":\s*(\d+)/g;
+        $sum{$_} += $said{$_} // die "no $_" for qw(gets scans looks puts deletes txns holders_asked);
     }
     return \%sum;
 }
@@ -44,21 +42,26 @@ sub cost {
     return \%cost;
 }
 
+# A new mount acquires its first leases in the background.
+sub remount {
+    $mount->unmount eq '0' or die $mount->log_text;
+    $mount->mount;
+    wait_until('the mount to cache', sub { stat $mount->path(1 .. 5); cost(sub { stat $mount->path(1 .. 5) })->{reads} == 0 });
+}
+
 # `prepare` gets a number that is new for each run, and returns the code to measure.
 my $runs = 0;
 sub costs_at_most {
     my ($name, $prepare, %budget) = @_;
-    my ($cost, @over);
-    eval {
-        wait_until($name, sub {
-            $cost = cost($prepare->(++$runs));
-            @over = grep { ($cost->{$_} // 0) > $budget{$_} } sort keys %budget;
-            return !@over;
-        });
-        1;
-    } or @over or die $@;
-    is("@over", '', "$name: " . join ', ', map {"$_ <= $budget{$_}"} sort keys %budget)
-        or diag join ', ', map {"$_ $cost->{$_}"} sort keys %$cost;
+    my (@within, @over);
+    while (@within < 3 && @over < 3) {    # three equal verdicts decide the median
+        remount();
+        my $cost = cost($prepare->(++$runs));
+        my $is_over = grep { ($cost->{$_} // 0) > $budget{$_} } keys %budget;
+        push @{ $is_over ? \@over : \@within }, join ', ', map {"$_ $cost->{$_}"} sort keys %$cost;
+    }
+    my $passed = ok(@within > @over, "$name: " . join ', ', map {"$_ <= $budget{$_}"} sort keys %budget);
+    ($passed ? \&note : \&diag)->("over the budget: $_") for @over;
 }
 
 sub run {
@@ -109,6 +112,7 @@ costs_at_most('warm reads of hard links', sub {
     write_bytes($links[0], 'text');
     link $links[0], $links[1] or die "link: $!";
     my $code = sub { read_bytes($_) eq 'text' && (stat)[3] == 2 or die "wrong $_" for @links };
+    sleep 1;    # a new link is not warm until the timeout that the kernel got for the file has passed
     $code->() for 1, 2;
     return $code;
 }, reads => 0);

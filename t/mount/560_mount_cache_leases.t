@@ -236,14 +236,18 @@ look_no_more();
 
 # --- Two hosts take jobs from one spool directory. Each rename holds its host's directory lock
 # while the other host is recalled; a recall that needed that lock would have to lapse.
-sub lapses { my $sum = 0; $sum += (cairn('-o', 'json', 'status', "n$_") =~ /"holders_lapsed":\s*(\d+)/)[0] for $cluster->nodes; $sum }
-my $spools = 0;
-wait_until('a spool to be emptied without a lapsed lease', sub {
-    my $spool = 'spool' . ++$spools;
+sub total { my ($name) = @_; my $sum = 0; $sum += (cairn('-o', 'json', 'status', "n$_") =~ /"$name":\s*(\d+)/)[0] for $cluster->nodes; $sum }
+sub lapses { total('holders_lapsed') }
+
+# A mount that has lapsed gets no lease for ten seconds, and could not lapse again. So every round
+# has new mounts. A mount that is starved of CPU lapses too, so root raises their priority.
+for my $spool (map {"spool$_"} 1 .. 5) {
+    $_->unmount eq '0' and $_->mount or die $_->log_text for $m, $n;
+    setpriority 0, s{.*/}{}r, -10 for map { glob '/proc/' . $_->pid . '/task/*' } $m, $n;
     my @jobs = map {"job$_"} 1 .. 12;
     mkdir $m->path($spool) or die "mkdir: $!";
     write_bytes($m->path($spool, $_), $_) for @jobs;
-    my $before = lapses();
+    my ($lapses, $recalls) = (lapses(), total('holders_asked'));
     my @takers = map {
         my ($path, $host) = (($m, $n)[$_]->path($spool), $_);
         my $pid = open(my $said, '-|') // die "fork: $!";
@@ -257,10 +261,10 @@ wait_until('a spool to be emptied without a lapsed lease', sub {
         $said;
     } 0, 1;
     my @taken = sort map { split ' ', do { local $/; <$_> } // '' } @takers;
-    die "taken: @taken" if "@taken" ne join ' ', sort @jobs;
-    return lapses() == $before;
-});
-pass('two hosts rename in one directory; each job is taken once, and no recall is stuck');
+    is("@taken", join(' ', sort @jobs), "$spool: two hosts rename in one directory, and each job is taken once");
+    cmp_ok(total('holders_asked'), '>', $recalls, 'leases are recalled');
+    is(lapses(), $lapses, 'and no recall is stuck');
+}
 
 # --- A paused mount. A node counts a lapse whenever it has waited for a holder until the end.
 my ($paused, $lapses) = (0);
