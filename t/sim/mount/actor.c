@@ -65,6 +65,16 @@ int actor_read_all(struct vfs_file *file, uint8_t *out)
     return got < 0 ? got : size;
 }
 
+/* A write through the pages is short if one of its later requests fails. */
+static int write_all(struct vfs_file *file, const char *bytes, size_t size)
+{
+    int done = 0;
+    for (size_t at = 0; at < size && done >= 0; at += (size_t)done) {
+        done = vfs_write(file, bytes + at, size - at);
+    }
+    return done;
+}
+
 int actor_write_file(struct actor *actor, const char *path, int flags, const void *bytes,
                      size_t size)
 {
@@ -79,11 +89,11 @@ int actor_write_file(struct actor *actor, const char *path, int flags, const voi
     }
     size_t half = random_one_in(&actor->random, 2) ? size / 2 : 0;
     if (error >= 0 && half > 0) {
-        error = vfs_write(file, bytes, half);
+        error = write_all(file, bytes, half);
         actor_pause(actor);
     }
     if (error >= 0 && size > 0) {
-        error = vfs_write(file, (const char *)bytes + half, size - half);
+        error = write_all(file, (const char *)bytes + half, size - half);
     }
     int closed = vfs_close(file);
     return error < 0 ? error : closed;

@@ -28,8 +28,8 @@ static int set_lock(const struct counter_file *counters, struct vfs_file *file, 
     if (counters->style == STYLE_FLOCK) {
         return vfs_flock(file, locks ? LOCK_EX : LOCK_UN);
     }
-    return vfs_lock_range(file, locks ? F_WRLCK : F_UNLCK, is_range ? number * COUNTER_BYTES : 0,
-                          is_range ? COUNTER_BYTES : 0);
+    return vfs_lock_range(file, F_SETLKW, locks ? F_WRLCK : F_UNLCK,
+                          is_range ? number * COUNTER_BYTES : 0, is_range ? COUNTER_BYTES : 0);
 }
 
 /* A write may meet that of a holder who lost its lock in an outage. */

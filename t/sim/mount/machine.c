@@ -107,6 +107,7 @@ void machine_mount(struct machine *machine)
                                       .clock = env,
                                       .logger = machine->logger,
                                       .random = random_stream(random_u64(&machine->random), 0),
+                                      .is_linux_6_1 = machine->is_linux_6_1,
                                       .jiffy_us = machine->jiffy_us,
                                       .preempted_every = machine->preempted_every,
                                       .wake_daemon = on_request,
@@ -122,7 +123,7 @@ void machine_mount(struct machine *machine)
                machine_open_client(machine, daemon->options.endpoints, daemon->options.timeout_ms),
                &daemon->options.mapping);
     mount->timeout_ms = daemon->options.timeout_ms;
-    mount->maps_direct = true;
+    mount->maps_direct = !machine->is_linux_6_1;
     mount->notifier = notifier_new(NULL);
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
         cache_enable(mount->cache, UINT32_MAX, machine->names_max);

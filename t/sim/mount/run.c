@@ -29,6 +29,7 @@ enum {
     BURST_STEPS_MAX = 5,
     SHRINK_EVERY = 30,    /* steps */
     SCRIPTED_EVERY = 100, /* seeds: 99, 199 and so on */
+    LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
 
 static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names, &mount_log,
@@ -56,6 +57,7 @@ static void run_bend(struct world *world)
     run->shape = random_stream(like, 0x5000);
     run->nemesis = random_stream(options->seed, 0x5001);
     run->is_scripted = like % SCRIPTED_EVERY == SCRIPTED_EVERY - 1;
+    run->is_linux_6_1 = like % LINUX_6_1_EVERY == LINUX_6_1_EVERY - 1;
     run->is_calm = run->is_scripted || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
@@ -156,6 +158,7 @@ static void add_machine(struct run *run)
              run->prefix[0] ? "/" : "", run->prefix);
     snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s", run->timeout_ms,
              run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac");
+    machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
     machine->stages_transactions = random_one_in(&run->shape, 6);

@@ -53,6 +53,7 @@ struct run {
     uint32_t host_faults; /* a bit for each kind that may strike */
     bool is_calm;         /* no fault can explain an error or a delay */
     bool is_scripted;     /* scripts.c takes the place of the workloads */
+    bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
 };

@@ -1,4 +1,4 @@
-/* A model of Linux's VFS and FUSE client (6.6 and later, with default_permissions), as far as they
+/* A model of Linux's VFS and FUSE client (6.1 or 6.8, with default_permissions), as far as they
  * decide what a program sees: path walks, the caches and their timeouts, inode locks, lookup counts
  * and the retry after ESTALE. Comments name the kernel function that a piece of code stands for.
  *
@@ -35,6 +35,7 @@ struct vfs_config {
     struct env_sim *clock; /* the daemon's */
     struct logger *logger;
     struct random random;
+    bool is_linux_6_1;
     uint32_t jiffy_us;
     uint32_t preempted_every;       /* one caller in so many runs late after its reply */
     void (*wake_daemon)(void *ctx); /* a request is waiting */
@@ -96,6 +97,7 @@ int vfs_symlink(struct vfs_process *process, const char *target, const char *pat
 /* Returns the length of the target. */
 int vfs_readlink(struct vfs_process *process, const char *path);
 int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
+int vfs_chmod(struct vfs_process *process, const char *path, mode_t mode);
 int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);
 
 /* --- System calls on descriptors */
@@ -104,15 +106,19 @@ int vfs_open(struct vfs_process *process, const char *path, int flags, struct vf
 void vfs_dup(struct vfs_file *file);
 int vfs_close(struct vfs_file *file);
 int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset);
+/* The reading half of sendfile and splice. */
+int vfs_splice(struct vfs_file *file, void *out, size_t size, off_t offset);
 int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset);
 int vfs_write(struct vfs_file *file, const void *bytes, size_t size);
+/* lseek(fd, 0, SEEK_CUR) */
+off_t vfs_position(const struct vfs_file *file);
 int vfs_fstat(struct vfs_file *file, struct stat *out);
 int vfs_ftruncate(struct vfs_file *file, off_t size);
 int vfs_fchmod(struct vfs_file *file, mode_t mode);
 int vfs_fsync(struct vfs_file *file);
 int vfs_flock(struct vfs_file *file, int verb);
-/* fcntl(F_SETLKW); length 0 means the rest of the file. */
-int vfs_lock_range(struct vfs_file *file, short type, off_t start, off_t length);
+/* fcntl with F_SETLK or F_SETLKW; length 0 means the rest of the file. */
+int vfs_lock_range(struct vfs_file *file, int command, short type, off_t start, off_t length);
 /* Reads an open directory from its start to its end. */
 int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx);
 
@@ -120,6 +126,9 @@ int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name)
 
 int vfs_notify_attributes(struct vfs *vfs, uint64_t number);
 int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number);
+/* fuse_lowlevel_notify_store: copies bytes into the pages, and raises the size to their end. */
+int vfs_notify_store(struct vfs *vfs, struct fiber *thread, uint64_t number, off_t offset,
+                     const void *bytes, size_t size);
 int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name,
                       bool drops);
 

@@ -234,7 +234,7 @@ void vfs_take_attributes(struct vfs *vfs, struct vfs_inode *inode,
                        inode->attr.st_mtim.tv_nsec != attr->st_mtim.tv_nsec;
     if (old_size != attr->st_size ? !vfs->keeps_pages : vfs->checks_mtime && is_modified) {
         inode->valid_pages = 0;
-        inode->drops_read = inode->is_reading;
+        inode->drops_read = inode->has_locked_pages;
     } else if (attr->st_size < old_size && attr->st_size < VFS_FILE_BYTES && inode->pages) {
         inode->valid_pages &= (1u << (attr->st_size + VFS_PAGE_BYTES - 1) / VFS_PAGE_BYTES) - 1;
         memset(inode->pages + attr->st_size, 0, (size_t)(VFS_FILE_BYTES - attr->st_size));
@@ -289,12 +289,31 @@ void vfs_touch(struct vfs *vfs, struct vfs_inode *inode)
     inode->are_times_stale = true;
 }
 
+/* fuse_write_update_attr */
+void vfs_extend(struct vfs *vfs, struct vfs_inode *inode, off_t end)
+{
+    inode->attr.st_size = end > inode->attr.st_size ? end : inode->attr.st_size;
+    vfs_touch(vfs, inode);
+}
+
+static void await_unlocked(struct fiber *fiber, struct vfs_inode *inode)
+{
+    while (inode->has_locked_pages) {
+        fiber_wait_in(fiber, &inode->waiters);
+    }
+}
+
+uint8_t *vfs_await_pages(struct fiber *fiber, struct vfs_inode *inode)
+{
+    await_unlocked(fiber, inode);
+    inode->pages = inode->pages ? inode->pages : mem_alloc(VFS_FILE_BYTES);
+    return inode->pages;
+}
+
 /* invalidate_inode_pages2 */
 void vfs_drop_pages(struct fiber *fiber, struct vfs_inode *inode)
 {
-    while (inode->is_reading) {
-        fiber_wait_in(fiber, &inode->waiters);
-    }
+    await_unlocked(fiber, inode);
     inode->valid_pages = 0;
 }
 
@@ -543,6 +562,35 @@ int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number)
     }
     vfs_drop_pages(thread, inode_find(vfs, number));
     return log_notification(vfs, "pages", number, true);
+}
+
+/* fuse_notify_store. A page becomes valid if the bytes fill it, or fill it up to the file's end. */
+int vfs_notify_store(struct vfs *vfs, struct fiber *thread, uint64_t number, off_t offset,
+                     const void *bytes, size_t size)
+{
+    struct vfs_inode *inode = inode_find(vfs, number);
+    if (!inode) {
+        return log_notification(vfs, "store", number, false);
+    }
+    off_t end = offset + (off_t)size;
+    CHECK(size > 0 && end <= VFS_FILE_BYTES);
+    if (end > inode->attr.st_size) {
+        vfs_extend(vfs, inode, end);
+    }
+    bool ends_file = end == inode->attr.st_size;
+    inode->refs++;
+    uint8_t *pages = vfs_await_pages(thread, inode);
+    memcpy(pages + offset, bytes, size);
+    off_t first = (offset + VFS_PAGE_BYTES - 1) / VFS_PAGE_BYTES;
+    for (off_t page = first; page * VFS_PAGE_BYTES < end; page++) {
+        off_t missing = (page + 1) * VFS_PAGE_BYTES - end;
+        if (!(inode->valid_pages >> page & 1) && (missing <= 0 || ends_file)) {
+            memset(pages + end, 0, missing > 0 ? (size_t)missing : 0);
+            inode->valid_pages |= 1u << page;
+        }
+    }
+    inode_put(vfs, inode);
+    return log_notification(vfs, "store", number, true);
 }
 
 /* fuse_reverse_inval_entry with FUSE_EXPIRE_ONLY, or without it if `drops` */

@@ -41,7 +41,12 @@ struct vfs_file *vfs_file_new(struct vfs_process *process, struct vfs_dentry *de
         CHECK(slot < VFS_FILES_MAX);
     }
     process->files[slot] = file;
-    if (!info->keep_cache) {
+    bool is_truncated = vfs->truncates_in_open && (flags & O_TRUNC);
+    if (is_truncated) { /* fuse_finish_open */
+        file->inode->attr.st_size = 0;
+        vfs_touch(vfs, file->inode);
+    }
+    if (is_truncated || !info->keep_cache) {
         vfs_drop_pages(&process->fiber, file->inode);
     }
     return file;
@@ -111,6 +116,15 @@ static int ask_bytes(struct vfs_file *file, void *out, size_t size, off_t offset
     return error != 0 ? error : (int)request.done;
 }
 
+/* Returns whether new attributes have invalidated the pages while they were locked. */
+static bool unlock_pages(struct vfs_inode *inode)
+{
+    bool is_dropped = inode->drops_read;
+    inode->has_locked_pages = inode->drops_read = false;
+    fiber_wake_all(&inode->waiters);
+    return is_dropped;
+}
+
 /* fuse_readahead, from a page to the end of the file. A short read reduces the size. */
 static int read_pages(struct vfs_file *file, off_t first)
 {
@@ -123,18 +137,15 @@ static int read_pages(struct vfs_file *file, off_t first)
     off_t offset = first * VFS_PAGE_BYTES;
     size_t size = (size_t)(end - first) * VFS_PAGE_BYTES;
     CHECK(end * VFS_PAGE_BYTES <= VFS_FILE_BYTES);
-    inode->pages = inode->pages ? inode->pages : mem_alloc(VFS_FILE_BYTES);
+    uint8_t *pages = vfs_await_pages(&file->process->fiber, inode);
     uint64_t version = vfs->attr_version;
-    inode->is_reading = true;
-    int got = ask_bytes(file, inode->pages + offset, size, offset);
-    inode->is_reading = false;
-    fiber_wake_all(&inode->waiters);
-    bool is_dropped = inode->drops_read;
-    inode->drops_read = false;
+    inode->has_locked_pages = true;
+    int got = ask_bytes(file, pages + offset, size, offset);
+    bool is_dropped = unlock_pages(inode);
     if (got < 0 || is_dropped) {
         return got < 0 ? got : 0;
     }
-    memset(inode->pages + offset + got, 0, size - (size_t)got);
+    memset(pages + offset + got, 0, size - (size_t)got);
     inode->valid_pages |= (1u << end) - (1u << first);
     if ((size_t)got < size && inode->attr_version <= version && !inode->is_size_unstable &&
         offset + got < inode->attr.st_size) {
@@ -144,16 +155,13 @@ static int read_pages(struct vfs_file *file, off_t first)
     return 0;
 }
 
-/* fuse_cache_read_iter */
+/* filemap_read and filemap_splice_read */
 static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t offset)
 {
     struct vfs_process *process = file->process;
     struct vfs_inode *inode = file->inode;
     off_t at = offset, end = offset + (off_t)size;
     int error = 0;
-    if (process->vfs->checks_mtime || end > inode->attr.st_size) {
-        error = vfs_getattr(process, inode, file, NULL);
-    }
     while (error == 0 && at < end && at < inode->attr.st_size) {
         off_t page = at / VFS_PAGE_BYTES, stop = (page + 1) * VFS_PAGE_BYTES;
         if (inode->valid_pages >> page & 1) {
@@ -161,7 +169,7 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
             stop = stop < inode->attr.st_size ? stop : inode->attr.st_size;
             memcpy(out + (at - offset), inode->pages + at, (size_t)(stop - at));
             at = stop;
-        } else if (inode->is_reading) {
+        } else if (inode->has_locked_pages) {
             fiber_wait_in(&process->fiber, &inode->waiters);
         } else {
             error = read_pages(file, page);
@@ -170,12 +178,33 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
     return error != 0 ? error : (int)(at - offset);
 }
 
+/* fuse_file_read_iter */
+static int read_at(struct vfs_file *file, void *out, size_t size, off_t offset)
+{
+    if (file->info.direct_io) {
+        return ask_bytes(file, out, size, offset);
+    }
+    int error = 0;
+    if (file->process->vfs->checks_mtime || offset + (off_t)size > file->inode->attr.st_size) {
+        error = vfs_getattr(file->process, file->inode, file, NULL);
+    }
+    return error != 0 ? error : read_cached(file, out, size, offset);
+}
+
 int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset)
 {
     vfs_begin_call(file->process, "read", false);
+    return end_call(file, NULL, read_at(file, out, size, offset));
+}
+
+/* Since Linux 6.5 this uses the pages and the size without revalidation, even under direct_io.
+ * Before, generic_file_splice_read did what read does. */
+int vfs_splice(struct vfs_file *file, void *out, size_t size, off_t offset)
+{
+    vfs_begin_call(file->process, "splice", false);
     return end_call(file, NULL,
-                    file->info.direct_io ? ask_bytes(file, out, size, offset)
-                                         : read_cached(file, out, size, offset));
+                    file->process->vfs->config.is_linux_6_1 ? read_at(file, out, size, offset)
+                                                            : read_cached(file, out, size, offset));
 }
 
 /* The kernel passes no handle with the GETATTR of an fstat. */
@@ -230,28 +259,107 @@ int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name)
     return end_call(file, NULL, count);
 }
 
-/* --- Writing. There is no write-back cache; a write drops the pages instead of updating them. */
+/* --- Writing. There is no write-back cache. */
 
+static int send_bytes(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
+{
+    struct fuse_req request = request_for(file, VFS_WRITE);
+    request.bytes = bytes;
+    request.count = size;
+    request.offset = offset;
+    int error = vfs_request(file->process, &request);
+    return error != 0 ? error : (int)request.done;
+}
+
+/* A bit for each page that the range touches. */
+static uint32_t pages_of(size_t size, off_t offset)
+{
+    off_t end = offset + (off_t)size;
+    CHECK(end <= VFS_FILE_BYTES);
+    return (1u << (end + VFS_PAGE_BYTES - 1) / VFS_PAGE_BYTES) - (1u << offset / VFS_PAGE_BYTES);
+}
+
+/* fuse_direct_io drops the range's pages before the request. Linux 6.1 leaves them valid. */
+static int write_direct(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
+{
+    if (!file->process->vfs->config.is_linux_6_1 && file->inode->pages) {
+        vfs_await_pages(&file->process->fiber, file->inode);
+        file->inode->valid_pages &= ~pages_of(size, offset);
+    }
+    return send_bytes(file, bytes, size, offset);
+}
+
+/* fuse_fill_write_pages and fuse_send_write_pages: one WRITE. It ends with the first page that is
+ * neither valid nor wholly written, and that page stays locked until the reply. */
+static int write_pages(struct vfs_file *file, const uint8_t *bytes, size_t size, off_t offset)
+{
+    struct vfs_inode *inode = file->inode;
+    uint8_t *pages = vfs_await_pages(&file->process->fiber, inode);
+    size_t count = 0;
+    bool keeps_lock = false;
+    while (count < size && !keeps_lock) {
+        size_t at = (size_t)offset + count, room = VFS_PAGE_BYTES - at % VFS_PAGE_BYTES;
+        size_t part = size - count < room ? size - count : room;
+        uint32_t page = pages_of(part, (off_t)at);
+        memcpy(pages + at, bytes + count, part);
+        inode->valid_pages |= part == VFS_PAGE_BYTES ? page : 0;
+        keeps_lock = !(inode->valid_pages & page);
+        count += part;
+    }
+    inode->has_locked_pages = keeps_lock;
+    int done = send_bytes(file, bytes, count, offset);
+    if (keeps_lock) {
+        unlock_pages(inode);
+    }
+    if (done != (int)count) {
+        inode->valid_pages &= ~pages_of(count, offset);
+    }
+    return done;
+}
+
+/* fuse_perform_write */
+static int write_cached(struct vfs_file *file, const uint8_t *bytes, size_t size, off_t offset)
+{
+    int total = 0, done = 1;
+    file->inode->is_size_unstable = offset + (off_t)size > file->inode->attr.st_size;
+    while (done > 0 && (size_t)total < size) {
+        done = write_pages(file, bytes + total, size - (size_t)total, offset + total);
+        total += done > 0 ? done : 0;
+    }
+    file->inode->is_size_unstable = false;
+    return total > 0 || done > 0 ? total : done;
+}
+
+static int send_fsync(struct vfs_file *file)
+{
+    struct fuse_req request = request_for(file, VFS_FSYNC);
+    vfs_lock(&file->process->fiber, file->inode);
+    int error = vfs_request(file->process, &request);
+    vfs_unlock(file->inode);
+    return error;
+}
+
+/* An append begins at the kernel's size, even if the attributes have been invalidated. */
 static int write_at(struct vfs_file *file, const void *bytes, size_t size, off_t *offset)
 {
     struct vfs_process *process = file->process;
     struct vfs_inode *inode = file->inode;
     vfs_begin_call(process, "write", false);
     vfs_lock(&process->fiber, inode);
-    struct fuse_req request = request_for(file, VFS_WRITE);
-    request.bytes = bytes;
-    request.count = size;
-    request.offset = file->flags & O_APPEND ? inode->attr.st_size : *offset;
-    vfs_drop_pages(&process->fiber, inode);
-    int error = vfs_request(process, &request);
-    if (error == 0) {
-        *offset = request.offset + (off_t)request.done;
-        inode->attr.st_size = *offset > inode->attr.st_size ? *offset : inode->attr.st_size;
-        vfs_drop_pages(&process->fiber, inode);
-    }
-    vfs_touch(process->vfs, inode);
+    off_t start = file->flags & O_APPEND ? inode->attr.st_size : *offset;
+    int done = file->info.direct_io ? write_direct(file, bytes, size, start)
+                                    : write_cached(file, bytes, size, start);
+    *offset = done > 0 ? start + done : *offset;
+    vfs_extend(process->vfs, inode, done > 0 ? *offset : 0);
     vfs_unlock(inode);
-    return end_call(file, NULL, error != 0 ? error : (int)request.done);
+    bool syncs = done > 0 && !file->info.direct_io && (file->flags & O_DSYNC);
+    int error = syncs ? send_fsync(file) : 0;
+    return end_call(file, NULL, error != 0 ? error : done);
+}
+
+off_t vfs_position(const struct vfs_file *file)
+{
+    return file->position;
 }
 
 int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
@@ -308,13 +416,8 @@ int vfs_fchmod(struct vfs_file *file, mode_t mode)
 
 int vfs_fsync(struct vfs_file *file)
 {
-    struct vfs_process *process = file->process;
-    struct fuse_req request = request_for(file, VFS_FSYNC);
-    vfs_begin_call(process, "fsync", false);
-    vfs_lock(&process->fiber, file->inode);
-    int error = vfs_request(process, &request);
-    vfs_unlock(file->inode);
-    return end_call(file, NULL, error);
+    vfs_begin_call(file->process, "fsync", false);
+    return end_call(file, NULL, send_fsync(file));
 }
 
 /* --- Locks */
@@ -327,18 +430,26 @@ int vfs_flock(struct vfs_file *file, int verb)
     request.flags = verb;
     vfs_begin_call(file->process, "lock", false);
     file->has_flock = true;
-    return end_call(file, verb == LOCK_UN ? "LOCK_UN" : "LOCK_EX",
+    return end_call(file,
+                    verb == LOCK_UN  ? "LOCK_UN"
+                    : verb & LOCK_SH ? "LOCK_SH"
+                                     : "LOCK_EX",
                     vfs_request(file->process, &request));
 }
 
-int vfs_lock_range(struct vfs_file *file, short type, off_t start, off_t length)
+int vfs_lock_range(struct vfs_file *file, int command, short type, off_t start, off_t length)
 {
     struct vfs_process *process = file->process;
-    struct fuse_req request = request_for(file, VFS_SETLKW);
+    struct fuse_req request = request_for(file, VFS_SETLK);
+    request.flags = command;
     request.info.flags = 0;
     request.info.lock_owner = (uint64_t)process->pid;
     request.lock =
         (struct flock){ .l_type = type, .l_start = start, .l_len = length, .l_pid = process->pid };
     vfs_begin_call(process, "lock", false);
-    return end_call(file, type == F_UNLCK ? "F_UNLCK" : "F_WRLCK", vfs_request(process, &request));
+    return end_call(file,
+                    type == F_UNLCK   ? "F_UNLCK"
+                    : type == F_RDLCK ? "F_RDLCK"
+                                      : "F_WRLCK",
+                    vfs_request(process, &request));
 }

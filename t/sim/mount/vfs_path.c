@@ -10,6 +10,7 @@ struct call {
     const char *path, *other, *target;
     int flags;
     off_t size;
+    mode_t mode;
     struct stat *attr;
     struct vfs_file **file;
 };
@@ -257,7 +258,20 @@ static int truncate_to(struct vfs_process *process, struct vfs_inode *inode, off
     return vfs_setattr(process, inode, NULL, FUSE_SET_ATTR_SIZE, &(struct stat){ .st_size = size });
 }
 
-/* do_open. The truncation of O_TRUNC is a SETATTR without a handle that follows the OPEN. */
+/* handle_truncate: a SETATTR without a handle, unless the OPEN has carried O_TRUNC. */
+static int truncate_opened(struct vfs_process *process, struct vfs_inode *inode)
+{
+    if (!process->vfs->truncates_in_open) {
+        return truncate_to(process, inode, 0);
+    }
+    vfs_lock(&process->fiber, inode);
+    inode->attr.st_size = 0;
+    vfs_drop_pages(&process->fiber, inode);
+    vfs_unlock(inode);
+    return 0;
+}
+
+/* do_open */
 static int open_existing(struct vfs_process *process, struct vfs_dentry *dentry,
                          const struct call *call)
 {
@@ -266,16 +280,17 @@ static int open_existing(struct vfs_process *process, struct vfs_dentry *dentry,
     if (is_directory != ((call->flags & O_DIRECTORY) != 0)) {
         return is_directory ? -EISDIR : -ENOTDIR;
     }
+    int hidden = O_CREAT | O_EXCL | (process->vfs->truncates_in_open ? 0 : O_TRUNC);
     struct fuse_req request = { .opcode = is_directory ? VFS_OPENDIR : VFS_OPEN,
                                 .number = inode->number,
-                                .info.flags = call->flags & ~(O_CREAT | O_EXCL | O_TRUNC) };
+                                .info.flags = call->flags & ~hidden };
     int error = vfs_permission(process, inode);
     error = error != 0 ? error : vfs_request(process, &request);
     if (error != 0) {
         return error;
     }
     struct vfs_file *file = vfs_file_new(process, dentry, call->flags, &request.info);
-    error = call->flags & O_TRUNC ? truncate_to(process, inode, 0) : 0;
+    error = call->flags & O_TRUNC ? truncate_opened(process, inode) : 0;
     if (error != 0) {
         vfs_file_release(file);
     } else {
@@ -343,6 +358,22 @@ int vfs_truncate(struct vfs_process *process, const char *path, off_t size)
 {
     return run_call(process, "truncate", attempt_truncate,
                     &(struct call){ .path = path, .size = size });
+}
+
+static int attempt_chmod(struct vfs_process *process, const struct call *call)
+{
+    struct vfs_dentry *dentry;
+    int error = walk(process, call->path, &dentry);
+    if (error != 0) {
+        return error;
+    }
+    struct stat change = { .st_mode = (dentry->inode->attr.st_mode & S_IFMT) | call->mode };
+    return vfs_setattr(process, dentry->inode, NULL, FUSE_SET_ATTR_MODE, &change);
+}
+
+int vfs_chmod(struct vfs_process *process, const char *path, mode_t mode)
+{
+    return run_call(process, "chmod", attempt_chmod, &(struct call){ .path = path, .mode = mode });
 }
 
 /* --- Removing */

@@ -18,6 +18,7 @@ struct vfs {
     bool is_aborted;
     bool checks_mtime; /* FUSE_AUTO_INVAL_DATA */
     bool keeps_pages;  /* FUSE_EXPLICIT_INVAL_DATA */
+    bool truncates_in_open; /* FUSE_ATOMIC_O_TRUNC */
     struct list inodes, processes;
     struct vfs_dentry *root;
     uint64_t attr_version, owners;
@@ -44,7 +45,7 @@ struct vfs_inode {
     struct list waiters; /* for the lock, a lookup in this directory, or pages */
     uint8_t *pages;
     uint32_t valid_pages; /* a bit for each */
-    bool is_reading;      /* the pages are locked */
+    bool has_locked_pages; /* by a READ or WRITE; one lock stands for all pages */
     bool drops_read;      /* new attributes invalidate them as soon as they are unlocked */
 };
 
@@ -81,8 +82,9 @@ struct vfs_file {
     X(RENAME)                                                                                      \
     X(LINK)                                                                                        \
     X(OPEN)                                                                                        \
-    X(CREATE) X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS)              \
-        X(RELEASEDIR) X(SETLKW) X(FLOCK) X(SYMLINK) X(READLINK)
+    X(CREATE)                                                                                      \
+    X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS) X(RELEASEDIR) X(SETLK) \
+        X(FLOCK) X(SYMLINK) X(READLINK)
 #define X(name) VFS_##name,
 enum vfs_opcode { VFS_OPCODES(X) };
 #undef X
@@ -153,6 +155,10 @@ int vfs_getattr(struct vfs_process *process, struct vfs_inode *inode, struct vfs
 int vfs_permission(struct vfs_process *process, struct vfs_inode *inode);
 /* This host has changed the inode's size, times or link count. */
 void vfs_touch(struct vfs *vfs, struct vfs_inode *inode);
+/* The same after a write that ended at `end`. */
+void vfs_extend(struct vfs *vfs, struct vfs_inode *inode, off_t end);
+/* Waits until no page is locked. Returns the VFS_FILE_BYTES bytes of all pages, valid or not. */
+uint8_t *vfs_await_pages(struct fiber *fiber, struct vfs_inode *inode);
 void vfs_drop_pages(struct fiber *fiber, struct vfs_inode *inode);
 
 /* Finds a name in the cache or asks the daemon. *out is held, and may be negative. */

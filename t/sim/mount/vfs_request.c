@@ -97,17 +97,19 @@ bool vfs_is_aborted(const struct vfs *vfs)
 void vfs_handshake(struct vfs *vfs, void *mount)
 {
     unsigned modelled = FUSE_CAP_ASYNC_READ | FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS |
-                        FUSE_CAP_READDIRPLUS | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_AUTO_INVAL_DATA;
-    unsigned defaults = modelled | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_READDIRPLUS_AUTO;
+                        FUSE_CAP_READDIRPLUS | FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_AUTO_INVAL_DATA |
+                        FUSE_CAP_ATOMIC_O_TRUNC;
+    unsigned defaults = modelled | FUSE_CAP_READDIRPLUS_AUTO;
     struct fuse_conn_info connection = {
         .proto_major = 7,
-        .proto_minor = 39,
+        .proto_minor = vfs->config.is_linux_6_1 ? 37 : 39,
         .capable = defaults | FUSE_CAP_EXPLICIT_INVAL_DATA | FUSE_CAP_WRITEBACK_CACHE,
         .want = defaults,
     };
     vfs->mount = mount;
     mount_operations.init(mount, &connection);
     CHECK((connection.want & ~(modelled | FUSE_CAP_EXPLICIT_INVAL_DATA)) == 0);
+    vfs->truncates_in_open = connection.want & FUSE_CAP_ATOMIC_O_TRUNC;
     vfs->checks_mtime = connection.want & FUSE_CAP_AUTO_INVAL_DATA;
     vfs->keeps_pages = !vfs->checks_mtime && (connection.want & FUSE_CAP_EXPLICIT_INVAL_DATA);
 }
@@ -190,8 +192,8 @@ static void call_handler(struct fuse_req *request, const char *name, const char 
     case VFS_RELEASEDIR:
         ops->releasedir(request, number, &info);
         break;
-    case VFS_SETLKW:
-        ops->setlk(request, number, &info, &lock, 1);
+    case VFS_SETLK:
+        ops->setlk(request, number, &info, &lock, request->flags == F_SETLKW);
         break;
     case VFS_FLOCK:
         ops->flock(request, number, &info, request->flags);
