@@ -24,9 +24,16 @@ $(BUILD)/t/kernel_shim.so: $(BUILD)/obj/t/lib/kernel_shim.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $<
 
-$(BUILD)/t/rename_by: $(BUILD)/obj/t/lib/rename_by.o
+$(BUILD)/t/rename_by: $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $<
 
-MOUNT_TEST_PROGRAMS := $(BUILD)/t/kernel_shim.so $(BUILD)/t/rename_by
+# The simulator's checker for open files, with real processes.
+$(BUILD)/obj/t/lib/check_files.o: ALL_CPPFLAGS += -It
+$(BUILD)/t/check_files: $(addprefix $(BUILD)/obj/t/,lib/check_files.o sim/mount/files.o sim/mount/files_model.o) \
+                        $(call links,base)
+	@mkdir -p $(@D)
+	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
+
+MOUNT_TEST_PROGRAMS := $(BUILD)/t/kernel_shim.so $(BUILD)/t/rename_by $(BUILD)/t/check_files
 TEST_PROGRAMS += $(MOUNT_TEST_PROGRAMS)

@@ -29,6 +29,9 @@ enum {
     BURST_STEPS_MAX = 5,
     SHRINK_EVERY = 30,    /* steps */
     SCRIPTED_EVERY = 100, /* seeds: 99, 199 and so on */
+    FILES_EVERY = 10,     /* seeds: 5, 15 and so on */
+    INPLACE_EVERY = 50,   /* seeds: 25, 75 and so on */
+    FILES_MAX_S = 3600,   /* with all replays */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
 
@@ -58,7 +61,9 @@ static void run_bend(struct world *world)
     run->nemesis = random_stream(options->seed, 0x5001);
     run->is_scripted = like % SCRIPTED_EVERY == SCRIPTED_EVERY - 1;
     run->is_linux_6_1 = like % LINUX_6_1_EVERY == LINUX_6_1_EVERY - 1;
-    run->is_calm = run->is_scripted || random_percent(shape, CALM_PERCENT);
+    run->checks_files = like % FILES_EVERY == FILES_EVERY / 2;
+    run->is_inplace = like % INPLACE_EVERY == INPLACE_EVERY / 2;
+    run->is_calm = run->is_scripted || run->checks_files || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++) {
@@ -99,7 +104,7 @@ static void draw_load(struct run *run)
     run->timeout_ms = run->is_calm || random_one_in(shape, 2) ? 5000 : 1000;
     run->burst_us =
         (uint32_t)(run->world->trouble_us * (BURST_STEPS_MAX + 1) / 2 / STEPS_PER_ACTOR);
-    if (run->is_scripted) {
+    if (run->is_scripted || run->checks_files) {
         return;
     }
     for (int i = 1; i < RUN_WORKLOADS; i++) {
@@ -156,8 +161,9 @@ static void add_machine(struct run *run)
     snprintf(machine->name, sizeof machine->name, "host%c", 'A' + number);
     snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
              run->prefix[0] ? "/" : "", run->prefix);
-    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s", run->timeout_ms,
-             run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac");
+    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s", run->timeout_ms,
+             run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac",
+             run->is_inplace ? ",inplace" : "");
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
@@ -167,7 +173,8 @@ static void add_machine(struct run *run)
     machine->violated = world_note_violation;
     machine->ctx = world;
     machine_mount(machine);
-    for (uint64_t left = random_between(&run->shape, 2, 3); left > 0; left--) {
+    uint64_t least = run->checks_files ? RUN_PROCESSES_MAX : 2;
+    for (uint64_t left = random_between(&run->shape, least, RUN_PROCESSES_MAX); left > 0; left--) {
         add_actor(run, machine);
     }
 }
@@ -361,13 +368,26 @@ static void run_load(struct run *run)
     }
 }
 
-static void run_scripts(struct run *run)
+static void attach_all(struct run *run)
 {
     for (uint32_t i = 0; i < run->actor_count; i++) {
         if (run->actors[i].machine) {
             attach(&run->actors[i]);
         }
     }
+}
+
+static void run_files(struct run *run)
+{
+    attach_all(run);
+    fiber_start(&run->actors[run->actor_count - 1].process.fiber, &run->world->schedule,
+                files_direct);
+    expect(run, (uint64_t)FILES_MAX_S * SECOND_US, are_actors_done, "the checker for open files");
+}
+
+static void run_scripts(struct run *run)
+{
+    attach_all(run);
     run_alone(&run->actors[0], script_open_during_rename);
     run_alone(&run->actors[0], script_link_over_source);
     run_alone(&run->actors[0], script_rename_link_twice);
@@ -384,7 +404,7 @@ static void run_live(struct world *world)
     }
     add_actor(run, NULL);
     run_alone(&run->actors[0], actor_prepare);
-    (run->is_scripted ? run_scripts : run_load)(run);
+    (run->is_scripted ? run_scripts : run->checks_files ? run_files : run_load)(run);
     for (uint32_t i = 0; i < run->actor_count; i++) {
         struct actor *actor = &run->actors[i];
         if (actor->machine && (i == 0 || actor->machine != actor[-1].machine)) {

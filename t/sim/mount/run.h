@@ -5,7 +5,7 @@
 #include "sim/mount/machine.h"
 #include "sim/world/world_private.h"
 
-enum { RUN_MACHINES_MAX = 3, RUN_ACTORS_MAX = 12, RUN_PATH_BYTES = 64 };
+enum { RUN_MACHINES_MAX = 3, RUN_PROCESSES_MAX = 3, RUN_ACTORS_MAX = 12, RUN_PATH_BYTES = 64 };
 
 struct run;
 
@@ -53,6 +53,8 @@ struct run {
     uint32_t host_faults; /* a bit for each kind that may strike */
     bool is_calm;         /* no fault can explain an error or a delay */
     bool is_scripted;     /* scripts.c takes the place of the workloads */
+    bool checks_files;    /* files_sim.c does */
+    bool is_inplace;      /* the hosts mount with -o inplace */
     bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
@@ -89,6 +91,10 @@ void script_open_during_rename(struct fiber *fiber);
 void script_link_over_source(struct fiber *fiber);
 void script_rename_link_twice(struct fiber *fiber);
 void script_rename_unknown_create(struct fiber *fiber);
+
+/* --- files_sim.c: the main function of the plain client's fiber */
+
+void files_direct(struct fiber *fiber);
 
 /* --- run_faults.c */
 

@@ -1,0 +1,805 @@
+/* The manual's rules for open files (docs/interfaces/mount.md). It shares no code with the mount.
+ *
+ *   F1  Local writers that do not truncate share one working copy, and local readers see it. A
+ *       conflict with another host drops only edits, never appends.
+ *   F2  Each truncating open has its own draft, unless the mount has -o inplace. Its opener sees
+ *       it. Finishing it discards earlier local changes. Later local appends go to both versions.
+ *   F3  Only its writer finishes a draft: by the last close, fsync or unlock, or as a pid file.
+ *   F4  A read-only descriptor reads one version and what is appended to it. A lock brings any
+ *       descriptor up to date, but never loads another file that took the name.
+ *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
+ *
+ * The model demands no more than that. A function that returns false has met a case that the rules
+ * leave open, and the checker then does not make the call. */
+#include "sim/mount/files_model.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/file.h>
+
+/* A file as one host sees it. */
+struct place {
+    struct model *model;
+    struct model_file *file;
+    struct model_copy *copy;
+    int host;
+};
+
+/* --- Texts */
+
+static int text_size(const struct text *text)
+{
+    return (int)strlen(text->letters);
+}
+
+static void text_resize(struct text *text, int size)
+{
+    for (int i = text_size(text); i < size; i++) {
+        text->letters[i] = '.';
+    }
+    memset(text->letters + size, 0, sizeof text->letters - (size_t)size);
+}
+
+static void text_write(struct text *text, int offset, char letter, int count)
+{
+    if (offset + count > text_size(text)) {
+        text_resize(text, offset + count);
+    }
+    memset(text->letters + offset, letter, (size_t)count);
+}
+
+static void text_append(struct text *text, char letter, int count)
+{
+    text_write(text, text_size(text), letter, count);
+}
+
+/* --- Finding things */
+
+static int process_of(const struct model *model, const struct model_descriptor *fd)
+{
+    return (int)(fd - model->descriptors) / 2;
+}
+
+static int host_of(const struct model *model, const struct model_descriptor *fd)
+{
+    return process_of(model, fd) % model->host_count;
+}
+
+static struct place place_of(struct model *model, struct model_file *file, int host)
+{
+    return (struct place){ model, file, &file->copies[host], host };
+}
+
+static struct place other_host(struct place at)
+{
+    return place_of(at.model, at.file, !at.host);
+}
+
+static struct model_descriptor *next_open(struct place at, struct model_descriptor *fd)
+{
+    for (; fd < at.model->descriptors + FILES_DESCRIPTORS; fd++) {
+        if (fd->view != VIEW_CLOSED && &at.model->files[fd->file] == at.file &&
+            host_of(at.model, fd) == at.host) {
+            return fd;
+        }
+    }
+    return NULL;
+}
+
+/* Visits the host's descriptors of the file as `each`. */
+#define FOR_OPEN(at)                                                                               \
+    for (struct model_descriptor *each = next_open(at, (at).model->descriptors); each;             \
+         each = next_open(at, each + 1))
+
+/* `view` may be MODEL_ANY. */
+static int count_open(struct place at, int view)
+{
+    int count = 0;
+    FOR_OPEN(at)
+    {
+        count += view == MODEL_ANY || each->view == view;
+    }
+    return count;
+}
+
+static bool is_open_anywhere(struct model *model, struct model_file *file)
+{
+    struct place at = place_of(model, file, 0);
+    return count_open(at, MODEL_ANY) + count_open(other_host(at), MODEL_ANY) > 0;
+}
+
+/* The other descriptor of the same process, if it has this file open. */
+static struct model_descriptor *find_sibling(struct place at, const struct model_descriptor *fd)
+{
+    struct model_descriptor *sibling = &at.model->descriptors[(fd - at.model->descriptors) ^ 1];
+    return next_open(at, sibling) == sibling ? sibling : NULL;
+}
+
+static struct model_descriptor *find_draft(struct place at, int process)
+{
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_DRAFT && process_of(at.model, each) == process) {
+            return each;
+        }
+    }
+    return NULL;
+}
+
+static struct model_file *find_file(struct model *model, int name)
+{
+    for (struct model_file *file = model->files; file < model->files + MODEL_FILES; file++) {
+        if (file->has_name && file->name == name) {
+            return file;
+        }
+    }
+    return NULL;
+}
+
+static struct model_file *create_file(struct model *model, int name)
+{
+    for (struct model_file *file = model->files; file < model->files + MODEL_FILES; file++) {
+        if (!file->has_name && !is_open_anywhere(model, file)) {
+            *file = (struct model_file){
+                .mode = 0644, .name = (int8_t)name, .creator = -1, .has_name = true
+            };
+            return file;
+        }
+    }
+    return NULL;
+}
+
+static bool can_write(const struct model_descriptor *fd)
+{
+    return (fd->flags & O_ACCMODE) != O_RDONLY;
+}
+
+static bool has_appends(struct place at)
+{
+    return text_size(&at.copy->appends) > 0;
+}
+
+static bool is_dirty(struct place at)
+{
+    return at.copy->has_edits || has_appends(at);
+}
+
+/* Whether the host may not know yet what its unstored changes will meet. */
+static bool is_diverged(struct place at)
+{
+    return (at.copy->is_behind && has_appends(at)) || count_open(at, VIEW_REFUSED) > 0;
+}
+
+static struct text working_copy(struct place at)
+{
+    struct text text = at.file->stored;
+    for (const char *letter = at.copy->appends.letters; *letter; letter++) {
+        text_append(&text, *letter, 1);
+    }
+    return at.copy->has_edits ? at.copy->edited : text;
+}
+
+/* Other hosts see a new file at an unknown time. If its creator truncates, it may have a draft. */
+static bool is_predictable(struct place at, const struct model_descriptor *fd)
+{
+    if (at.file->is_unknown || at.file->creator < 0) {
+        return !at.file->is_unknown;
+    }
+    const struct model_descriptor *creator = &at.model->descriptors[at.file->creator];
+    return host_of(at.model, creator) == at.host &&
+           (fd == creator || at.model->is_inplace || !(creator->flags & O_TRUNC));
+}
+
+/* --- Storing */
+
+static void limit_sure_size(struct model_descriptor *fd, int size)
+{
+    if (fd->sure_size == MODEL_ANY || size < fd->sure_size) {
+        fd->sure_size = (int8_t)size;
+    }
+}
+
+/* F4: the stored version is about to be replaced by `next`, or removed if that is NULL. */
+static void keep_versions(struct place at, const struct text *next)
+{
+    bool is_shared = count_open(at, MODEL_ANY) - count_open(at, VIEW_OLD) > 1;
+    FOR_OPEN(at)
+    {
+        each->shares_inode |= is_shared && each->view != VIEW_OLD;
+        if (each->view == VIEW_SHARED && can_write(each)) {
+            limit_sure_size(each, 0);
+        } else if (each->view == VIEW_SHARED) {
+            each->view = is_dirty(at) || (each->has_locked && next) ? VIEW_UNKNOWN : VIEW_OLD;
+            each->text = at.file->stored;
+            limit_sure_size(each, text_size(&each->text));
+        }
+        /* A version that extends the reader's cannot be told from an append. */
+        if (each->view == VIEW_OLD && next &&
+            strncmp(each->text.letters, next->letters, (size_t)each->sure_size) == 0) {
+            each->view = VIEW_UNKNOWN;
+        }
+    }
+}
+
+/* F1: the host's edits have lost. If several descriptors can edit, any of them may report that. */
+static void refuse_edits(struct place at)
+{
+    at.file->is_unknown |= at.copy->may_win_conflict;
+    *at.copy = (struct model_copy){ .appends = at.copy->appends, .is_behind = true };
+    FOR_OPEN(at)
+    {
+        if (!can_write(each)) {
+            each->view = VIEW_UNKNOWN;
+        } else if (each->view == VIEW_SHARED && !(each->flags & O_APPEND)) {
+            each->view = VIEW_REFUSED;
+        }
+    }
+    FOR_OPEN(at)
+    {
+        each->has_changes &= each->view != VIEW_REFUSED || count_open(at, VIEW_REFUSED) == 1;
+    }
+}
+
+static void publish(struct place at, const struct text *next, bool is_append)
+{
+    struct place there = other_host(at);
+    if (at.file->has_name) {
+        if (!is_append) {
+            keep_versions(there, next);
+        }
+        FOR_OPEN(there)
+        {
+            if (each->view == VIEW_SHARED) {
+                limit_sure_size(each, text_size(&at.file->stored));
+            }
+        }
+        if (there.copy->has_edits) {
+            there.copy->may_win_conflict |= strcmp(next->letters, at.file->stored.letters) == 0;
+            refuse_edits(there);
+        }
+        there.copy->is_behind = true;
+    }
+    at.file->stored = *next;
+}
+
+static void forget_changes(struct place at)
+{
+    *at.copy = (struct model_copy){ .is_behind = at.copy->is_behind };
+    FOR_OPEN(at)
+    {
+        each->has_changes &= each->view != VIEW_SHARED;
+    }
+}
+
+static void store_copy(struct place at)
+{
+    if (is_dirty(at)) {
+        struct text next = working_copy(at);
+        publish(at, &next, !at.copy->has_edits);
+        forget_changes(at);
+    }
+}
+
+/* A store may have begun before the later appends were written. */
+static void store_first_append(struct place at)
+{
+    struct text next = at.file->stored, rest = { 0 };
+    const char *letters = at.copy->appends.letters;
+    for (const char *letter = letters; *letter; letter++) {
+        text_append(*letter == letters[0] ? &next : &rest, *letter, 1);
+    }
+    publish(at, &next, true);
+    at.copy->appends = rest;
+    if (!has_appends(at)) {
+        forget_changes(at);
+    }
+}
+
+/* F2 */
+static void finish_draft(struct place at, struct model_descriptor *fd)
+{
+    at.file->is_unknown |= !at.file->has_name;
+    fd->view = VIEW_CLOSED; /* the readers that came later do not share its inode */
+    keep_versions(at, &fd->text);
+    publish(at, &fd->text, false);
+    fd->view = VIEW_SHARED;
+    fd->text = (struct text){ 0 };
+    fd->has_appends = at.copy->is_behind = false;
+    forget_changes(at);
+}
+
+/* F3 */
+static void store_own(struct place at, struct model_descriptor *fd)
+{
+    if (fd->view == VIEW_DRAFT) {
+        finish_draft(at, fd);
+    } else if (fd->has_changes) {
+        store_copy(at);
+    }
+}
+
+bool model_store_in_background(struct model *model, int event)
+{
+    if (event < FILES_DESCRIPTORS) {
+        struct model_descriptor *fd = &model->descriptors[event];
+        bool is_pid_file = fd->view == VIEW_DRAFT && fd->lock && text_size(&fd->text) > 0;
+        if (is_pid_file) {
+            finish_draft(place_of(model, &model->files[fd->file], host_of(model, fd)), fd);
+        }
+        return is_pid_file;
+    }
+    event -= FILES_DESCRIPTORS;
+    struct place at = place_of(model, &model->files[event / FILES_HOSTS], event % FILES_HOSTS);
+    if (!is_dirty(at)) {
+        return false;
+    }
+    (at.copy->has_edits ? store_copy : store_first_append)(at);
+    return true;
+}
+
+/* F5 */
+bool model_has_stored_appends(const struct model *model)
+{
+    for (int i = 0; i < MODEL_FILES * FILES_HOSTS; i++) {
+        const struct model_copy *copy = &model->files[i / FILES_HOSTS].copies[i % FILES_HOSTS];
+        if (!copy->has_edits && text_size(&copy->appends) > 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- Calls on descriptors */
+
+static void expect_text(struct model_outcome *out, struct text text)
+{
+    out->text = text;
+    out->size_min = out->size_max = text_size(&text);
+}
+
+/* Expects what the descriptor sees, if that is known. */
+static bool expect_view(struct place at, const struct model_descriptor *fd,
+                        struct model_outcome *out)
+{
+    if (fd->view == VIEW_SHARED && !is_diverged(at) && !(can_write(fd) && at.copy->is_behind)) {
+        expect_text(out, working_copy(at));
+    } else if (fd->view == VIEW_DRAFT && !fd->has_appends) {
+        expect_text(out, fd->text);
+    } else if (fd->view == VIEW_OLD) {
+        expect_text(out, fd->text);
+        out->size_min = (uint8_t)fd->sure_size;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static bool has_exact_inode(const struct model_descriptor *fd)
+{
+    return !fd->shares_inode && fd->sure_size == MODEL_ANY;
+}
+
+static bool call_read(struct place at, const struct model_descriptor *fd,
+                      const struct files_step *step, struct model_outcome *out)
+{
+    if (step->way == FILES_PLAIN && fd->view == VIEW_SHARED && !can_write(fd) &&
+        !at.copy->has_edits && step->offset == 0) {
+        store_copy(at); /* so that tail -f repeats nothing */
+    }
+    if ((fd->flags & O_ACCMODE) == O_WRONLY || !expect_view(at, fd, out)) {
+        return false;
+    }
+    if (step->way == FILES_PLAIN || has_exact_inode(fd)) {
+        return true;
+    }
+    /* The kernel does not ask for the size, so it may miss another host's appends. */
+    out->size_min = fd->sure_size < out->size_min ? fd->sure_size : out->size_min;
+    return !fd->shares_inode && !can_write(fd) && (step->way != FILES_MMAP || fd->view == VIEW_OLD);
+}
+
+static void call_fstat(struct place at, const struct model_descriptor *fd,
+                       struct model_outcome *out)
+{
+    if (fd->view == VIEW_SHARED && can_write(fd)) {
+        at.copy->is_behind = is_diverged(at);
+    }
+    bool is_newest =
+        fd->view == VIEW_DRAFT || (fd->view == VIEW_SHARED && count_open(at, VIEW_DRAFT) == 0);
+    if (is_newest || !fd->shares_inode) {
+        expect_view(at, fd, out);
+    }
+    if (!fd->is_orphan && (fd->view == VIEW_SHARED || fd->view == VIEW_DRAFT)) {
+        out->mode = at.file->has_name ? at.file->mode : MODEL_ANY;
+        out->links = at.file->has_name;
+    } else if (fd->knows_removal) {
+        out->links = 0;
+    }
+}
+
+static void change_text(struct text *text, const struct model_descriptor *fd,
+                        const struct files_step *step)
+{
+    if (step->call != FILES_WRITE) {
+        text_resize(text, step->offset);
+    } else {
+        text_write(text, fd->flags & O_APPEND ? text_size(text) : step->offset, step->letter,
+                   step->count);
+    }
+}
+
+static void append(struct place at, const struct model_descriptor *fd,
+                   const struct files_step *step, struct model_outcome *out)
+{
+    text_append(&at.copy->appends, step->letter, step->count);
+    if (at.copy->has_edits) {
+        text_append(&at.copy->edited, step->letter, step->count);
+    }
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_DRAFT) {
+            text_append(&each->text, step->letter, step->count);
+            each->has_appends = true;
+            limit_sure_size(each, 0);
+        }
+    }
+    if (fd->lock && has_exact_inode(fd)) {
+        expect_view(at, fd, out); /* F4: the position */
+    }
+}
+
+/* A host that is behind either has the new version by now, or loses now or later. */
+static bool edit(struct place at, struct model_descriptor *fd, const struct files_step *step,
+                 int choice, struct model_outcome *out)
+{
+    bool may_win = (fd->flags & (O_TRUNC | O_APPEND)) || step->is_fcntl || has_appends(at) ||
+                   step->call != FILES_WRITE;
+    if (count_open(at, VIEW_DRAFT) > 0 || is_diverged(at) || (at.copy->is_behind && may_win)) {
+        return false;
+    }
+    if (at.copy->is_behind && choice > 0) {
+        out->error = choice == 1 || (fd->flags & O_DSYNC) ? ESTALE : 0;
+        fd->has_changes = out->error == 0;
+        refuse_edits(at);
+        return true;
+    }
+    at.copy->edited = working_copy(at);
+    at.copy->has_edits = true;
+    at.copy->is_behind = false;
+    at.copy->may_win_conflict |= may_win;
+    change_text(&at.copy->edited, fd, step);
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_SHARED && each->sure_size != MODEL_ANY) {
+            limit_sure_size(each, text_size(&at.copy->edited));
+        }
+    }
+    return true;
+}
+
+/* Whether every version stays below FILES_LETTERS_MAX, whichever gets the unstored appends. */
+static bool has_room(struct place at, const struct files_step *step)
+{
+    int room = FILES_LETTERS_MAX - step->count - text_size(&at.copy->appends) -
+               text_size(&other_host(at).copy->appends);
+    bool fits = step->offset < room && text_size(&at.file->stored) < room;
+    for (int i = 0; i < FILES_HOSTS; i++, at = other_host(at)) {
+        fits &= text_size(&at.copy->edited) < room;
+        FOR_OPEN(at)
+        {
+            fits &= text_size(&each->text) < room;
+        }
+    }
+    return fits;
+}
+
+static bool can_change(struct place at, const struct model_descriptor *fd,
+                       const struct files_step *step)
+{
+    struct model_outcome now = { 0 };
+    bool is_known = expect_view(at, fd, &now);
+    if (!can_write(fd) || fd->is_orphan || fd->has_appends || !has_room(at, step)) {
+        return false;
+    }
+    if (step->call == FILES_FTRUNCATE) { /* to 0, it may count as a truncating open */
+        return is_known && step->offset != now.size_max &&
+               (step->offset > 0 || fd->view == VIEW_DRAFT || at.model->is_inplace);
+    }
+    return step->way != FILES_MMAP ||
+           (is_known && has_exact_inode(fd) && (fd->flags & (O_ACCMODE | O_APPEND)) == O_RDWR &&
+            step->offset + step->count <= now.size_max);
+}
+
+static bool call_change(struct place at, struct model_descriptor *fd, const struct files_step *step,
+                        int choice, struct model_outcome *out)
+{
+    if (!can_change(at, fd, step)) {
+        return false;
+    }
+    fd->has_changes = true;
+    if (fd->view == VIEW_DRAFT) {
+        change_text(&fd->text, fd, step);
+    } else if (step->call == FILES_WRITE && (fd->flags & O_APPEND)) {
+        append(at, fd, step, out);
+    } else if (!edit(at, fd, step, choice, out)) {
+        return false;
+    }
+    if (step->call == FILES_WRITE && ((fd->flags & O_DSYNC) || step->way == FILES_MMAP)) {
+        store_own(at, fd);
+    }
+    return true;
+}
+
+static bool is_locked_out(struct place at, const struct model_descriptor *fd, int lock)
+{
+    FOR_OPEN(at)
+    {
+        if (each != fd && each->lock && (each->lock == LOCK_EX || lock == LOCK_EX)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* F4 */
+static void bring_up_to_date(struct place at, struct model_descriptor *fd)
+{
+    if (fd->is_orphan) {
+        bool is_last = strcmp(fd->text.letters, at.file->stored.letters) == 0 && !is_dirty(at);
+        fd->view = (int8_t)(fd->view == VIEW_OLD && !is_last ? VIEW_UNKNOWN : fd->view);
+        fd->knows_removal = true;
+    } else if (fd->view != VIEW_DRAFT) {
+        fd->view = VIEW_SHARED;
+        fd->text = (struct text){ 0 };
+        fd->sure_size = MODEL_ANY;
+        fd->shares_inode &= count_open(at, MODEL_ANY) > 1;
+        at.copy->is_behind &= !can_write(fd);
+    }
+}
+
+/* A lock that must be granted waits, because the release by a close may still be on its way. */
+static bool call_lock(struct place at, struct model_descriptor *fd, const struct files_step *step,
+                      struct model_outcome *out)
+{
+    int lock = step->flags & ~LOCK_NB, access = fd->flags & O_ACCMODE;
+    if (lock == LOCK_UN) {
+        if (!fd->lock || (fd->is_orphan && can_write(fd))) {
+            return false;
+        }
+        store_own(at, fd);
+        fd->lock = 0;
+        return true;
+    }
+    if ((step->is_fcntl &&
+         (find_sibling(at, fd) || access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY))) ||
+        count_open(at, VIEW_REFUSED) > 0 || lock == fd->lock ||
+        (fd->lock && fd->view == VIEW_DRAFT) ||
+        (fd->is_orphan && ((fd->flags & O_APPEND) || fd->has_changes || fd->has_appends))) {
+        return false;
+    }
+    bool is_held_there = is_locked_out(other_host(at), fd, lock);
+    if (is_held_there || is_locked_out(at, fd, lock)) {
+        out->error = EAGAIN; /* a failed upgrade may or may not keep the shared lock */
+        return (step->flags & LOCK_NB) && !fd->lock && (at.file->has_name || !is_held_there);
+    }
+    fd->lock = (int8_t)lock;
+    fd->has_locked = true;
+    bring_up_to_date(at, fd);
+    return !(step->flags & LOCK_NB);
+}
+
+/* A draft whose file another host has removed or replaced is stored under the old name. */
+static bool store_orphan(struct place at, const struct model_descriptor *fd)
+{
+    struct model_file *file = find_file(at.model, at.file->name);
+    file = file ? file : create_file(at.model, at.file->name);
+    if (!file || is_open_anywhere(at.model, file) || !fd->has_changes ||
+        count_open(at, MODEL_ANY) > 1) {
+        return false;
+    }
+    file->stored = fd->text;
+    file->mode = MODEL_ANY;
+    return true;
+}
+
+static bool call_close(struct place at, struct model_descriptor *fd, int choice,
+                       struct model_outcome *out)
+{
+    if (fd->view == VIEW_REFUSED) {
+        out->error = fd->has_changes || choice > 0 ? ESTALE : 0;
+    } else if (!fd->is_orphan) {
+        store_own(at, fd);
+    } else if (fd->view == VIEW_DRAFT && !store_orphan(at, fd)) {
+        return false;
+    }
+    if (at.file->creator == fd - at.model->descriptors) {
+        if (text_size(&at.file->stored) == 0 && count_open(at, MODEL_ANY) > 1) {
+            return false; /* an empty new file may wait for its other writers */
+        }
+        at.file->creator = -1;
+    }
+    memset(fd, 0, sizeof *fd);
+    return true;
+}
+
+static bool call_on_descriptor(struct model *model, const struct files_step *step, int choice,
+                               struct model_outcome *out)
+{
+    struct model_descriptor *fd = &model->descriptors[step->descriptor];
+    struct place at = place_of(model, &model->files[fd->file], host_of(model, fd));
+    const struct model_descriptor *sibling = find_sibling(at, fd);
+    /* The opener of a draft may see either version through an older descriptor. */
+    if (fd->view == VIEW_CLOSED || !is_predictable(at, fd) ||
+        (sibling && sibling->view == VIEW_DRAFT) ||
+        (fd->view == VIEW_REFUSED && step->call != FILES_CLOSE)) {
+        return false;
+    }
+    switch (step->call) {
+    case FILES_READ:
+        return call_read(at, fd, step, out);
+    case FILES_WRITE:
+    case FILES_FTRUNCATE:
+        return call_change(at, fd, step, choice, out);
+    case FILES_FSTAT:
+        call_fstat(at, fd, out);
+        return true;
+    case FILES_FSYNC:
+        store_own(at, fd);
+        return !fd->is_orphan;
+    case FILES_LOCK:
+        return call_lock(at, fd, step, out);
+    case FILES_CLOSE_DUP:
+        return !(step->is_fcntl && fd->lock);
+    default:
+        return call_close(at, fd, choice, out);
+    }
+}
+
+/* --- Calls by name */
+
+static bool call_open(struct place at, const struct files_step *step, struct model_outcome *out)
+{
+    struct model_descriptor *fd = &at.model->descriptors[step->descriptor];
+    const struct model_descriptor *sibling = find_sibling(at, fd);
+    bool is_new = at.file->creator == step->descriptor;
+    if ((step->flags & O_EXCL) && !is_new) {
+        out->error = EEXIST;
+        return true;
+    }
+    if (count_open(at, VIEW_REFUSED) > 0 ||
+        (sibling && (sibling->view == VIEW_DRAFT || (step->is_fcntl && sibling->lock)))) {
+        return false;
+    }
+    fd->view = VIEW_SHARED;
+    fd->file = (int8_t)(at.file - at.model->files);
+    fd->flags = step->flags;
+    fd->sure_size = is_diverged(at) ? 0 : MODEL_ANY;
+    bool truncates = (step->flags & O_TRUNC) && !is_new;
+    if (truncates && !at.model->is_inplace) {
+        fd->view = VIEW_DRAFT;
+        FOR_OPEN(at)
+        {
+            each->shares_inode |= count_open(at, MODEL_ANY) > 1;
+        }
+        return at.file->creator < 0;
+    }
+    at.copy->is_behind = is_diverged(at);
+    fd->has_changes = truncates;
+    return !truncates || edit(at, fd, step, 0, out);
+}
+
+/* FILES_STAT and FILES_CAT */
+static bool call_look(struct place at, const struct files_step *step, struct model_outcome *out)
+{
+    struct model_descriptor reader = { .view = VIEW_SHARED, .sure_size = MODEL_ANY };
+    const struct model_descriptor *draft = find_draft(at, step->descriptor / 2);
+    if (draft) {
+        reader = *draft;
+        reader.flags = O_RDONLY;
+    }
+    if (step->call == FILES_STAT) {
+        call_fstat(at, &reader, out);
+        return true;
+    }
+    FOR_OPEN(at)
+    {
+        if (step->is_fcntl && each->lock && process_of(at.model, each) == step->descriptor / 2) {
+            return false; /* a disk would release the lock at close */
+        }
+    }
+    return call_read(at, &reader, step, out);
+}
+
+static bool make_orphans(struct place at)
+{
+    keep_versions(at, NULL);
+    if (at.copy->has_edits) {
+        refuse_edits(at);
+    }
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_DRAFT && each->lock && text_size(&each->text) > 0) {
+            return false; /* a pid file could come back at any time */
+        }
+        each->is_orphan = true;
+        each->view = (int8_t)(each->view == VIEW_SHARED ? VIEW_UNKNOWN : each->view);
+    }
+    return !has_appends(at) && !at.file->is_unknown;
+}
+
+/* On the host that removes it, a file stays usable as on a disk, if that host is up to date. */
+static bool remove_name(struct place at)
+{
+    at.file->has_name = false;
+    FOR_OPEN(at)
+    {
+        each->is_orphan = each->view == VIEW_OLD || each->view == VIEW_UNKNOWN;
+    }
+    if (at.copy->is_behind && (count_open(at, VIEW_DRAFT) > 0 || !make_orphans(at))) {
+        return false;
+    }
+    return count_open(at, VIEW_REFUSED) == 0 && make_orphans(other_host(at));
+}
+
+static bool call_rename(struct place at, int new_name)
+{
+    struct model_file *target = find_file(at.model, new_name);
+    if (target) {
+        struct place replaced = place_of(at.model, target, at.host);
+        if (target == at.file || at.file->creator >= 0 || !is_predictable(replaced, NULL) ||
+            !remove_name(replaced)) {
+            return false;
+        }
+    }
+    at.file->name = (int8_t)new_name;
+    return count_open(at, VIEW_REFUSED) == 0; /* or the rename may report the conflict */
+}
+
+static bool call_by_name(struct model *model, const struct files_step *step,
+                         struct model_outcome *out)
+{
+    const struct model_descriptor *fd = &model->descriptors[step->descriptor];
+    struct model_file *file = find_file(model, step->name);
+    if (step->call == FILES_OPEN && fd->view != VIEW_CLOSED) {
+        return false;
+    }
+    if (!file && step->call == FILES_OPEN && (step->flags & O_CREAT)) {
+        file = create_file(model, step->name);
+        if (!file) {
+            return false;
+        }
+        file->creator = (int8_t)step->descriptor;
+    }
+    if (!file) {
+        out->error = ENOENT;
+        return true;
+    }
+    struct place at = place_of(model, file, host_of(model, fd));
+    if (!is_predictable(at, fd)) {
+        return false;
+    }
+    switch (step->call) {
+    case FILES_OPEN:
+        return call_open(at, step, out);
+    case FILES_CHMOD:
+        file->mode = (int16_t)step->flags; /* F5 */
+        return true;
+    case FILES_RENAME:
+        return call_rename(at, step->new_name);
+    case FILES_UNLINK:
+        return remove_name(at);
+    default:
+        return call_look(at, step, out);
+    }
+}
+
+bool model_call(struct model *model, const struct files_step *step, int choice,
+                struct model_outcome *out)
+{
+    *out = (struct model_outcome){ .size_max = MODEL_ANY, .mode = MODEL_ANY, .links = MODEL_ANY };
+    if (step->call == FILES_SLEEP) {
+        return true;
+    }
+    return step->call < FILES_SLEEP ? call_by_name(model, step, out)
+                                    : call_on_descriptor(model, step, choice, out);
+}
