@@ -312,5 +312,6 @@ def blind(m, n):
     return during, truncated, [attempt(os.close, fd) for fd in fds], get(n + "/f")
 
 
-os.umask(0o022)
-print(globals()[sys.argv[1]](*sys.argv[2:]))
+if __name__ == "__main__":
+    os.umask(0o022)
+    print(globals()[sys.argv[1]](*sys.argv[2:]))

@@ -1,0 +1,289 @@
+"""The cases of t/mount/524_mount_shared_files.t. usage: shared_files.py CASE M N
+
+M and N are one empty directory on two mounts. A case prints what it observed.
+"""
+import contextlib
+import fcntl
+import mmap
+import os
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from open_files import attempt, get, put, wait_for
+
+APPEND = os.O_WRONLY | os.O_APPEND
+REWRITE = os.O_WRONLY | os.O_TRUNC
+NOBODY = 65534
+
+
+def opened(path, flags, data=b""):
+    fd = os.open(path, flags, 0o644)
+    if data:
+        os.write(fd, data)
+    return fd
+
+
+def shell(script, *arguments):
+    subprocess.run(["bash", "-ec", script, "-", *arguments], check=True)
+
+
+@contextlib.contextmanager
+def other_writer(path, flags, data=b"", user=None):
+    """A child writes the data, and keeps the file open during the block."""
+    ready, finish = os.pipe(), os.pipe()
+    child = os.fork()
+    if child == 0:
+        try:
+            os.close(finish[1])
+            os.chdir(os.path.dirname(path))
+            if user:
+                os.setgid(user)
+                os.setuid(user)
+            fd = opened(os.path.basename(path), flags, data)
+            os.write(ready[1], b".")
+            os.read(finish[0], 1)
+            os.close(fd)
+        finally:
+            os._exit(0)
+    os.close(ready[1])
+    assert os.read(ready[0], 1), "the child could not write"
+    yield
+    os.close(finish[1])
+    os.waitpid(child, 0)
+
+
+# --- Locks
+
+def lock_updates_reader(m, n):
+    put(m + "/f", b"1")
+    reader = opened(n + "/f", os.O_RDONLY)
+    put(m + "/f", b"22")
+    os.stat(n + "/f")
+    before = os.pread(reader, 9, 0)
+    fcntl.flock(reader, fcntl.LOCK_SH)
+    return before, os.pread(reader, 9, 0), os.fstat(reader).st_nlink
+
+
+def shell_counter(m, n):
+    put(m + "/f", b"0\n")
+    shell('''for f; do
+               for i in {1..25}; do (flock 9; read n <&9; echo $((n + 1)) >"$f") 9<"$f"; done &
+             done; wait''', *[m + "/f", n + "/f"] * 2)
+    return int(get(m + "/f"))
+
+
+def lock_updates_position(m, n):
+    put(m + "/f", b"12345")
+    fd = opened(m + "/f", os.O_RDWR | os.O_APPEND)
+    os.close(opened(n + "/f", APPEND, b"678"))
+    fcntl.flock(fd, fcntl.LOCK_EX)
+    os.write(fd, b"9")
+    return os.lseek(fd, 0, os.SEEK_CUR)
+
+
+def removed_lock_file(m, n):
+    holder = opened(m + "/lock", REWRITE | os.O_CREAT)
+    fcntl.flock(holder, fcntl.LOCK_EX)
+    waiter = opened(n + "/lock", REWRITE | os.O_CREAT)
+    time.sleep(1.2)  # until the kernel has no cached name, and the pause of a pid file is over
+    os.unlink(m + "/lock")
+    os.close(holder)
+    fcntl.flock(waiter, fcntl.LOCK_EX)
+    return os.path.exists(n + "/lock"), os.fstat(waiter).st_nlink
+
+
+def two_upgrades(m, n):
+    def upgrade(fd):
+        status = subprocess.run(["flock", "-x", "-w", "20", "0"], stdin=fd).returncode
+        fcntl.flock(fd, fcntl.LOCK_UN)
+        return status
+
+    put(m + "/f", b"")
+    statuses = []
+    for hosts in (m, m), (m, n):
+        fds = [opened(host + "/f", os.O_RDONLY) for host in hosts]
+        for fd in fds:
+            fcntl.flock(fd, fcntl.LOCK_SH)
+        statuses += ThreadPoolExecutor(2).map(upgrade, fds)
+    return statuses
+
+
+# --- Versions
+
+def send_all(fd):
+    with open(os.memfd_create("copy"), "rb") as copy:
+        while os.sendfile(copy.fileno(), fd, None, 1 << 20):
+            pass
+        os.close(fd)
+        return os.pread(copy.fileno(), 1 << 20, 0)
+
+
+def sendfile_of_versions(m, n):
+    def replace():
+        for version in versions * 30:
+            put(m + "/new", version)
+            os.rename(m + "/new", m + "/f")
+
+    versions = [b"a" * 300, b"b" * 70000, b"c" * 20, b"d" * 9000]
+    readers = []
+    for version in versions:
+        put(m + "/f", version)
+        readers.append(opened(n + "/f", os.O_RDONLY))
+    are_kept = [send_all(fd) for fd in readers] == versions
+    replacing, damaged = ThreadPoolExecutor(1).submit(replace), 0
+    while not replacing.done():
+        damaged += send_all(opened(n + "/f", os.O_RDONLY)) not in versions
+    replacing.result()
+    return are_kept, damaged
+
+
+def reader_beside_appender(m, n):
+    put(m + "/f", b"a" * 200000)
+    with other_writer(n + "/f", APPEND):
+        reader = opened(n + "/f", os.O_RDONLY)
+        first = os.read(reader, 1)
+        put(m + "/f", b"b" * 200000)
+        return first, get(n + "/f")[:1], os.pread(reader, 1, 199999)
+
+
+def read_write_draft(m, n):
+    put(m + "/f", b"old")
+    with other_writer(m + "/f", os.O_RDWR | os.O_TRUNC, b"new"):
+        shell('flock -s "$1" true', m + "/f")
+        during = get(m + "/f"), get(n + "/f")
+    return during, get(n + "/f")
+
+
+def append_during_draft(m, n):
+    put(m + "/f", b"old")
+    with other_writer(m + "/f", REWRITE, b"new"):
+        os.close(opened(m + "/f", APPEND, b" line"))
+        during = get(n + "/f")
+    return during, get(n + "/f")
+
+
+def draft_discards_edit(m, n):
+    put(m + "/f", b"old")
+    editor = opened(m + "/f", os.O_RDWR, b"x")
+    put(m + "/f", b"new")
+    return attempt(os.fsync, editor), get(n + "/f")
+
+
+# --- Unstored data
+
+def append_delay(m, n):
+    put(m + "/log", b"1")
+    with other_writer(m + "/log", APPEND, b"2"):
+        start = time.monotonic()
+        assert wait_for(n + "/log", b"12") == b"12"
+        return "%.3f" % (time.monotonic() - start)
+
+
+def conflict_spares_appender(m, n):
+    put(m + "/f", b"old")
+    editor, appender = opened(m + "/f", os.O_RDWR, b"x"), opened(m + "/f", APPEND)
+    put(n + "/f", b"new")
+    attempt(os.close, editor)
+    return attempt(os.write, appender, b" line"), attempt(os.close, appender), get(n + "/f")
+
+
+def recreation_needs_permission(m, n):
+    put(m + "/f", b"old")
+    os.chmod(m + "/f", 0o666)
+    with other_writer(m + "/f", REWRITE, b"new", user=NOBODY):
+        os.unlink(n + "/f")
+    return os.listdir(n)
+
+
+def chmod_beside_writer(m, n):
+    modes = []
+    for flags in os.O_RDWR, REWRITE:
+        put(m + "/f", b"old")
+        with other_writer(m + "/f", flags, b"new"):
+            os.chmod(m + "/f", 0o640)
+            during = os.stat(n + "/f").st_mode
+            os.chmod(n + "/f", 0o600)
+        modes.append("%o %o" % (during & 0o777, os.stat(n + "/f").st_mode & 0o777))
+    return modes, get(n + "/f")
+
+
+# --- Names
+
+def moved_working_directory(m, n):
+    """Nothing on M uses the new path, and the kernel answers getcwd and ".." by itself."""
+    def move(old, new, expected):
+        os.rename(n + old, n + new)
+        deadline = time.monotonic() + 10
+        while attempt(os.getcwd) != m + expected and time.monotonic() < deadline:
+            time.sleep(0.02)
+        return attempt(os.getcwd).replace(m, ""), attempt(get, "../f")
+
+    for name in "a", "b":
+        os.mkdir(m + "/" + name)
+        put(m + "/" + name + "/f", name.encode())
+    os.mkdir(m + "/a/job")
+    os.chdir(m + "/a/job")
+    return (move("/a/job", "/b/job", "/b/job"), move("/b/job", "/b/done", "/b/done"),
+            move("/b", "/a/c", "/a/c/done"))
+
+
+def mapped_links(m, n):
+    """M makes the link, and N finds it by a lookup. No msync precedes the reads."""
+    os.mkdir(m + "/d")
+    put(m + "/f", b"..")
+    os.link(m + "/f", m + "/d/g")
+    seen = []
+    for here, there, letters in (m, n, b"ab"), (n, m, b"cd"):
+        with open(here + "/f", "r+b") as f, open(here + "/d/g", "r+b") as g:
+            with mmap.mmap(f.fileno(), 2) as first, mmap.mmap(g.fileno(), 2) as second:
+                first[0], second[1] = letters
+                seen += first[:], second[:]
+                first.flush()
+        seen.append(get(there + "/f"))
+    return b" ".join(seen)
+
+
+def rewrite_during_replacement(m, n):
+    def replace():
+        for _ in range(100):
+            put(n + "/new", b"there")
+            os.rename(n + "/new", n + "/f")
+
+    def repeat(*call):
+        results = set()
+        while not replacing.done():
+            results.add(attempt(*call))
+        return results
+
+    put(n + "/f", b"there")
+    pool = ThreadPoolExecutor(2)
+    replacing = pool.submit(replace)
+    rewriting = pool.submit(repeat, put, m + "/f", b"here")
+    results = repeat(get, m + "/f") | rewriting.result()
+    replacing.result()
+    return sorted(result for result in results if isinstance(result, str))
+
+
+# --- M has -o inplace
+
+def service_log(m, n):
+    put(m + "/log", b"previous run")
+    reader = opened(m + "/log", os.O_RDONLY)
+    with other_writer(m + "/log", REWRITE, b"ready"):
+        during = get(m + "/log"), os.pread(reader, 99, 0), os.stat(m + "/log").st_size
+    return during, get(n + "/log")
+
+
+def two_truncations(m, n):
+    put(m + "/f", b"old")
+    first = opened(m + "/f", REWRITE, b"11")
+    with other_writer(m + "/f", REWRITE, b"2"):
+        os.write(first, b"1")
+    os.close(first)
+    return get(n + "/f").replace(b"\0", b".")
+
+
+os.umask(0o022)
+print(globals()[sys.argv[1]](*sys.argv[2:]))

@@ -1,0 +1,74 @@
+#!/usr/bin/perl
+# Shows the rules for open files in everyday idioms, in which several processes use one file: lock
+# files, counters, logs and rewrites. It also covers working directories that another host moves,
+# and mapped hard links. The cases are in t/lib/shared_files.py; arguments select some of them.
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount;
+use Cairn::Timing qw(timing_ok);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my $options = 'ac,timeout=100s' . ($> == 0 ? ',allow_other' : '');
+my %settings = (source => $cluster->endpoints, options => $options);
+my ($m, $n) = map { Cairn::Mount->new(%settings) } 1, 2;
+umask 022;
+
+sub observe {
+    my ($case, $here) = @_;
+    mkdir $here->path($case) or die "mkdir: $!";
+    my (undef, $out, $err) = run_command(
+        [ qw(python3 -B t/lib/shared_files.py), $case, $here->path($case), $n->path($case) ], timeout => 200);
+    return "$out$err" =~ s/\n\z//r;
+}
+
+sub shows {
+    my ($case, $expected, $name, $here) = @_;
+    is(observe($case, $here // $m), $expected, "$case: $name") if !@ARGV || grep { $_ eq $case } @ARGV;
+}
+
+shows(lock_updates_reader => "(b'1', b'22', 1)", 'a reader keeps its version until it takes a lock');
+shows(shell_counter => 100, 'four shells on two hosts lose no increment');
+shows(lock_updates_position => 9, 'a lock updates the append position');
+shows(removed_lock_file => '(False, 0)', 'the next holder notices that the lock file is gone');
+shows(two_upgrades => '[0, 0, 0, 0]', 'flock upgrades do not deadlock, on one host or two');
+
+shows(sendfile_of_versions => '(True, 0)', 'sendfile copies whole versions');
+shows(reader_beside_appender => "(b'a', b'b', b'a')", 'a reader does not mix versions');
+shows(read_write_draft => "((b'old', b'old'), b'new')", "a reader's lock does not finish a draft");
+shows(append_during_draft => "(b'old line', b'new line')", 'an append goes to both versions');
+shows(draft_discards_edit => "(None, b'new')", 'one host alone gets no ESTALE');
+
+shows(conflict_spares_appender => "(5, None, b'new line')", "an editor's conflict drops only edits");
+shows(chmod_beside_writer => "(['640 600', '640 600'], b'new')", 'chmod is stored at once, and only once');
+SKIP: {
+    skip 'needs root', 1 if $> != 0;
+    shows(recreation_needs_permission => '[]', "a draft does not re-create a file in another user's directory");
+}
+
+# The simulator's checker for open files bounds this delay in virtual time.
+my $delay = observe(append_delay => $m);
+like($delay, qr/\A[\d.]+\z/, 'another host sees the appends of an open log')
+    and timing_ok($delay, '<', 0.5, 'soon enough that a rotation keeps them');
+
+shows(moved_working_directory => "(('/b/job', b'b'), ('/b/done', b'b'), ('/a/c/done', b'b'))",
+    "getcwd and .. follow another host's moves");
+shows(mapped_links => "b'ab ab ab cd cd cd'", 'two hard links are one file through shared mappings');
+
+SKIP: {
+    my @unshare = qw(unshare --pid --kill-child);
+    skip 'cannot create a PID namespace', 2 if (run_command([ @unshare, 'true' ]))[0] ne '0';
+    my $sidecar = Cairn::Mount->new(%settings, launcher => \@unshare);
+    shows(rewrite_during_replacement => '[]', 'a mount in its own PID namespace gives no error', $sidecar);
+    is($sidecar->unmount, 0, 'umount');
+}
+
+my $inplace = Cairn::Mount->new(%settings, options => "$options,inplace");
+shows(service_log => "((b'ready', b'ready', 5), b'ready')", '-o inplace shows a rewrite at once', $inplace);
+shows(two_truncations => "b'2.1'", 'and its writers share one copy', $inplace);
+
+is($_->unmount, 0, 'umount') for $m, $n, $inplace;
+done_testing;
