@@ -56,6 +56,9 @@ enum {
     CACHE_LEASE_CHANGES = CACHE_LEASE_ADDS | CACHE_LEASE_REMOVES,
     CACHE_LEASE_BELOW = 4,  /* of a key below this directory, where the holder has no lease */
     CACHE_LEASE_PREFIX = 8, /* of any keys that begin with this directory */
+    /* With ADDS: only attributes change, so the name still leads to the same file. Clients before
+     * 0.3.0 ignore this bit. */
+    CACHE_LEASE_ATTRIBUTES = 16,
 };
 
 struct cache_lease_item {

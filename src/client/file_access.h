@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. file_access_separate_links is a setting instead of a hint.
+ * base/internal_key.h defines the terms. The last two functions are settings instead of hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -24,5 +24,11 @@ void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
  * matches another file that takes the key (base/name.h). Such versions must not be shown to users. */
 void file_access_separate_links(struct cairn *cairn);
+
+/* From now on, a change of attributes alone calls `outdated` instead of dropping the entry. The
+ * entry is invalid until it is filled again, but its name still leads to the same file, and any
+ * other change still drops it. The callback must not forget entries. */
+void file_access_keep_names(struct cairn_keep *keep,
+                            void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own));
 
 #endif

@@ -28,6 +28,7 @@ struct search {
     struct lease_gate *gate; /* NULL: only find out whether there is a holder */
     uint64_t index;          /* 0: only find out whether one is overdue */
     bool has_holder, has_overdue;
+    bool is_setattr; /* the entry changes only the attributes of one key */
     struct session_id session;
     uint64_t number; /* of the write in that session; 0: it is exempt for nobody */
 };
@@ -207,6 +208,7 @@ static void reach(struct search *search, const struct granted_lease *lease,
     holder->visit = search->cache_leases->visits;
     search->has_holder = true;
     if (search->index != 0) {
+        recalled.kind |= search->is_setattr ? CACHE_LEASE_ATTRIBUTES : 0;
         add_recall(search, holder, recalled);
     } else if (search->gate && holder->is_overdue) {
         search->has_overdue = holder->has_delayed = true;
@@ -346,6 +348,7 @@ static bool search_command(struct search *search, const struct command *command)
     case COMMAND_PUT:
     case COMMAND_DELETE:
     case COMMAND_SETATTR:
+        search->is_setattr = command->type == COMMAND_SETATTR;
         search_key(search, command->key, command->type == COMMAND_DELETE);
         return true;
     case COMMAND_TXN:

@@ -375,7 +375,8 @@ static int check_move(const struct cairn_transaction *transaction, const struct 
     bool is_covered = !key_is_directory(from);
     for (size_t i = 0; i < transaction->range_count; i++) {
         const struct cairn_range *range = transaction->ranges[i];
-        is_covered = is_covered || span_has_prefix(from, span_of(range->prefix, range->prefix_size));
+        is_covered =
+            is_covered || span_has_prefix(from, span_of(range->prefix, range->prefix_size));
     }
     return is_covered && move->id != 0 && from.size > 0 && to.size > 0 && !span_equal(from, to) &&
                    key_is_directory(from) == key_is_directory(to)
@@ -975,9 +976,9 @@ static void pending_finish_transaction(struct cairn *cairn, struct pending *pend
     for (size_t i = 0; i < pending->count && outcome.status == 0; i++) {
         const struct cairn_request *request = &pending->requests[i];
         outcome.failed = i;
-        outcome.status = check_condition(
-            cairn->store, request, store_find(cairn->store, request->key, request->key_size),
-            &result);
+        outcome.status =
+            check_condition(cairn->store, request,
+                            store_find(cairn->store, request->key, request->key_size), &result);
     }
     for (size_t i = 0; i < pending->range_count && outcome.status == 0; i++) {
         outcome.failed = pending->count + i;
@@ -1554,6 +1555,11 @@ int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *o
                          struct cairn_keep **out)
 {
     return CAIRN_UNSUPPORTED;
+}
+
+void file_access_keep_names(struct cairn_keep *keep,
+                            void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own))
+{
 }
 
 void cairn_keep_end(struct cairn_keep *keep)

@@ -10,7 +10,7 @@
  * Invariants
  * K1  Data from a turn is valid only under a lease that has covered it since before that turn.
  * K2  Data is cached only if no change that affects it was open at any time since its turn. A
- *     change that opens later drops the entry.
+ *     change that opens later drops the entry, or outdates it if only attributes change.
  * K3  In a complete directory, every name that exists is in the tree and has `exists` set.
  * K4  Data that depends on the keys below a suppressed name is valid only under a tree lease.
  * K5  An own write is sent only after the caller has confirmed the drops of its names.
@@ -72,12 +72,14 @@ struct core_cache {
     uint64_t stale_until; /* the last turn at which reads may have been stale */
     bool has_drops;       /* in the current own write */
     struct cache_name *root;
+    void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own); /* or NULL */
 };
 
 /* How a change reaches the names. */
 struct change {
     int by;               /* 1: it opens; -1: it closes; 0: its names get `drop_id` */
     bool is_own, is_void; /* is_void: it closes without having taken effect */
+    bool is_setattr;      /* it changes only attributes */
     uint64_t drop_id;     /* the last drop of any of its names */
 };
 
@@ -302,6 +304,23 @@ static void drop(struct core_cache *cache, struct cache_name *name, unsigned sta
         (is_own ? options->drop_own : options->events.drop)(options->arg, entry);
         entry = name->entries; /* the callback may have forgotten others */
     }
+}
+
+/* Invalidates the name's entries, but keeps them, so that a later change still drops them. */
+static void outdate(struct core_cache *cache, struct cache_name *name, bool is_own)
+{
+    for (struct cairn_kept *entry = name->entries; entry; entry = entry->next) {
+        entry->flags |= ENTRY_IS_READING;
+        name->drop_id = is_own ? name->drop_id : cache->leases.issued + 1;
+        cache->has_drops = true;
+        cache->outdated(cache->leases.options.arg, entry, is_own);
+    }
+}
+
+void core_cache_keep_names(struct core_cache *cache,
+                           void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own))
+{
+    cache->outdated = outdated;
 }
 
 /* Drops the names in a directory that have an entry from this turn or later. The depth of the
@@ -612,7 +631,9 @@ static void stamp(struct core_cache *cache, struct cache_name *name, unsigned st
             name->changed[i] = ++cache->leases.turns;
         }
     }
-    if (change->by > 0) {
+    if (change->by > 0 && change->is_setattr && stamps == 1 << STAMP_SELF && cache->outdated) {
+        outdate(cache, name, change->is_own);
+    } else if (change->by > 0) {
         drop(cache, name, stamps, change->is_own);
     }
     name->drop_id = change->by == 0 ? change->drop_id : name->drop_id;
@@ -628,6 +649,7 @@ static bool apply(struct core_cache *cache, struct cache_lease_item item, struct
     size_t end = item.path.size;
     bool is_marker = cache_lease_is_directory(item.path);
     bool is_found = name != NULL;
+    change->is_setattr = item.kind & CACHE_LEASE_ATTRIBUTES;
     for (int up = 0; name && name->parent; end -= name->size + 1u, name = name->parent, up++) {
         bool is_self = up <= is_marker && !(item.kind & CACHE_LEASE_BELOW);
         unsigned stamps = is_self ? 1 << STAMP_SELF : item.kind & CACHE_LEASE_CHANGES;
@@ -669,9 +691,11 @@ void core_cache_dropped(struct core_cache *cache, uint64_t drop_id, uint64_t now
 /* --- Own writes */
 
 static bool add_key(struct core_cache *cache, struct own_write *write, struct span key,
-                    bool is_delete)
+                    enum cairn_verb verb)
 {
-    struct cache_lease_item item = { is_delete ? CACHE_LEASE_REMOVES : CACHE_LEASE_ADDS, key };
+    struct cache_lease_item item = { verb == CAIRN_DELETE ? CACHE_LEASE_REMOVES : CACHE_LEASE_ADDS,
+                                     key };
+    item.kind |= verb == CAIRN_SETATTR ? CACHE_LEASE_ATTRIBUTES : 0;
     bool has_room = name_of(cache, key, true) &&
                     buf_try_reserve(&write->items, cache->leases.core->gate, 3 + key.size);
     if (has_room) {
@@ -684,11 +708,12 @@ static bool add_keys(struct core_cache *cache, struct own_write *write,
                      const struct operation *operation)
 {
     if (operation->verb != CORE_TXN) {
-        return add_key(cache, write, operation->key, operation->verb == CAIRN_DELETE);
+        return add_key(cache, write, operation->key, operation->verb);
     }
     struct batch_item item;
     for (struct span rest = operation->value; batch_next(&rest, &item);) {
-        if (batch_writes(&item) && !add_key(cache, write, item.key, item.kind == BATCH_DELETE)) {
+        if (batch_writes(&item) && !add_key(cache, write, item.key,
+                                            item.kind == BATCH_DELETE ? CAIRN_DELETE : CAIRN_PUT)) {
             return false;
         }
     }

@@ -49,4 +49,8 @@ int core_cache_begin_write(struct core_cache *cache, const struct operation *ope
 /* call.c calls this when such a write ends, while it still has its flights. */
 void core_cache_end_write(struct core_cache *cache, const struct operation *operation, int status);
 
+/* See file_access_keep_names. */
+void core_cache_keep_names(struct core_cache *cache,
+                           void (*outdated)(void *arg, struct cairn_kept *entry, bool is_own));
+
 #endif

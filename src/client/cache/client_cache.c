@@ -2,8 +2,9 @@
  *
  * Each wrapper adds the current time, which the core cannot read itself. Those that may queue a
  * request or arm a timer call sockets_touch, so that the caller's event loop steps the handle. */
-#include "client/client_private.h"
 #include "client/cache/cache.h"
+#include "client/client_private.h"
+#include "client/file_access.h"
 
 struct cairn_keep {
     struct cairn *cairn;
@@ -33,6 +34,12 @@ int cairn_keep_open_with(struct cairn *cairn, const struct cairn_keep_options *o
     keep->cairn = cairn;
     *out = keep;
     return 0;
+}
+
+void file_access_keep_names(struct cairn_keep *keep,
+                            void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own))
+{
+    core_cache_keep_names(keep->cache, outdated);
 }
 
 void cairn_keep_end(struct cairn_keep *keep)
