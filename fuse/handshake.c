@@ -8,7 +8,7 @@
  * FUSE_DIRECT_IO_ALLOW_MMAP (Linux 6.6) allows MAP_SHARED on a file that bypasses the page cache.
  * The kernel has one size per inode, and cuts reads from the page cache to that size. But several
  * versions of a file can be open at once: the one that readers keep, and the drafts that replace it
- * (file/description.c). Their reads must not depend on the kernel's size, so they use direct_io.
+ * (file/pages.c). Their reads must not depend on the kernel's size, so they use direct_io.
  *
  * libfuse 3.14 has no callback for O_TMPFILE. FUSE_TMPFILE has the layout of FUSE_CREATE, with the
  * name "/", so it is passed to libfuse as FUSE_CREATE. */

@@ -50,13 +50,13 @@ struct daemon {
     struct fuse_session *session;
     struct fuse_buf buf;
     int signal_fd,
-        parent_fd; /* parent_fd: tells the waiting parent the exit code; -1: nobody waits */
-    bool starts_stale; /* there was no majority at the start */
+        parent_fd;         /* parent_fd: tells the waiting parent the exit code; -1: nobody waits */
+    bool starts_stale;     /* there was no majority at the start */
     char start_error[256]; /* with starts_stale: why the first read failed */
     bool is_ending;
-    uint64_t end_us; /* when it stops waiting for commits */
+    uint64_t end_us;  /* when it stops waiting for commits */
     bool is_refusing; /* that time has passed, and it waits only for the notifier */
-    int poll_credit; /* poll_for_events */
+    int poll_credit;  /* poll_for_events */
     unsigned polls_skipped;
     /* Absolute: at the end the process is in another folder, and must not unmount what a relative
      * path means from there. */
@@ -269,6 +269,7 @@ static int start(struct daemon *daemon)
     daemon->mount.is_read_only = daemon->options.is_read_only;
     daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
+    daemon->mount.is_inplace = daemon->options.is_inplace;
     set_defaults(&daemon->mount, &daemon->options);
     code = open_past(daemon);
     if (code != 0) {
@@ -288,7 +289,7 @@ static int start(struct daemon *daemon)
     daemon->mount.device = proc_mount_device(0, daemon->mountpoint, 0);
     int fd = fuse_session_fd(daemon->session);
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-    daemon->mount.notifier = notifier_new(daemon->session);
+    daemon->mount.notifier = notifier_new(daemon->session, daemon->mountpoint);
     if (daemon->mount.notifier == NULL) {
         fprintf(stderr, "cairn-fuse: cannot start a thread\n");
         fuse_session_unmount(daemon->session);

@@ -38,6 +38,9 @@ const char mount_options_usage[] =
     "  -o ac            cache even if the round trip to the nodes is over 5 ms\n"
     "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
     "                   reads from any replica, which may be out of date\n"
+    "  -o inplace       truncate files in place, as a disk does (default: a rewritten file "
+    "appears\n"
+    "                   whole when it is closed); other processes can then see it half written\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
@@ -329,6 +332,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         snprintf(out->at, sizeof out->at, "%s", option + 3);
         out->is_read_only = true;
         return hand_on("ro", out, error);
+    }
+    if (strcmp(option, "inplace") == 0) {
+        out->is_inplace = true;
+        return true;
     }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;

@@ -7,16 +7,17 @@
 #include <sys/types.h>
 
 #include "client/cairn.h"
+#include "client/capacity.h"
+#include "fsformat/mapping.h"
 #include "fuse/file/data_pool.h"
 #include "fuse/inode/inode.h"
-#include "fsformat/mapping.h"
+#include "fuse/inode/knode.h"
 #include "fuse/names/outage.h"
 #include "fuse/op/op_queue.h"
-#include "client/capacity.h"
 
 struct op;
 
-enum { IN_VAIN_MAX = 8, REPEATS_MAX = 64, REFUSALS_MAX = 64, LAST_LOOKUPS = 251 };
+enum { IN_VAIN_MAX = 8, REFUSED_NAME_SLOTS = 1024 };
 
 /* One mount. Everything happens on one thread. */
 struct mount {
@@ -30,6 +31,7 @@ struct mount {
     uint32_t lock_generation;
     struct mapping mapping;
     struct inode_table inodes;
+    struct knode_table knodes;
     struct data_pool pool;
     /* Shown for records that don't say. */
     uid_t uid;
@@ -48,7 +50,8 @@ struct mount {
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
     uint32_t timeout_ms;
     bool is_read_only;
-    bool counts_links; /* ops/reply.c */
+    bool counts_links; /* ops/attr.c */
+    bool is_inplace;   /* truncating opens get no draft (file/description.c) */
     /* Callers that waited for nothing lately. */
     struct in_vain {
         pid_t thread;
@@ -66,43 +69,12 @@ struct mount {
     uint64_t capacity_until_us;
     bool is_fetching_capacity;
     struct op_queue capacity_waiters;
-    /* Threads whose open was refused, so that the kernel repeats it (open.c). */
-    struct repeat {
-        pid_t thread;
-        uint64_t refused_us, until_us;
-    } repeats[REPEATS_MAX];
-    unsigned repeat_next;
-    struct list spare_values; /* ops/spare_value.c */
-    /* Threads that were told to look a name up again (op/op.c). */
-    struct refusal {
-        pid_t thread;
-        uint64_t turn, us, until_us;
-        bool has_returned; /* to the inode of that turn */
-        bool may_rename;   /* the refused call may be rename(2) */
-    } refusals[REFUSALS_MAX];
-    unsigned refusal_next;
-    /* The inodes that each thread has looked up last (lookup.c). */
-    struct last_lookup {
-        pid_t thread;
-        /* The last refusal whose retry has looked up a file, and the name of that file. */
-        uint64_t retried_us, retried_file_hash;
-        struct looked_up {
-            uint64_t number, us, name_hash, parent;
-            char name[MAPPING_NAME_MAX + 1];
-        } last, before; /* `before` has another name: the kernel may look one up twice */
-        /* A refusal that may have ended only a revalidation, and the turn for op_expect_retry. */
-        uint64_t refused_hash, refused_turn;
-        /* The retry has yet to look up this name again, or else the rename's target. */
-        uint64_t retried_hash;
-        bool awaits_target;
-        uint64_t dropping; /* the directory whose old dentry its rename waits for; or 0 */
-    } last_lookups[LAST_LOOKUPS];
-    /* The inode whose dentry the last rename moved, although it renamed another file. The kernel
-     * has it under this name until that has expired (rename.c). */
-    struct misplaced {
-        uint64_t number, parent, name_hash;
-    } misplaced;
-    unsigned stand_in_count; /* ops/stand_in.c */
+    uint64_t slow_us; /* when a slow operation ended last */
+    /* ops/refusal.c: when a request was refused last, by the hash of its name. */
+    struct refused_name {
+        uint64_t use_us, change_us;
+    } refused_names[REFUSED_NAME_SLOTS];
+    struct list protections;
     unsigned virtual_count;
 };
 

@@ -116,6 +116,18 @@ int buffer_take(struct buffer *buffer, struct cairn_result *result)
     return 0;
 }
 
+void buffer_move(struct buffer *to, struct buffer *from)
+{
+    struct buffer_owner *owner = to->owner;
+    buffer_clear(to);
+    *to = *from;
+    to->owner = owner;
+    *from = (struct buffer){ .owner = from->owner };
+    if (to->content != NULL) {
+        cairn_content_fetch(to->content, owner->on_progress, owner); /* replaces a pending one */
+    }
+}
+
 int buffer_make_large(struct buffer *buffer)
 {
     CHECK(buffer->content == NULL); /* I1 */
@@ -226,17 +238,17 @@ int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64
     return error;
 }
 
-int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t *offset)
+int buffer_compare(struct buffer *a, struct buffer *b, uint64_t *offset, uint64_t end)
 {
-    uint8_t piece[PIECE_BYTES];
-    CHECK(prefix->content == NULL);
-    while (*offset < prefix->size) {
-        size_t got = 0;
-        int error = buffer_read(buffer, *offset, piece, piece_size(*offset, prefix->size), &got);
-        if (error != 0 || got == 0 || memcmp(piece, prefix->bytes + *offset, got) != 0) {
+    uint8_t of_a[PIECE_BYTES], of_b[PIECE_BYTES];
+    while (*offset < end && end <= a->size && end <= b->size) {
+        size_t size = piece_size(*offset, end), got_a = 0, got_b = 0;
+        int error = buffer_read(a, *offset, of_a, size, &got_a);
+        error = error != 0 ? error : buffer_read(b, *offset, of_b, size, &got_b);
+        if (error != 0 || memcmp(of_a, of_b, size) != 0) {
             return error;
         }
-        *offset += got;
+        *offset += size;
     }
     return 0;
 }

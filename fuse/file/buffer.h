@@ -46,6 +46,8 @@ struct buffer_digest {
 void buffer_clear(struct buffer *buffer);
 /* Replaces the bytes by the value of a GET with the form CAIRN_LARGE, and takes that value. */
 int buffer_take(struct buffer *buffer, struct cairn_result *result);
+/* Replaces the bytes of `to` by those of `from`, which is empty afterwards. */
+void buffer_move(struct buffer *to, struct buffer *from);
 int buffer_make_large(struct buffer *buffer);
 
 /* Both continue at *done, which counts the bytes transferred. A read stops at the end of the file. */
@@ -57,8 +59,8 @@ int buffer_resize(struct buffer *buffer, uint64_t size);
 /* Copies [*offset, end) to the same range of `to`, shifted by `shift`, and advances *offset. */
 int buffer_copy(struct buffer *to, struct buffer *from, uint64_t *offset, uint64_t end,
                 uint64_t shift);
-/* Advances *offset while `buffer` equals the small file `prefix`, at most to the end of either. */
-int buffer_compare(struct buffer *buffer, const struct buffer *prefix, uint64_t *offset);
+/* Advances *offset while both have the same bytes, at most to `end`. */
+int buffer_compare(struct buffer *a, struct buffer *b, uint64_t *offset, uint64_t end);
 
 /* Unknown for a large file. */
 struct buffer_digest buffer_fingerprint(const struct buffer *buffer);

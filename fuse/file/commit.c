@@ -12,7 +12,10 @@
  *   edited       ESTALE if the bytes differ    ESTALE                       ESTALE
  *   replaced     replace it                    replace that file            create it, unless empty
  *
+ * If edits get ESTALE, the appends among them go on alone.
+ *
  * Changes go to another file only if all processes that have this one open may open it (opener.c).
+ * Creating a removed file again needs the right to write to its directory.
  *
  * A new file is put if absent, with the ids of its ancestors. If another client was first, a blank
  * file gives way, and otherwise the middle column applies. Both need permission to open the other
@@ -29,8 +32,9 @@
 
 #include "base/check.h"
 #include "description.h"
-#include "fuse/op/clock.h"
+#include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 
 enum {
@@ -199,11 +203,12 @@ static void stored(struct data *data, const struct cairn_meta *written)
     if (!has_moved) {
         inode_note(data->inode, meta);
     }
-    struct data *shared = data->inode->data;
-    if (shared != NULL && shared != data && data_is_blank(shared) && shared->task == NULL) {
-        data_yield(shared, meta);
-    } else if (shared != NULL && shared != data) {
-        data_note_version(shared);
+    description_note_stored(data, data->changes.kind);
+    for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
+        draft->is_created = false;
+    }
+    if (data->role == DATA_DRAFT && was_put) {
+        data_finish_draft(data);
     }
     if (is_new_entry && !has_moved) {
         task->other_meta.version = written->version;
@@ -314,6 +319,21 @@ static void send(struct data *data)
 
 /* --- Copying the changes to another version */
 
+static int copy_appends(struct data *data)
+{
+    struct task *task = data->task;
+    for (; task->range < data->changes.appends.count; task->range++) {
+        struct range range = data->changes.appends.items[task->range];
+        task->offset = task->offset > range.start ? task->offset : range.start;
+        int error = buffer_copy(&task->other, &data->buffer, &task->offset, range.end,
+                                task->other.size - task->offset);
+        if (error != 0) {
+            return error;
+        }
+    }
+    return 0;
+}
+
 /* Copies the changes into task->other. If other_meta has no version, copies the whole file. */
 static int copy_changes(struct data *data)
 {
@@ -322,10 +342,8 @@ static int copy_changes(struct data *data)
     if (task->other_meta.version == 0) {
         return buffer_copy(to, from, &task->offset, from->size, 0);
     }
-    if (data->changes.kind == DATA_APPENDED) {
-        task->offset = task->offset > data->base.size ? task->offset : data->base.size;
-        return buffer_copy(to, from, &task->offset, from->size,
-                           task->other_meta.size - data->base.size);
+    if (data->changes.kind != DATA_PATCHED) {
+        return copy_appends(data);
     }
     CHECK(data->changes.ranges.count > 0);
     for (; task->range < data->changes.ranges.count; task->range++) {
@@ -339,6 +357,22 @@ static int copy_changes(struct data *data)
         }
     }
     return 0;
+}
+
+/* task->other has the changes that can be kept, and takes the buffer's place. */
+static void adopt_rebased(struct data *data)
+{
+    struct changes *changes = &data->changes;
+    data_adopt(data);
+    if (changes->kind == DATA_EDITED) {
+        description_note_dropped(data, false);
+        data->task->has_dropped_edits = true;
+        changes->kind = DATA_APPENDED;
+    }
+    if (changes->kind == DATA_APPENDED) {
+        ranges_clear(&changes->appends);
+        ranges_add(&changes->appends, data->base.size, data_size(data));
+    }
 }
 
 static void rebase(struct data *data)
@@ -357,26 +391,11 @@ static void rebase(struct data *data)
     if (task->was_replaced) {
         buffer_clear(&task->other);
     } else if (task->other_meta.version != 0) {
-        data_adopt(data, task->other_meta.size);
+        adopt_rebased(data);
     } else {
-        buffer_clear(&data->buffer);
-        data->buffer = task->other;
-        task->other = (struct buffer){ .owner = &data->owner };
+        buffer_move(&data->buffer, &task->other);
     }
     send(data);
-}
-
-static void rebase_on(struct data *data, struct cairn_result *result)
-{
-    struct task *task = data->task;
-    task->other_meta = result->meta;
-    task->offset = task->range = 0;
-    int error = buffer_take(&task->other, result);
-    if (error != 0) {
-        task_end(data, error);
-    } else {
-        rebase(data);
-    }
 }
 
 /* --- Meeting another version */
@@ -391,7 +410,6 @@ static void refuse(struct data *data)
 static void refuse_bytes(struct data *data)
 {
     if (has_bytes_to_store(data)) {
-        data->is_orphan = true;
         refuse(data);
         return;
     }
@@ -412,6 +430,7 @@ static bool is_base(struct data *data, const struct cairn_result *result)
         bool is_sent = relation == CAIRN_CONTENT_SENT && result->meta.size == data->unknown[i].size;
         if (is_sent || fingerprint_begins(&data->unknown[i], result)) {
             data->base = data->unknown[i];
+            ranges_limit(&data->changes.appends, data->base.size, UINT64_MAX);
             data->unknown_count = 0;
             break;
         }
@@ -426,14 +445,12 @@ static void meet_version(struct data *data, struct cairn_result *result)
     bool is_same = needs_base(data) && is_base(data, result);
     inode_rebind(&data->mount->inodes, data->inode, &result->meta);
     data->is_created = false;
-    if (data->is_conflicted || description_has_lost_lock(data)) {
+    if (data->is_conflicted || description_has_lost_lock(data) ||
+        (kind == DATA_EDITED && !is_same && data->changes.appends.count == 0)) {
         refuse(data);
-    } else if (kind == DATA_APPENDED && (!is_same || data->buffer.content != NULL)) {
-        rebase_on(data, result);
-    } else if (kind == DATA_PATCHED && !is_same) {
-        rebase_on(data, result);
-    } else if (kind == DATA_EDITED && !is_same) {
-        refuse(data);
+    } else if ((needs_base(data) && !is_same) ||
+               (kind == DATA_APPENDED && data->buffer.content != NULL)) {
+        task_take_version(data, result, rebase);
     } else {
         data->meta = result->meta;
         data->base_version = is_same ? result->meta.version : data->base_version;
@@ -444,8 +461,8 @@ static void meet_version(struct data *data, struct cairn_result *result)
 static void meet_successor(struct data *data, struct cairn_result *result)
 {
     enum data_change kind = data->changes.kind;
-    if ((kind != DATA_APPENDED && kind != DATA_REPLACED) || meta_type(&result->meta) != 0 ||
-        key_is_marker(&result->meta)) {
+    if ((data->changes.appends.count == 0 && kind != DATA_REPLACED) ||
+        meta_type(&result->meta) != 0 || key_is_marker(&result->meta)) {
         refuse_bytes(data);
     } else if ((data->is_created || data->is_late) && !data_may_join(data, &result->meta)) {
         data_refuse_creator(data, EACCES);
@@ -456,6 +473,7 @@ static void meet_successor(struct data *data, struct cairn_result *result)
         data->is_late |= data->is_created;
         data->is_new = false;
         data->unknown_count = 0;
+        data->base.is_known = false; /* equal bytes do not let edits into another file */
         data_succeed(data, &result->meta);
         meet_version(data, result);
     }
@@ -482,6 +500,33 @@ static void meet_first_creator(struct data *data, struct cairn_result *result)
     }
 }
 
+/* Only root can create a file in another user's name. */
+static void create_again(struct data *data)
+{
+    const struct inode *parent = data->inode->parent;
+    const struct creator *creator = &data->creator;
+    struct cairn_meta meta = { .attributes = data_show(data).attributes, .id = inode_draw_id() };
+    struct stat directory, file;
+    mount_stat(data->mount, parent, &parent->meta, &directory);
+    mount_stat(data->mount, data->inode, &meta, &file);
+    if (!creator_may_create(creator, &directory)) {
+        refuse(data);
+        return;
+    }
+    meta.attributes.mask &= META_RIGHTS;
+    if (creator->uid != 0 && creator->uid != file.st_uid) {
+        meta.attributes = (struct cairn_attributes){
+            .mask = META_RIGHTS,
+            .mode = file.st_mode & 0777,
+            .uid = creator->uid,
+            .gid = directory.st_mode & S_ISGID ? directory.st_gid : creator->gid,
+        };
+    }
+    data_succeed(data, &meta);
+    data->is_created = true;
+    send(data);
+}
+
 /* The file was deleted, or renamed without a note. */
 static void meet_nothing(struct data *data)
 {
@@ -492,11 +537,7 @@ static void meet_nothing(struct data *data)
         data->is_local = true; /* as if it had been deleted just after this commit */
         task_end(data, 0);
     } else {
-        struct cairn_meta meta = { .attributes = data->meta.attributes, .id = inode_draw_id() };
-        meta.attributes.mask &= META_RIGHTS;
-        data_succeed(data, &meta);
-        data->is_created = true;
-        send(data);
+        create_again(data);
     }
 }
 

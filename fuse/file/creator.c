@@ -8,6 +8,20 @@
 
 #include "fuse/sys/caller.h"
 
+/* `needed` has the bits for "others". */
+static bool has_rights(const struct creator *creator, const struct stat *file, mode_t needed)
+{
+    bool is_member =
+        creator->gid == file->st_gid || caller_has_group(creator->thread, file->st_gid);
+    mode_t granted = file->st_mode >> (creator->uid == file->st_uid ? 6 : is_member ? 3 : 0);
+    return creator->uid == 0 || (granted & needed) == needed;
+}
+
+bool creator_may_create(const struct creator *creator, const struct stat *directory)
+{
+    return has_rights(creator, directory, S_IWOTH | S_IXOTH);
+}
+
 bool creator_may_open(const struct creator *creator, const struct stat *file)
 {
     /* The owner could change the mode, and may be meeting its own file after a lost reply. */
@@ -17,9 +31,7 @@ bool creator_may_open(const struct creator *creator, const struct stat *file)
     int access = creator->flags & O_ACCMODE;
     bool writes = access != O_RDONLY || (creator->flags & O_TRUNC);
     mode_t needed = (access != O_WRONLY ? S_IROTH : 0) | (writes ? S_IWOTH : 0);
-    bool is_member = creator->gid == file->st_gid || caller_has_group(creator->thread, file->st_gid);
-    mode_t granted = is_member ? file->st_mode >> 3 : file->st_mode;
-    return (granted & needed) == needed;
+    return has_rights(creator, file, needed);
 }
 
 bool creator_may_adopt(const struct creator *creator, const struct stat *file)

@@ -6,7 +6,8 @@
  * of large files, and while a commit copies the changes to another version.
  *
  * Invariants:
- * I1. At most one task runs. It belongs to the first waiter. Tasks and waiters hold references.
+ * I1. At most one task runs for all the data of an inode, so that an append is stored either before
+ *     a draft or with it. It belongs to the first waiter. Tasks and waiters hold references.
  * I2. A change made while a put is in flight is also recorded in task->recent, so that put never
  *     marks it as stored.
  * I3. Data with changed bytes is loaded, and no refresh replaces its buffer.
@@ -75,6 +76,7 @@ static struct data *make(struct mount *mount, struct inode *inode)
     data->mount = mount;
     data->inode = inode_ref(inode);
     data->references = 1;
+    data->serial = ++mount->pool.last_serial;
     data->owner = (struct buffer_owner){ mount->cairn, &mount->pool.budget, on_progress, data->key,
                                          &data->key_size };
     data->buffer.owner = &data->owner;
@@ -95,22 +97,22 @@ struct data *data_open(struct mount *mount, struct inode *inode)
     return inode->data;
 }
 
-struct data *data_open_draft(struct data *original, pid_t author)
+struct data *data_open_copy(struct data *original, enum data_role role)
 {
     struct inode *inode = original->inode;
-    struct data *draft = make(original->mount, inode);
-    draft->next_draft = inode->drafts;
-    inode->drafts = draft;
-    draft->mount->pool.draft_count++;
-    draft->author = author;
-    draft->writer = original->writer;
-    draft->is_local = original->is_local;
-    if (original->is_created) {
-        draft->is_created = true;
-        draft->creator = original->creator;
-        draft->meta = original->meta;
+    struct data *copy = make(original->mount, inode);
+    CHECK(role != DATA_WORKING_COPY);
+    copy->role = role;
+    copy->next_copy = inode->copies;
+    inode->copies = copy;
+    copy->writer = original->writer;
+    copy->is_local = original->is_local || role == DATA_OLD_VERSION;
+    if (original->is_created && role == DATA_DRAFT) {
+        copy->is_created = true;
+        copy->creator = original->creator;
+        copy->meta = original->meta;
     }
-    return draft;
+    return copy;
 }
 
 struct data *data_ref(struct data *data)
@@ -124,7 +126,7 @@ struct data *data_next(const struct inode *inode, const struct data *previous)
     if (previous == NULL && inode->data != NULL) {
         return inode->data;
     }
-    return previous == NULL || previous == inode->data ? inode->drafts : previous->next_draft;
+    return previous == NULL || previous == inode->data ? inode->copies : previous->next_copy;
 }
 
 void data_visit_all(struct mount *mount, void (*visit)(struct data *data))
@@ -142,13 +144,11 @@ void data_visit_all(struct mount *mount, void (*visit)(struct data *data))
 
 static void leave_inode(struct data *data)
 {
-    struct data **link = data->inode->data == data ? &data->inode->data : &data->inode->drafts;
-    data->mount->pool.draft_count -= data->inode->data != data;
+    struct data **link = data->inode->data == data ? &data->inode->data : &data->inode->copies;
     while (*link != data) {
-        link = &(*link)->next_draft;
+        link = &(*link)->next_copy;
     }
-    *link = data->next_draft;
-    data->next_draft = NULL;
+    *link = data->next_copy;
 }
 
 void data_close(struct data *data)
@@ -213,6 +213,11 @@ void data_note_version(struct data *data)
 struct cairn_meta data_show(struct data *data)
 {
     struct cairn_meta meta = data->meta;
+    if (!data->is_created && !data->is_removed) {
+        struct cairn_attributes rights = data->inode->meta.attributes;
+        rights.mask &= META_RIGHTS;
+        data_merge_attributes(&meta.attributes, &rights);
+    }
     if (data->changed_us != 0) {
         meta.time_us = meta.ctime_us = data->changed_us;
         meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
@@ -223,71 +228,25 @@ struct cairn_meta data_show(struct data *data)
     return meta;
 }
 
-/* Whether task->other is longer than the data, and begins with all that readers can have seen of
- * it. They never see unstored appends (ops/io.c). */
-static bool is_extension(const struct data *data)
-{
-    const struct buffer *old = &data->buffer, *next = &data->task->other;
-    return (data->changes.kind == DATA_CLEAN || data->changes.kind == DATA_APPENDED) &&
-           old->content == NULL && next->content == NULL && next->size > old->size &&
-           data->base.size <= old->size && data->mount->outage.began_us == 0 &&
-           (data->base.size == 0 || memcmp(old->bytes, next->bytes, data->base.size) == 0);
-}
-
-void data_adopt(struct data *data, uint64_t base_size)
-{
-    struct task *task = data->task;
-    bool had_bytes = data->is_loaded;
-    /* The kernel drops its pages when it learns of another size. An invalidation would make it
-     * ignore the reply that brings that size, and end a read at the old one. */
-    bool drops_pages = had_bytes && data->writers > 0 && !is_extension(data);
-    buffer_clear(&data->buffer);
-    data->buffer = task->other;
-    task->other = (struct buffer){ .owner = &data->owner };
-    data->meta = task->other_meta;
-    data->base_version = data->meta.version;
-    data->base = (struct buffer_digest){ .size = base_size };
-    data->is_loaded = true;
-    data->is_outdated = data->is_created = data->is_new = false;
-    data->unknown_count = 0;
-    if (had_bytes) {
-        description_note_changed(data->inode, drops_pages);
-    }
-}
-
 void data_succeed(struct data *data, const struct cairn_meta *meta)
 {
     struct inode_table *table = &data->mount->inodes;
     struct inode *inode = data->inode;
-    if (!inode->is_apart && inode_child(table, inode->parent, inode->name) == NULL) {
+    if (inode_child(table, inode->parent, inode->name) == NULL) {
         inode_move(table, inode, inode->parent, inode->name);
     }
     inode_rebind(table, inode, meta);
     data->meta = *meta;
     for (struct data *at = NULL; !data->is_created && (at = data_next(inode, at)) != NULL;) {
         description_note_succession(at);
-        at->is_conflicted |= at->changes.kind == DATA_PATCHED || at->changes.kind == DATA_EDITED;
+        data_forbid_merge(at);
     }
 }
 
 void data_lose_name(struct data *data)
 {
-    data->is_local |= data_is_held(data);
     data->is_outdated = false;
     inode_detach(&data->mount->inodes, data->inode);
-}
-
-int data_load_lost(struct data *data, struct cairn_result *result)
-{
-    CHECK(!data->is_loaded);
-    int error = buffer_take(&data->buffer, result);
-    if (error == 0) {
-        data->meta = result->meta;
-        data->base_version = result->meta.version;
-        data->base = (struct buffer_digest){ .size = data_size(data) };
-        data->is_loaded = true;
-    }
-    return error;
 }
 
 /* --- New files */
@@ -364,7 +323,6 @@ static int known_answer(struct data *data, enum data_goal goal)
     if (goal == DATA_COMMIT) {
         return !data_is_dirty(data)    ? data->lost_error
                : data->torn_error != 0 ? data->torn_error
-               : data->is_conflicted   ? ESTALE
                                        : -1;
     }
     if (data->is_local) {
@@ -373,9 +331,24 @@ static int known_answer(struct data *data, enum data_goal goal)
     if (goal == DATA_LOAD) {
         return data_is_ready(data) ? 0 : -1;
     }
+    if (data->inode->is_detached && !data_is_dirty(data)) {
+        return ESTALE;
+    }
     /* A blank file must not hide one that another host has stored. */
     return data->changes.kind == DATA_CLEAN || data_rests_on_base(data) || data_is_blank(data) ? -1
                                                                                                : 0;
+}
+
+/* I1. Other hosts' lines must not get into the middle of an append, and a draft must have an append
+ * before it discards that from the working copy. */
+static bool must_wait(const struct data *data)
+{
+    for (const struct data *at = NULL; (at = data_next(data->inode, at)) != NULL;) {
+        if (at->task != NULL || at->blocked_appends > 0) {
+            return true;
+        }
+    }
+    return pause_covers(data) || (data->role == DATA_DRAFT && data->inode->draft_appends > 0);
 }
 
 void data_pump(struct data *data)
@@ -391,8 +364,8 @@ void data_pump(struct data *data)
             answer(data, &data->waiters, error);
             continue;
         }
-        if (pause_covers(data) || data->blocked_appends > 0) {
-            break; /* other hosts' lines must not get into the middle of an append */
+        if (must_wait(data)) {
+            break;
         }
         data_follow_inode(data);
         data_ref(data)->task = mem_zalloc(sizeof *data->task);
@@ -401,6 +374,25 @@ void data_pump(struct data *data)
     }
     data->is_pumping = false;
     data_close(data);
+}
+
+/* Pumps all but `skipped`, which may be NULL. */
+static void pump_others(struct inode *inode, const struct data *skipped)
+{
+    struct data *previous = NULL;
+    for (struct data *at; (at = data_next(inode, previous)) != NULL; previous = at) {
+        data_ref(at);
+        data_close(previous);
+        if (at != skipped) {
+            data_pump(at);
+        }
+    }
+    data_close(previous);
+}
+
+void data_pump_all(struct inode *inode)
+{
+    pump_others(inode, NULL);
 }
 
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
@@ -447,22 +439,23 @@ void task_end(struct data *data, int error)
 {
     struct task *task = data->task;
     CHECK(task != NULL && data->waiters != NULL && error != EAGAIN); /* I1 */
+    error = error == 0 && task->has_dropped_edits ? ESTALE : error;
     buffer_clear(&task->other);
     buffer_clear(&task->retired);
     changes_clear(&task->recent);
     free(task->locate);
     free(task);
     data->task = NULL;
+    if (data->is_conflicted) {
+        data_abandon(data);
+    }
     if (!data_is_dirty(data)) {
         openers_clear_absent(data);
-    }
-    if (data->inode->data == NULL && !data_is_changed(data)) {
-        leave_inode(data); /* a stored draft is the file itself */
-        data->inode->data = data;
     }
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
     answer(data, &data->waiters, error);
+    pump_others(data->inode, data); /* first, so that a busy appender starves no draft */
     data_pump(data);
     data_close(data);
 }
@@ -524,6 +517,7 @@ void task_locate(struct data *data, struct inode *inode, task_step located)
 void changes_clear(struct changes *changes)
 {
     ranges_clear(&changes->ranges);
+    ranges_clear(&changes->appends);
     *changes = (struct changes){ 0 };
 }
 
@@ -538,6 +532,9 @@ static void changes_add(struct changes *changes, enum data_change kind, uint64_t
     if (changes->kind == DATA_PATCHED) {
         ranges_add(&changes->ranges, start, end);
     }
+    if (kind == DATA_APPENDED) {
+        ranges_add(&changes->appends, start, end);
+    }
     changes->attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME; /* a write overrides a set time */
 }
 
@@ -550,20 +547,28 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
     }
     data->changed_us = clock_wall_us(data->mount);
     data->is_time_shown = false;
-    description_note_changed(data->inode, false);
     writeback_note_change(data);
+}
+
+static void note_truncation(struct data *data)
+{
+    ranges_limit(&data->changes.appends, 0, data_size(data));
+    if (data->task != NULL) {
+        ranges_limit(&data->task->recent.appends, 0, data_size(data));
+    }
 }
 
 /* Returns why the file cannot be changed up to this size now, or 0. */
 static int prepare_change(struct data *data, uint64_t size)
 {
-    if (data->is_conflicted || !data->is_loaded) {
-        return ESTALE; /* its changes may have been abandoned while the caller waited (I3) */
+    CHECK(data->role != DATA_OLD_VERSION);
+    if (!data->is_loaded) {
+        return ESTALE; /* I3 */
     }
     if (size > data_bytes_max(data->mount)) {
         return EFBIG;
     }
-    if (data->task != NULL && data->task->resume != NULL) {
+    if (data->task != NULL && (data->task->resume != NULL || data->is_conflicted)) {
         return EAGAIN;
     }
     if (data->changes.kind == DATA_CLEAN && !data->base.is_known) {
@@ -620,7 +625,7 @@ void data_end_write(struct data *data, struct data_write *write)
         write->is_blocked = false;
         data->blocked_appends--;
         op_queue_wake(&data->progress);
-        data_pump(data);
+        data_pump_all(data->inode);
     }
 }
 
@@ -631,6 +636,7 @@ int data_resize(struct data *data, uint64_t size, enum data_change kind)
     error = error != 0 ? error : buffer_resize(&data->buffer, size);
     if (error == 0 || data_size(data) != size_before) {
         note_change(data, size < size_before ? DATA_EDITED : kind, size, size);
+        note_truncation(data);
     }
     return error;
 }
@@ -646,8 +652,9 @@ void data_replace(struct data *data)
     buffer_clear(&data->buffer);
     op_queue_wake(&data->progress);
     data->is_loaded = true;
-    data->is_outdated = data->is_conflicted = data->is_orphan = false;
+    data->is_outdated = data->is_conflicted = false;
     data->torn_error = 0;
+    note_truncation(data);
     note_change(data, DATA_REPLACED, 0, 0);
 }
 
@@ -660,6 +667,18 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
     writeback_note_change(data);
 }
 
+void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version)
+{
+    const struct cairn_meta *record = &data->inode->meta;
+    data->changes.attributes.mask &= ~set->mask;
+    data_merge_attributes(&data->meta.attributes, set);
+    if (version != 0 && version == data->base_version && data->task == NULL && !data->is_local) {
+        data->meta = *record;
+        data->base_version = record->version;
+    }
+    data_note_version(data);
+}
+
 void data_forbid_merge(struct data *data)
 {
     if (data->changes.kind == DATA_PATCHED) {
@@ -667,24 +686,30 @@ void data_forbid_merge(struct data *data)
     }
 }
 
+void data_discard(struct data *data)
+{
+    if (data->changes.kind == DATA_APPENDED) {
+        buffer_resize(&data->buffer, data->base.size); /* readers have not seen the rest */
+    }
+    description_note_stored(data, DATA_CLEAN);
+    changes_clear(&data->changes);
+    openers_clear_absent(data);
+    data->base = (struct buffer_digest){ .size = data_size(data) };
+    data->base_version = data->changed_us = data->unknown_count = 0;
+    data->torn_error = 0;
+    data->is_outdated = true;
+}
+
 void data_abandon(struct data *data)
 {
-    if (data->task != NULL || data->is_local) {
+    data->is_conflicted = data->task != NULL && data_is_dirty(data);
+    if (data->task != NULL || !data_is_dirty(data)) {
         return;
     }
+    description_note_dropped(data, true);
     if (data->is_created) {
         data_refuse_creator(data, 0);
-        return;
-    }
-    description_note_abandoned(data);
-    changes_clear(&data->changes);
-    if (data->is_orphan && data_is_held(data)) {
-        data_lose_name(data); /* its readers have nothing else to load */
     } else {
-        buffer_clear(&data->buffer);
-        data->is_loaded = false;
+        data_discard(data);
     }
-    data->is_conflicted = data->is_orphan = false;
-    data->torn_error = 0;
-    data->changed_us = data->unknown_count = 0;
 }

@@ -1,7 +1,5 @@
-/* The contents of open files, and their unstored changes.
- *
- * All descriptions of a file share one struct data, inode->data. A writer that truncates the file
- * gets a second one, a draft (description.h). */
+/* The contents of open files, and their unstored changes. description.c says which descriptions
+ * share a struct data. */
 #ifndef FUSE_DATA_H
 #define FUSE_DATA_H
 
@@ -11,6 +9,12 @@
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
 #include "ranges.h"
+
+enum data_role {
+    DATA_WORKING_COPY, /* inode->data: follows the stored file */
+    DATA_DRAFT,        /* a replacement that is not finished */
+    DATA_OLD_VERSION,  /* kept for its readers; never loaded, changed or stored */
+};
 
 /* How the bytes differ from the base, the version that was read or stored last. This decides what
  * happens if another client has changed the file meanwhile (commit.c). */
@@ -25,6 +29,7 @@ enum data_change {
 struct changes {
     enum data_change kind;
     struct ranges ranges;               /* with DATA_PATCHED */
+    struct ranges appends;              /* with any kind: the bytes that O_APPEND wrote */
     struct cairn_attributes attributes; /* to set */
 };
 
@@ -34,7 +39,9 @@ struct data {
     struct mount *mount;
     struct inode *inode; /* a reference */
     struct list link;    /* in the pool */
-    struct data *next_draft;
+    enum data_role role;
+    struct data *next_copy;
+    uint64_t serial; /* rises with each new data */
     uint32_t references;
     /* The key that the versions below belong to. It follows the inode between requests. */
     size_t key_size;
@@ -44,8 +51,8 @@ struct data {
     /* description.c */
     struct list descriptions;
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
-    uint32_t page_readers;     /* readers that use the kernel's pages */
-    pid_t author;              /* the thread that opened the draft */
+    uint64_t shown_number;     /* the st_ino of an old version */
+    bool is_removed;           /* an old version whose inode has passed to another file */
 
     /* opener.c */
     struct opener *absent;
@@ -64,16 +71,16 @@ struct data {
     uid_t writer;           /* the user who changed it last, for the claim of its puts */
     uint32_t append_holds;  /* reads during which appends get EAGAIN (ops/io.c) */
     uint64_t due_us;        /* when writeback.c stores the changes; 0: not before the close */
+    bool is_writing_back, has_writeback_failed;
 
-    struct creator creator;
+    struct creator creator; /* of a new file or a replacement */
     bool is_created;    /* not in the cluster yet */
     bool is_exclusive;  /* with is_created: the name must be free */
     bool is_new;        /* created here, and no other client's version was loaded since */
     bool is_late;       /* created here, but another client was first */
     bool is_local;      /* has no name any more: nothing is read or stored */
     bool is_tmpfile;    /* local until it is linked */
-    bool is_conflicted; /* the changes cannot be stored: ESTALE until truncated or closed */
-    bool is_orphan;     /* with is_conflicted: because the file is gone */
+    bool is_conflicted; /* the changes are dropped when the task ends */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
@@ -89,14 +96,14 @@ struct data {
     unsigned unknown_count;
 };
 
-/* The inode's shared data, which is made if necessary. Returns a reference. */
+/* The inode's working copy, which is made if necessary. Returns a reference. */
 struct data *data_open(struct mount *mount, struct inode *inode);
-/* A new, empty draft of the same file. Returns a reference. */
-struct data *data_open_draft(struct data *original, pid_t author);
+/* A new, empty draft or old version of the same file. Returns a reference. */
+struct data *data_open_copy(struct data *original, enum data_role role);
 struct data *data_ref(struct data *data);
 /* With the last reference, unstored changes are lost. Accepts NULL. */
 void data_close(struct data *data);
-/* Visits inode->data and then the drafts. Start with NULL; NULL is the end. */
+/* Visits inode->data and then the copies. Start with NULL; NULL is the end. */
 struct data *data_next(const struct inode *inode, const struct data *previous);
 /* Visits all open files. The visitor may close any of them. */
 void data_visit_all(struct mount *mount, void (*visit)(struct data *data));
@@ -138,10 +145,11 @@ static inline bool data_is_ready(const struct data *data)
            (!data->is_outdated || data->is_local || data->changes.kind != DATA_CLEAN);
 }
 
-/* Whether only readers have the file open. They keep their version. Accepts NULL. */
+/* Whether readers may have seen these bytes. They must not be shown a newer record until a refresh
+ * has decided whether they follow it. Accepts NULL. */
 static inline bool data_is_held(const struct data *data)
 {
-    return data != NULL && data->readers > 0 && data->writers == 0 && !data_is_changed(data);
+    return data != NULL && data->readers > 0 && data->is_loaded && !data_is_changed(data);
 }
 
 /* Whether the cache proves that the bytes are those of the newest version. */
@@ -151,7 +159,7 @@ struct cairn_meta data_show(struct data *data);
 /* The largest file that the cluster accepts. */
 uint64_t data_bytes_max(const struct mount *mount);
 
-/* --- Requests. They run one at a time, in order, and `done` may be called before they return. */
+/* --- Requests. Those of one file run one at a time, and `done` may be called before they return. */
 
 enum data_goal {
     DATA_LOAD,    /* make the data ready; ESTALE if the file is gone */
@@ -161,6 +169,8 @@ enum data_goal {
 
 typedef void (*data_done)(void *arg, int error);
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg);
+/* Starts the waiting requests of all the inode's data. */
+void data_pump_all(struct inode *inode);
 /* The same as a wait of an operation. A request that has begun continues if the wait is cancelled. */
 void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step);
 
@@ -192,15 +202,16 @@ void data_refuse_creator(struct data *data, int error);
 void data_take_name(struct data *data);
 /* The attributes go with the next commit. */
 void data_set_attributes(struct data *data, const struct cairn_attributes *attributes);
+/* These attributes were stored by themselves, over `version` (0: unknown), giving inode->meta. */
+void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version);
 /* Takes in the version of the inode's record. Unchanged data of another version is outdated. */
 void data_note_version(struct data *data);
 /* The file is gone. The inode is detached, and readers keep what they have. */
 void data_lose_name(struct data *data);
-/* Loads a value that was read before the file was lost. Returns 0 or an errno. */
-int data_load_lost(struct data *data, struct cairn_result *result);
 /* A lock ends although its changes are not stored. They must not be merged into later versions. */
 void data_forbid_merge(struct data *data);
-/* Drops changes that cannot be stored. The descriptions that made them get ESTALE from now on. */
+/* Drops changes that cannot be stored. The descriptions that made them get ESTALE from now on.
+ * If a request is under way, that happens when it ends. */
 void data_abandon(struct data *data);
 
 #endif

@@ -1,17 +1,8 @@
 /* Loads an open file, or finds out whether it is still the newest version.
  *
- * If the key no longer holds the file, the mount follows its forwarding note. What a newer version
- * of the same file means depends on who has it open here:
- *
- *   only readers   They keep their bytes, so that none of them reads parts of two versions. They
- *                  follow a value that begins with those bytes, as tail -f expects. Otherwise the
- *                  file loses its name on this host.
- *   writers too    The newest version replaces the bytes, unless they have changes. Those are
- *                  committed, which merges them into it or finds their conflict.
- *
- * An open with O_TRUNC counts as a writer until its truncation arrives and gives it a draft. The
- * load waits briefly for that, so that the readers keep their bytes.
- */
+ * If the key no longer holds the file, the mount follows its forwarding note. A newer version
+ * replaces the bytes (versions.c), unless they have changes. Those are committed, which merges them
+ * into it or finds their conflict. */
 #include "task.h"
 
 #include <errno.h>
@@ -23,10 +14,7 @@
 #include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 
-enum {
-    ATTEMPTS_MAX = 16, /* to read a file that keeps moving */
-    YIELDS_MAX = 10,   /* for truncations to arrive */
-};
+enum { ATTEMPTS_MAX = 16 }; /* to read a file that keeps moving */
 
 static void value_read(void *arg, struct cairn_result *result);
 
@@ -99,43 +87,10 @@ static bool is_overtaken(const struct data *data)
 
 static void adopt(struct data *data)
 {
-    data_adopt(data, data->task->other.size);
+    if (!is_overtaken(data)) {
+        data_adopt(data);
+    }
     task_end(data, 0);
-}
-
-/* Compares the readers' small file with the beginning of the new version, which may be large. */
-static void compare(struct data *data)
-{
-    struct task *task = data->task;
-    int error = is_overtaken(data) ? 0 : buffer_compare(&task->other, &data->buffer, &task->offset);
-    task->resume = error == EAGAIN ? compare : NULL;
-    if (error == EAGAIN) {
-        return;
-    }
-    if (error != 0 || is_overtaken(data)) {
-        task_end(data, error);
-    } else {
-        (task->offset == data_size(data) || !data_is_held(data) ? adopt : lose)(data);
-    }
-}
-
-static void take_value(struct data *data, struct cairn_result *result)
-{
-    struct task *task = data->task;
-    const struct cairn_content *content = data->buffer.content;
-    bool is_held = data_is_held(data) && data->is_loaded;
-    if (is_held && content != NULL &&
-        cairn_content_compare(content, result) == CAIRN_CONTENT_OTHER) {
-        lose(data);
-        return;
-    }
-    task->other_meta = result->meta;
-    int error = buffer_take(&task->other, result);
-    if (error != 0) {
-        task_end(data, error);
-    } else {
-        (is_held && content == NULL ? compare : adopt)(data);
-    }
 }
 
 /* Another host may have stored the name of a blank file. */
@@ -156,7 +111,7 @@ static void check_blank(struct data *data, const struct cairn_result *result)
 static bool may_rebind(const struct data *data, const struct cairn_meta *meta)
 {
     return !data->task->has_moved && !data->is_loaded && list_is_empty(&data->descriptions) &&
-           data->inode->drafts == NULL && !key_is_marker(meta) &&
+           data->inode->copies == NULL && !key_is_marker(meta) &&
            inode_may_rebind(data->inode, meta);
 }
 
@@ -221,12 +176,8 @@ static void value_read(void *arg, struct cairn_result *result)
         task_end(data, 0);
     } else if (result->value == NULL) {
         load_start(data); /* the data was abandoned meanwhile */
-    } else if (data->is_loaded && data->readers > 0 && description_may_be_opening(data) &&
-               data->task->yields++ < YIELDS_MAX) {
-        data->task->attempts--;
-        task_yield(data, load_start);
     } else {
         inode_rebind(&data->mount->inodes, data->inode, &result->meta);
-        take_value(data, result);
+        task_take_version(data, result, adopt);
     }
 }

@@ -8,7 +8,7 @@
 struct data_pool {
     struct list all; /* struct data */
     struct buffer_budget budget;
-    size_t draft_count;
+    uint64_t last_serial;
     struct list pauses;        /* struct file_pause */
     uint64_t due_us;           /* no file is due for writeback earlier; monotonic */
     uint64_t check_us;         /* when open files are checked for renames; 0: none is open */

@@ -1,14 +1,17 @@
-/* Open file descriptions and drafts.
+/* The rules for open files.
  *
- * A write-only description that truncates an existing file writes a *draft*: other bytes for the
- * same inode. Until the draft is stored, only its opener and that process's descendants see it,
- * because they expect to read what they wrote, as in `exec >log; ...; grep error log`. Everybody else
- * reads the stored version. Each truncating opener has its own draft, and the last one stored wins.
+ * O1  Writers that do not truncate share one *working copy*, and readers see their edits. A conflict
+ *     with another host drops the edits, never the appends (commit.c).
+ * O2  Each truncating open has its own *draft*, which only its opener and that process's descendants
+ *     see. The last draft to be finished wins, and discards the changes in the working copy
+ *     (versions.c). So an append goes to the working copy and to each draft (ops/io.c).
+ * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock.
+ * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
+ *     A lock brings any description up to date, but never to a file that took the name.
+ * O5  Attributes and lookups do not wait for unstored data (ops/attr.c), and appends are stored
+ *     within 100 ms (writeback.c).
  *
- * The inode stays the same, so the kernel's locks hold between them all. The kernel's pages and file
- * size are those of the stored version, and a draft bypasses them. A description that can also read
- * may be mapped, which needs the pages, so it truncates the shared data instead.
- */
+ * Versions that are open at once need separate knodes; pages.c says what happens if they share one. */
 #include "description.h"
 
 #include <errno.h>
@@ -19,26 +22,21 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "fuse/lock/locks.h"
-#include "fuse/sys/notifier.h"
-
-#define DESCRIPTION(link_) container_of(link_, struct description, link)
-
-enum { OPENING_US = 100 * 1000 }; /* from OPEN to its truncation, on a busy host */
+#include "pages.h"
 
 static void join_data(struct description *description, struct data *data)
 {
-    bool is_writer = description->can_write || description->is_sharing;
+    bool is_writer = description->can_write || description->has_locked;
     description->data = data;
     list_append(&data->descriptions, &description->link);
     data->readers += !is_writer;
     data->writers += is_writer;
-    data->page_readers += description->has_pages;
 }
 
 static void leave_data(struct description *description)
 {
     struct data *data = description->data;
-    bool is_writer = description->can_write || description->is_sharing;
+    bool is_writer = description->can_write || description->has_locked;
     CHECK(is_writer ? data->writers > 0 : data->readers > 0);
     list_remove(&description->link);
     if (description->is_used && data_is_dirty(data)) {
@@ -46,56 +44,32 @@ static void leave_data(struct description *description)
     }
     data->readers -= !is_writer;
     data->writers -= is_writer;
-    data->page_readers -= description->has_pages;
     data_close(data);
 }
 
-/* The kernel has one size and one set of pages for all versions that are open, so a description
- * bypasses them unless it has a lease on them. Before Linux 6.6 that prevents shared mappings. There
- * it bypasses them only if it cannot be mapped, if it appends, or if the file may get a draft. */
-static bool bypasses_pages(const struct description *description, const struct data *data)
+struct description *description_open(struct knode *knode, struct data *data,
+                                     struct fuse_file_info *file, const struct opener *opener)
 {
-    if (description->has_pages) {
-        return false;
-    }
-    if (data->mount->maps_direct || description->is_append || !description->can_read ||
-        data->inode->drafts != NULL) {
-        return true;
-    }
-    LIST_FOR(link, &data->descriptions)
-    {
-        if (!DESCRIPTION(link)->can_read && !DESCRIPTION(link)->is_append) {
-            return true;
-        }
-    }
-    return false;
-}
-
-struct description *description_open(struct data *data, struct fuse_file_info *file,
-                                     const struct opener *opener, bool has_pages)
-{
-    struct inode *inode = data->inode;
+    CHECK(knode->inode == data->inode);
     struct description *description = mem_alloc(sizeof *description);
     *description = (struct description){
         .is_append = (file->flags & O_APPEND) != 0,
         .can_read = (file->flags & O_ACCMODE) != O_WRONLY,
         .can_write = (file->flags & O_ACCMODE) != O_RDONLY,
-        .has_pages = has_pages,
-        .was_nameless = inode_is_nameless(inode),
+        .knode = knode,
         .opened_us = clock_now_us(),
         .opener = *opener,
         .holders.opener = opener->process.thread,
     };
-    description->is_direct = bypasses_pages(description, data);
     if (description->can_write) {
         holders_note(&description->holders, opener->process.thread);
     }
-    if (description->can_read) {
-        inode->pages_version = has_pages ? description_pages_version(data) : PAGES_MIXED;
-    }
     join_data(description, data_ref(data));
+    pages_choose_mode(description);
+    list_append(&knode->descriptions, &description->in_knode);
+    knode->lookups++;
     file->fh = (uintptr_t)description;
-    file->keep_cache = has_pages;
+    file->keep_cache = description->has_pages;
     file->direct_io = description->is_direct;
     bool is_creator = data->is_created && data->readers + data->writers == 1;
     file->noflush = !description->can_write && !is_creator;
@@ -104,62 +78,36 @@ struct description *description_open(struct data *data, struct fuse_file_info *f
 
 void description_close(struct description *description)
 {
+    struct mount *mount = description->data->mount;
+    list_remove(&description->in_knode);
     leave_data(description);
+    knode_forget(mount, description->knode, 1);
     free(description);
 }
 
-struct description *description_find_opened(const struct inode *inode, pid_t opener)
+void description_move(struct description *description, struct data *data)
 {
-    struct description *found = NULL;
-    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-        LIST_FOR(link, &data->descriptions)
-        {
-            struct description *at = DESCRIPTION(link);
-            if (at->holders.opener == opener && at->can_write && !at->is_used &&
-                !at->has_truncated && (found == NULL || at->opened_us >= found->opened_us)) {
-                found = at;
-            }
-        }
-    }
-    return found;
-}
-
-bool description_may_be_opening(const struct data *data)
-{
-    LIST_FOR(link, &data->descriptions)
-    {
-        const struct description *at = DESCRIPTION(link);
-        if (!at->can_read && !at->is_append && !at->is_used && !at->has_truncated &&
-            at->lock_generation == 0 && clock_now_us() < at->opened_us + OPENING_US) {
-            return true;
-        }
-    }
-    return false;
+    op_queue_wake(&description->data->progress);
+    data_ref(data);
+    leave_data(description);
+    join_data(description, data);
 }
 
 /* --- Changes */
 
-static bool needs_draft(const struct description *description, bool is_opening)
+/* A caller in another PID namespace could not be recognized when it opens its draft again. A
+ * program that asks to read what it writes is likely to do that, so it gets none. */
+bool description_needs_draft(const struct data *working, int flags, pid_t opener)
 {
-    const struct data *data = description->data;
-    if (description->can_read) {
-        return false;
-    }
-    if (data->is_local) {
-        /* The open found the file by its name, so its readers are not this program's concern. */
-        return is_opening && !description->was_nameless && data->readers > 0;
-    }
-    if (data != data->inode->data) {
-        return is_opening && data->writers > 1;
-    }
-    return data->writers > 1 || !data_is_dirty(data);
+    return (flags & O_TRUNC) && !working->mount->is_inplace &&
+           (opener > 0 || (flags & O_ACCMODE) != O_RDWR);
 }
 
 void description_truncate(struct description *description, bool is_opening)
 {
     pid_t opener = description->holders.opener;
     description->has_truncated = description->is_used = true;
-    description->is_stale &= !is_opening; /* O_TRUNC means the name, whichever file has it now */
+    description->is_stale = false;
     description->is_blind = !holders_are_visible(opener);
     if (description->is_blind && is_opening) {
         host_log_once(
@@ -168,12 +116,20 @@ void description_truncate(struct description *description, bool is_opening)
             "write may appear before the last close advice=\"run cairn-fuse in the PID "
             "namespace of its users, with CAP_SYS_PTRACE\"");
     }
-    if (needs_draft(description, is_opening)) {
-        struct data *draft = data_open_draft(description->data, opener);
-        leave_data(description);
-        join_data(description, draft);
+    /* A description that can read may be mapped, and cannot leave the pages of its knode. */
+    struct data *data = description->data;
+    if (!is_opening && !description->can_read && data->role == DATA_WORKING_COPY &&
+        !data->is_local && !data->is_new &&
+        description_needs_draft(data, O_WRONLY | O_TRUNC, opener)) {
+        data = data_open_copy(data, DATA_DRAFT);
+        description_move(description, data);
+        data_close(data);
     }
-    data_replace(description->data);
+    mode_t mode = data->creator.mode;
+    data->creator = description->opener.process;
+    data->creator.mode = mode;
+    description->has_edits = true;
+    data_replace(data);
 }
 
 void description_begin_change(struct description *description)
@@ -189,6 +145,11 @@ void description_begin_change(struct description *description)
         }
     }
     description->is_used = true;
+}
+
+void description_note_change(struct description *description, enum data_change kind)
+{
+    *(kind == DATA_APPENDED ? &description->has_appends : &description->has_edits) = true;
 }
 
 enum data_change description_change_kind(const struct description *description)
@@ -207,7 +168,22 @@ enum data_change description_change_kind(const struct description *description)
 
 int description_write_error(const struct description *description)
 {
-    return description_lock_is_lost(description) ? EIO : description->is_stale ? ESTALE : 0;
+    bool is_stale = description->is_stale || description->is_superseded;
+    return description_lock_is_lost(description) ? EIO : is_stale ? ESTALE : 0;
+}
+
+bool description_may_store(const struct description *description)
+{
+    const struct data *data = description->data;
+    if (data->role == DATA_DRAFT) {
+        return description->has_truncated;
+    }
+    return description->can_write || data->is_new || data->changes.kind != DATA_REPLACED;
+}
+
+int description_store_error(const struct description *description, int error)
+{
+    return description->is_stale ? ESTALE : error == ESTALE ? description->data->lost_error : error;
 }
 
 void description_note_succession(struct data *data)
@@ -215,52 +191,32 @@ void description_note_succession(struct data *data)
     LIST_FOR(link, &data->descriptions)
     {
         struct description *at = DESCRIPTION(link);
-        at->is_stale |= !at->is_append && !at->has_truncated;
+        at->is_superseded |= data->role != DATA_DRAFT && !at->is_append && !at->has_truncated;
+        at->is_stale |= at->is_superseded && at->has_edits && data->changes.kind != DATA_REPLACED;
     }
+    data->is_removed = data->role == DATA_OLD_VERSION;
 }
 
-void description_note_abandoned(struct data *data)
+void description_note_stored(struct data *data, enum data_change rest)
 {
     LIST_FOR(link, &data->descriptions)
     {
-        DESCRIPTION(link)->is_stale |= DESCRIPTION(link)->is_used;
+        DESCRIPTION(link)->has_appends &= rest != DATA_CLEAN;
+        DESCRIPTION(link)->has_edits &= rest != DATA_CLEAN && rest != DATA_APPENDED;
     }
 }
 
-/* --- The kernel's pages */
-
-uint64_t description_pages_version(const struct data *data)
+void description_note_dropped(struct data *data, bool with_appends)
 {
-    /* The time tells apart equal versions of two keys that the file has had. */
-    return (data->base_version ^ data->meta.time_us << 20) | (uint64_t)1 << 63;
-}
-
-bool description_has_page_readers(const struct inode *inode)
-{
-    return inode->data != NULL && inode->data->page_readers > 0;
-}
-
-void description_note_changed(struct inode *inode, bool drops_pages)
-{
-    inode->pages_version = inode->pages_version != 0 ? PAGES_MIXED : 0;
-    if (drops_pages && description_has_page_readers(inode)) {
-        notifier_drop_pages(inode->data->mount->notifier, inode->number, NULL, NULL);
+    LIST_FOR(link, &data->descriptions)
+    {
+        struct description *at = DESCRIPTION(link);
+        at->is_stale |= at->has_edits || (with_appends && at->has_appends);
     }
-}
-
-/* --- Locks */
-
-bool description_lock_is_lost(const struct description *description)
-{
-    return description->lock_generation != 0 &&
-           description->lock_generation != locks_generation(description->data->mount->locks);
 }
 
 static bool any_description(const struct data *data, bool (*test)(const struct description *))
 {
-    if (data->mount->locks == NULL) {
-        return false;
-    }
     LIST_FOR(link, &data->descriptions)
     {
         if (test(DESCRIPTION(link))) {
@@ -268,6 +224,42 @@ static bool any_description(const struct data *data, bool (*test)(const struct d
         }
     }
     return false;
+}
+
+static bool is_blind(const struct description *description)
+{
+    return description->is_blind && !description->can_read;
+}
+
+bool description_has_blind(const struct data *data)
+{
+    return any_description(data, is_blind);
+}
+
+/* --- Versions and locks */
+
+static bool is_reader(const struct description *description)
+{
+    return !description->can_write && !description->has_locked;
+}
+
+bool description_keeps_version(const struct description *description)
+{
+    return is_reader(description) &&
+           (description->is_direct || is_reader(pages_owner(description->knode)));
+}
+
+void description_note_lock(struct description *description)
+{
+    description->data->readers -= is_reader(description);
+    description->data->writers += is_reader(description);
+    description->has_locked = true;
+}
+
+bool description_lock_is_lost(const struct description *description)
+{
+    return description->lock_generation != 0 &&
+           description->lock_generation != locks_generation(description->data->mount->locks);
 }
 
 static bool holds_lock(const struct description *description)
@@ -280,6 +272,16 @@ bool description_has_lock(const struct data *data)
     return any_description(data, holds_lock);
 }
 
+static bool writes_under_lock(const struct description *description)
+{
+    return description->can_write && holds_lock(description) && description_may_store(description);
+}
+
+bool description_has_locking_writer(const struct data *data)
+{
+    return data->mount->locks != NULL && any_description(data, writes_under_lock);
+}
+
 bool description_has_lost_lock(const struct data *data)
 {
     return any_description(data, description_lock_is_lost);
@@ -289,10 +291,11 @@ bool description_has_lost_lock(const struct data *data)
 
 struct data *drafts_find(const struct inode *inode, pid_t caller)
 {
-    for (struct data *draft = inode->drafts; draft != NULL; draft = draft->next_draft) {
+    for (struct data *draft = inode->copies; draft != NULL; draft = draft->next_copy) {
         /* A closed draft is being stored, and its writer may have told others so. */
         if (data_is_dirty(draft) &&
-            (draft->writers == 0 || holders_are_family(draft->author, caller))) {
+            (draft->writers == 0 ||
+             (caller > 0 && holders_are_family(draft->creator.thread, caller)))) {
             return draft;
         }
     }
@@ -303,19 +306,4 @@ struct data *drafts_or_data(const struct inode *inode, pid_t caller)
 {
     struct data *draft = drafts_find(inode, caller);
     return draft != NULL ? draft : inode->data;
-}
-
-struct inode *drafts_find_apart(const struct inode *directory, const char *name, pid_t caller,
-                                const struct mount *mount)
-{
-    const struct list *all = &mount->pool.all;
-    for (struct list *link = all->next; link != all && mount->pool.draft_count > 0;
-         link = link->next) {
-        struct inode *inode = container_of(link, struct data, link)->inode;
-        if (inode->is_apart && inode->parent == directory && strcmp(inode->name, name) == 0 &&
-            drafts_find(inode, caller) != NULL) {
-            return inode;
-        }
-    }
-    return NULL;
 }

@@ -1,4 +1,4 @@
-/* Open file descriptions, and the drafts of those that truncate their file. */
+/* Open file descriptions, and the bytes that each of them uses. description.c has the rules. */
 #ifndef FUSE_DESCRIPTION_H
 #define FUSE_DESCRIPTION_H
 
@@ -6,71 +6,82 @@
 #include "fuse/sys/holders.h"
 #include "opener.h"
 
-/* In inode->pages_version: the kernel may have pages of any version. 0 means that it has none. */
-enum { PAGES_MIXED = 1 };
-
 /* Made by open, and shared by all copies of the descriptor in any process. */
 struct description {
     struct list link;  /* in data->descriptions */
-    struct data *data; /* a reference; truncation may exchange it for a draft */
+    struct data *data; /* a reference; it can be another one after any wait */
+    struct list in_knode;
+    struct knode *knode;
     bool is_append, can_read, can_write;
-    bool is_direct;     /* reads and writes bypass the kernel's pages */
-    bool has_pages;     /* reads use pages that earlier opens may have left */
-    bool was_nameless;  /* opened through /proc after the file had lost its name */
-    bool is_used;       /* truncated or written to */
-    bool has_truncated; /* by O_TRUNC or later */
-    bool is_blind;      /* has truncated, and /proc does not show its descriptors */
-    bool is_closed;     /* no descriptor is left, but a mapping may be */
-    bool has_seen_end;  /* its last read returned nothing */
-    bool is_stale;      /* its changes were dropped, or its file has a successor */
+    bool is_direct;              /* reads and writes bypass the kernel's pages */
+    bool has_pages;              /* reads use pages that earlier opens may have left */
+    bool is_used;                /* truncated or written to */
+    bool has_truncated;          /* by O_TRUNC or later */
+    bool has_edits, has_appends; /* that are not stored yet */
+    bool is_blind;               /* has truncated, and /proc does not show its descriptors */
+    bool is_closed;              /* no descriptor is left, but a mapping may be */
+    bool has_seen_end;           /* its last read returned nothing */
+    bool is_stale;               /* its changes were dropped */
+    bool is_superseded;          /* its inode has passed to the file that took the name */
     struct opener opener;
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
     /* ops/file_lock.c */
-    bool is_sharing;          /* counts as a writer, although it cannot write */
+    bool has_locked; /* ever; it then counts as a writer, even if it cannot write */
+    bool has_shared_flock;
     uint32_t lock_generation; /* 0: it holds no lock */
     uint64_t lock_owner;      /* of its byte-range locks; 0: it has never had one */
 };
+
+#define DESCRIPTION(link_) container_of(link_, struct description, link)
+#define KNODE_DESCRIPTION(link_) container_of(link_, struct description, in_knode)
 
 static inline struct description *description_of(const struct fuse_file_info *file)
 {
     return (struct description *)(uintptr_t)file->fh;
 }
 
-/* Fills in `file` for the reply to OPEN or CREATE. With `has_pages`, the kernel's pages must be of
- * description_pages_version. */
-struct description *description_open(struct data *data, struct fuse_file_info *file,
-                                     const struct opener *opener, bool has_pages);
+/* Fills in `file` for the reply to OPEN or CREATE. */
+struct description *description_open(struct knode *knode, struct data *data,
+                                     struct fuse_file_info *file, const struct opener *opener);
 void description_close(struct description *description);
-/* The description that this thread has just opened for writing, or NULL. The kernel asks for the
- * truncation of O_TRUNC without naming it. */
-struct description *description_find_opened(const struct inode *inode, pid_t opener);
-/* Whether a write-only description is so new that its truncation may still arrive. */
-bool description_may_be_opening(const struct data *data);
-/* Truncates to nothing. A write-only description gets a draft. */
+void description_move(struct description *description, struct data *data);
+
+/* --- Changes */
+
+/* Whether an open with these flags gets a draft of the working copy (O2). */
+bool description_needs_draft(const struct data *working, int flags, pid_t opener);
+/* Truncates the description's data to nothing. Except at the open, that may begin a draft. */
 void description_truncate(struct description *description, bool is_opening);
-/* Call this before the first change of each write, allocation or resize. */
+/* Call these before and after each write, allocation or resize. */
 void description_begin_change(struct description *description);
+void description_note_change(struct description *description, enum data_change kind);
 /* How a change through this description that is not an append counts. */
 enum data_change description_change_kind(const struct description *description);
 /* ESTALE or EIO if the description may no longer change the file; else 0. */
 int description_write_error(const struct description *description);
+/* Whether its close or unlock stores the data (O3). */
+bool description_may_store(const struct description *description);
+/* What a commit's result means for this description. Others' dropped changes are not its error. */
+int description_store_error(const struct description *description, int error);
+
+/* The changes are stored, except newer ones of the kind `rest`. */
+void description_note_stored(struct data *data, enum data_change rest);
+/* The edits are dropped, and perhaps the appends. */
+void description_note_dropped(struct data *data, bool with_appends);
 /* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */
 void description_note_succession(struct data *data);
-void description_note_abandoned(struct data *data);
+bool description_has_blind(const struct data *data);
 
-/* --- The kernel's pages */
+/* --- Versions and locks */
 
-/* Identifies the data's version in inode->pages_version. */
-uint64_t description_pages_version(const struct data *data);
-bool description_has_page_readers(const struct inode *inode);
-/* The file's bytes have changed. With `drops_pages`, readers must not keep their pages. */
-void description_note_changed(struct inode *inode, bool drops_pages);
-
-/* --- Locks */
-
+/* Whether it stays behind when its data is replaced (O4). */
+bool description_keeps_version(const struct description *description);
+/* It has taken a lock, and follows the working copy from now on. */
+void description_note_lock(struct description *description);
 bool description_has_lock(const struct data *data);
+bool description_has_locking_writer(const struct data *data);
 /* Whether the mount has lost the lock that was taken through the description. */
 bool description_lock_is_lost(const struct description *description);
 bool description_has_lost_lock(const struct data *data);
@@ -81,8 +92,5 @@ bool description_has_lost_lock(const struct data *data);
 struct data *drafts_find(const struct inode *inode, pid_t caller);
 /* That draft, or else inode->data, which may be NULL. */
 struct data *drafts_or_data(const struct inode *inode, pid_t caller);
-/* The apart inode under which this thread sees a draft of that name, or NULL. */
-struct inode *drafts_find_apart(const struct inode *directory, const char *name, pid_t caller,
-                                const struct mount *mount);
 
 #endif

@@ -62,6 +62,13 @@ static bool may_open(const struct opener *opener, const struct stat *file)
     return has_same_rights || creator_may_open(&opener->process, file);
 }
 
+bool opener_may_open(const struct opener *opener, const struct data *data)
+{
+    struct stat file;
+    mount_stat(data->mount, data->inode, &data->meta, &file);
+    return may_open(opener, &file);
+}
+
 bool openers_may_follow(const struct data *data, const struct cairn_meta *successor)
 {
     struct stat file;

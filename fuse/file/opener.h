@@ -19,6 +19,9 @@ struct opener {
 struct opener opener_of(const struct op *op, int flags, const struct inode *inode,
                         const struct cairn_meta *checked);
 
+/* Whether it may also open the file whose record the data has now. */
+bool opener_may_open(const struct opener *opener, const struct data *data);
+
 /* The data has unstored changes by this opener, which has no description of it any more. */
 void openers_note_absent(struct data *data, const struct opener *opener);
 /* Those changes are stored or dropped. */

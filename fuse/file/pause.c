@@ -3,6 +3,8 @@
  * rename start again. */
 #include "pause.h"
 
+#include <errno.h>
+
 #include "base/check.h"
 #include "description.h"
 #include "task.h"
@@ -35,6 +37,8 @@ static void drain(struct op *op, int error)
         CHECK(latest->prev != &op->mount->pool.pauses);
     }
     struct file_pause *pause = PAUSE(latest);
+    /* The writers of dropped changes hear of that themselves. */
+    error = error == ESTALE ? 0 : error;
     pause->is_holding = error == 0;
     LIST_FOR(link, &op->mount->pool.all)
     {

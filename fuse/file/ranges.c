@@ -30,6 +30,20 @@ void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end)
     ranges->count = ranges->count - (after - first) + 1;
 }
 
+void ranges_limit(struct ranges *ranges, uint64_t start, uint64_t end)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < ranges->count; i++) {
+        struct range range = ranges->items[i];
+        range.start = range.start > start ? range.start : start;
+        range.end = range.end < end ? range.end : end;
+        if (range.start < range.end) {
+            ranges->items[count++] = range;
+        }
+    }
+    ranges->count = count;
+}
+
 void ranges_clear(struct ranges *ranges)
 {
     free(ranges->items);

@@ -1,4 +1,4 @@
-/* A set of byte ranges: the parts of a file that were written under byte-range locks. */
+/* A set of byte ranges: the parts of a file that were appended, or written under locks. */
 #ifndef FUSE_RANGES_H
 #define FUSE_RANGES_H
 
@@ -14,6 +14,8 @@ struct ranges {
 };
 
 void ranges_add(struct ranges *ranges, uint64_t start, uint64_t end);
+/* Removes what lies outside [start, end). */
+void ranges_limit(struct ranges *ranges, uint64_t start, uint64_t end);
 void ranges_clear(struct ranges *ranges);
 
 #endif

@@ -14,6 +14,7 @@ struct task {
     bool has_moved;    /* the file was found under another key */
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
+    bool has_dropped_edits; /* the commit goes on with the appends alone */
     uint64_t marker_version;  /* of the directory, before the file was read */
     uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */
     task_step after_yield;
@@ -28,6 +29,8 @@ struct task {
     uint64_t offset;
     size_t range;
     task_step resume; /* continues after EAGAIN */
+    task_step taken;  /* follows task_take_version */
+    bool is_extension; /* it begins with all that readers can have seen */
     /* The buffer was truncated to nothing while the task used it, and the old one is kept here. */
     bool was_replaced;
     struct buffer retired;
@@ -49,8 +52,6 @@ void task_locate(struct data *data, struct inode *inode, task_step located);
 bool data_follow_inode(struct data *data);
 /* Whether the answer to a read shows the inode's file. */
 bool data_is_found(const struct data *data, const struct cairn_result *result);
-/* Makes task->other the buffer, and task->other_meta the base. */
-void data_adopt(struct data *data, uint64_t base_size);
 /* The inode stands for this other file from now on. */
 void data_succeed(struct data *data, const struct cairn_meta *meta);
 /* Whether the data is a new file to which nothing was written. */
@@ -62,6 +63,20 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs);
 /* Starts waiting requests. */
 void data_pump(struct data *data);
 void changes_clear(struct changes *changes);
+
+/* Forgets the changes. The bytes stay for the readers, until the next load. */
+void data_discard(struct data *data);
+
+/* --- versions.c */
+
+/* Moves the value of a GET to task->other, and sets is_extension. Errors end the task. */
+void task_take_version(struct data *data, struct cairn_result *result, task_step taken);
+/* Makes task->other the buffer, and task->other_meta the base. */
+void data_adopt(struct data *data);
+/* The draft's bytes have been stored, and supersede the working copy. */
+void data_finish_draft(struct data *draft);
+
+/* --- data_load.c and commit.c */
 
 void load_start(struct data *data);
 void commit_start(struct data *data);

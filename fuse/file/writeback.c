@@ -1,11 +1,13 @@
 /* Commits that no program waits for.
  *
- * New files and appended data are stored after five seconds, because nobody expects them to be
- * whole. A replacement is not, except a pid file: it is locked, short, and no longer being written.
+ * Appends are stored within 100 ms, so that another host can rotate a log. New files are stored after
+ * five seconds, because nobody expects them to be whole, and with `-o inplace` so is every change. A
+ * replacement is not, except a pid file: it is locked, short, and no longer being written.
  *
  * Open files are also located once a minute, because a forwarding note lasts only ten. */
 #include "writeback.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,6 +17,7 @@
 #include "task.h"
 
 enum {
+    APPEND_AFTER_US = 80 * 1000,
     STORE_AFTER_US = 5 * 1000 * 1000,
     PID_FILE_QUIET_US = 500 * 1000,
     PID_FILE_BYTES_MAX = 4095,
@@ -31,21 +34,25 @@ void writeback_note_open(struct mount *mount)
 
 static bool may_be_partial(const struct data *data)
 {
-    return data->is_new || data->changes.kind == DATA_APPENDED || data->changes.kind == DATA_CLEAN;
+    return data->role == DATA_WORKING_COPY &&
+           (data->is_new || data->changes.appends.count > 0 || data->changes.kind == DATA_CLEAN ||
+            data->mount->is_inplace);
 }
 
 static bool is_pid_file(const struct data *data)
 {
     return (data->changes.kind == DATA_REPLACED || data->is_new) && data_size(data) > 0 &&
-           data_size(data) <= PID_FILE_BYTES_MAX && description_has_lock(data);
+           data_size(data) <= PID_FILE_BYTES_MAX && description_has_locking_writer(data);
 }
 
-void writeback_note_change(struct data *data)
+static void schedule(struct data *data, uint64_t append_after_us)
 {
-    if (is_pid_file(data)) {
+    bool has_appends = may_be_partial(data) && data->changes.appends.count > 0;
+    uint64_t due_us = clock_now_us() + (has_appends ? append_after_us : STORE_AFTER_US);
+    if (!has_appends && is_pid_file(data)) {
         data->due_us = clock_now_us() + PID_FILE_QUIET_US;
-    } else if (data->due_us == 0 && may_be_partial(data)) {
-        data->due_us = clock_now_us() + STORE_AFTER_US;
+    } else if (may_be_partial(data) && (data->due_us == 0 || due_us < data->due_us)) {
+        data->due_us = due_us;
     }
     if (data->due_us != 0 && data->due_us < data->mount->pool.due_us) {
         data->mount->pool.due_us = data->due_us;
@@ -53,16 +60,27 @@ void writeback_note_change(struct data *data)
     }
 }
 
+void writeback_note_change(struct data *data)
+{
+    schedule(data, data->has_writeback_failed ? STORE_AFTER_US : APPEND_AFTER_US);
+}
+
 static void committed(void *arg, int error)
 {
     struct data *data = arg;
-    if (error != 0 && data->writers > 0) {
+    data->is_writing_back = false;
+    data->has_writeback_failed = error != 0 && error != ESTALE;
+    if (data->has_writeback_failed && data->writers > 0) {
         host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
                  strerror(error));
         writeback_note_change(data);
     } else if (error != 0) {
         host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
+    }
+    if (data->has_writeback_failed && data->writers == 0) {
         data_abandon(data);
+    } else if (data->due_us == 0 && data_is_dirty(data)) {
+        schedule(data, 0); /* its time came during this commit */
     }
     data->mount->pool.background_count--;
     data_close(data);
@@ -71,6 +89,7 @@ static void committed(void *arg, int error)
 void writeback_start(struct data *data)
 {
     data->mount->pool.background_count++;
+    data->is_writing_back = true;
     data_request(data_ref(data), DATA_COMMIT, committed, data);
 }
 
@@ -109,7 +128,8 @@ static void commit_if_due(struct data *data)
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {
         data->due_us = 0;
-        if (data_can_be_stored(data) && (may_be_partial(data) || is_pid_file(data))) {
+        if (!data->is_writing_back && data_can_be_stored(data) &&
+            (may_be_partial(data) || is_pid_file(data))) {
             writeback_start(data);
         }
     }

@@ -5,8 +5,7 @@
  *
  * 1. The name's inode has the record's id, or has no id yet. It stays.
  * 2. A directory or an open file has that id, so it was renamed. Its inode moves to the name. A
- *    closed file gets a new inode: the kernel may have its old name, and would take the two names
- *    for hard links.
+ *    closed file gets a new inode, unless the move was its first hard link.
  * 3. The name's inode is a closed file with the record's type, mode and owner. It is rebound to the
  *    new id. Only system calls that were given the name can be using it, and they would otherwise
  *    fail whenever another host replaces the file twice in a row. This excludes a renamed inode,
@@ -31,7 +30,6 @@
 #include "base/name.h"
 #include "fuse/sys/host.h"
 #include "meta.h"
-#include "revoke.h"
 
 enum { BUCKETS_MIN = 256 };
 
@@ -190,6 +188,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
     inode->is_detached = true;
     inode->parent = parent;
     list_init(&inode->children);
+    list_init(&inode->knodes);
     if (parent != NULL) {
         list_append(&parent->children, &inode->sibling);
     }
@@ -201,7 +200,8 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
 
 static void free_if_unused(struct inode_table *table, struct inode *inode)
 {
-    while (inode->references == 0 && inode->lookups == 0 && list_is_empty(&inode->children)) {
+    while (inode->references == 0 && list_is_empty(&inode->knodes) &&
+           list_is_empty(&inode->children)) {
         struct inode *parent = inode->parent;
         CHECK(parent != NULL && inode->data == NULL); /* I3 */
         for (int index = 0; index < INODE_INDEXES; index++) {
@@ -210,7 +210,7 @@ static void free_if_unused(struct inode_table *table, struct inode *inode)
         list_remove(&inode->sibling);
         table->count--;
         free(inode->former);
-        free(inode->dentry_name);
+        free(inode->target);
         free(inode->path);
         free(inode);
         inode = parent;
@@ -236,7 +236,7 @@ void inode_table_fini(struct inode_table *table)
             next = at->next[INODE_BY_NUMBER];
             free(at->dir_time);
             free(at->former);
-            free(at->dentry_name);
+            free(at->target);
             free(at->path);
             free(at);
         }
@@ -262,12 +262,6 @@ void inode_unref(struct inode_table *table, struct inode *inode)
     }
 }
 
-void inode_forget(struct inode_table *table, struct inode *inode, uint64_t lookups)
-{
-    inode->lookups -= lookups < inode->lookups ? lookups : inode->lookups;
-    free_if_unused(table, inode);
-}
-
 /* --- Names */
 
 void inode_displace(struct inode_table *table, struct inode *inode)
@@ -282,7 +276,6 @@ void inode_detach(struct inode_table *table, struct inode *inode)
     CHECK(inode->parent != NULL); /* I3 */
     index_remove(table, INODE_BY_NAME, inode);
     inode->is_detached = true;
-    inode->is_apart = false;
 }
 
 /* Closed files need no former place, because they are found by name. */
@@ -315,7 +308,7 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
         inode_displace(table, occupant);
     }
     inode_displace(table, inode);
-    inode->is_displaced = inode->is_lost = inode->is_detached = inode->is_apart = false;
+    inode->is_displaced = inode->is_lost = inode->is_detached = false;
     inode->turn = ++table->turn;
     if (directory != former_parent || strcmp(name, inode->name) != 0) {
         if (inode->is_directory) {
@@ -330,15 +323,6 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
     }
     index_add(table, INODE_BY_NAME, inode);
     free_if_unused(table, former_parent);
-}
-
-void inode_follow(struct inode_table *table, struct inode *inode, struct inode *directory,
-                  const char *name)
-{
-    if (directory != inode->parent || strcmp(name, inode->name) != 0) {
-        revoke_lost_name(table, inode);
-    }
-    inode_move(table, inode, directory, name);
 }
 
 int inode_key(const struct inode_table *table, const struct inode *inode,
@@ -377,7 +361,7 @@ size_t inode_ancestors(const struct inode_table *table, const struct inode *inod
 int inode_path_error(const struct inode *inode)
 {
     for (; inode != NULL; inode = inode->parent) {
-        if (inode->is_lost || inode_is_nameless(inode)) {
+        if (inode->is_lost || inode->is_detached) {
             return ENOENT;
         }
         if (inode->is_displaced) {
@@ -393,11 +377,6 @@ uint64_t inode_marker_version(const struct inode *directory)
         directory = directory->parent;
     }
     return directory != NULL ? directory->meta.version : 0;
-}
-
-bool inode_is_newly_linked(const struct inode_table *table, const struct inode *inode)
-{
-    return inode->parent == table->linked && clock_now_us() < inode->stale_until_us;
 }
 
 bool inode_is_within(const struct inode *inode, const struct inode *directory)
@@ -432,21 +411,14 @@ static uint64_t id_of(const struct inode_table *table, const struct inode *direc
     return cairn_file_id(target.key, key_size, meta);
 }
 
-/* st_ino is the id, unless a reader keeps an older version of the file under that number. */
-static uint64_t number_to_show(const struct inode_table *table, const struct inode *directory,
-                               const char *name, uint64_t id)
+/* st_ino is the id. An implicit directory has none, and gets a number from its place. */
+static uint64_t number_to_show(const struct inode *directory, const char *name, uint64_t id)
 {
-    if (id == 0) {
-        uint64_t place[2] = { directory->shown_number, hash_bytes(name, strlen(name)) };
-        return hash_bytes(place, sizeof place) >> 4 | (uint64_t)1 << 60;
+    if (id != 0) {
+        return id;
     }
-    uint64_t number = id;
-    for (const struct inode *at = *bucket(table, INODE_BY_ID, id); at != NULL;) {
-        bool is_taken = inode_is_nameless(at) && at->references > 0 && at->shown_number == number;
-        number += is_taken;
-        at = is_taken ? *bucket(table, INODE_BY_ID, id) : at->next[INODE_BY_ID];
-    }
-    return number;
+    uint64_t place[2] = { directory->shown_number, hash_bytes(name, strlen(name)) };
+    return hash_bytes(place, sizeof place) >> 4 | (uint64_t)1 << 60;
 }
 
 uint64_t inode_shown_number(struct inode_table *table, const struct inode *directory,
@@ -456,7 +428,7 @@ uint64_t inode_shown_number(struct inode_table *table, const struct inode *direc
     uint64_t id = id_of(table, directory, name, is_directory, meta);
     bool is_known = inode != NULL && inode->is_directory == is_directory &&
                     (inode->id == id || inode->id == 0 || meta == NULL);
-    return is_known ? inode->shown_number : number_to_show(table, directory, name, id);
+    return is_known ? inode->shown_number : number_to_show(directory, name, id);
 }
 
 bool inode_is_file(const struct inode_table *table, const struct inode *inode,
@@ -484,7 +456,7 @@ void inode_rebind(struct inode_table *table, struct inode *inode, const struct c
         index_add(table, INODE_BY_ID, inode);
         /* Programs compare st_ino before and after they use a directory or an open file. */
         if (inode->shown_number == 0 || (!inode->is_directory && inode->references == 0)) {
-            inode->shown_number = number_to_show(table, inode->parent, inode->name, id);
+            inode->shown_number = number_to_show(inode->parent, inode->name, id);
         }
     }
     inode_note(inode, meta);
@@ -529,13 +501,15 @@ struct inode *inode_match(struct inode_table *table, struct inode *directory, co
     bool is_same_kind = named != NULL && named->is_directory == is_directory;
     bool has_moved = same != NULL && same->is_directory == is_directory &&
                      same->type == meta_type(meta) && !inode_is_within(directory, same) &&
-                     (is_directory || same->references > 0 ||
-                      (directory == table->linked && same->told_until_us < clock_now_us()));
-    if (is_same_kind && inode_is_file(table, named, meta) && (named->id == id || !has_moved)) {
+                     (is_directory || same->references > 0 || directory == table->linked);
+    /* A file that has come back to this name must not get a second working copy. */
+    bool yields = has_moved && is_same_kind && named != same &&
+                  (named->id != id || (file_is_open(same) && !file_is_open(named)));
+    if (is_same_kind && inode_is_file(table, named, meta) && !yields) {
         inode = named;
     } else if (has_moved) {
         inode = same;
-        inode_follow(table, inode, directory, name);
+        inode_move(table, inode, directory, name);
     } else if (is_same_kind && named->references == 0 && meta != NULL &&
                inode_may_rebind(named, meta)) {
         inode = named;
@@ -582,20 +556,6 @@ bool inode_is_newer(struct inode_table *table, const struct inode *directory, co
     const struct inode *same = id != 0 ? find_id(table, id) : NULL;
     return named != same &&
            ((named != NULL && named->turn > since) || (same != NULL && same->turn > since));
-}
-
-struct inode *inode_make_apart(struct inode_table *table, const struct inode *original)
-{
-    struct inode *inode = make(table, original->parent, original->name, false);
-    inode->is_apart = true;
-    inode->id = original->id;
-    inode->shown_number = original->shown_number;
-    inode->type = original->type;
-    inode->device = original->device;
-    inode->names = original->names;
-    index_add(table, INODE_BY_ID, inode);
-    inode_note(inode, original->has_meta ? &original->meta : NULL);
-    return inode;
 }
 
 struct inode *inode_make_nameless(struct inode_table *table, struct inode *directory,

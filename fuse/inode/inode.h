@@ -1,4 +1,5 @@
-/* The files and directories that the kernel knows, as a tree and by file id. */
+/* The files and directories that the mount knows, as a tree and by file id. The kernel refers to
+ * them through knodes (knode.h). */
 #ifndef FUSE_INODE_H
 #define FUSE_INODE_H
 
@@ -29,17 +30,16 @@ struct former_place {
 enum inode_index { INODE_BY_NUMBER, INODE_BY_NAME, INODE_BY_ID, INODE_INDEXES };
 
 struct inode {
-    uint64_t number;       /* the kernel's node id; never reused */
+    uint64_t number;       /* never reused */
     uint64_t id;           /* the file id; 0 for the root and for implicit directories */
     uint64_t shown_number; /* st_ino */
-    uint64_t lookups;      /* held by the kernel */
+    struct list knodes;    /* the preferred one first; they keep the inode alive */
     uint32_t references;   /* held by the mount; a file with references counts as open */
     uint32_t type;         /* S_IFLNK, S_IFIFO, ...; 0 for regular files and directories */
     bool is_directory;
     bool is_displaced; /* the name belongs to another file now; this one may exist elsewhere */
     bool is_lost;      /* displaced, and it has left no forwarding note */
-    bool is_detached;  /* final: deleted, an old version that readers keep, or apart */
-    bool is_apart;     /* a second inode of the file that has its name */
+    bool is_detached;  /* final: deleted */
     bool is_renamed;   /* it has had another name, so it must not be rebound */
     bool is_virtual;   /* an empty piece of a long name, known only here; holds a reference */
     bool is_moving;    /* a directory that this mount is renaming */
@@ -61,20 +61,13 @@ struct inode {
     /* A directory's last change of entries that its record lacks, by the host's clock; or 0. */
     uint64_t modified_us;
     struct dir_time *dir_time; /* names/dir_time.c */
-    uint64_t told_until_us;    /* the kernel may cache the name and attributes until then */
-    uint64_t stale_until_us;   /* until then it may still know the inode by a former name */
-    uint64_t expiring_us;      /* when the kernel was told to expire the name; 0 after a grant */
-    uint64_t expired_us;       /* when it confirmed that; 0 after a grant */
-    uint64_t uncached_until_us; /* the kernel gets no timeout until then */
-    bool has_former_name;      /* a rename(2) in progress may have found it by a cached name */
-    /* Where the kernel still has a directory's dentry after a rename elsewhere (revoke.c, R6). */
-    uint64_t dentry_parent; /* that directory's number; 0: unknown, or nowhere else */
-    char *dentry_name;
-    bool is_dropping_dentry;
-    uint32_t listings;         /* open descriptors of a directory */
-    struct data *data;         /* while open; not a reference */
-    struct data *drafts;
-    uint64_t pages_version; /* the version that the kernel's pages belong to; 0: unknown */
+    char *target;              /* of a symbolic link, as read by the last lookup; or NULL */
+    uint64_t target_version;
+    /* While the file is open (file/data.h). These are no references. */
+    struct data *data;      /* the working copy */
+    struct data *copies;    /* drafts and old versions, newest first */
+    uint32_t page_drops;    /* invalidations in progress (file/pages.c) */
+    uint32_t draft_appends; /* appends that have not reached all drafts yet (ops/io.c) */
     uint64_t resized_us;    /* when this host last set the size; monotonic */
     uint32_t resizes;       /* requests that are setting the size */
     uint64_t lock_place[2]; /* where this mount has locked it last (ops/file_lock.c) */
@@ -97,13 +90,7 @@ struct inode_table {
 
 static inline bool file_is_open(const struct inode *inode)
 {
-    return inode->data != NULL || inode->drafts != NULL;
-}
-
-/* Whether the file was deleted, or is an old version that only its readers have. */
-static inline bool inode_is_nameless(const struct inode *inode)
-{
-    return inode->is_detached && !inode->is_apart;
+    return inode->data != NULL || inode->copies != NULL;
 }
 
 /* The new table has only the root, and maps all keys until `mapping` is set. */
@@ -121,7 +108,7 @@ struct inode *inode_find_path(struct inode_table *table, const char *path, size_
  * `meta` is NULL for an implicit directory. See inode.c for the rules. */
 struct inode *inode_match(struct inode_table *table, struct inode *directory, const char *name,
                           bool is_directory, const struct cairn_meta *meta);
-/* Like inode_match, but creates the inode if necessary. Give a new inode a lookup or a reference
+/* Like inode_match, but creates the inode if necessary. Give a new inode a knode or a reference
  * at once. */
 struct inode *inode_get(struct inode_table *table, struct inode *directory, const char *name,
                         bool is_directory, const struct cairn_meta *meta);
@@ -136,8 +123,6 @@ bool inode_is_newer(struct inode_table *table, const struct inode *directory, co
 /* The st_ino that inode_get would give. */
 uint64_t inode_shown_number(struct inode_table *table, const struct inode *directory,
                             const char *name, bool is_directory, const struct cairn_meta *meta);
-/* A second, detached inode for a file. */
-struct inode *inode_make_apart(struct inode_table *table, const struct inode *original);
 /* A detached file for O_TMPFILE; inode_move names it. */
 struct inode *inode_make_nameless(struct inode_table *table, struct inode *directory,
                                   const struct cairn_meta *meta);
@@ -145,7 +130,6 @@ struct inode *inode_make_nameless(struct inode_table *table, struct inode *direc
 struct inode *inode_ref(struct inode *inode);
 /* Accepts NULL. */
 void inode_unref(struct inode_table *table, struct inode *inode);
-void inode_forget(struct inode_table *table, struct inode *inode, uint64_t lookups);
 
 /* The id for a new file or directory. */
 uint64_t inode_draw_id(void);
@@ -162,9 +146,6 @@ int inode_path_error(const struct inode *inode);
 /* The marker's version, as last seen, of the nearest directory that has an id. A rename changes it,
  * also one that brings the directory back to its path. */
 uint64_t inode_marker_version(const struct inode *directory);
-/* Whether the file has just got its first hard link, so that the kernel may still have cached the
- * name that it had as a plain file. */
-bool inode_is_newly_linked(const struct inode_table *table, const struct inode *inode);
 bool inode_is_within(const struct inode *inode, const struct inode *directory);
 
 /* Whether a record under the inode's key is still the inode's file. */
@@ -177,12 +158,9 @@ void inode_rebind(struct inode_table *table, struct inode *inode, const struct c
 /* Remembers a record of the inode's file, unless a newer one is known. NULL: it has no record. */
 void inode_note(struct inode *inode, const struct cairn_meta *meta);
 
-/* After a rename by this mount: gives the inode a name, and displaces the inode that had it. */
+/* Gives the inode a name, and displaces the inode that had it. */
 void inode_move(struct inode_table *table, struct inode *inode, struct inode *directory,
                 const char *name);
-/* The same after a rename by another client, which the kernel knows nothing about. */
-void inode_follow(struct inode_table *table, struct inode *inode, struct inode *directory,
-                  const char *name);
 void inode_displace(struct inode_table *table, struct inode *inode);
 void inode_detach(struct inode_table *table, struct inode *inode);
 

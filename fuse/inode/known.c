@@ -7,13 +7,13 @@
 #include "fsformat/xattr_list.h"
 #include "meta.h"
 
-struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
+struct knode *mount_knode(fuse_req_t request, fuse_ino_t number)
 {
-    struct inode *inode = inode_find(&mount_of(request)->inodes, number);
-    if (inode == NULL) {
+    struct knode *knode = knode_find(mount_of(request), number);
+    if (knode == NULL) {
         fuse_reply_err(request, ESTALE);
     }
-    return inode;
+    return knode;
 }
 
 bool mount_is_top(const struct mount *mount, const struct inode *inode)
@@ -92,7 +92,7 @@ void mount_stat(const struct mount *mount, const struct inode *inode, const stru
     uint64_t mtime_us = mount_mtime_us(mount, inode, meta);
     uint64_t ctime_us = meta != NULL ? meta_ctime_us(meta) : mount->started_us;
     ctime_us = larger(ctime_us, larger(inode->changed_us, inode->modified_us != 0 ? mtime_us : 0));
-    bool is_gone = inode->is_lost || inode_is_nameless(inode);
+    bool is_gone = inode->is_lost || inode->is_detached;
     *out = (struct stat){
         .st_ino = inode->shown_number,
         .st_mode = type | (set->mask & CAIRN_ATTR_MODE ? set->mode & 07777 : permissions),
@@ -118,7 +118,9 @@ void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer
     char key[XATTR_KEY_BYTES];
     if (xattr_id(meta) != 0) {
         xattr_key(xattr_id(meta), key);
-        struct cairn_request deletion = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
+        struct cairn_request deletion = { .verb = CAIRN_DELETE,
+                                          .key = key,
+                                          .key_size = strlen(key) };
         struct claim claim = claim_of(writer);
         deletion.claim = claim.text;
         cairn_submit(mount->cairn, &deletion, ignore, NULL, NULL);

@@ -6,7 +6,7 @@
 #include "fuse/op/op.h"
 
 /* Returns NULL after replying with ESTALE. */
-struct inode *mount_inode(fuse_req_t request, fuse_ino_t number);
+struct knode *mount_knode(fuse_req_t request, fuse_ino_t number);
 /* Whether this is the root of the whole keyspace. It has no key, and its attributes last as long as
  * the mount. */
 bool mount_is_top(const struct mount *mount, const struct inode *inode);

@@ -6,14 +6,10 @@
  * R2  Expiring a name takes the directory's lock. Its holder may be waiting for a write that waits
  *     for another mount in the same position. So no wait for a name outlasts the name's timeout.
  * R3  A waiter is called only when everything before it in the queue is complete.
- * R4  rename(2) holds that lock from its first lookup on. So once a name has expired, no rename in
- *     progress has taken it from the kernel's cache, however long its caller was stopped.
- * R5  After a rename by this mount, the dentry keeps its old name until the caller runs again, and
- *     then takes its timeout along. The new name's expiry comes after that, and so ends both.
- * R6  A directory has one dentry, which a lookup of its new name moves. Moving it to another parent
- *     takes the lock that rename(2) between two directories holds during its last lookups, so these
- *     fail with ESTALE in the kernel. They succeed with a stand-in (ops/stand_in.c), or once the
- *     old dentry is freed. */
+ * R4  The kernel stores a lookup's timeout when the caller runs again, without a lock, which undoes
+ *     an expiry in between. So an expiry counts only if it is sent SETTLE_US after that reply.
+ * R5  Whether a name is awaited (knode.c, N3) is decided at each check, because its file may be
+ *     opened or closed meanwhile. */
 #include "revoke.h"
 
 #include <errno.h>
@@ -25,195 +21,226 @@
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 
-enum { REPEAT_US = 500 };
+enum { REPEAT_US = 500, RECHECK_US = 2000, SETTLE_US = 100 * 1000, DEFER_US = 20 * 1000 };
 
 struct revocation {
     struct list link;
     struct mount *mount;
-    uint64_t until_us; /* 0: complete */
-    uint64_t number;   /* R1: the inode; otherwise 0 */
-    bool is_expiring;  /* R2: the notifier refers to it */
-    uint64_t named, sent_us; /* R4: the inode that has the name, or 0; and its expiring_us */
+    enum { REVOKE_ATTRIBUTES, REVOKE_NAME, REVOKE_WAITER } kind;
+    uint64_t until_us; /* it is complete then at the latest */
+    uint64_t number;   /* the knode; 0 for a name without one */
+
     void (*done)(void *arg, uint64_t ticket);
     void *arg;
     uint64_t ticket;
+
+    uint64_t due_us;           /* when the expiry is sent; 0: the notifier has it */
+    uint64_t serial, timed_us; /* of the dentry, at the start */
+    uint64_t parent;
+    char name[];
 };
 
-static struct revocation *enqueue(struct mount *mount, struct revocation contents)
+#define REVOCATION(link_) container_of(link_, struct revocation, link)
+
+static struct revocation *enqueue(struct mount *mount, const struct revocation *contents,
+                                  const char *name)
 {
-    struct revocation *revocation = mem_alloc(sizeof *revocation);
-    *revocation = contents;
+    struct revocation *revocation = mem_alloc(sizeof *revocation + strlen(name) + 1);
+    *revocation = *contents;
     revocation->mount = mount;
+    memcpy(revocation->name, name, strlen(name) + 1);
     list_append(&mount->revocations, &revocation->link);
     return revocation;
 }
 
+/* --- Attributes */
+
 static bool try_attributes(struct mount *mount, uint64_t number)
 {
-    const struct inode *inode = inode_find(&mount->inodes, number);
-    return inode == NULL || notifier_drop_attributes(mount->notifier, number) != -ENOENT ||
-           inode->lookups == 0;
+    return knode_find(mount, number) == NULL ||
+           notifier_drop_attributes(mount->notifier, number) != -ENOENT;
 }
 
-void revoke_attributes(struct mount *mount, uint64_t number, uint64_t until_us)
+void revoke_attributes(struct mount *mount, const struct inode *inode)
 {
-    if (!try_attributes(mount, number)) {
-        enqueue(mount, (struct revocation){ .number = number, .until_us = until_us });
-        mount_tick_at(mount, clock_now_us() + REPEAT_US);
-    }
-}
-
-static void name_expired(void *arg, int error)
-{
-    struct revocation *revocation = arg;
-    struct inode *inode = inode_find(&revocation->mount->inodes, revocation->named);
-    if (inode != NULL && inode->expiring_us == revocation->sent_us) {
-        inode->expired_us = clock_now_us();
-        if (!inode->has_former_name && inode->stale_until_us > inode->expired_us) {
-            inode->stale_until_us = inode->expired_us; /* R5 */
+    LIST_FOR(link, &inode->knodes)
+    {
+        struct knode *knode = KNODE(link);
+        struct revocation repeated = { .kind = REVOKE_ATTRIBUTES,
+                                       .number = knode->number,
+                                       .until_us = knode->attributes_until_us };
+        if (knode->attributes_until_us != 0 && !try_attributes(mount, knode->number)) {
+            enqueue(mount, &repeated, "");
+            mount_tick_at(mount, clock_now_us() + REPEAT_US);
         }
-        inode->has_former_name = false; /* R4 */
+        knode->attributes_until_us = 0;
     }
-    if (!list_is_linked(&revocation->link)) {
-        free(revocation); /* nothing waits for it, or its timeout passed first */
-        return;
-    }
-    revocation->is_expiring = false;
-    revocation->until_us = 0;
-    mount_tick_at(revocation->mount, 0);
-}
-
-/* `inode` has the name, or is NULL. */
-static void expire(struct mount *mount, uint64_t parent, const char *name, struct inode *inode,
-                   uint64_t until_us)
-{
-    struct revocation *revocation =
-        enqueue(mount, (struct revocation){ .until_us = until_us, .is_expiring = true });
-    if (inode != NULL && inode->expiring_us == 0) {
-        revocation->named = inode->number;
-        revocation->sent_us = inode->expiring_us = clock_now_us();
-    }
-    if (until_us != 0) {
-        mount_tick_at(mount, until_us);
-    } else {
-        list_remove(&revocation->link);
-    }
-    notifier_expire_name(mount->notifier, parent, name, strlen(name), name_expired, revocation);
-}
-
-void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_t until_us)
-{
-    const struct inode *directory = inode_find(&mount->inodes, parent);
-    struct inode *inode = directory != NULL ? inode_child(&mount->inodes, directory, name) : NULL;
-    expire(mount, parent, name, inode, until_us);
-}
-
-void revoke_lost_name(struct inode_table *table, struct inode *inode)
-{
-    if (inode->is_directory && inode->dentry_parent == 0 && inode->parent != NULL) {
-        free(inode->dentry_name);
-        inode->dentry_name = strdup(inode->name);
-        inode->dentry_parent = inode->dentry_name != NULL ? inode->parent->number : 0;
-    }
-    inode->stale_until_us = inode->told_until_us;
-    if (inode->told_until_us != 0 && inode->expired_us == 0 && inode->parent != NULL) {
-        inode->has_former_name = true;
-        if (inode->expiring_us == 0) {
-            expire(container_of(table, struct mount, inodes), inode->parent->number, inode->name,
-                   inode, 0);
-        }
-    } else if (inode->is_directory && inode->parent != NULL &&
-               clock_now_us() < inode->told_until_us) {
-        /* A reply that was on its way may have renewed the expired name. Refusals cover that, except
-         * for a thread that has been refused in its working directory (names/refresh.c). */
-        expire(container_of(table, struct mount, inodes), inode->parent->number, inode->name, NULL,
-               0);
-    }
-}
-
-bool revoke_has_far_dentry(const struct inode *inode)
-{
-    return inode->dentry_parent != 0 && inode->dentry_parent != inode->parent->number &&
-           inode->lookups > 0;
-}
-
-static void dentry_dropped(void *arg, int error)
-{
-    struct revocation *revocation = arg;
-    struct inode *inode = inode_find(&revocation->mount->inodes, revocation->named);
-    if (inode != NULL) {
-        inode->is_dropping_dentry = false;
-    }
-    free(revocation);
-}
-
-void revoke_dentry(struct mount *mount, struct inode *inode)
-{
-    const struct inode *parent = inode_find(&mount->inodes, inode->dentry_parent);
-    inode->dentry_parent = 0;
-    /* If another file has the name, its lookup has dropped the dentry already. */
-    if (parent != NULL && inode_child(&mount->inodes, parent, inode->dentry_name) == NULL) {
-        struct revocation *revocation = mem_alloc(sizeof *revocation);
-        *revocation = (struct revocation){ .mount = mount, .named = inode->number };
-        inode->is_dropping_dentry = true;
-        notifier_drop_name(mount->notifier, parent->number, inode->dentry_name,
-                           strlen(inode->dentry_name), dentry_dropped, revocation);
-    }
-}
-
-void revoke_moved_name(struct mount *mount, struct inode *inode, const struct inode *parent,
-                       const char *name)
-{
-    inode->stale_until_us = inode->told_until_us;
-    inode->expiring_us = inode->expired_us = 0;
-    inode->dentry_parent = 0;
-    if (clock_now_us() < inode->told_until_us) {
-        revoke_attributes(mount, inode->number, inode->told_until_us);
-        expire(mount, parent->number, name, inode, 0);
-    } else {
-        inode->expiring_us = inode->expired_us = clock_now_us();
-    }
-}
-
-bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket), void *arg,
-                  uint64_t ticket)
-{
-    if (list_is_empty(&mount->revocations)) {
-        return true;
-    }
-    enqueue(mount, (struct revocation){ .done = done, .arg = arg, .ticket = ticket });
-    return false;
 }
 
 bool revoke_has_attributes(const struct mount *mount)
 {
     LIST_FOR(link, &mount->revocations)
     {
-        if (container_of(link, struct revocation, link)->number != 0) {
+        if (REVOCATION(link)->kind == REVOKE_ATTRIBUTES) {
             return true;
         }
     }
     return false;
 }
 
+/* --- Names */
+
+static struct dentry *find_dentry(const struct revocation *revocation)
+{
+    return dentry_find(revocation->mount, revocation->parent, revocation->name, revocation->number);
+}
+
+static void name_expired(void *arg, int error)
+{
+    struct revocation *revocation = arg;
+    struct dentry *dentry = find_dentry(revocation);
+    if (dentry != NULL && dentry->serial == revocation->serial) {
+        dentry_remove(revocation->mount, dentry);
+    } else if (dentry != NULL && dentry->timed_us == revocation->timed_us) {
+        dentry->timed_until_us = 0;
+        dentry->is_revoked = false;
+    }
+    mount_tick_at(revocation->mount, 0);
+    list_remove(&revocation->link);
+    free(revocation);
+}
+
+static void send_expiry(struct revocation *revocation)
+{
+    revocation->due_us = 0;
+    notifier_expire_name(revocation->mount->notifier, revocation->parent, revocation->name,
+                         strlen(revocation->name), name_expired, revocation);
+}
+
+void revoke_name(struct mount *mount, uint64_t parent, const char *name, uint64_t until_us)
+{
+    struct revocation expiry = { .kind = REVOKE_NAME, .until_us = until_us, .parent = parent };
+    send_expiry(enqueue(mount, &expiry, name));
+}
+
+/* Afterwards the dentry is removed, unless it was returned again. */
+static void revoke_dentry(struct mount *mount, struct dentry *dentry, bool is_own)
+{
+    if (dentry->is_revoked) {
+        return;
+    }
+    uint64_t now_us = clock_now_us(), soonest_us = now_us + (is_own ? DEFER_US : 0);
+    uint64_t settled_us = dentry->timed_until_us != 0 ? dentry->timed_us + SETTLE_US : 0; /* R4 */
+    struct revocation expiry = {
+        .kind = REVOKE_NAME,
+        .until_us = dentry->timed_until_us,
+        .number = dentry->knode->number,
+        .due_us = settled_us > soonest_us ? settled_us : soonest_us,
+        .serial = dentry->serial,
+        .timed_us = dentry->timed_us,
+        .parent = dentry->parent,
+    };
+    dentry->is_revoked = true;
+    enqueue(mount, &expiry, dentry->name);
+    mount_tick_at(mount, expiry.due_us);
+    if (!is_own && expiry.due_us > now_us) {
+        revoke_name(mount, dentry->parent, dentry->name, 0); /* this one nearly always suffices */
+    }
+}
+
+/* A directory's untimed name is expired too, so that its knode can follow a rename (N1). */
+void revoke_names(struct mount *mount, const struct inode *inode, bool is_own)
+{
+    LIST_FOR(knode, &inode->knodes)
+    {
+        LIST_FOR(link, &KNODE(knode)->dentries)
+        {
+            uint64_t until_us = DENTRY(link)->timed_until_us;
+            if ((until_us != 0 && clock_now_us() < until_us + REVOKE_LATE_US) ||
+                (inode->is_directory && !is_own)) {
+                revoke_dentry(mount, DENTRY(link), is_own);
+            }
+        }
+    }
+}
+
+void revoke_other_names(struct mount *mount, const struct knode *knode, uint64_t parent,
+                        const char *name)
+{
+    LIST_FOR(link, &knode->dentries)
+    {
+        if (!dentry_has_name(DENTRY(link), parent, name)) {
+            revoke_dentry(mount, DENTRY(link), false);
+        }
+    }
+}
+
+/* --- Waiting */
+
+static bool holds_up_waiters(const struct revocation *revocation, uint64_t now_us)
+{
+    if (now_us >= revocation->until_us) { /* R2 */
+        return false;
+    }
+    if (revocation->kind == REVOKE_ATTRIBUTES || revocation->number == 0) {
+        return true;
+    }
+    const struct dentry *dentry = find_dentry(revocation);
+    return dentry != NULL && dentry->timed_until_us != 0 &&
+           knode_is_awaited(dentry->knode); /* R5 */
+}
+
+bool revoke_await(struct mount *mount, void (*done)(void *arg, uint64_t ticket), void *arg,
+                  uint64_t ticket)
+{
+    struct revocation waiter = {
+        .kind = REVOKE_WAITER, .done = done, .arg = arg, .ticket = ticket
+    };
+    uint64_t now_us = clock_now_us();
+    LIST_FOR(link, &mount->revocations)
+    {
+        if (REVOCATION(link)->kind == REVOKE_WAITER || holds_up_waiters(REVOCATION(link), now_us)) {
+            enqueue(mount, &waiter, "");
+            mount_tick_at(mount, 0);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Does what is due, and returns true if the revocation can be freed. */
+static bool advance(struct revocation *revocation, uint64_t now_us)
+{
+    struct mount *mount = revocation->mount;
+    if (revocation->kind == REVOKE_ATTRIBUTES) {
+        mount_tick_at(mount, now_us + REPEAT_US);
+        return now_us >= revocation->until_us || try_attributes(mount, revocation->number);
+    }
+    if (revocation->due_us > now_us) {
+        mount_tick_at(mount, revocation->due_us);
+    } else if (revocation->due_us != 0 && find_dentry(revocation) == NULL) {
+        return true;
+    } else if (revocation->due_us != 0) {
+        send_expiry(revocation);
+    }
+    return false;
+}
+
 void revoke_tick(struct mount *mount, uint64_t now_us)
 {
+    bool is_held_up = false; /* R3 */
     LIST_FOR_SAFE(link, &mount->revocations)
     {
-        struct revocation *revocation = container_of(link, struct revocation, link);
-        bool is_complete = now_us >= revocation->until_us ||
-                           (revocation->number != 0 && try_attributes(mount, revocation->number));
-        if (!is_complete) {
-            mount_tick_at(mount,
-                          revocation->number != 0 ? now_us + REPEAT_US : revocation->until_us);
-        } else if (revocation->done == NULL || mount->revocations.next == link) { /* R3 */
+        struct revocation *revocation = REVOCATION(link);
+        if (revocation->kind == REVOKE_WAITER ? !is_held_up : advance(revocation, now_us)) {
             list_remove(link);
-            if (revocation->done != NULL) {
+            if (revocation->kind == REVOKE_WAITER) {
                 revocation->done(revocation->arg, revocation->ticket);
             }
-            if (!revocation->is_expiring) {
-                free(revocation);
-            }
+            free(revocation);
+        } else if (!is_held_up && holds_up_waiters(revocation, now_us)) {
+            is_held_up = true;
+            mount_tick_at(mount, now_us + RECHECK_US); /* R5 */
         }
     }
 }

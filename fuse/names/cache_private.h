@@ -9,12 +9,12 @@
 #include "fuse/inode/meta.h"
 #include "values.h"
 
-enum { CACHE_CHANGED_SLOTS = 64 };
+enum { CACHE_CHANGED_SLOTS = 4096 };
 
 /* What the kernel may cache of a name. */
 struct grant {
     uint64_t until_us; /* monotonic; 0: nothing */
-    uint64_t number;   /* the inode, or for an absent name its directory */
+    uint64_t number;   /* the inode, or for an absent name its directory's knode */
 };
 
 struct cache_entry {
@@ -24,7 +24,7 @@ struct cache_entry {
     struct cache_name state;
     struct grant grant;
     bool was_missed;  /* a lookup has found the name absent */
-    bool is_refilled; /* a write of this mount takes over the grant, or removes the name */
+    bool is_outdated; /* only its attributes have changed, so the kernel keeps the name */
     size_t size;
     uint8_t name[];
 };
@@ -99,6 +99,7 @@ void cache_wait_end(void *wait);
 
 enum drop_cause { DROP_RECALLED, DROP_WRITTEN, DROP_EVICTED };
 void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_cause cause);
+void grant_outdate(struct cache *cache, struct cache_entry *entry);
 
 /* --- refill.c */
 

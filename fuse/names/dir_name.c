@@ -31,14 +31,22 @@ static int set_path(struct name *name, struct mount *mount)
 int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const char *text)
 {
     size_t size = strlen(text);
-    name->directory = inode_find(&mount->inodes, parent);
+    const struct knode *knode = knode_find(mount, parent);
+    name->parent = parent;
+    name->directory = knode != NULL ? knode->inode : NULL;
     if (name->directory == NULL || size > MAPPING_NAME_MAX) {
         return name->directory == NULL ? ESTALE : ENAMETOOLONG;
     }
     const struct inode *known = inode_child(&mount->inodes, name->directory, text);
-    name->known = known != NULL && known->lookups > 0 ? known->number : 0;
+    name->known = known != NULL ? known->number : 0;
     memcpy(name->text, text, size + 1);
     return set_path(name, mount);
+}
+
+int name_init_locked(struct name *name, struct op *op, fuse_ino_t parent, const char *text)
+{
+    op->locked[op->locked[0] != 0] = parent;
+    return name_init(name, op->mount, parent, text);
 }
 
 void name_init_of(struct name *name, struct inode *inode)
@@ -99,16 +107,11 @@ static void linked_read(struct op *op, int error)
     }
 }
 
-/* ESTALE makes the kernel walk the path again, in case it has come by a cached name. A caller that
- * has started again since that name expired has come from its working directory. */
-static int directory_error(const struct op *op, const struct name *name, int error)
+/* ESTALE remains for a directory that was unused for so long that its forwarding note may be gone. */
+static int directory_error(const struct name *name, int error)
 {
-    const struct inode *directory = name->directory;
-    bool is_past =
-        directory->expired_us != 0 && op_refused_us(op, directory->turn) >= directory->expired_us;
-    bool is_gone = error == ESTALE && inode_path_error(directory) == ENOENT &&
-                   (!cache_is_granted(directory) || is_past);
-    return is_gone ? ENOENT : error;
+    bool is_gone = name->directory->id == 0 || inode_path_error(name->directory) == ENOENT;
+    return error == ESTALE && is_gone ? ENOENT : error;
 }
 
 static void directory_located(struct op *op, int error)
@@ -117,14 +120,15 @@ static void directory_located(struct op *op, int error)
     const struct inode *directory = name->directory;
     const struct resolve *found = &name->found;
     if (error != 0) {
-        conclude(op, name, directory_error(op, name, error));
+        conclude(op, name, directory_error(name, error));
         return;
     }
     if (name_has_moved(name) ||
         (name->marker_version != inode_marker_version(directory) &&
          name->rereads++ < LOCATE_REREADS_MAX) ||
         (found->kind != RESOLVE_NONE && !name_is_link(name) &&
-         inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name), name->turn))) {
+         inode_is_newer(&op->mount->inodes, directory, name->text, name_record(name),
+                        name->turn))) {
         find(op, name);
     } else if (name_is_link(name)) {
         op_locate_linked(op, &name->locate, &found->value_meta, linked_read);
@@ -263,12 +267,6 @@ struct inode *name_get(struct name *name, struct mount *mount)
     return bind(name, &mount->inodes, inode_get);
 }
 
-struct inode *name_mistaken(const struct name *name, struct mount *mount, const struct inode *found)
-{
-    struct inode *known = inode_find(&mount->inodes, name->known);
-    return known != NULL && known != found && known->is_directory ? known : NULL;
-}
-
 size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX])
 {
     /* A note is outdated if its directory has come back to its path by a rename further up. */
@@ -279,7 +277,7 @@ static void directory_followed(struct op *op, int error)
 {
     struct name *name = AWAITED(op, locate);
     name->refusals += !name_has_moved(name);
-    conclude(op, name, directory_error(op, name, error));
+    conclude(op, name, directory_error(name, error));
 }
 
 void op_follow_directory(struct op *op, struct name *name, op_step step)

@@ -7,10 +7,11 @@
 /* Embed it in an operation's zeroed state. */
 struct name {
     struct inode *directory;
+    uint64_t parent; /* the knode by which the kernel has named the directory */
     char text[MAPPING_NAME_MAX + 1];
     struct resolve found; /* its path and target are set from name_init on */
     struct locate locate; /* locate.linked: what a hard link leads to */
-    uint64_t known;       /* the number of the inode that the kernel has for the name, or 0 */
+    uint64_t known;       /* the number of the inode that had the name at the start, or 0 */
     unsigned refusals;    /* writes of this name that got CAIRN_MOVED */
     /* Private. */
     op_step step;
@@ -21,6 +22,8 @@ struct name {
 
 /* Returns 0 or an errno: ENOENT for a name that no key maps to. */
 int name_init(struct name *name, struct mount *mount, fuse_ino_t parent, const char *text);
+/* The same for a name that is to change. The kernel has locked its directory. */
+int name_init_locked(struct name *name, struct op *op, fuse_ino_t parent, const char *text);
 /* For the name that the inode has. */
 void name_init_of(struct name *name, struct inode *inode);
 /* Before a name is created: sets found.path and found.target again, since the directory may have
@@ -45,11 +48,6 @@ bool name_is_link(const struct name *name);
  * for an absent name. */
 struct inode *name_match(struct name *name, struct mount *mount);
 struct inode *name_get(struct name *name, struct mount *mount);
-
-/* The directory that the kernel has for the name, if that is not the inode `found`. When a rename or
- * rmdir succeeds, the kernel moves that directory's dentry or marks it as deleted. */
-struct inode *name_mistaken(const struct name *name, struct mount *mount,
-                            const struct inode *found);
 
 /* Fills in cairn_request.ancestors for a put of the name, and returns their number. */
 size_t name_ancestors(const struct name *name, struct mount *mount, uint64_t ids[INODE_DEPTH_MAX]);

@@ -2,11 +2,10 @@
  *
  * G1  No timeout exceeds the entry's remaining lease minus a margin. So the kernel of a stopped
  *     mount stops answering before the nodes stop waiting.
- * G2  For a directory or a closed file, a recall waits only for the attributes, which take no lock.
- *     The next use of the name then reaches the mount, which returns ESTALE if the name has changed.
- * G3  The kernel uses a symbolic link or an absent name without checking attributes, so the recall
- *     also waits for the name. That can block (revoke.c), so neither is granted in a directory that
- *     others have changed lately.
+ * G2  A recall always waits for the attributes, which take no lock. It waits for an absent name,
+ *     and for the names that inode/knode.c lists under N3.
+ * G3  Waiting for a name can block (revoke.c), so no name is granted in a directory in which others
+ *     have changed more than attributes lately.
  * G4  The kernel moves absent names along with a renamed directory, but the nodes recall only keys
  *     that exist. So dropping a directory revokes the absent names below it.
  * G5  An open file is granted nothing, because its attributes depend on who asks.
@@ -29,8 +28,6 @@
 enum {
     MARGIN_US = 100 * 1000,
     GRANT_MIN_US = 20 * 1000,
-    /* The kernel starts a timeout when the caller gets the processor again, which may be late. */
-    LATE_US = 2000 * 1000,
     QUIET_US = 10 * 1000 * 1000, /* G3 */
     NEGATIVES_MAX = 4096,        /* bounds the search of G4 */
     TOP_S = 1,
@@ -48,26 +45,14 @@ static bool is_quiet(struct cache *cache, const struct cache_entry *entry)
     return last_us == 0 || clock_now_us() > last_us + QUIET_US;
 }
 
-static bool is_symlink(const struct cache_name *state)
-{
-    return state->has_value && !state->has_below && S_ISLNK(meta_type(&state->value));
-}
-
-/* Makes the kernel look up the entry's name again, if it knows that name. */
-static void expire(struct cache *cache, const struct cache_entry *entry, uint64_t until_us)
+static void expire_absence(struct cache *cache, const struct cache_entry *entry, uint64_t until_us)
 {
     struct mapping_path path;
-    if (!mapping_key_to_path(cache->mapping, entry->name, entry->size, false, &path)) {
-        return;
-    }
-    size_t parent_size = mapping_parent_size(path.text, path.size);
-    const struct inode *parent =
-        inode_find_path(&cache->mount->inodes, path.text, parent_size, true);
-    bool is_absent = list_is_linked(&entry->negative);
-    path.text[path.size] = 0;
-    if (is_absent || parent != NULL) {
-        revoke_name(cache->mount, is_absent ? entry->grant.number : parent->number,
-                    path.text + parent_size + (parent_size > 0), until_us);
+    if (mapping_key_to_path(cache->mapping, entry->name, entry->size, false, &path)) {
+        size_t parent_size = mapping_parent_size(path.text, path.size);
+        path.text[path.size] = 0;
+        revoke_name(cache->mount, entry->grant.number, path.text + parent_size + (parent_size > 0),
+                    until_us);
     }
 }
 
@@ -75,8 +60,8 @@ static void expire(struct cache *cache, const struct cache_entry *entry, uint64_
 static void revoke_absence(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
 {
     uint64_t until_us = entry->grant.until_us;
-    if (clock_now_us() < until_us + LATE_US) {
-        expire(cache, entry, cause == DROP_WRITTEN ? 0 : until_us);
+    if (clock_now_us() < until_us + REVOKE_LATE_US) {
+        expire_absence(cache, entry, cause == DROP_WRITTEN ? 0 : until_us);
     }
     entry->grant = (struct grant){ 0 };
     list_remove(&entry->negative);
@@ -97,25 +82,38 @@ static void revoke_absences_below(struct cache *cache, const struct cache_entry 
     }
 }
 
-void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
+/* The inode of which the kernel may still have something from this entry, or NULL. */
+static const struct inode *granted_inode(struct cache *cache, const struct cache_entry *entry)
 {
     const struct grant *grant = &entry->grant;
-    uint64_t now_us = clock_now_us();
+    bool is_granted = grant->until_us != 0 && !list_is_linked(&entry->negative) &&
+                      clock_now_us() < grant->until_us + REVOKE_LATE_US;
+    return is_granted ? inode_find(&cache->mount->inodes, grant->number) : NULL;
+}
+
+void grant_revoke(struct cache *cache, struct cache_entry *entry, enum drop_cause cause)
+{
+    const struct inode *inode = granted_inode(cache, entry);
     if (cause == DROP_RECALLED) {
-        *changed_us(cache, entry) = now_us;
+        *changed_us(cache, entry) = clock_now_us();
     }
     if (entry->state.has_below) {
         revoke_absences_below(cache, entry); /* G4 */
     }
     if (list_is_linked(&entry->negative)) {
         revoke_absence(cache, entry, cause);
-    } else if (grant->until_us != 0 && now_us < grant->until_us + LATE_US) {
-        revoke_attributes(cache->mount, grant->number, grant->until_us);
-        if (cause != DROP_WRITTEN) {
-            expire(cache, entry, is_symlink(&entry->state) ? grant->until_us : 0);
-        } else if (!entry->is_refilled) {
-            expire(cache, entry, 0); /* no later recall would find the grant */
-        }
+    } else if (inode != NULL) {
+        revoke_attributes(cache->mount, inode);
+        revoke_names(cache->mount, inode, cause == DROP_WRITTEN);
+    }
+}
+
+void grant_outdate(struct cache *cache, struct cache_entry *entry)
+{
+    const struct inode *inode = granted_inode(cache, entry);
+    entry->is_outdated = inode != NULL;
+    if (inode != NULL) {
+        revoke_attributes(cache->mount, inode);
     }
 }
 
@@ -149,35 +147,43 @@ static struct cache_entry *find_entry(struct cache *cache, const struct inode *i
     struct mapping_target target;
     /* The link count of a linked inode is in another key, and its names in other directories. */
     bool has_name =
-        inode_path_error(inode) == 0 && !inode->is_apart &&
+        inode_path_error(inode) == 0 &&
         mapping_path_to_key(cache->mapping, inode->path, inode->path_size, &target) == 0 &&
         !span_has_prefix(span_of(target.key, target.key_size), span_of_string(CAIRN_NAMES_FOLDER));
     return has_name ? cache_entry_find(cache, cache_name_of(&target)) : NULL;
 }
 
-double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta)
+double cache_grant(struct cache *cache, struct knode *knode, struct dentry *dentry,
+                   const struct cairn_meta *meta)
 {
+    const struct inode *inode = knode->inode;
     if (mount_is_top(cache->mount, inode)) {
         return TOP_S;
     }
     bool is_open = !inode->is_directory && inode->references > 0; /* G5 */
     struct cache_entry *entry = is_open ? NULL : find_entry(cache, inode);
-    if (entry == NULL || !is_same(&entry->state, inode, meta) ||
-        (is_symlink(&entry->state) && !is_quiet(cache, entry))) {
+    if (entry == NULL || !is_same(&entry->state, inode, meta)) {
         return 0;
     }
     double seconds = give(cache, entry, inode->number);
     if (seconds > 0) {
-        inode->told_until_us = entry->grant.until_us;
-        inode->expiring_us = inode->expired_us = 0;
+        knode->attributes_until_us = entry->grant.until_us;
+    }
+    if (seconds > 0 && dentry != NULL && is_quiet(cache, entry)) { /* G3 */
+        knode->was_timed = true;
+        dentry->timed_us = clock_now_us();
+        dentry->timed_until_us = entry->grant.until_us;
+        dentry->is_reset = dentry->is_revoked = false;
     }
     return seconds;
 }
 
-double cache_grant_absence(struct cache *cache, const struct inode *directory,
+double cache_grant_absence(struct cache *cache, const struct knode *directory,
                            const struct mapping_target *target, pid_t caller)
 {
-    bool sees_rename = directory->number == INODE_ROOT || find_entry(cache, directory) != NULL;
+    bool sees_rename =
+        directory->number == INODE_ROOT || (directory->inode->knodes.next == &directory->sibling &&
+                                            find_entry(cache, directory->inode) != NULL);
     struct cache_entry *entry = sees_rename ? cache_entry_find(cache, cache_name_of(target)) : NULL;
     if (entry == NULL || entry->state.has_value || entry->state.has_below) {
         return 0;
@@ -202,7 +208,14 @@ double cache_grant_absence(struct cache *cache, const struct inode *directory,
     return seconds;
 }
 
-bool cache_is_granted(const struct inode *inode)
+bool cache_covers_name(struct cache *cache, const struct knode *knode)
 {
-    return inode->told_until_us != 0 && clock_now_us() < inode->told_until_us;
+    LIST_FOR(link, &knode->dentries)
+    {
+        if (DENTRY(link)->is_revoked && dentry_is_timed(DENTRY(link))) {
+            const struct cache_entry *entry = find_entry(cache, knode->inode);
+            return entry != NULL && is_same(&entry->state, knode->inode, &knode->inode->meta);
+        }
+    }
+    return true;
 }

@@ -64,7 +64,7 @@ static void start(struct locate *locate)
     const struct inode *inode = locate->inode;
     free(locate->ancestors);
     locate->ancestors = NULL;
-    if (inode->path_size >= MAPPING_PATH_MAX || inode_is_nameless(inode)) {
+    if (inode->path_size >= MAPPING_PATH_MAX || inode->is_detached) {
         finish(locate, ESTALE);
         return;
     }
@@ -201,24 +201,18 @@ static void arrive(struct locate *locate, struct inode *directory, const char *n
         give_up(locate);
         return;
     }
-    bool was_apart = inode->is_apart;
     const struct inode *occupant = inode_child(table, directory, name);
     if (occupant != inode) {
         /* A file with two inodes keeps the one that it has under the new name. */
-        struct inode *twin =
-            occupant != NULL &&
-                    (was_apart || (occupant->id == inode->id && occupant->references > 0))
+        struct inode *keeper =
+            occupant != NULL && occupant->id == inode->id && occupant->references > 0
                 ? (struct inode *)occupant
                 : NULL;
-        inode_follow(table, inode, directory, name);
-        if (twin != NULL) {
-            uint64_t turn = twin->turn; /* it has had this name all along */
-            inode_move(table, twin, directory, name);
-            twin->turn = turn;
-        }
-        if (was_apart) {
-            inode_detach(table, inode);
-            inode->is_apart = true;
+        inode_move(table, inode, directory, name);
+        if (keeper != NULL) {
+            uint64_t turn = keeper->turn; /* it has had this name all along */
+            inode_move(table, keeper, directory, name);
+            keeper->turn = turn;
         }
     }
     bool is_implicit = inode->is_directory && !key_is_marker(&locate->meta);

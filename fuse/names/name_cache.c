@@ -16,6 +16,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "client/file_access.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/state.h"
 
@@ -39,6 +40,13 @@ static void written(void *arg, struct cairn_kept *kept)
     struct cache *cache = arg;
     cache->is_own_batch = true;
     discard(cache, container_of(kept, struct cache_entry, kept), DROP_WRITTEN);
+}
+
+static void outdated(void *arg, struct cairn_kept *kept, bool is_own)
+{
+    struct cache *cache = arg;
+    cache->is_own_batch |= is_own;
+    grant_outdate(cache, container_of(kept, struct cache_entry, kept));
 }
 
 static void acknowledge(void *keep, uint64_t ticket)
@@ -79,6 +87,8 @@ void cache_enable(struct cache *cache, uint32_t round_trip_max_us, size_t names_
     };
     if (cairn_keep_open_with(cache->cairn, &options, &cache->keep) != 0) {
         cache->keep = NULL;
+    } else {
+        file_access_keep_names(cache->keep, outdated);
     }
     cache_suspend(cache, false);
 }
@@ -325,10 +335,11 @@ struct cache_entry *cache_fill(struct cache *cache, struct span name,
         free(is_new ? entry : NULL);
         return was_valid ? entry : NULL;
     }
-    if (!was_valid) {
+    if (!was_valid && !entry->is_outdated) {
         grant_revoke(cache, entry, DROP_EVICTED);
         entry->grant = (struct grant){ 0 };
     }
+    entry->is_outdated = false;
     entry->state = *state;
     entry->size = name.size;
     memcpy(entry->name, name.data, name.size);

@@ -16,7 +16,8 @@
 #include "resolve.h"
 
 struct cache_wait;
-struct inode;
+struct dentry;
+struct knode;
 struct mount;
 
 enum { CACHE_NAMES_MAX = 131072 }; /* about 70 MiB */
@@ -69,15 +70,17 @@ int cache_submit_transaction(struct cache *cache, const struct cairn_transaction
 
 /* --- grant.c: the kernel's cache */
 
-/* For how many seconds the kernel may cache an inode's name and these attributes (`meta` is NULL
- * for an implicit directory). Only for replies to LOOKUP, GETATTR and READDIRPLUS: the kernel
- * applies other replies even if they were overtaken by an invalidation. */
-double cache_grant(struct cache *cache, struct inode *inode, const struct cairn_meta *meta);
+/* For how many seconds the kernel may cache these attributes (`meta` is NULL for an implicit
+ * directory). Only for replies to LOOKUP, GETATTR and READDIRPLUS: the kernel applies other replies
+ * even if they were overtaken by an invalidation. If the kernel may cache the name for as long,
+ * this clears dentry->is_reset. `dentry` may be NULL. */
+double cache_grant(struct cache *cache, struct knode *knode, struct dentry *dentry,
+                   const struct cairn_meta *meta);
 /* For how many seconds the kernel may cache that a name in this directory does not exist. */
-double cache_grant_absence(struct cache *cache, const struct inode *directory,
+double cache_grant_absence(struct cache *cache, const struct knode *directory,
                            const struct mapping_target *target, pid_t caller);
-/* Whether the kernel may have reached the inode through a cached name. If that name now leads
- * elsewhere, the request must fail with ESTALE, so that the kernel looks it up again. */
-bool cache_is_granted(const struct inode *inode);
+/* Whether the next change of the knode's name will wait for its expiry, once the file is open. That
+ * is not so if a recall may have been acknowledged while it was closed (inode/knode.c, N2). */
+bool cache_covers_name(struct cache *cache, const struct knode *knode);
 
 #endif

@@ -23,7 +23,6 @@ struct refill {
     enum cairn_verb verb;
     uint64_t turn;           /* 0: the name is not refilled */
     struct cache_name state; /* after the write, except for version and time */
-    struct grant grant;
     bool is_new_directory;
     size_t name_size, key_size, value_size;
     bool has_value;
@@ -125,13 +124,9 @@ static void begin_write(struct refill *refill, const struct cairn_request *reque
     if (!predict(request, is_marker, &refill->state)) {
         return;
     }
-    old->is_refilled = true;
     refill->turn = cairn_keep_turn(cache->keep);
     refill->name_size = name.size;
     refill->is_new_directory = is_marker && !old->state.has_below;
-    if (!list_is_linked(&old->negative) && request->verb != CAIRN_DELETE) {
-        refill->grant = old->grant; /* the kernel keeps the name */
-    }
     if (is_marker) {
         list_append(&cache->marker_writes, &refill->link);
     }
@@ -147,9 +142,6 @@ static void end_write(struct refill *refill, const struct cairn_meta *reply)
     record->time_us = reply->time_us;
     struct cache_entry *entry = cache_fill(cache, span_of(key.data, refill->name_size),
                                            &refill->state, refill->turn, CAIRN_KEEP_WRITTEN);
-    if (entry != NULL && entry->grant.until_us == 0) {
-        entry->grant = refill->grant;
-    }
     if (entry != NULL && refill->is_new_directory) {
         cache_complete(cache, key, refill->turn);
     }

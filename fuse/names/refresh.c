@@ -1,25 +1,17 @@
-/* A recall invalidates an inode's attributes but not its dentry. So a path walk may still reach a
- * renamed directory by its old name, and asks for the attributes next. That request gets ESTALE,
- * and the kernel walks the path again without its cache. A thread that comes back to the same inode
- * has not come by the name, but from its working directory. It waits until the dentry has expired,
- * and is not refused again, because the kernel retries a system call only once. A call on a
- * descriptor is not retried at all, and only /proc shows what the call is. */
+/* A change is conditional on the record that was seen last, so it usually takes one request. */
 #include "refresh.h"
 
 #include <errno.h>
 
-#include "fuse/inode/revoke.h"
 #include "name_cache.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
-#include "fuse/sys/caller.h"
 
 enum {
     CTIME_GRAIN_US = 10 * 1000, /* as on a disk whose clock ticks at 100 Hz */
     BY_VERSION_MAX = 3, /* attempts, before a file that keeps changing is changed by its id */
     ATTEMPTS_MAX = 32,
-    POLL_US = 1000, /* for a dentry to expire, or for the caller to block */
 };
 
 /* --- Reading */
@@ -34,89 +26,13 @@ static void refresh_again(struct op *op, int error)
     }
 }
 
-/* Where /proc is blind, the descriptors of an open directory must not fail. */
-static bool is_by_descriptor(const struct inode *inode, enum caller_gave gave)
-{
-    return gave == CALLER_GAVE_DESCRIPTOR || (gave == CALLER_IS_HIDDEN && inode->listings > 0);
-}
-
-/* When the caller's last lookup returned the inode; or 0. */
-static uint64_t looked_up_us(const struct op *op, const struct inode *inode)
-{
-    const struct last_lookup *own = op_last_lookup(op);
-    return own->thread == op->thread && own->last.number == inode->number ? own->last.us : 0;
-}
-
-/* Since when the caller's path walk has certainly not used a cached name of the inode; or 0. Its one
- * retry may have gone to a directory further up. */
-static uint64_t walked_afresh_us(struct op *op, const struct inode *inode)
-{
-    uint64_t us = looked_up_us(op, inode);
-    return op_is_retry(op, 0) && us > op_refused_us(op, 0) ? us : op_refused_us(op, inode->turn);
-}
-
-bool op_has_used_retry(struct op *op, const struct inode *file)
-{
-    return !file->is_directory && op->started_us < file->uncached_until_us && op_is_retry(op, 0) &&
-           looked_up_us(op, file) > op_refused_us(op, 0);
-}
-
-/* Passes self->error on, or ESTALE if the kernel may have come by an outdated name. */
-static void check_name(struct op *op, int error)
-{
-    struct refresh *self = op->awaited;
-    const struct inode *inode = self->inode;
-    bool is_past = inode->expired_us != 0 && (inode->is_directory || self->error == 0) &&
-                   walked_afresh_us(op, inode) >= inode->expired_us;
-    bool is_expired = inode->expired_us != 0 || clock_now_us() >= inode->stale_until_us;
-    /* A new grant clears expired_us. The caller of an older request may have used its retry. */
-    bool is_granted_again = inode->is_directory && inode->expiring_us == 0 && is_expired &&
-                            op_is_retry(op, 0) && op_refused_us(op, inode->turn) != 0;
-    enum caller_gave gave = self->is_retry ? CALLER_GAVE_NAME : caller_gave(op->thread);
-    if (error != 0 || is_by_descriptor(inode, gave) || is_past || is_granted_again) {
-        self->refreshed(op, error != 0 ? error : self->error);
-    } else if (gave == CALLER_IS_BUSY || (self->is_retry && !is_expired)) {
-        op_sleep(op, POLL_US, check_name);
-        op->awaited = self;
-    } else {
-        op_expect_retry(op, inode->turn); /* after a retry, this only makes is_past true */
-        self->is_refused = !self->is_retry;
-        if (self->is_retry) {
-            op_is_retry(op, inode->turn);
-        }
-        self->refreshed(op, self->is_refused ? ESTALE : self->error);
-    }
-}
-
 static void conclude(struct op *op, struct refresh *self, int error)
 {
-    struct inode *inode = self->inode;
-    bool is_missing = error == ENOENT || error == ESTALE;
-    if (is_missing) {
-        revoke_lost_name(&op->mount->inodes, inode);
-    }
     /* Every path walk into a directory asks for its attributes, so this is where writers yield. */
-    if (error == 0 && inode->is_directory && op_yield(op, &inode->meta, refresh_again)) {
-        op->awaited = self;
-        return;
-    }
+    bool yields =
+        error == 0 && self->inode->is_directory && op_yield(op, &self->inode->meta, refresh_again);
     op->awaited = self;
-    /* A directory has one dentry, so a caller that is back from a lookup has replaced the old one. */
-    if (inode->is_directory && inode->expiring_us != 0 && op->started_us < inode->stale_until_us &&
-        looked_up_us(op, inode) > inode->expiring_us) {
-        inode->stale_until_us = op->started_us;
-    }
-    /* A request may have waited for a stopped mount, so a missing file has no time limit. */
-    uint64_t walked_us = is_missing && !inode->is_directory && !op_is_retry(op, 0)
-                             ? op_refused_us(op, 0)
-                             : op->started_us;
-    bool is_doubted =
-        is_missing ? !op_has_used_retry(op, inode) : error == 0 && !file_is_open(inode);
-    if (walked_us < inode->stale_until_us && is_doubted) {
-        self->error = error;
-        self->is_retry |= (inode->is_directory || !is_missing) && op_is_retry(op, inode->turn);
-        check_name(op, 0);
-    } else {
+    if (!yields) {
         self->refreshed(op, error);
     }
 }
@@ -148,12 +64,12 @@ void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step)
     struct mount *mount = op->mount;
     struct inode *inode = refresh->inode;
     bool is_followed = inode->id != 0 && (inode->is_directory || file_is_open(inode) ||
-                                          inode->is_apart || inode->parent == mount->inodes.linked);
+                                          inode->parent == mount->inodes.linked);
     refresh->refreshed = step;
     op->awaited = refresh;
     if (mount_is_top(mount, inode)) {
         step(op, 0);
-    } else if (inode_is_nameless(inode)) {
+    } else if (inode->is_detached) {
         conclude(op, refresh, ENOENT);
     } else if (is_followed) {
         op_locate(op, &refresh->name.locate, inode, located);
@@ -183,7 +99,7 @@ static void change_answered(struct op *op, struct cairn_result *result)
         op_refresh_inode(op, self, change);
     } else if (status != 0) {
         self->changed(op, is_outdated ? EBUSY : data_errno(status));
-    } else if (inode_is_nameless(inode)) {
+    } else if (inode->is_detached) {
         self->changed(op, 0);
     } else {
         self->result.version = inode->turn > self->name.turn ? 0 : result->meta.version;
@@ -263,6 +179,7 @@ static void change(struct op *op, int error)
     self->result.attributes.mtime_us = meta_mtime_us(&inode->meta);
     data_merge_attributes(&self->result.attributes, &write.attributes);
     self->name.turn = op->mount->inodes.turn;
+    self->changed_version = write.version;
     op_request_for(op, self, &write, change_answered);
 }
 
@@ -288,8 +205,7 @@ void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_
                      bool is_strict, op_step step)
 {
     const struct inode *inode = refresh->inode;
-    bool is_known = inode->meta.version != 0 && inode_path_error(inode) == 0 &&
-                    clock_now_us() >= inode->stale_until_us;
+    bool is_known = inode->meta.version != 0 && inode_path_error(inode) == 0;
     refresh->set = *set;
     refresh->is_strict = is_strict;
     refresh->changed = step;

@@ -7,7 +7,7 @@
 /* Embed it in an operation's zeroed state. */
 struct refresh {
     struct inode *inode; /* set by the caller; the kernel holds it */
-    bool is_refused;     /* the ESTALE must reach the kernel, which came by an outdated name */
+    uint64_t changed_version; /* the version that op_change_inode has replaced; 0: unknown */
     /* Private. */
     struct name name;
     struct cairn_attributes set;
@@ -15,21 +15,16 @@ struct refresh {
     uint64_t modified_us;
     op_step refreshed, changed;
     unsigned attempts;
-    int error;
-    bool is_strict, is_retry;
+    bool is_strict;
 };
 
 /* Makes inode->meta current. Open files and directories are followed to their new names. A closed
  * file is rebound to the file that has its name (inode.c). The error is ENOENT if the file is gone,
- * and ESTALE if the kernel should look the name up again. */
+ * and ESTALE if it is no longer under its name. */
 void op_refresh_inode(struct op *op, struct refresh *refresh, op_step step);
 /* Sets attributes, with the same errors; inode->meta has the result. An implicit directory gets a
  * marker. If `is_strict`, the record must still be inode->meta, or the error is EAGAIN. */
 void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_attributes *set,
                      bool is_strict, op_step step);
-
-/* Whether the caller has reached the file by a lookup in its one retry after ESTALE. That lookup
- * gave the kernel no timeout, so the file had the name during this call, even if it is gone now. */
-bool op_has_used_retry(struct op *op, const struct inode *file);
 
 #endif

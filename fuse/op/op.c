@@ -29,7 +29,8 @@ enum {
     LOOK_AGAIN_US = 100 * 1000, /* whether an interrupted caller is being killed */
     ASKS_AGAIN_US = 200 * 1000, /* so soon after waiting in vain a caller is taken for impatient */
     IMPATIENT_PART = 5,
-    SLOW_US = 100 * 1000, /* an operation that may have held up other callers noticeably */
+    POLL_US = 300,
+    SLOW_US = 100 * 1000,   /* an operation that may have held up other callers noticeably */
     QUIET_US = 1000 * 1000, /* without a failure for so long, an answer ends an outage */
     /* A process that was killed may take so long to close a file: with a busy cluster, and with one that has
      * fallen silent. */
@@ -84,10 +85,10 @@ static void note_in_vain(const struct op *op)
     if (mount->silent_us == 0) {
         mount->silent_us = op->started_us;
         host_log(LOG_ERR,
-               "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
-               "cairn status\" last_error=\"%s\"",
-               (unsigned long long)(last->ended_us - op->started_us) / 1000,
-               client_trouble(mount->cairn));
+                 "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
+                 "cairn status\" last_error=\"%s\"",
+                 (unsigned long long)(last->ended_us - op->started_us) / 1000,
+                 client_trouble(mount->cairn));
     }
 }
 
@@ -126,32 +127,11 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     return op;
 }
 
-static void prolong(const struct op *op, uint64_t refused_us, uint64_t *until_us)
-{
-    uint64_t now_us = clock_now_us();
-    if (op->started_us < *until_us && now_us < refused_us + op->mount->timeout_ms * 1000ull) {
-        *until_us = now_us + RETRY_US;
-    }
-}
-
-/* A retry may have waited for a slow operation: for its own, or for one that held a directory's lock.
- * That time does not count, up to the mount's timeout. */
-static void prolong_retries(const struct op *op)
-{
-    struct mount *mount = op->mount;
-    for (size_t i = 0; i < REPEATS_MAX; i++) {
-        prolong(op, mount->repeats[i].refused_us, &mount->repeats[i].until_us);
-    }
-    for (size_t i = 0; i < REFUSALS_MAX; i++) {
-        prolong(op, mount->refusals[i].us, &mount->refusals[i].until_us);
-    }
-}
-
 void op_free(struct op *op)
 {
     CHECK(op->cancel == NULL && op->queue == NULL && op->wake_us == 0); /* I2 */
     if (clock_now_us() > op->started_us + SLOW_US) {
-        prolong_retries(op);
+        op->mount->slow_us = clock_now_us();
     }
     *op->link = op->next;
     if (op->next != NULL) {
@@ -184,82 +164,24 @@ bool op_failed(struct op *op, int error)
     return error != 0;
 }
 
-bool op_may_rename(const struct op *op)
+bool op_holds_lock(const struct mount *mount, uint64_t directory)
 {
-    enum caller_gave gave = caller_gave(op->thread);
-    return gave == CALLER_RENAMES || gave == CALLER_IS_HIDDEN || gave == CALLER_IS_BUSY;
+    const struct op *op = mount->ops;
+    while (op != NULL && op->locked[0] != directory && op->locked[1] != directory) {
+        op = op->next;
+    }
+    return op != NULL;
 }
 
-void op_expect_retry(struct op *op, uint64_t turn)
+uint64_t op_last_slow_us(const struct mount *mount)
 {
-    struct mount *mount = op->mount;
     uint64_t now_us = clock_now_us();
-    mount->refusals[mount->refusal_next++ % REFUSALS_MAX] = (struct refusal){
-        .thread = op->thread,
-        .turn = turn,
-        .us = now_us,
-        .until_us = now_us + RETRY_US,
-        .may_rename = op_may_rename(op),
-    };
-    op->expects_retry = true;
-}
-
-bool op_is_retry(struct op *op, uint64_t turn)
-{
-    for (size_t i = 0; i < REFUSALS_MAX; i++) {
-        struct refusal *refusal = &op->mount->refusals[i];
-        if (refusal->thread == op->thread && op->started_us < refusal->until_us &&
-            (turn == 0 || (refusal->turn == turn && !refusal->has_returned))) {
-            refusal->has_returned |= turn != 0; /* a retry comes only once */
-            return true;
+    for (const struct op *op = mount->ops; op != NULL; op = op->next) {
+        if (op->until != OP_UNTIL_SIGNAL && now_us > op->started_us + SLOW_US) {
+            return now_us;
         }
     }
-    return false;
-}
-
-bool op_is_rename_retry(const struct op *op)
-{
-    for (size_t i = 0; i < REFUSALS_MAX; i++) {
-        const struct refusal *refusal = &op->mount->refusals[i];
-        if (refusal->thread == op->thread && op->started_us < refusal->until_us &&
-            refusal->may_rename) {
-            return true;
-        }
-    }
-    return false;
-}
-
-uint64_t op_refused_us(const struct op *op, uint64_t turn)
-{
-    uint64_t last_us = 0;
-    for (size_t i = 0; i < REFUSALS_MAX; i++) {
-        const struct refusal *refusal = &op->mount->refusals[i];
-        if (refusal->thread == op->thread && (turn == 0 || refusal->turn == turn) &&
-            refusal->us > last_us) {
-            last_us = refusal->us;
-        }
-    }
-    for (size_t i = 0; i < REPEATS_MAX && turn == 0; i++) {
-        const struct repeat *repeat = &op->mount->repeats[i];
-        if (repeat->thread == op->thread && repeat->refused_us > last_us) {
-            last_us = repeat->refused_us;
-        }
-    }
-    return last_us;
-}
-
-struct last_lookup *op_last_lookup(const struct op *op)
-{
-    return &op->mount->last_lookups[(unsigned)op->thread % LAST_LOOKUPS];
-}
-
-void op_end_retry(struct op *op)
-{
-    for (size_t i = 0; i < REFUSALS_MAX && !op->expects_retry; i++) {
-        if (op->mount->refusals[i].thread == op->thread) {
-            op->mount->refusals[i].until_us = 0;
-        }
-    }
+    return mount->slow_us;
 }
 
 /* --- Waiting */
@@ -311,6 +233,11 @@ void op_sleep(struct op *op, uint64_t for_us, op_step step)
     op_wait(op, step, OP_UNTIL_KILLED, cancel_wait, NULL);
     op->wake_us = clock_now_us() + for_us;
     mount_tick_at(op->mount, op->wake_us);
+}
+
+void op_poll(struct op *op, op_step step)
+{
+    op_sleep(op, POLL_US, step);
 }
 
 void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, op_step step)

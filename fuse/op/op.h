@@ -47,6 +47,7 @@ struct op {
     bool is_close;        /* a killed caller still waits a moment, so that its files get stored */
     uint64_t started_us;  /* monotonic, like all times here */
     uint64_t ends_us;     /* the deadline */
+    uint64_t locked[2];   /* the knodes of the directories that the caller has locked; or 0 */
     /* The current wait. */
     op_step step;
     op_hook cancel; /* NULL: not waiting, or the wait cannot be cancelled */
@@ -54,7 +55,6 @@ struct op {
     enum op_until until;
     /* Private. */
     struct op *next, **link;
-    bool expects_retry;
     struct op_queue *queue;
     struct op *next_queued;
     uint64_t check_us; /* when to check again whether an interrupted caller is being killed; or 0 */
@@ -93,23 +93,13 @@ void op_queue_wait(struct op *op, struct op_queue *queue, enum op_until until, o
 /* Empties the queue. The steps run from the main loop, so the queue may be freed at once. */
 void op_queue_wake(struct op_queue *queue);
 
-enum { RETRY_US = 1000 * 1000 }; /* how long the mount expects a retry */
+/* Waits a millisecond, for a state of the kernel that no event announces. */
+void op_poll(struct op *op, op_step step);
 
-/* After ESTALE the kernel repeats a system call once, with fresh lookups. op_expect_retry notes that
- * the caller gets ESTALE for an inode under one name (inode->turn). op_is_retry tells whether it got
- * one within about RETRY_US, for that or, with `turn` 0, for anything. op_end_retry is for the
- * finish hook of a request that is the last one of its system call. */
-void op_expect_retry(struct op *op, uint64_t turn);
-bool op_is_retry(struct op *op, uint64_t turn);
-void op_end_retry(struct op *op);
-/* Whether the caller is in rename(2), or /proc does not show its call. */
-bool op_may_rename(const struct op *op);
-/* Like op_is_retry with `turn` 0, but counts only an ESTALE that such a caller got. */
-bool op_is_rename_retry(const struct op *op);
-/* When the caller last got such an ESTALE, or 0. Its current path walk has begun since then. */
-uint64_t op_refused_us(const struct op *op, uint64_t turn);
-/* The slot for the caller's last lookup. It may hold that of another thread. */
-struct last_lookup *op_last_lookup(const struct op *op);
+/* Whether an operation's caller holds the kernel's lock on this directory knode. */
+bool op_holds_lock(const struct mount *mount, uint64_t directory);
+/* When an operation was last slow enough to hold up other callers: now, if one is under way. */
+uint64_t op_last_slow_us(const struct mount *mount);
 
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);

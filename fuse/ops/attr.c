@@ -1,84 +1,277 @@
-/* GETATTR, SETATTR and READLINK. Open files may differ from their records, and answer themselves. */
+/* GETATTR, and SETATTR without a size.
+ *
+ * Both go to the file's record even while it has unstored data (file/description.c, O5). A file that
+ * has gone since the lookup is described as it was, and changed in memory, as on a disk.
+ *
+ * A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
+ * kept by mounts would miss what other clients create. With `-o nlink`, GETATTR lists it. */
 #include <errno.h>
-#include <limits.h>
-#include <string.h>
 
+#include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
-#include "fuse/names/name_cache.h"
+#include "fuse/inode/revoke.h"
+#include "fuse/names/dir.h"
 #include "fuse/names/refresh.h"
-#include "fuse/op/errors.h"
+#include "fuse/op/clock.h"
+#include "fuse/sys/caller.h"
+#include "fuse/sys/host.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "refusal.h"
 #include "reply.h"
-#include "spare_value.h"
-#include "stand_in.h"
+#include "revisit.h"
 
-enum { REFRESHES_MAX = 32 }; /* of a symbolic link that keeps being replaced */
+enum { WALK_US = 100 * 1000 }; /* from a lookup to the GETATTR of the same call, on a busy host */
 
 struct attr {
     struct op op;
+    struct knode *knode;
+    const struct description *description; /* NULL: the request names none */
     struct refresh refresh;
-    unsigned refreshes;
+    bool was_open; /* so the refresh follows renames */
+    bool is_missing;
+    struct cairn_attributes set;
+    /* For `-o nlink`. */
+    struct dir *dir;
+    uint64_t offset;
+    uint32_t directories;
 };
 
-static struct attr *attr_start(fuse_req_t request, struct inode *inode)
+static void attr_finish(struct op *op)
 {
-    struct attr *self = OP_START(struct attr, request, NULL);
-    self->refresh.inode = inode;
+    struct attr *self = OP_STATE(struct attr, op);
+    if (self->dir != NULL) {
+        dir_close(self->dir);
+    }
+}
+
+static struct attr *attr_start(fuse_req_t request, struct knode *knode,
+                               const struct fuse_file_info *file)
+{
+    struct attr *self = OP_START(struct attr, request, attr_finish);
+    self->knode = knode;
+    self->description = file != NULL && !knode->inode->is_directory ? description_of(file) : NULL;
+    self->refresh.inode = knode->inode;
+    self->was_open = file_is_open(knode->inode);
     return self;
 }
 
-/* A file that has gone since the lookup is described as it was, as on a disk. */
-static bool attr_failed(struct attr *self, int error)
+/* Whether a path can lead to the knode without a lookup, which would have chosen it for its caller. */
+static bool has_cached_name(const struct knode *knode)
 {
-    bool has_failed =
-        self->refresh.is_refused || (error != 0 && error != ENOENT && error != ESTALE);
-    if (has_failed) {
-        op_fail(&self->op, error);
+    LIST_FOR(link, &knode->dentries)
+    {
+        if (dentry_is_timed(DENTRY(link)) && !DENTRY(link)->is_reset) {
+            return true;
+        }
     }
-    return has_failed;
+    return false;
+}
+
+/* The data that the caller means, or NULL. Even fstat names no description, so the knode decides. */
+static struct data *find_seen(const struct attr *self)
+{
+    const struct knode *knode = self->knode;
+    pid_t caller = self->op.thread;
+    if (self->description != NULL || knode->inode->copies == NULL) {
+        return self->description != NULL ? self->description->data : knode->inode->data;
+    }
+    const struct description *meant = pages_owner(knode);
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct description *at = KNODE_DESCRIPTION(link);
+        meant = caller > 0 && at->holders.opener == caller ? at : meant;
+    }
+    bool is_by_path = has_cached_name(knode);
+    if (meant != NULL && meant->data->role == DATA_DRAFT) {
+        is_by_path = meant->holders.opener != caller &&
+                     (is_by_path || self->op.started_us < knode->returned_us + WALK_US);
+    }
+    return meant == NULL || is_by_path ? drafts_or_data(knode->inode, caller) : meant->data;
+}
+
+/* Takes in the result of a refresh or a change. Returns the error that is left. */
+static int note_result(struct attr *self, int error)
+{
+    struct inode *inode = self->knode->inode;
+    self->is_missing = error_is_missing(error);
+    if (self->is_missing && self->was_open && file_is_open(inode)) {
+        data_lose_name(data_next(inode, NULL));
+    }
+    return self->is_missing ? 0 : error;
+}
+
+/* --- GETATTR */
+
+static void getattr_reply(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    if (op_failed(op, error == ESTALE ? 0 : error)) {
+        return;
+    }
+    self->is_missing |= self->knode->inode->is_detached;
+    /* An O_PATH descriptor sends no OPEN, and the kernel does not repeat its fstat. */
+    enum caller_gave gave = refusal_is_due(op->mount, self->knode, self->is_missing)
+                                ? caller_gave(op->thread)
+                                : CALLER_GAVE_DESCRIPTOR;
+    if (gave == CALLER_IS_BUSY || revisit_is_pending(op, self->knode)) {
+        op_poll(op, getattr_reply);
+    } else if (gave != CALLER_GAVE_DESCRIPTOR) {
+        op_refuse(op, self->knode);
+    } else {
+        reply_attr(op, self->knode, find_seen(self), !self->is_missing);
+    }
+}
+
+static void count_links(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    struct inode *inode = self->knode->inode;
+    const struct dir_entry *entry;
+    int status;
+    if (op_failed(op, error)) {
+        return;
+    }
+    for (; (status = dir_peek(self->dir, &self->offset, &entry)) == 1; self->offset++) {
+        self->directories += entry->is_directory && !mount_hides(op->mount, inode, entry->name);
+    }
+    if (status == -EAGAIN) {
+        op_seek(op, self->dir, self->offset, count_links);
+    } else {
+        inode->names = self->directories + 2;
+        getattr_reply(op, 0);
+    }
+}
+
+/* Every use of a working directory asks for its attributes first, also on the way to `..`. */
+static void directory_found(struct attr *self)
+{
+    struct mount *mount = self->op.mount;
+    struct knode *knode = self->knode;
+    const struct inode *inode = knode->inode;
+    if (revisit_is_due(mount, knode)) {
+        revisit_start(mount, knode);
+    } else if (knode->turn == inode->turn) {
+        revoke_other_names(mount, knode, knode->parent, inode->name);
+    }
+    self->dir = mount->counts_links
+                    ? dir_open_path(mount->cache, inode->path, inode->path_size, false)
+                    : NULL;
+    if (self->dir != NULL) {
+        op_seek(&self->op, self->dir, 0, count_links);
+    } else {
+        getattr_reply(&self->op, 0);
+    }
+}
+
+static bool has_readers(const struct attr *self, const struct data *data)
+{
+    const struct description *owner = pages_owner(self->knode);
+    return data_is_held(data) || (owner != NULL && owner->data == data && !owner->is_direct);
 }
 
 static void getattr_refreshed(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
-    struct inode *inode = self->refresh.inode;
-    if (!attr_failed(self, error)) {
-        (error == 0 ? reply_getattr : reply_attr)(op, inode, inode->has_meta ? &inode->meta : NULL);
+    struct inode *inode = self->knode->inode;
+    struct data *data = inode->data;
+    if (error != 0) {
+        error = note_result(self, error);
+        getattr_reply(op, error == EIO && data_is_changed(find_seen(self)) ? 0 : error);
+        return;
     }
-}
-
-static void getattr_refresh(struct op *op, int error)
-{
-    if (!op_failed(op, error) && !lookup_await_drop(op, getattr_refresh)) {
-        op_refresh_inode(op, &OP_STATE(struct attr, op)->refresh, getattr_refreshed);
+    if (data != NULL) {
+        data_note_version(data);
+    }
+    if (inode->is_directory) {
+        directory_found(self);
+    } else if (data != NULL && !data_is_ready(data) && has_readers(self, data)) {
+        op_data(op, data, DATA_REFRESH, getattr_reply);
+    } else {
+        getattr_reply(op, 0);
     }
 }
 
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
-    if (stand_in_reply_attr(request, number)) {
+    struct knode *knode = mount_knode(request, number);
+    if (knode == NULL) {
         return;
     }
-    struct inode *inode = mount_inode(request, number);
-    if (inode != NULL && file_is_open(inode)) {
-        file_getattr(request, inode, file);
-    } else if (inode != NULL) {
-        struct attr *self = attr_start(request, inode);
-        lookup_notice_retry(&self->op);
-        getattr_refresh(&self->op, 0);
+    struct attr *self = attr_start(request, knode, file);
+    struct data *data = find_seen(self);
+    /* The link count is in another key, which only a refresh reads. */
+    bool needs_count =
+        self->description == NULL && knode->inode->parent == self->op.mount->inodes.linked;
+    /* A request with a description is for the size alone. */
+    bool is_known = data_is_changed(data) ? data->is_created || self->description != NULL
+                                          : data != NULL && !needs_count && data_is_current(data);
+    if (is_known || file_is_unstored(knode->inode)) {
+        getattr_reply(&self->op, 0);
+    } else if (data_is_held(data) && !needs_count) {
+        op_data(&self->op, data, DATA_REFRESH, getattr_reply);
+    } else {
+        op_refresh_inode(&self->op, &self->refresh, getattr_refreshed);
     }
 }
 
-/* --- Setting */
+/* --- SETATTR */
 
 static void setattr_done(struct op *op, int error)
 {
-    struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
-    if (!op_failed(op, error)) {
-        reply_attr(op, inode, inode->has_meta ? &inode->meta : NULL);
+    struct attr *self = OP_STATE(struct attr, op);
+    struct inode *inode = self->knode->inode;
+    if (op_failed(op, note_result(self, error))) {
+        return;
     }
+    if (self->is_missing && !knode_is_awaited(self->knode)) {
+        op_refuse(op, self->knode);
+        return;
+    }
+    if (self->is_missing && !inode->is_detached && !inode->is_lost &&
+        (error == ENOENT || inode->is_directory)) {
+        op_fail(op, error); /* it may exist under another name */
+        return;
+    }
+    if (self->is_missing) {
+        data_merge_attributes(&inode->meta.attributes, &self->set);
+    }
+    for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
+        data_note_attributes(data, &self->set,
+                             self->is_missing ? 0 : self->refresh.changed_version);
+    }
+    struct data *seen = find_seen(self);
+    if ((self->set.mask & CAIRN_ATTR_MTIME) && data_is_changed(seen)) {
+        self->set.mask = CAIRN_ATTR_MTIME;
+        data_set_attributes(seen, &self->set); /* or its commit would move the time */
+    }
+    reply_setattr(op, self->knode);
+}
+
+static void setattr_send(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    if (error == 0 && refusal_is_due(op->mount, self->knode, false)) {
+        op_refuse(op, self->knode);
+    } else if (error != 0 || self->set.mask == 0) {
+        setattr_done(op, error);
+    } else {
+        op_change_inode(op, &self->refresh, &self->set, false, setattr_done);
+    }
+}
+
+/* Whether the attributes go with the data's next commit. The time belongs to the unstored bytes.
+ * A file that O_EXCL has stored empty is still being made by its creator, so that tar's fchmod,
+ * fchown and futimens cost no request. */
+static bool goes_with_commit(const struct attr *self, const struct data *data)
+{
+    if (data == NULL || data->is_created || data->is_removed) {
+        return data != NULL;
+    }
+    bool is_being_made = data->is_new && data->base.size == 0 && data->writers > 0 &&
+                         (data->creator.flags & O_EXCL) && data->creator.thread == self->op.thread;
+    return is_being_made || (data_is_dirty(data) && !(self->set.mask & META_RIGHTS));
 }
 
 /* 0 means "not set", so 1970 itself is stored a microsecond late. */
@@ -91,10 +284,11 @@ static uint64_t time_us(struct timespec time)
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file)
 {
-    struct inode *inode = mount_inode(request, number);
-    if (inode == NULL) {
+    struct knode *knode = mount_knode(request, number);
+    if (knode == NULL) {
         return;
     }
+    struct inode *inode = knode->inode;
     struct cairn_attributes set = { 0 };
     if (to_set & FUSE_SET_ATTR_MODE) {
         set.mask |= CAIRN_ATTR_MODE;
@@ -119,97 +313,20 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
             inode->changed_us = now_us; /* nothing is stored that would move the ctime */
         }
     }
-    if ((to_set & FUSE_SET_ATTR_SIZE) || file_is_open(inode)) {
-        file_setattr(request, inode, &set, to_set & FUSE_SET_ATTR_SIZE ? &stat->st_size : NULL,
-                     file);
+
+    if (to_set & FUSE_SET_ATTR_SIZE) {
+        truncate_file(request, knode, (uint64_t)stat->st_size, &set, file);
         return;
     }
-    struct attr *self = attr_start(request, inode);
-    if (set.mask == 0) {
-        op_refresh_inode(&self->op, &self->refresh, setattr_done);
+    struct attr *self = attr_start(request, knode, file);
+    struct data *data = find_seen(self);
+    self->set = set;
+    if (goes_with_commit(self, data)) {
+        data_set_attributes(data, &set);
+        reply_setattr(&self->op, knode);
+    } else if (set.mask == 0 || (self->was_open && !knode_is_awaited(knode))) {
+        op_refresh_inode(&self->op, &self->refresh, setattr_send);
     } else {
-        op_change_inode(&self->op, &self->refresh, &set, false, setattr_done);
-    }
-}
-
-/* --- Symbolic links */
-
-static void readlink_reply(struct op *op, const void *value, size_t size)
-{
-    char target[PATH_MAX];
-    if (size >= sizeof target) {
-        op_fail(op, ENAMETOOLONG);
-        return;
-    }
-    memcpy(target, value, size);
-    target[size] = 0;
-    fuse_reply_readlink(op->request, target);
-    op_free(op);
-}
-
-/* The link is gone. The kernel walks the path again, unless the caller has used its retry. */
-static void readlink_lost(struct op *op)
-{
-    const struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
-    struct cairn_result spare;
-    if (spare_value_take(op, inode, &spare)) {
-        readlink_reply(op, spare.value != NULL ? spare.value : "", spare.value_size);
-        cairn_result_free(&spare);
-    } else {
-        op_expect_retry(op, inode->turn);
-        op_fail(op, ESTALE);
-    }
-}
-
-static void readlink_read(struct op *op, int error);
-
-static void readlink_answered(struct op *op, struct cairn_result *result)
-{
-    struct attr *self = OP_STATE(struct attr, op);
-    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
-        op_fail(op, data_errno(result->status));
-    } else if (result->status == 0 && S_ISLNK(meta_type(&result->meta)) &&
-               inode_is_file(&op->mount->inodes, self->refresh.inode, &result->meta)) {
-        readlink_reply(op, result->value, result->value_size);
-    } else if (self->refreshes++ == REFRESHES_MAX) {
-        readlink_lost(op);
-    } else {
-        op_refresh_inode(op, &self->refresh, readlink_read);
-    }
-}
-
-static void readlink_read(struct op *op, int error)
-{
-    const struct inode *inode = OP_STATE(struct attr, op)->refresh.inode;
-    struct cache *cache = op->mount->cache;
-    struct mapping_target target;
-    error = error != 0 ? error : inode_key(&op->mount->inodes, inode, &target);
-    if (error == ENOENT || error == ESTALE) {
-        readlink_lost(op);
-        return;
-    }
-    if (op_failed(op, error)) {
-        return;
-    }
-    const struct cairn_meta *cached = cache_record(cache, target.key, target.key_size);
-    if (cached != NULL && inode_is_file(&op->mount->inodes, inode, cached)) {
-        size_t size = cached->size;
-        const void *value = cache_value(cache, target.key, target.key_size, cached->version);
-        if (value != NULL) {
-            readlink_reply(op, value, size);
-            return;
-        }
-    }
-    struct cairn_request get = { .verb = CAIRN_GET,
-                                 .key = target.key,
-                                 .key_size = target.key_size };
-    op_request(op, &get, readlink_answered);
-}
-
-void ops_readlink(fuse_req_t request, fuse_ino_t number)
-{
-    struct inode *inode = mount_inode(request, number);
-    if (inode != NULL) {
-        readlink_read(&attr_start(request, inode)->op, 0);
+        setattr_send(&self->op, 0);
     }
 }

@@ -10,36 +10,48 @@
  * followed it. */
 #include <errno.h>
 
-#include "fuse/file/description.h"
-#include "fuse/file/writeback.h"
-#include "handlers.h"
 #include "file_lock.h"
+#include "fuse/file/description.h"
+#include "fuse/file/pages.h"
+#include "fuse/file/writeback.h"
+#include "fuse/sys/host.h"
+#include "handlers.h"
+
+/* A file that was just written is often renamed next, which an entry timeout would delay. */
+enum { UNTIMED_US = 100 * 1000 };
 
 struct sync {
     struct op op;
-    struct data *data;
+    const struct description *description;
 };
 
-static void sync_finish(struct op *op)
+/* A finished draft has replaced the bytes of other descriptions. */
+static void committed(struct op *op, int error)
 {
-    data_close(OP_STATE(struct sync, op)->data);
+    const struct description *description = OP_STATE(struct sync, op)->description;
+    if (!op_failed(op, description_store_error(description, error))) {
+        op_await_pages(op, description->data->inode, op_fail);
+    }
 }
 
 static void commit(fuse_req_t request, const struct description *description, bool is_close)
 {
     struct data *data = description->data;
-    if (description->is_stale && description->is_used) {
+    if (description->is_stale) {
         fuse_reply_err(request, ESTALE);
         return;
     }
-    if (!data_is_dirty(data)) {
+    /* fsync may come through any descriptor, but only a writer's finishes a draft. */
+    bool may_store = description_may_store(description) ||
+                     (!is_close && (description->can_write || data->role != DATA_DRAFT));
+    if (!data_is_dirty(data) || !may_store) {
         fuse_reply_err(request, data->lost_error);
         return;
     }
-    struct sync *self = OP_START(struct sync, request, sync_finish);
+    struct sync *self = OP_START(struct sync, request, NULL);
     self->op.is_close = is_close;
-    self->data = data_ref(data);
-    op_data(&self->op, data, DATA_COMMIT, op_fail);
+    self->description = description;
+    op_data(&self->op, data, DATA_COMMIT, committed);
 }
 
 void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)
@@ -58,9 +70,13 @@ static bool may_have_copies(const struct description *description, pid_t closing
     if (description->is_blind) {
         return data->changes.kind == DATA_REPLACED && data_size(data) == 0;
     }
+    /* /proc cannot tell a copy from another writer. Only a replacement must not be stored early. */
+    if (data->writers > 1 && data->changes.kind != DATA_REPLACED) {
+        return false;
+    }
     struct held_file file = {
         .device = data->mount->device,
-        .shown_number = data->inode->shown_number,
+        .shown_number = description->knode->shown_number,
         .is_append = description->is_append,
         .position = description->position,
     };
@@ -74,7 +90,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     if (lock_flush(request, file)) {
         return;
     }
-    description->is_closed = !data_is_dirty(description->data) ||
+    description->is_closed = !data_is_dirty(description->data) || description->is_stale ||
                              !may_have_copies(description, fuse_req_ctx(request)->pid);
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
     if (description->is_closed) {
@@ -88,7 +104,10 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 {
     struct description *description = description_of(file);
     struct data *data = data_ref(description->data);
-    bool has_written = description->is_used;
+    bool has_written = description->is_used && description_may_store(description);
+    if (has_written) {
+        description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
+    }
     /* The close has failed, but its put may have landed. Storing it again could undo a later write. */
     bool may_be_stored =
         description->is_closed && data->unknown_count > 0 && data->changes.kind == DATA_REPLACED;

@@ -10,9 +10,10 @@
 #include <string.h>
 
 #include "fuse/file/description.h"
+#include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
-#include "fuse/names/dir_time.h"
 #include "fuse/names/dir_name.h"
+#include "fuse/names/dir_time.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
@@ -24,6 +25,7 @@ struct create {
     bool opens; /* CREATE, not MKNOD or LINK */
     struct fuse_file_info file;
     struct data *data;
+    struct knode *knode; /* of a file of O_TMPFILE that gets a name; else NULL */
 };
 
 static void create_finish(struct op *op)
@@ -35,23 +37,28 @@ static void create_reply(struct create *self, bool truncates)
 {
     struct op *op = &self->op;
     struct inode *inode = self->data->inode;
-    struct cairn_meta meta = data_show(self->data);
+    struct knode *knode =
+        self->knode != NULL ? self->knode : reply_new_knode(op->mount, inode, &self->name);
     if (!self->opens) {
-        reply_entry(op, inode, &meta);
+        reply_entry(op, knode, NULL, self->data);
         return;
     }
-    struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
-    mount_stat(op->mount, inode, &meta, &entry.attr);
+    struct cairn_meta meta = data_show(self->data);
     struct opener opener = opener_of(op, self->file.flags, inode, &meta);
-    struct description *description = description_open(self->data, &self->file, &opener, false);
+    bool needs_draft =
+        truncates && description_needs_draft(self->data, self->file.flags, op->thread);
+    struct data *data = needs_draft ? data_open_copy(self->data, DATA_DRAFT) : data_ref(self->data);
+    struct description *description = description_open(knode, data, &self->file, &opener);
+    data_close(data);
     if (truncates) {
-        self->data->writer = op->uid;
-        description_truncate(description, true);
+        file_truncate_at_open(op, description);
     }
+    struct fuse_entry_param entry;
+    reply_fill_entry(op->mount, knode, NULL, data, &entry);
+    pages_note_open(description);
     description->has_truncated = (self->file.flags & (O_TRUNC | O_EXCL)) == O_TRUNC;
-    inode->lookups++;
     if (fuse_reply_create(op->request, &entry, &self->file) != 0) {
-        inode_forget(&op->mount->inodes, inode, 1);
+        knode_forget(op->mount, knode, 1);
         description_close(description);
     }
     op_free(op);
@@ -140,7 +147,7 @@ static struct create *create_start(fuse_req_t request, int flags, mode_t mode)
 
 static void create_at(struct create *self, fuse_ino_t parent, const char *name)
 {
-    int error = name_init(&self->name, self->op.mount, parent, name);
+    int error = name_init_locked(&self->name, &self->op, parent, name);
     create_name(&self->op, error == ENOENT ? EINVAL : error);
 }
 
@@ -155,13 +162,13 @@ void ops_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t 
         return;
     }
     /* FUSE_TMPFILE, which handshake.c passes on as a CREATE. */
-    struct inode *directory = inode_find(&self->op.mount->inodes, parent);
+    const struct knode *directory = knode_find(self->op.mount, parent);
     if (directory == NULL) {
         op_fail(&self->op, ESTALE);
         return;
     }
     self->creator.flags |= O_EXCL;
-    make_file(self, directory);
+    make_file(self, directory->inode);
     self->data->is_local = self->data->is_tmpfile = true;
     create_reply(self, false);
 }
@@ -175,12 +182,14 @@ void ops_mknod(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t m
     }
 }
 
-bool tmpfile_link(fuse_req_t request, struct inode *inode, fuse_ino_t parent, const char *name)
+bool tmpfile_link(fuse_req_t request, struct knode *knode, fuse_ino_t parent, const char *name)
 {
+    const struct inode *inode = knode->inode;
     if (inode->data == NULL || !inode->data->is_tmpfile) {
         return false;
     }
     struct create *self = create_start(request, O_EXCL, 0);
+    self->knode = knode;
     self->data = data_ref(inode->data);
     create_at(self, parent, name);
     return true;

@@ -24,13 +24,14 @@
 #include "client/file_access.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/description.h"
+#include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/locate.h"
 #include "fuse/op/errors.h"
-#include "fuse/sys/notifier.h"
 #include "handlers.h"
+#include "revisit.h"
 
 enum { NUMBER_ATTEMPTS_MAX = 16 /* for a file that keeps changing; then its key is locked */ };
 
@@ -47,6 +48,7 @@ struct locking {
     struct lock_id held; /* where the lock was granted */
     uint32_t generation; /* of the mount's locks, at that time */
     int error;           /* of the commit before a release */
+    bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
 };
 
 static void locking_finish(struct op *op)
@@ -270,31 +272,61 @@ static void ask(struct locking *self, lock_done done, op_step step)
 /* The kernel first writes dirty pages back, and also removes the pages from mappings. */
 static void drop_pages(struct locking *self, op_step step)
 {
-    op_wait(&self->op, step, OP_UNTIL_KILLED, NULL, NULL);
-    notifier_drop_pages(self->op.mount->notifier, self->data->inode->number, op_wake, &self->op);
+    pages_drop(self->op.mount, self->description->knode);
+    op_await_pages(&self->op, self->data->inode, step);
 }
 
 /* --- Taking */
 
+static void take_reply(struct op *op, int error)
+{
+    if (error == 0 && revisit_is_pending(op, OP_STATE(struct locking, op)->description->knode)) {
+        op_poll(op, take_reply);
+    } else {
+        op_fail(op, 0);
+    }
+}
+
+/* An append's position begins at the kernel's size, which only a reply can lower. */
+static void take_reloaded(struct op *op, int error)
+{
+    const struct description *description = OP_STATE(struct locking, op)->description;
+    if (description->is_append && description->knode->size > data_size(description->data)) {
+        revisit_start(op->mount, description->knode);
+    }
+    take_reply(op, 0);
+}
+
 static void take_refreshed(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
-    uint64_t pages = self->data->inode->pages_version;
-    if (error == 0 && pages != 0 && pages != description_pages_version(self->data)) {
-        drop_pages(self, op_fail);
-    } else {
-        op_fail(op, error == ESTALE ? 0 : error);
+    struct description *description = self->description;
+    struct data *working = self->data;
+    if (error == ESTALE && !working->inode->is_detached && !working->is_local) {
+        op_data(op, working, DATA_REFRESH, take_refreshed); /* changes were dropped */
+        return;
     }
+    if (op_failed(op, error == ESTALE ? 0 : error)) {
+        return;
+    }
+    if (description->data->role == DATA_OLD_VERSION && !description->is_superseded &&
+        working->is_loaded) {
+        description_move(description, working);
+    }
+    if (description->data == working && pages_await_chunk(description->knode, working)) {
+        op_data_progress(op, working, take_refreshed);
+        return;
+    }
+    pages_note_lock(description);
+    op_await_pages(op, working->inode, take_reloaded);
 }
 
 /* If earlier changes have met a conflict, their writer hears of it at its close. */
 static void take_stored(struct op *op, int error)
 {
     struct data *data = OP_STATE(struct locking, op)->data;
-    if (data->is_conflicted) {
-        data_abandon(data); /* the holder must not read changes that will never be stored */
-    } else if (error != 0 && data_is_dirty(data)) {
-        op_fail(op, error); /* nor a version that may be outdated */
+    if (error != 0 && error != ESTALE && data_is_dirty(data)) {
+        op_fail(op, error); /* the holder must not read a version that may be outdated */
         return;
     }
     op_data(op, data, DATA_REFRESH, take_refreshed);
@@ -327,11 +359,12 @@ static void take_confirmed(struct op *op, int error)
     if (!self->wish.lock.is_flock) {
         description->lock_owner = self->wish.lock.owner;
     }
-    if (!description->can_write && !description->is_sharing) {
-        description->is_sharing = true; /* it no longer keeps its version */
-        data->readers--;
-        data->writers++;
-    }
+    description->has_shared_flock =
+        self->wish.lock.is_flock ? !self->wish.lock.is_write : description->has_shared_flock;
+    description_note_lock(description);
+    data = data->role == DATA_OLD_VERSION ? data_open(op->mount, data->inode) : data_ref(data);
+    data_close(self->data);
+    self->data = data;
     if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
         op_data(op, self->data, DATA_COMMIT, take_stored);
     } else {
@@ -340,9 +373,35 @@ static void take_confirmed(struct op *op, int error)
     }
 }
 
+static void note_release(struct locking *self)
+{
+    self->description->has_shared_flock &= !self->wish.lock.is_flock;
+    if (locks_count(self->op.mount->locks, self->wish.file, 0) == 0) {
+        self->description->lock_generation = 0;
+    }
+}
+
+static void upgrade_released(struct op *op, int error)
+{
+    struct locking *self = OP_STATE(struct locking, op);
+    note_release(self);
+    self->wish.verb = LOCK_TAKE;
+    self->wish.waits = true;
+    if (!op_failed(op, error)) {
+        find_place(self, true, take);
+    }
+}
+
 static void taken(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
+    /* As Linux does, an upgrade gives up its shared lock before it waits. Two would deadlock. */
+    if (error == EAGAIN && self->is_upgrade) {
+        self->is_upgrade = false;
+        self->wish.verb = LOCK_RELEASE;
+        ask(self, wake, upgrade_released);
+        return;
+    }
     if (op_failed(op, error)) {
         return;
     }
@@ -368,26 +427,26 @@ static void take(struct op *op, int error)
 static void released(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
-    if (locks_count(op->mount->locks, self->wish.file, 0) == 0) {
-        self->description->lock_generation = 0;
-    }
+    note_release(self);
     op_fail(op, self->error != 0 ? self->error : error);
 }
 
 static void release_stored(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
-    self->error = error;
+    self->error =
+        error != 0 || self->op.is_close ? description_store_error(self->description, error) : 0;
     if (error != 0) {
-        data_forbid_merge(self->data);
+        data_forbid_merge(self->description->data);
     }
     ask(self, wake, released);
 }
 
 static void release(struct op *op, int error)
 {
-    struct data *data = OP_STATE(struct locking, op)->data;
-    if (data_is_dirty(data)) {
+    const struct description *description = OP_STATE(struct locking, op)->description;
+    struct data *data = description->data;
+    if (data_is_dirty(data) && description_may_store(description)) {
         op_data(op, data, DATA_COMMIT, release_stored);
     } else {
         release_stored(op, 0);
@@ -422,7 +481,9 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
 static void set_lock(struct locking *self, int type, bool waits)
 {
     const struct description *description = self->description;
-    self->wish.waits = waits;
+    self->is_upgrade =
+        waits && type == F_WRLCK && self->wish.lock.is_flock && description->has_shared_flock;
+    self->wish.waits = waits && !self->is_upgrade;
     self->wish.lock.is_write = type == F_WRLCK;
     self->wish.verb = type == F_UNLCK ? LOCK_RELEASE : LOCK_TAKE;
     if (description_lock_is_lost(description)) {
@@ -546,17 +607,25 @@ void lock_release(const struct fuse_file_info *file)
     if (data->mount->locks == NULL || (description->lock_owner == 0 && !file->flock_release)) {
         return;
     }
-    data->is_conflicted |= data_is_dirty(data) && description_lock_is_lost(description);
+    if (description_lock_is_lost(description)) {
+        data_abandon(data);
+    }
     struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
                                    description->lock_owner,
                                    file->flock_release ? file->lock_owner : 0 };
-    data_request(data, DATA_COMMIT, release_last, last);
+    if (description_may_store(description)) {
+        data_request(data, DATA_COMMIT, release_last, last);
+    } else {
+        release_last(last, 0);
+    }
 }
 
 static void drop_if_lock_lost(struct data *data)
 {
-    data->is_conflicted |= data_is_dirty(data) && description_has_lost_lock(data);
+    if (description_has_lost_lock(data)) {
+        data_abandon(data);
+    }
 }
 
 void lock_tick(struct mount *mount, uint64_t now_us)

@@ -6,24 +6,20 @@
 
 /* lookup.c */
 void ops_lookup(fuse_req_t request, fuse_ino_t parent, const char *text);
-/* For the name that a call is about to remove, and the source of a rename (or NULL). Sets `known`
- * from the caller's last lookups, in case those inodes have been followed elsewhere since. */
-struct name;
-void lookup_recall(struct op *op, struct name *name, struct name *source);
-/* A rename gets ESTALE, and its retry must be allowed to look up the directory with this turn. */
-void lookup_expect_retry(struct op *op, uint64_t turn);
-/* For any other request of a thread whose LOOKUP was refused: its system call has restarted. */
-void lookup_notice_retry(struct op *op);
-/* Returns true, and runs `again` later, while a dentry is being dropped for the caller's rename. */
-bool lookup_await_drop(struct op *op, op_step again);
 void ops_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups);
 void ops_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets);
 
 /* attr.c */
-void ops_readlink(fuse_req_t request, fuse_ino_t number);
 void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file);
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file);
+
+/* truncate.c: a SETATTR with a size */
+void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
+                   const struct cairn_attributes *set, const struct fuse_file_info *file);
+
+/* readlink.c */
+void ops_readlink(fuse_req_t request, fuse_ino_t number);
 
 /* xattr.c */
 void ops_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size);

@@ -6,18 +6,22 @@
  * file moves to the new path as after a rename. */
 #include <errno.h>
 
+#include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
-#include "fuse/inode/revoke.h"
-#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "refusal.h"
 #include "reply.h"
+
+enum { ATTEMPTS_MAX = 16 }; /* while the file or the directory keeps moving */
 
 struct link {
     struct op op;
+    struct knode *knode; /* of the file */
+    unsigned attempts;
     struct refresh file;
     struct file_pause pause;
     struct name name;
@@ -25,7 +29,6 @@ struct link {
 
 static void link_finish(struct op *op)
 {
-    op_end_retry(op);
     struct link *self = OP_STATE(struct link, op);
     file_resume(op->mount, &self->pause);
 }
@@ -33,17 +36,14 @@ static void link_finish(struct op *op)
 static void link_read(struct op *op, int error)
 {
     struct link *self = OP_STATE(struct link, op);
-    const struct inode *file = self->file.inode;
     if (op_failed(op, error)) {
         return;
     }
     struct inode *inode = name_get(&self->name, op->mount);
-    struct cairn_meta meta = inode->meta;
-    if (inode != file && cache_is_granted(file)) {
-        revoke_attributes(op->mount, file->number, file->told_until_us);
-    }
-    file_view(inode, fuse_req_ctx(op->request)->pid, &meta);
-    reply_entry(op, inode, &meta);
+    struct knode *knode =
+        inode == self->knode->inode ? self->knode : reply_new_knode(op->mount, inode, &self->name);
+    const struct description *owner = pages_owner(knode);
+    reply_entry(op, knode, NULL, owner != NULL ? owner->data : inode->data);
 }
 
 static int link_errno(int status)
@@ -54,20 +54,29 @@ static int link_errno(int status)
         return EPERM;
     case CAIRN_LIMIT:
         return EMLINK;
-    case CAIRN_CONDITION_FAILED: /* the directory or the file has moved: the kernel tries again */
-        return ESTALE;
+    case CAIRN_CONDITION_FAILED:
+        return EBUSY;
     default:
         return data_errno(status);
     }
+}
+
+static void link_paused(struct op *op, int error);
+
+/* The name that exists may be in another directory that has taken this one's path. */
+static void existence_checked(struct op *op, int error)
+{
+    bool exists = error == 0 && OP_STATE(struct link, op)->name.found.kind != RESOLVE_NONE;
+    link_paused(op, exists ? EEXIST : error);
 }
 
 static void link_answered(void *arg, struct cairn_result *result)
 {
     struct link *self = arg;
     op_end_wait(&self->op);
-    if (result->status == CAIRN_EXISTS && !op_is_retry(&self->op, 0)) {
-        op_expect_retry(&self->op, 0); /* that may be another directory's entry: look it up */
-        op_fail(&self->op, ESTALE);
+    bool is_outdated = result->status == CAIRN_EXISTS || result->status == CAIRN_CONDITION_FAILED;
+    if (is_outdated && ++self->attempts < ATTEMPTS_MAX) {
+        op_find_name(&self->op, &self->name, existence_checked);
         return;
     }
     if (result->status != 0) {
@@ -88,6 +97,11 @@ static void link_send(struct op *op, int error)
     const struct mapping_target *name = &self->name.found.target;
     struct mapping_target file, marker;
     struct cairn_check checks[2];
+    if (refusal_is_due_for_change(op->mount, self->knode, error_is_missing(error))) {
+        op_refuse(op, self->knode);
+        return;
+    }
+    error = error == ESTALE ? ENOENT : error;
     error = error != 0 ? error : name_check_new(&self->name, op->mount, false);
     error = error != 0 ? error : inode_key(&op->mount->inodes, self->file.inode, &file);
     if (error == 0 && name->key[name->key_size - 1] == '/') {
@@ -141,12 +155,13 @@ static void link_enter(struct op *op, int error)
 
 void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const char *name)
 {
-    struct inode *inode = mount_inode(request, number);
-    if (inode == NULL || tmpfile_link(request, inode, parent, name)) {
+    struct knode *knode = mount_knode(request, number);
+    if (knode == NULL || tmpfile_link(request, knode, parent, name)) {
         return;
     }
     struct link *self = OP_START(struct link, request, link_finish);
-    self->file.inode = inode;
-    int error = name_init(&self->name, self->op.mount, parent, name);
+    self->knode = knode;
+    self->file.inode = knode->inode;
+    int error = name_init_locked(&self->name, &self->op, parent, name);
     link_enter(&self->op, error == ENOENT ? EINVAL : error);
 }

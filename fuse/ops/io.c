@@ -9,10 +9,9 @@
 
 #include "base/mem.h"
 #include "fuse/file/description.h"
-#include "fuse/inode/meta.h"
-#include "fuse/sys/caller.h"
-#include "fuse/sys/notifier.h"
+#include "fuse/file/pages.h"
 #include "handlers.h"
+#include "open_files.h"
 
 enum {
     OPEN_COVERS_US =
@@ -33,17 +32,41 @@ struct io {
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store, is_page;
+    bool holds_drafts;     /* it counts in inode->draft_appends */
+    uint64_t draft_serial; /* the drafts from this one on have the append, or came after it */
     uint64_t zeros_end, grows_to;
 };
+
+/* Makes the operation continue on other data, which may be NULL. */
+static void use_data(struct io *self, struct data *data)
+{
+    struct data *old = self->data;
+    if (data == old) {
+        return;
+    }
+    self->data = data != NULL ? data_ref(data) : NULL;
+    if (self->holds_appends && --old->append_holds == 0) {
+        op_queue_wake(&old->progress);
+    }
+    self->holds_appends = false;
+    data_end_write(old, &self->write);
+    data_close(old);
+}
+
+static void release_drafts(struct io *self)
+{
+    if (self->holds_drafts) {
+        self->holds_drafts = false;
+        self->data->inode->draft_appends--;
+        data_pump_all(self->data->inode);
+    }
+}
 
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
-    if (self->holds_appends && --self->data->append_holds == 0) {
-        op_queue_wake(&self->data->progress);
-    }
-    data_end_write(self->data, &self->write);
-    data_close(self->data);
+    release_drafts(self);
+    use_data(self, NULL);
     free(self->bytes);
 }
 
@@ -71,7 +94,8 @@ static void reply_small(fuse_req_t request, struct description *description,
 static bool meets_resize(const struct description *description, uint64_t end)
 {
     const struct inode *inode = description->data->inode;
-    return description->has_pages && end > data_size(description->data) &&
+    return !description->is_direct && !description->can_write &&
+           end > data_size(description->data) &&
            (inode->resizes > 0 ||
             (inode->resized_us != 0 && clock_now_us() < inode->resized_us + RESIZE_SETTLES_US));
 }
@@ -90,12 +114,13 @@ static bool meets_appends(const struct description *description, uint64_t end)
 static void read_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
+    use_data(self, self->description->data);
     struct data *data = self->data;
     if (error == ESTALE && data->is_loaded) {
         error = 0; /* the file is gone, and its readers go on with what they have */
     }
     if (error == 0 && !data->is_loaded) {
-        op_data(op, data, DATA_LOAD, read_loaded); /* its changes were abandoned meanwhile */
+        op_data(op, data, DATA_LOAD, read_loaded);
         return;
     }
     if (error == 0 && !self->holds_appends &&
@@ -166,36 +191,24 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
 
 /* --- Write */
 
-/* A change by anybody but root clears the set-user-ID bit. It clears the set-group-ID bit too, if
- * the group may execute the file or the caller is not in the group. The kernel omits the last rule,
- * and all of them for writes that bypass its pages. */
-static void drop_privileges(fuse_req_t request, struct data *data)
-{
-    const struct fuse_ctx *caller = fuse_req_ctx(request);
-    struct cairn_attributes now = data->meta.attributes;
-    data_merge_attributes(&now, &data->changes.attributes);
-    if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
-        return;
-    }
-    gid_t group = now.mask & CAIRN_ATTR_GID ? now.gid : data->mount->gid;
-    bool keeps_group =
-        !(now.mode & S_IXGRP) && (caller->gid == group || caller_has_group(caller->pid, group));
-    uint32_t lost = now.mode & (S_ISUID | (keeps_group ? 0 : S_ISGID));
-    if (lost != 0) {
-        now = (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = now.mode & ~lost };
-        data_set_attributes(data, &now);
-    }
-}
-
 static int write_bytes(fuse_req_t request, struct description *description, struct data *data,
                        struct data_write *write, bool is_page)
 {
     int error = description_write_error(description);
     error = error != 0 ? error : data_write(data, write);
+    if (write->done > 0) {
+        description_note_change(description, write->kind);
+    }
+    if (error == 0) {
+        struct knode *knode = description->knode;
+        uint64_t end = write->offset + write->size;
+        knode->size = end > knode->size ? end : knode->size;
+        pages_note_change(data, knode, is_page || !description->is_direct);
+    }
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;
         description->is_closed = false;
-        drop_privileges(request, data);
+        file_drop_privileges(request, data);
     }
     return error;
 }
@@ -206,42 +219,110 @@ static void write_reply(struct op *op, int error)
     op_free(op);
 }
 
-/* Whether the write has bypassed pages that readers use. A write that comes through the pages has
- * updated them, and must never wait for their invalidation: the kernel can keep a page locked until
- * the write has its reply, and the invalidation waits for that lock. */
-static bool outdates_pages(const struct description *description, bool is_page)
+/* A write that came through the pages must never wait for an invalidation: the kernel can keep a
+ * page locked until the write has its reply, and the invalidation waits for that lock. */
+static bool awaits_pages(const struct description *description, bool is_page)
 {
-    return description->is_direct && !is_page &&
-           description_has_page_readers(description->data->inode);
+    return description->is_direct && !is_page && description->data->inode->page_drops > 0;
 }
 
 static void write_stored(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
-    if (error != 0) {
-        op_fail(op, error);
-    } else if (outdates_pages(self->description, self->is_page)) {
-        /* The readers may have read the old bytes again while the write was on its way. */
-        op_wait(op, write_reply, OP_UNTIL_KILLED, NULL, NULL);
-        notifier_drop_pages(op->mount->notifier, self->data->inode->number, op_wake, op);
+    if (op_failed(op, description_store_error(self->description, error))) {
+        return;
+    }
+    if (awaits_pages(self->description, self->is_page)) {
+        op_await_pages(op, self->data->inode, write_reply);
     } else {
         write_reply(op, 0);
     }
 }
 
+static void write_done(struct io *self)
+{
+    release_drafts(self);
+    if (self->must_store) {
+        op_data(&self->op, self->description->data, DATA_COMMIT, write_stored);
+    } else {
+        write_stored(&self->op, 0);
+    }
+}
+
+/* The newest unfinished draft that is older than `serial`, or NULL. */
+static struct data *draft_before(const struct inode *inode, uint64_t serial)
+{
+    struct data *draft = inode->copies;
+    while (draft != NULL && (draft->serial >= serial || !data_is_dirty(draft))) {
+        draft = draft->next_copy;
+    }
+    return draft;
+}
+
+static bool reaches_drafts(const struct data *data, const struct data_write *write)
+{
+    return write->kind == DATA_APPENDED && data->role == DATA_WORKING_COPY &&
+           draft_before(data->inode, UINT64_MAX) != NULL;
+}
+
+/* A draft that cannot take the append is torn, and its own writer gets the error. */
+static void append_to_drafts(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    if (op_failed(op, error)) {
+        return;
+    }
+    for (struct data *draft;
+         (draft = draft_before(self->data->inode, self->draft_serial)) != NULL;) {
+        self->write.done = draft == self->data ? self->write.done : 0;
+        use_data(self, draft);
+        if (data_write(draft, &self->write) == EAGAIN) {
+            op_data_progress(op, draft, append_to_drafts);
+            return;
+        }
+        pages_note_change(draft, NULL, false);
+        self->draft_serial = draft->serial;
+    }
+    write_done(self);
+}
+
+/* An edit of a file whose name another one has taken should fail now, and not at the close. */
+static bool is_ready_for(const struct data *data, const struct data_write *write)
+{
+    const struct inode *inode = data->inode;
+    if (write->kind == DATA_REPLACED || (write->kind == DATA_APPENDED && inode->is_detached)) {
+        return data->is_loaded;
+    }
+    return data_is_ready(data) &&
+           (write->kind == DATA_APPENDED || !inode->is_displaced || data_is_changed(data));
+}
+
 static void write_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
+    use_data(self, self->description->data);
     struct data *data = self->data;
-    if (error == 0) {
-        error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
+    /* An appender continues in the file that has taken the name, if there is one. */
+    if (op_failed(op, error == ESTALE && self->write.kind == DATA_APPENDED ? 0 : error)) {
+        return;
     }
+    if (!self->holds_drafts && reaches_drafts(data, &self->write)) {
+        for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
+            if (draft->task != NULL) {
+                use_data(self, draft);
+                op_data_progress(op, draft, write_loaded);
+                return;
+            }
+        }
+        self->holds_drafts = true;
+        data->inode->draft_appends++;
+    }
+    error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
     if (error == EAGAIN) {
         op_data_progress(op, data, write_loaded);
-    } else if (error == 0 && self->must_store) {
-        op_data(op, data, DATA_COMMIT, write_stored);
     } else {
-        write_stored(op, error);
+        self->draft_serial = self->holds_drafts ? UINT64_MAX : 0;
+        append_to_drafts(op, error);
     }
 }
 
@@ -267,18 +348,15 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     bool must_store = file->writepage
                           ? description->is_closed
                           : description->is_direct && (file->flags & (O_SYNC | O_DSYNC));
-    /* An edit of a file whose name another one has taken should fail now, and not at the close. */
-    bool needs_base = write.kind != DATA_APPENDED && write.kind != DATA_REPLACED;
-    bool is_ready =
-        needs_base ? data_is_ready(data) && (!data->inode->is_displaced || data_is_changed(data))
-                   : data->is_loaded;
-    int error =
-        is_ready ? write_bytes(request, description, data, &write, file->writepage) : EAGAIN;
+    bool is_ready = is_ready_for(data, &write);
+    int error = is_ready && !reaches_drafts(data, &write)
+                    ? write_bytes(request, description, data, &write, file->writepage)
+                    : EAGAIN;
     if (error != 0 && error != EAGAIN) {
         fuse_reply_err(request, error);
         return;
     }
-    if (error == 0 && !must_store && !outdates_pages(description, file->writepage)) {
+    if (error == 0 && !must_store && !awaits_pages(description, file->writepage)) {
         fuse_reply_write(request, size);
         return;
     }
@@ -294,11 +372,9 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     if (!is_ready) {
         op_data(&self->op, data, DATA_REFRESH, write_loaded);
     } else if (error == EAGAIN) {
-        op_data_progress(&self->op, data, write_loaded);
-    } else if (must_store) {
-        op_data(&self->op, data, DATA_COMMIT, write_stored);
+        write_loaded(&self->op, 0);
     } else {
-        write_stored(&self->op, 0);
+        write_done(self);
     }
 }
 
@@ -308,6 +384,8 @@ static void allocate(struct op *op, int error)
 {
     static const uint8_t zeros[ZEROS_BYTES];
     struct io *self = OP_STATE(struct io, op);
+    use_data(self, self->description->data);
+    error = error != 0 ? error : description_write_error(self->description);
     struct data *data = self->data;
     enum data_change kind = description_change_kind(self->description);
     uint64_t end = self->zeros_end < data_size(data) ? self->zeros_end : data_size(data);
@@ -326,10 +404,12 @@ static void allocate(struct op *op, int error)
         op_data_progress(op, data, allocate);
         return;
     }
-    if (error == 0) {
-        drop_privileges(op->request, data);
+    if (!op_failed(op, error)) {
+        file_drop_privileges(op->request, data);
+        description_note_change(self->description, kind);
+        pages_note_change(data, self->description->knode, true);
+        op_await_pages(op, data->inode, op_fail);
     }
-    op_fail(op, error);
 }
 
 void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,

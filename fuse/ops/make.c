@@ -41,7 +41,9 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
         inode->device = meta_device(self->value, meta->size);
     }
     dir_time_touch(mount, self->name.directory, self->op.uid);
-    reply_entry(&self->op, inode, meta);
+    struct knode *knode = reply_new_knode(mount, inode, &self->name);
+    knode_prefer(knode);
+    reply_entry(&self->op, knode, NULL, NULL);
 }
 
 static void make_stored(struct make *self)
@@ -181,11 +183,11 @@ static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t
                  const char *value)
 {
     size_t size = strlen(value) + 1;
-    struct op *op = op_start(request, sizeof(struct make) + size, op_end_retry);
+    struct op *op = op_start(request, sizeof(struct make) + size, NULL);
     struct make *self = OP_STATE(struct make, op);
     self->mode = mode;
     memcpy(self->value, value, size);
-    int error = name_init(&self->name, op->mount, parent, text);
+    int error = name_init_locked(&self->name, op, parent, text);
     if (error != 0 || !S_ISDIR(mode) || !await_tree_lease(self)) {
         make_send(op, error == ENOENT ? EINVAL : error);
     }

@@ -5,9 +5,12 @@
 
 #include "fsformat/xattr_list.h"
 #include "fuse/file/description.h"
+#include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
+#include "fuse/sys/caller.h"
+#include "fuse/sys/host.h"
 
 bool file_is_unstored(const struct inode *inode)
 {
@@ -29,8 +32,7 @@ bool file_has_unstored_below(const struct mount *mount, const struct inode *dire
 bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
 {
     struct data *data = drafts_or_data(inode, caller);
-    bool is_seen = data_is_changed(data) || (data_is_held(data) && data->is_loaded &&
-                                             data->base_version != inode->meta.version);
+    bool is_seen = data_is_changed(data);
     if (is_seen) {
         *meta = data_show(data);
     }
@@ -47,36 +49,41 @@ bool file_defer_attributes(struct inode *inode, pid_t caller,
     return data_is_changed(data);
 }
 
-struct inode *file_find_local(struct mount *mount, struct inode *directory, const char *name,
-                              pid_t caller)
+/* A change by anybody but root clears the set-user-ID bit. It clears the set-group-ID bit too, if
+ * the group may execute the file or the caller is not in the group. The kernel omits the last rule,
+ * and all of them for O_TRUNC and for writes that bypass its pages. */
+void file_drop_privileges(fuse_req_t request, struct data *data)
 {
-    struct inode *inode = drafts_find_apart(directory, name, caller, mount);
-    if (inode != NULL) {
-        return inode;
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
+    struct cairn_attributes now = (data->is_created ? &data->meta : &data->inode->meta)->attributes;
+    data_merge_attributes(&now, &data->changes.attributes);
+    if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
+        return;
     }
-    inode = inode_child(&mount->inodes, directory, name);
-    return inode != NULL && (file_is_unstored(inode) || drafts_find(inode, caller) != NULL) ? inode
-                                                                                            : NULL;
+    gid_t group = now.mask & CAIRN_ATTR_GID ? now.gid : data->mount->gid;
+    bool keeps_group =
+        !(now.mode & S_IXGRP) && (caller->gid == group || caller_has_group(caller->pid, group));
+    uint32_t lost = now.mode & (S_ISUID | (keeps_group ? 0 : S_ISGID));
+    if (lost != 0) {
+        now = (struct cairn_attributes){ .mask = CAIRN_ATTR_MODE, .mode = now.mode & ~lost };
+        data_set_attributes(data, &now);
+    }
 }
 
-static void refreshed(void *op, int error)
+void file_truncate_at_open(struct op *op, struct description *description)
 {
-    op_wake(op, error == ESTALE ? 0 : error);
-}
-
-void file_looked_up(struct op *op, struct inode *inode, op_step step)
-{
-    struct data *data = inode->data;
-    if (data != NULL) {
-        data_note_version(data);
+    struct data *data = description->data;
+    struct knode *knode = description->knode;
+    data->writer = op->uid;
+    description_truncate(description, true);
+    file_drop_privileges(op->request, data);
+    if (data->role == DATA_WORKING_COPY) {
+        data->inode->resized_us = clock_now_us();
     }
-    /* Data without any description may belong to an OPEN that is about to add a reader. */
-    if (data != NULL && data->writers == 0 && !data_is_changed(data) && data->is_outdated) {
-        op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
-        data_request(data, DATA_REFRESH, refreshed, op);
-    } else {
-        step(op, 0);
-    }
+    knode->size = 0;
+    knode->has_other_size = false;
+    pages_note_change(data, knode, true);
+    pages_note_open(description);
 }
 
 static void kept(void *arg, int error)
@@ -126,16 +133,15 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
     struct cairn_attributes number = { .mask = CAIRN_ATTR_FLAGS, .flags = xattr_id(meta) };
     if (inode != NULL) {
         inode_detach(&mount->inodes, inode);
-        /* The kernel drops the name itself, but only when the caller runs again. */
-        inode->told_until_us = file_is_open(inode) ? 0 : inode->told_until_us;
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;
         }
     }
-    if (number.flags != 0 && inode != NULL && inode->data != NULL) {
-        data_merge_attributes(&inode->data->meta.attributes, &number);
-        inode->data->owns_xattrs = true;
-        inode->data->writer = op->uid;
+    struct data *open = inode != NULL ? data_next(inode, NULL) : NULL;
+    if (number.flags != 0 && open != NULL) {
+        data_merge_attributes(&open->meta.attributes, &number);
+        open->owns_xattrs = true;
+        open->writer = op->uid;
     } else {
         xattr_drop(mount, meta, op->uid);
     }

@@ -5,24 +5,10 @@
 #include "fuse/file/pause.h"
 #include "fuse/op/op.h"
 
-/* --- attr_open.c. Both handle the whole request, for an open regular file or a change of size. */
-
-void file_getattr(fuse_req_t request, struct inode *inode, struct fuse_file_info *file);
-void file_setattr(fuse_req_t request, struct inode *inode, const struct cairn_attributes *set,
-                  const off_t *size, struct fuse_file_info *file);
-
 /* --- create.c */
 
 /* Handles a link to a file of O_TMPFILE that has no name yet. Returns false for any other inode. */
-bool tmpfile_link(fuse_req_t request, struct inode *inode, fuse_ino_t parent, const char *name);
-
-/* --- open.c */
-
-/* Answers ESTALE, so that the kernel looks the name up again and repeats the open. */
-void repeat_open(fuse_req_t request);
-/* Whether the caller is repeating an open. Its lookup then gets an apart inode, which nobody else
- * has, so that the open cannot fail twice. */
-bool repeat_is_due(const struct op *op);
+bool tmpfile_link(fuse_req_t request, struct knode *knode, fuse_ino_t parent, const char *name);
 
 /* --- open_files.c */
 
@@ -35,12 +21,11 @@ bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
 bool file_defer_attributes(struct inode *inode, pid_t caller,
                            const struct cairn_attributes *attributes);
 
-/* For a lookup: the inode of a new file or a draft that the caller sees under the name, or NULL. */
-struct inode *file_find_local(struct mount *mount, struct inode *directory, const char *name,
-                              pid_t caller);
-/* A lookup has found inode->meta for an open file. Detaches the inode if its readers keep an older
- * version. An OPEN in progress gets the newer version, or counts as such a reader. */
-void file_looked_up(struct op *op, struct inode *inode, op_step step);
+/* Carries out O_TRUNC. The kernel empties the knode itself. */
+struct description;
+void file_truncate_at_open(struct op *op, struct description *description);
+/* The caller has changed the file's bytes, which may cost it its set-ID bits. */
+void file_drop_privileges(fuse_req_t request, struct data *data);
 
 /* Zeroed: nothing is kept. */
 struct file_keep {

@@ -12,21 +12,21 @@ static void ops_init(void *arg, struct fuse_conn_info *connection)
     /* Kernel write-back shows values that others changed cut at their old size. Pages are dropped
      * at open, so the kernel needn't ask for attributes at every read either, unless it is an old
      * one. Its guess when a listing had better bring attributes along overlooks names that it knows
-     * already. Set-user-id bits are for the kernel to clear. Truncation within open
-     * would show readers an empty file: it comes behind. */
+     * already. Set-user-id bits are for the kernel to clear. O_TRUNC comes with
+     * the OPEN, which decides on the draft. */
     connection->want &=
         ~(unsigned)(FUSE_CAP_WRITEBACK_CACHE | FUSE_CAP_AUTO_INVAL_DATA |
-                    FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_SPLICE_READ |
-                    FUSE_CAP_SPLICE_WRITE | FUSE_CAP_SPLICE_MOVE | FUSE_CAP_HANDLE_KILLPRIV);
-    /* Before Linux 6.6, descriptors use the pages more often (file/description.c), and a direct write
+                    FUSE_CAP_READDIRPLUS_AUTO | FUSE_CAP_SPLICE_READ | FUSE_CAP_SPLICE_WRITE |
+                    FUSE_CAP_SPLICE_MOVE | FUSE_CAP_HANDLE_KILLPRIV);
+    /* Before Linux 6.6, descriptors use the pages more often (file/pages.c), and a direct write
      * does not invalidate them. The kernel must then notice the new modification time. */
     const struct mount *mount = arg;
     if (!mount->maps_direct) {
         connection->want |= connection->capable & FUSE_CAP_AUTO_INVAL_DATA;
     }
     connection->want |= connection->capable &
-                        (FUSE_CAP_READDIRPLUS | FUSE_CAP_ASYNC_READ | FUSE_CAP_PARALLEL_DIROPS |
-                         FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
+                        (FUSE_CAP_READDIRPLUS | FUSE_CAP_ASYNC_READ | FUSE_CAP_ATOMIC_O_TRUNC |
+                         FUSE_CAP_PARALLEL_DIROPS | FUSE_CAP_POSIX_LOCKS | FUSE_CAP_FLOCK_LOCKS);
     connection->max_write = 1 << 20;
     connection->time_gran = 1000;
 }

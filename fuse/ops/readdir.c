@@ -17,10 +17,11 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
-#include "fuse/names/name_cache.h"
 #include "fuse/names/locate.h"
+#include "fuse/names/name_cache.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "refusal.h"
 #include "reply.h"
 
 enum { DOTS = 2 };
@@ -28,6 +29,7 @@ enum { DOTS = 2 };
 struct readdir {
     struct op op;
     struct inode *directory;
+    uint64_t number; /* of its knode */
     struct dir *dir;
     struct locate locate;
     uint64_t offset; /* the kernel's */
@@ -46,27 +48,22 @@ static struct dir *dir_of(const struct fuse_file_info *file)
 void ops_opendir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct mount *mount = mount_of(request);
-    struct inode *inode = mount_inode(request, number);
-    if (inode == NULL) {
+    const struct knode *knode = mount_knode(request, number);
+    if (knode == NULL) {
         return;
     }
+    const struct inode *inode = knode->inode;
     struct dir *dir = dir_open_path(mount->cache, inode->path, inode->path_size, true);
     file->fh = (uintptr_t)dir;
     if (dir == NULL) {
         fuse_reply_err(request, ENAMETOOLONG);
     } else if (fuse_reply_open(request, file) != 0) {
         dir_close(dir);
-    } else {
-        inode->listings++;
     }
 }
 
 void ops_releasedir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
-    struct inode *inode = inode_find(&mount_of(request)->inodes, number);
-    if (inode != NULL) {
-        inode->listings--;
-    }
     dir_close(dir_of(file));
     fuse_reply_err(request, 0);
 }
@@ -112,8 +109,8 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
     }
     const struct cache_name *state = cache_find(mount->cache, &target);
     const struct inode *known = inode_child(&mount->inodes, directory, name);
-    if (state == NULL || (known != NULL && (file_is_open(known) || known->has_former_name ||
-                                            clock_now_us() < known->stale_until_us))) {
+    if (state == NULL || (known != NULL && file_is_open(known)) ||
+        refusal_retry_of(mount, name) != REFUSAL_NO_RETRY) {
         return false;
     }
     /* These need more than their record. */
@@ -130,11 +127,14 @@ static bool describe_cached(struct readdir *self, const char *name, struct fuse_
     if (inode == NULL) {
         return false;
     }
-    inode->lookups++;
-    inode->dentry_parent = 0; /* the reply moves the dentry here */
-    *out = (struct fuse_entry_param){ .ino = inode->number, .generation = 1 };
-    mount_stat(mount, inode, meta, &out->attr);
-    out->entry_timeout = out->attr_timeout = reply_timeout(mount, inode, meta);
+    struct knode *knode =
+        list_is_empty(&inode->knodes) ? knode_new(mount, inode) : KNODE(inode->knodes.next);
+    if (knode->lookups > 0 && (knode->is_dead || knode->turn != inode->turn ||
+                               !knode_may_have_name(knode, self->number, name))) {
+        return false;
+    }
+    knode_place(knode, self->number, name);
+    reply_fill_entry(mount, knode, dentry_add(mount, knode, self->number, name), NULL, out);
     return true;
 }
 
@@ -254,13 +254,14 @@ static void add_unstored(struct readdir *self)
 static void readdir_start(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
                           struct fuse_file_info *file, bool is_plus)
 {
-    struct inode *directory = mount_inode(request, number);
+    const struct knode *directory = mount_knode(request, number);
     if (directory == NULL) {
         return;
     }
     struct op *op = op_start(request, sizeof(struct readdir) + size, NULL);
     struct readdir *self = OP_STATE(struct readdir, op);
-    self->directory = directory;
+    self->directory = directory->inode;
+    self->number = number;
     self->dir = dir_of(file);
     self->offset = offset < 0 ? 0 : (uint64_t)offset;
     self->is_plus = is_plus;

@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 
+#include "dentry_change.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
@@ -36,13 +37,13 @@ static void release(struct removal *self)
 
 static void removal_finish(struct op *op)
 {
-    op_end_retry(op);
     struct removal *self = OP_STATE(struct removal, op);
     release(self);
 }
 
 static void removal_reply(struct removal *self)
 {
+    dentry_change_removed(self->op.mount, &self->name);
     parent_left(&self->op, &self->name);
     op_fail(&self->op, 0);
 }
@@ -178,11 +179,10 @@ static void unlink_enter(struct op *op, int error)
 void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
-    int error = name_init(&self->name, self->op.mount, parent, name);
-    if (error == 0) {
-        lookup_recall(&self->op, &self->name, NULL); /* its other links must not seem renamed */
+    int error = name_init_locked(&self->name, &self->op, parent, name);
+    if (error != 0 || !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
+        unlink_enter(&self->op, error);
     }
-    unlink_enter(&self->op, error);
 }
 
 /* --- Rmdir */
@@ -193,10 +193,6 @@ static void rmdir_gone(struct removal *self)
     if (self->inode != NULL) {
         mount_set_virtual(mount, self->inode, false);
         inode_detach(&mount->inodes, self->inode);
-    }
-    struct inode *mistaken = name_mistaken(&self->name, mount, self->inode);
-    if (mistaken != NULL) {
-        inode_detach(&mount->inodes, mistaken);
     }
     removal_reply(self);
 }
@@ -236,6 +232,14 @@ static void rmdir_send(struct op *op, int error)
     op_request(op, &deletion, rmdir_deleted);
 }
 
+static void rmdir_check(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (!op_failed(op, error) && !op_check_victim(op, &self->name, self->inode, rmdir_check)) {
+        op_keep_parent(op, &self->parent, &self->name, rmdir_send);
+    }
+}
+
 static void rmdir_found(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
@@ -246,16 +250,12 @@ static void rmdir_found(struct op *op, int error)
     }
     struct inode *inode = name_match(&self->name, op->mount);
     self->inode = inode != NULL ? inode_ref(inode) : NULL;
-    if (found->has_marker && name_mistaken(&self->name, op->mount, inode) != NULL &&
-        !op_is_retry(op, 0)) {
-        op_expect_retry(op, 0);
-        op_fail(op, ESTALE);
-    } else if ((self->had_unstored && inode != NULL && inode->number == self->name.known) ||
-               found->has_more || (found->has_value && found->has_below) ||
-               (inode != NULL && file_has_unstored_below(op->mount, inode))) {
+    if ((self->had_unstored && inode != NULL && inode->number == self->name.known) ||
+        found->has_more || (found->has_value && found->has_below) ||
+        (inode != NULL && file_has_unstored_below(op->mount, inode))) {
         op_fail(op, ENOTEMPTY);
     } else if (found->has_marker) {
-        op_keep_parent(op, &self->parent, &self->name, rmdir_send);
+        rmdir_check(op, 0);
     } else if (inode != NULL) {
         rmdir_gone(self); /* an empty piece of a long name */
     } else {
@@ -266,9 +266,9 @@ static void rmdir_found(struct op *op, int error)
 void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
-    int error = name_init(&self->name, self->op.mount, parent, name);
-    if (!op_failed(&self->op, error)) {
-        lookup_recall(&self->op, &self->name, NULL);
+    int error = name_init_locked(&self->name, &self->op, parent, name);
+    if (!op_failed(&self->op, error) &&
+        !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
         const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
         self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);
         op_find_name(&self->op, &self->name, rmdir_found);

@@ -14,16 +14,16 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/hash.h"
+#include "dentry_change.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
-#include "fuse/inode/revoke.h"
-#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
+#include "fuse/names/name_cache.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "parent.h"
+#include "refusal.h"
 #include "tree.h"
 
 /* After so many attempts, a target that keeps changing is replaced whatever it is. The rename fails
@@ -47,8 +47,7 @@ struct rename {
     uint64_t asks_again_us;
     uint64_t same_version; /* of the source link when the target was last found to be its file */
     bool replaces_any;
-    bool is_target_gone; /* the directory that the kernel has for the new name */
-    bool had_unstored;   /* in the target, before it was read: such a file may be stored by now */
+    bool had_unstored; /* in the target, before it was read: such a file may be stored by now */
     struct parent parent;
     struct file_keep keep; /* the replaced file */
 };
@@ -81,7 +80,6 @@ static void side_fini(struct side *side, struct mount *mount)
 
 static void rename_finish(struct op *op)
 {
-    op_end_retry(op);
     struct rename *self = OP_STATE(struct rename, op);
     release_found(self);
     side_fini(&self->from, op->mount);
@@ -120,41 +118,11 @@ static void conflicted(struct rename *self)
 static void move_inode(struct mount *mount, const struct side *from, const struct side *to)
 {
     struct inode *inode = from->inode;
-    if (inode == NULL || inode->is_detached || name_is_link(&from->name) ||
-        inode_is_within(to->name.directory, inode)) {
-        return;
+    if (inode != NULL && !inode->is_detached && !name_is_link(&from->name) &&
+        !inode_is_within(to->name.directory, inode)) {
+        inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
     }
-    if (revoke_has_far_dentry(inode)) { /* the kernel moves only a stand-in */
-        inode_follow(&mount->inodes, inode, to->name.directory, to->name.text);
-        return;
-    }
-    inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
-    revoke_moved_name(mount, inode, to->name.directory, to->name.text);
-    inode->has_former_name = false;
-}
-
-/* The kernel is about to move its dentry, with the timeout, although another file was found. */
-static void correct_kernel(struct mount *mount, const struct side *from, const struct side *to)
-{
-    struct inode *inode = inode_find(&mount->inodes, from->name.known);
-    if (inode != NULL && inode != from->inode && cache_is_granted(inode)) {
-        revoke_moved_name(mount, inode, to->name.directory, to->name.text);
-        inode->has_former_name = true;
-        mount->misplaced = (struct misplaced){ inode->number, to->name.directory->number,
-                                               hash_bytes(to->name.text, strlen(to->name.text)) };
-    }
-}
-
-/* The next rename may take that dentry from the kernel's cache, before it has expired. */
-static void recall_misplaced(struct mount *mount, struct name *name)
-{
-    const struct misplaced *misplaced = &mount->misplaced;
-    const struct inode *inode = inode_find(&mount->inodes, misplaced->number);
-    if (inode != NULL && inode->expired_us == 0 && inode->has_former_name &&
-        misplaced->parent == name->directory->number &&
-        misplaced->name_hash == hash_bytes(name->text, strlen(name->text))) {
-        name->known = inode->number;
-    }
+    dentry_change_moved(mount, &from->name, &to->name, inode);
 }
 
 static void drop_replaced(struct rename *self)
@@ -190,18 +158,13 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     if (op_failed(op, status == CAIRN_LIMIT ? EXDEV : data_errno(status))) {
         return;
     }
-    struct inode *dropped = name_mistaken(&self->to.name, op->mount, self->to.inode);
     if (is_exchange(self)) {
         move_inode(op->mount, &self->to, &self->from);
-        correct_kernel(op->mount, &self->to, &self->from);
     } else {
-        if (dropped != NULL) { /* dead to the kernel, so a later lookup must get a new inode */
-            inode_detach(&op->mount->inodes, dropped);
-        }
+        dentry_change_removed(op->mount, &self->to.name);
         drop_replaced(self);
     }
     move_inode(op->mount, &self->from, &self->to);
-    correct_kernel(op->mount, &self->from, &self->to);
     parent_left(op, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
         dir_time_touch(op->mount, self->to.name.directory, op->uid);
@@ -454,20 +417,6 @@ static int check_names(const struct rename *self)
     return is_full ? ENOTEMPTY : check_place(from, to);
 }
 
-/* ESTALE makes the kernel look both names up again, but only once. */
-static int check_kernel(struct rename *self)
-{
-    struct op *op = &self->op;
-    if ((name_mistaken(&self->from.name, op->mount, self->from.inode) == NULL &&
-         name_mistaken(&self->to.name, op->mount, self->to.inode) == NULL) ||
-        op_is_retry(op, 0)) {
-        return 0;
-    }
-    lookup_expect_retry(op, self->from.inode != NULL ? self->from.inode->turn : 0);
-    lookup_expect_retry(op, self->to.inode != NULL ? self->to.inode->turn : 0);
-    return ESTALE;
-}
-
 static bool is_same_file(const struct name *a, const struct name *b)
 {
     struct mapping_path a_path = a->found.path, b_path = b->found.path;
@@ -499,18 +448,12 @@ static bool yields(struct op *op, const struct name *name)
     return name->found.kind == RESOLVE_FILE && op_yield(op, &name->found.value_meta, yielded);
 }
 
-/* After a rename, the kernel treats the directory that it had for the new name as deleted. If that
- * one has only been renamed, the call must fail, even if the kernel does not retry it any more. */
-static void mistaken_located(struct op *op, int error)
+static void victim_checked(struct op *op, int error)
 {
-    struct rename *self = OP_STATE(struct rename, op);
     if (error == ESTALE) {
-        self->is_target_gone = true;
-        again(self);
-    } else {
-        op_expect_retry(op, 0);
-        op_fail(op, error != 0 ? error : ESTALE);
+        refusal_note_change(op->mount, OP_STATE(struct rename, op)->from.name.text);
     }
+    yielded(op, error);
 }
 
 /* POSIX leaves two links of one file in place. The names are read one after the other, so this may
@@ -540,13 +483,10 @@ static void target_found(struct op *op, int error)
         keep_both_links(self);
         return;
     }
-    if (op_failed(op, check_names(self)) || op_failed(op, check_kernel(self))) {
+    if (op_failed(op, check_names(self))) {
         return;
     }
-    struct inode *mistaken = name_mistaken(target, op->mount, self->to.inode);
-    if (mistaken != NULL && mistaken->id != 0 && !is_exchange(self) && !self->is_target_gone) {
-        op_locate(op, &self->to.name.locate, mistaken, mistaken_located);
-    } else {
+    if (is_exchange(self) || !op_check_victim(op, &self->to.name, self->to.inode, victim_checked)) {
         bool is_last = !name_is_link(target) || target->locate.linked.count <= 1;
         struct inode *replaced = !is_exchange(self) && is_last ? self->to.inode : NULL;
         /* Another host may have moved the paused file to the new name. Its load would never start. */
@@ -631,12 +571,11 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
     struct rename *self = OP_START(struct rename, request, rename_finish);
     const struct mapping_target *target = &self->to.name.found.target;
     self->flags = flags;
-    int error = name_init(&self->to.name, self->op.mount, new_parent, new_name);
-    int source_error = name_init(&self->from.name, self->op.mount, parent, name);
-    if (error == 0 && source_error == 0) {
-        recall_misplaced(self->op.mount, &self->from.name);
-        recall_misplaced(self->op.mount, &self->to.name);
-        lookup_recall(&self->op, &self->to.name, &self->from.name);
+    int error = name_init_locked(&self->to.name, &self->op, new_parent, new_name);
+    int source_error = name_init_locked(&self->from.name, &self->op, parent, name);
+    if (error == 0 && source_error == 0 &&
+        op_refuse_timed_names(&self->op, &self->to.name, &self->from.name, is_exchange(self))) {
+        return;
     }
     const struct inode *known = inode_find(&self->op.mount->inodes, self->to.name.known);
     self->had_unstored =

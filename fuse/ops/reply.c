@@ -1,116 +1,105 @@
-/* A directory's link count is 1, which means "unknown" as on btrfs: the nodes keep no count, and one
- * kept by mounts would miss what other clients create. With `-o nlink`, each reply that describes a
- * directory first lists it. */
 #include "reply.h"
 
-#include <errno.h>
-
+#include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
-#include "fuse/names/dir.h"
 #include "fuse/names/name_cache.h"
-#include "handlers.h"
+#include "fuse/op/clock.h"
+#include "fuse/sys/host.h"
+#include "fuse/sys/notifier.h"
 
-enum { AS_ENTRY = 1, CACHEABLE = 2 };
-
-double reply_timeout(struct mount *mount, struct inode *inode, const struct cairn_meta *meta)
+static const struct cairn_meta *record_of(const struct inode *inode)
 {
-    bool must_ask = inode->is_displaced || inode->has_former_name ||
-                    clock_now_us() < inode->stale_until_us ||
-                    clock_now_us() < inode->uncached_until_us ||
-                    (inode->is_directory && meta_asks_to_yield(&inode->meta, clock_wall_us(mount)));
-    return must_ask ? 0 : cache_grant(mount->cache, inode, meta);
+    return inode->has_meta ? &inode->meta : NULL;
 }
 
-static void send_reply(struct op *op, struct inode *inode, const struct cairn_meta *meta,
-                       unsigned how)
+static void describe(struct mount *mount, const struct inode *inode, struct data *data,
+                     struct stat *out)
 {
-    struct mount *mount = op->mount;
-    struct fuse_entry_param entry = { .ino = inode->number, .generation = 1 };
-    mount_stat(mount, inode, meta, &entry.attr);
-    entry.entry_timeout = how & CACHEABLE ? reply_timeout(mount, inode, meta) : 0;
-    entry.attr_timeout = inode->is_directory && mount->counts_links ? 0 : entry.entry_timeout;
-    if (how & AS_ENTRY) {
-        inode->lookups++;
-        if (fuse_reply_entry(op->request, &entry) != 0) {
-            inode_forget(&mount->inodes, inode, 1);
-        }
+    if (data == NULL || !(data_is_changed(data) || data_is_held(data) || data_is_ready(data))) {
+        mount_stat(mount, inode, record_of(inode), out);
+        return;
+    }
+    struct cairn_meta meta = data_show(data);
+    mount_stat(mount, inode, &meta, out);
+    out->st_ino = data->role == DATA_OLD_VERSION ? data->shown_number : out->st_ino;
+    out->st_nlink = data->is_removed ? 0 : out->st_nlink;
+}
+
+/* A size that is not that of the pages' owner would cut its reads and mappings. An invalidation
+ * just before the reply makes the kernel pass the attributes on without keeping them. */
+static void show(struct mount *mount, struct knode *knode, struct data *data, struct stat *out)
+{
+    describe(mount, knode->inode, data, out);
+    if (pages_rival(knode, data, false) != NULL) {
+        notifier_drop_attributes(mount->notifier, knode->number);
     } else {
-        fuse_reply_attr(op->request, &entry.attr, entry.attr_timeout);
+        pages_note_attributes(knode, out);
+    }
+}
+
+static double grant(struct mount *mount, struct knode *knode, struct dentry *dentry)
+{
+    const struct inode *inode = knode->inode;
+    bool must_ask =
+        knode->turn != inode->turn ||
+        (inode->is_directory && (!knode_is_in_place(mount, knode) ||
+                                 meta_asks_to_yield(&inode->meta, clock_wall_us(mount))));
+    /* A rename or removal has made sure that its names are untimed (dentry_change.c). */
+    bool may_time = dentry != NULL && !op_holds_lock(mount, dentry->parent) &&
+                    clock_now_us() >= knode->untimed_until_us;
+    return must_ask ? 0
+                    : cache_grant(mount->cache, knode, may_time ? dentry : NULL, record_of(inode));
+}
+
+static double attribute_timeout(const struct mount *mount, const struct knode *knode,
+                                double seconds)
+{
+    return knode->inode->is_directory && mount->counts_links ? 0 : seconds;
+}
+
+void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *dentry,
+                      struct data *data, struct fuse_entry_param *out)
+{
+    double seconds = dentry != NULL ? grant(mount, knode, dentry) : 0;
+    *out = (struct fuse_entry_param){
+        .ino = knode->number,
+        .generation = 1,
+        .attr_timeout = attribute_timeout(mount, knode, seconds),
+        .entry_timeout = dentry != NULL && !dentry->is_reset ? seconds : 0,
+    };
+    show(mount, knode, data, &out->attr);
+    knode->lookups++;
+}
+
+void reply_entry(struct op *op, struct knode *knode, struct dentry *dentry, struct data *data)
+{
+    struct fuse_entry_param entry;
+    reply_fill_entry(op->mount, knode, dentry, data, &entry);
+    if (fuse_reply_entry(op->request, &entry) != 0) {
+        knode_forget(op->mount, knode, 1);
     }
     op_free(op);
 }
 
-struct count {
-    struct op op;
-    struct inode *inode; /* a reference */
-    unsigned how;
-    struct dir *dir;
-    uint64_t offset;
-    uint32_t directories;
-};
-
-static void count_finish(struct op *op)
+void reply_attr(struct op *op, struct knode *knode, struct data *data, bool may_cache)
 {
-    struct count *self = OP_STATE(struct count, op);
-    dir_close(self->dir);
-    inode_unref(&op->mount->inodes, self->inode);
-}
-
-static void count_read(struct op *op, int error)
-{
-    struct count *self = OP_STATE(struct count, op);
-    struct inode *inode = self->inode;
-    const struct dir_entry *entry;
-    int status;
-    if (op_failed(op, error)) {
-        return;
-    }
-    for (; (status = dir_peek(self->dir, &self->offset, &entry)) == 1; self->offset++) {
-        self->directories += entry->is_directory && !mount_hides(op->mount, inode, entry->name);
-    }
-    if (status == -EAGAIN) {
-        op_seek(op, self->dir, self->offset, count_read);
-    } else {
-        inode->names = self->directories + 2;
-        send_reply(op, inode, inode->has_meta ? &inode->meta : NULL, self->how);
-    }
-}
-
-static void reply(struct op *op, struct inode *inode, const struct cairn_meta *meta, unsigned how)
-{
-    struct mount *mount = op->mount;
-    bool counts = mount->counts_links && inode->is_directory && inode_path_error(inode) == 0;
-    struct dir *dir =
-        counts ? dir_open_path(mount->cache, inode->path, inode->path_size, false) : NULL;
-    if (dir == NULL) {
-        send_reply(op, inode, meta, how);
-        return;
-    }
-    struct count *self = OP_START(struct count, op->request, count_finish);
-    self->inode = inode_ref(inode);
-    self->how = how;
-    self->dir = dir;
+    struct stat attributes;
+    double seconds = may_cache ? grant(op->mount, knode, NULL) : 0;
+    show(op->mount, knode, data, &attributes);
+    fuse_reply_attr(op->request, &attributes, attribute_timeout(op->mount, knode, seconds));
     op_free(op);
-    op_seek(&self->op, self->dir, 0, count_read);
 }
 
-void reply_entry(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+void reply_setattr(struct op *op, struct knode *knode)
 {
-    reply(op, inode, meta, AS_ENTRY);
+    const struct description *owner = pages_owner(knode);
+    reply_attr(op, knode, owner != NULL ? owner->data : knode->inode->data, false);
 }
 
-void reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *meta)
+struct knode *reply_new_knode(struct mount *mount, struct inode *inode, const struct name *name)
 {
-    reply(op, inode, meta, 0);
-}
-
-void reply_lookup(struct op *op, struct inode *inode, const struct cairn_meta *meta)
-{
-    reply(op, inode, meta, AS_ENTRY | CACHEABLE);
-}
-
-void reply_getattr(struct op *op, struct inode *inode, const struct cairn_meta *meta)
-{
-    reply(op, inode, meta, CACHEABLE);
+    struct knode *knode = knode_new(mount, inode);
+    knode_place(knode, name->parent, name->text);
+    return knode;
 }

@@ -1,16 +1,22 @@
-/* Replies that describe an inode. Each ends the operation. `meta` is NULL if there is no record. */
+/* Replies that describe a file. `data` is the open file that the caller sees, or NULL. */
 #ifndef FUSE_REPLY_H
 #define FUSE_REPLY_H
 
-#include "fuse/op/op.h"
+#include "fuse/names/dir_name.h"
 
-/* After a change. The kernel may not cache these. An entry counts as a lookup. */
-void reply_entry(struct op *op, struct inode *inode, const struct cairn_meta *meta);
-void reply_attr(struct op *op, struct inode *inode, const struct cairn_meta *meta);
-/* To LOOKUP and GETATTR. The kernel may cache these while there is a lease. */
-void reply_lookup(struct op *op, struct inode *inode, const struct cairn_meta *meta);
-void reply_getattr(struct op *op, struct inode *inode, const struct cairn_meta *meta);
-/* For how many seconds the kernel may cache such a reply, or an entry of READDIRPLUS. */
-double reply_timeout(struct mount *mount, struct inode *inode, const struct cairn_meta *meta);
+/* Fills in the entry for a reply that is sent at once, and counts a lookup. `dentry` is NULL if the
+ * kernel may not cache the reply. */
+void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *dentry,
+                      struct data *data, struct fuse_entry_param *out);
+
+/* Each of these ends the operation. */
+
+void reply_entry(struct op *op, struct knode *knode, struct dentry *dentry, struct data *data);
+void reply_attr(struct op *op, struct knode *knode, struct data *data, bool may_cache);
+/* The kernel takes the reply to a SETATTR in any case, so this shows the owner of its pages. */
+void reply_setattr(struct op *op, struct knode *knode);
+
+/* A new knode for a name that has just been created. */
+struct knode *reply_new_knode(struct mount *mount, struct inode *inode, const struct name *name);
 
 #endif

@@ -4,14 +4,14 @@
 #include <string.h>
 
 #include "client/file_access.h"
+#include "file_lock.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
-#include "fuse/names/name_cache.h"
 #include "fuse/names/dir_time.h"
-#include "file_lock.h"
-#include "spare_value.h"
+#include "fuse/names/name_cache.h"
+#include "refusal.h"
 
 void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *mapping)
 {
@@ -26,11 +26,12 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     };
     inode_table_init(&mount->inodes);
     mount->inodes.mapping = &mount->mapping;
+    knode_table_init(mount);
     list_init(&mount->dir_times);
     file_access_separate_links(mount->cairn);
     mount->cache = cache_new(mount);
     list_init(&mount->revocations);
-    list_init(&mount->spare_values);
+    list_init(&mount->protections);
     data_pool_init(&mount->pool);
 }
 
@@ -50,7 +51,7 @@ void mount_tick(struct mount *mount)
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
     writeback_tick(mount, now_us);
-    spare_value_tick(mount, now_us);
+    refusal_tick(mount, now_us);
 }
 
 void mount_keep_access(struct mount *mount)

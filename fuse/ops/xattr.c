@@ -19,6 +19,7 @@
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"
+#include "refusal.h"
 
 enum { NAME_BYTES_MAX = 256, LIST_BYTES_MAX = 256 * 1024, ATTEMPTS_MAX = 32 };
 
@@ -26,6 +27,7 @@ enum xattr_verb { XATTR_GET, XATTR_LIST, XATTR_SET, XATTR_REMOVE };
 
 struct xattr {
     struct op op;
+    struct knode *knode;
     struct refresh file;
     enum xattr_verb verb;
     int flags; /* XATTR_CREATE, XATTR_REPLACE */
@@ -130,7 +132,7 @@ static void list_written(struct op *op, struct cairn_result *result)
     struct inode *inode = self->file.inode;
     int status = result->status;
     /* A new number must not wait for the close: another host could give the file one meanwhile. */
-    bool may_defer = !self->is_new || file_is_unstored(inode) || inode_is_nameless(inode);
+    bool may_defer = !self->is_new || file_is_unstored(inode) || inode->is_detached;
     if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
         again(self);
     } else if (status != 0 || (may_defer && file_defer_attributes(inode, op->thread, &number))) {
@@ -219,8 +221,11 @@ static void refreshed(struct op *op, int error)
     const struct inode *inode = self->file.inode;
     struct mapping_target target;
     bool is_reading = self->verb == XATTR_GET || self->verb == XATTR_LIST;
-    bool is_gone = (error == ENOENT || error == ESTALE) && !self->file.is_refused;
-    if (error != 0 && !(is_gone && is_reading)) {
+    bool is_gone = error_is_missing(error);
+    if ((is_reading ? refusal_is_due : refusal_is_due_for_change)(op->mount, self->knode,
+                                                                  is_gone)) {
+        op_refuse(op, self->knode);
+    } else if (error != 0 && !(is_gone && is_reading)) {
         op_fail(op, error);
     } else if (!is_reading && (inode_key(&op->mount->inodes, inode, &target) != 0 ||
                                target.kind == MAPPING_PIECE || target.key_size == 0 ||
@@ -239,7 +244,7 @@ static void begin(struct xattr *self)
     const struct inode *inode = self->file.inode;
     struct cairn_meta view;
     if (file_view(inode, op->thread, &view) &&
-        (file_is_unstored(inode) || inode_is_nameless(inode) ||
+        (file_is_unstored(inode) || inode->is_detached ||
          (xattr_id(&view) != 0 && !meta_is_xattr(self->name)))) {
         read_list(self, &view);
     } else {
@@ -255,13 +260,14 @@ static void start(fuse_req_t request, fuse_ino_t number, enum xattr_verb verb, c
         fuse_reply_err(request, EOPNOTSUPP);
         return;
     }
-    struct inode *inode = mount_inode(request, number);
-    if (inode == NULL) {
+    struct knode *knode = mount_knode(request, number);
+    if (knode == NULL) {
         return;
     }
     struct op *op = op_start(request, sizeof(struct xattr) + (value != NULL ? size : 0), NULL);
     struct xattr *self = OP_STATE(struct xattr, op);
-    self->file.inode = inode;
+    self->knode = knode;
+    self->file.inode = knode->inode;
     self->verb = verb;
     self->size = size;
     self->flags = flags;

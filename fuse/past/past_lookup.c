@@ -425,7 +425,8 @@ static void reserved_resolved(struct op *op, int error)
 static void find_reserved(struct op *op, fuse_ino_t parent)
 {
     struct past_lookup *self = lookup_of(op);
-    const struct inode *directory = inode_find(&op->mount->inodes, parent);
+    const struct knode *knode = knode_find(op->mount, parent);
+    const struct inode *directory = knode != NULL ? knode->inode : NULL;
     int error = directory != NULL ? inode_path_error(directory) : ESTALE;
     if (error != 0) {
         op_fail(op, error);

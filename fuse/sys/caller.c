@@ -88,14 +88,13 @@ static enum caller_gave judge(const struct call *call)
 {
     switch (call->number) {
 #ifdef SYS_open /* the calls that newer architectures have only in their *at form */
-    case SYS_open:
-        return CALLER_OPENS_NAME;
     case SYS_stat:
     case SYS_lstat:
     case SYS_access:
         return CALLER_GAVE_NAME;
     case SYS_rename:
         return CALLER_RENAMES;
+    case SYS_open:
     case SYS_creat:
     case SYS_mkdir:
     case SYS_mknod:
@@ -111,10 +110,6 @@ static enum caller_gave judge(const struct call *call)
     case SYS_utimes:
         return CALLER_DOES_OTHER;
 #endif
-    case SYS_openat:
-    case SYS_openat2:
-    case SYS_execve:
-        return CALLER_OPENS_NAME;
     case SYS_faccessat:
         return CALLER_GAVE_NAME;
     case SYS_newfstatat:
@@ -127,19 +122,13 @@ static enum caller_gave judge(const struct call *call)
 #endif
     case SYS_renameat2:
         return CALLER_RENAMES;
-    case SYS_truncate:
-        return CALLER_TRUNCATES;
-    case SYS_utimensat:
-        return call->given[1] == 0 ? CALLER_GAVE_DESCRIPTOR : CALLER_DOES_OTHER;
     case SYS_fstat:
-    case SYS_fchdir:
-    case SYS_fchmod:
-    case SYS_fchown:
-    case SYS_fgetxattr:
-    case SYS_flistxattr:
-    case SYS_fsetxattr:
-    case SYS_fremovexattr:
         return CALLER_GAVE_DESCRIPTOR;
+    case SYS_openat:
+    case SYS_openat2:
+    case SYS_execve:
+    case SYS_truncate:
+    case SYS_utimensat:
     case SYS_mkdirat:
     case SYS_mknodat:
     case SYS_linkat:

@@ -18,9 +18,7 @@ bool caller_has_group(pid_t thread, gid_t group);
 enum caller_gave {
     CALLER_GAVE_DESCRIPTOR,
     CALLER_GAVE_NAME, /* to read attributes */
-    CALLER_OPENS_NAME,
     CALLER_RENAMES,
-    CALLER_TRUNCATES, /* by name, and not as part of an open */
     CALLER_DOES_OTHER, /* by name, and certainly none of the above */
     CALLER_IS_HIDDEN, /* /proc does not show the call, or it is not recognized: it may be any */
     CALLER_IS_BUSY, /* the thread has not blocked yet: ask again */

@@ -1,14 +1,22 @@
-/* Two threads send the blocking invalidations, each in the order of submission. Pages and names
- * have separate threads, so that an open never waits for the lock of some directory. */
+/* Pages, names and visits each have a thread, which works in the order of submission. So an open
+ * never waits for the lock of some directory. */
 #include "notifier.h"
 
 #define FUSE_USE_VERSION 314
 #include <errno.h>
 #include <fuse_lowlevel.h>
+#include <limits.h>
 #include <pthread.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/list.h"
@@ -18,8 +26,8 @@ struct job {
     uint64_t number; /* of the inode, or of the name's directory */
     notifier_done done;
     void *arg;
-    bool only_expires;
-    size_t size; /* of the name; 0 for pages */
+    uint64_t grows_to; /* not 0: `name` is the last byte of a file of this size */
+    size_t size;       /* of the name or path */
     char name[];
 };
 
@@ -32,8 +40,12 @@ struct worker {
 struct notifier {
     struct fuse_session *session;
     int event_fd;
-    pthread_mutex_t lock; /* protects the three lists */
-    struct worker pages, names;
+    pthread_mutex_t lock; /* protects the lists */
+    struct worker pages, names, visits;
+    const char *mountpoint;
+    _Atomic pid_t visitor; /* 0: none */
+    void *_Atomic visit_arg;
+    char visit_path[PATH_MAX];
     struct list finished;
     size_t job_count; /* submitted, and not yet taken from `finished` */
     bool is_unmounted;
@@ -51,6 +63,32 @@ static void expire_name(struct fuse_session *session, const struct job *job)
 #endif
     if (status == -ENOSYS) {
         fuse_lowlevel_notify_inval_entry(session, job->number, job->name, job->size);
+    }
+}
+
+static int run_visitor(void *arg)
+{
+    struct notifier *notifier = arg;
+    struct stat found;
+    notifier->visitor = getpid();
+    close(fuse_session_fd(notifier->session));
+    syscall(SYS_close_range, 0, ~0U, 0); /* the sockets; this call needs Linux 5.9 */
+    return lstat(notifier->visit_path, &found) != 0;
+}
+
+/* The visitor is a process that shares this one's memory, but not its descriptors. A thread would
+ * keep /dev/fuse open while it waits for a reply, so that a killed mount would hang for ever. */
+static void visit(struct notifier *notifier, const struct job *job)
+{
+    _Alignas(16) char stack[64 << 10];
+    notifier->visit_arg = job->arg;
+    int size = snprintf(notifier->visit_path, PATH_MAX, "%s/%s", notifier->mountpoint, job->name);
+    pid_t child = size < PATH_MAX ? clone(run_visitor, stack + sizeof stack,
+                                          CLONE_VM | CLONE_VFORK | SIGCHLD, notifier)
+                                  : -1;
+    notifier->visitor = 0;
+    if (child > 0) {
+        waitpid(child, NULL, 0);
     }
 }
 
@@ -80,10 +118,15 @@ static void *work(void *arg)
     struct notifier *notifier = worker->notifier;
     for (;;) {
         struct job *job = await_job(worker);
-        if (job->only_expires) {
+        if (worker == &notifier->names) {
             expire_name(notifier->session, job);
-        } else if (job->size > 0) {
-            fuse_lowlevel_notify_inval_entry(notifier->session, job->number, job->name, job->size);
+        } else if (worker == &notifier->visits) {
+            visit(notifier, job);
+        } else if (job->grows_to > 0) {
+            struct fuse_bufvec last = FUSE_BUFVEC_INIT(1);
+            last.buf[0].mem = job->name;
+            fuse_lowlevel_notify_store(notifier->session, job->number, (off_t)job->grows_to - 1,
+                                       &last, 0);
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         }
@@ -101,16 +144,18 @@ static bool start_worker(struct notifier *notifier, struct worker *worker)
            pthread_create(&thread, NULL, work, worker) == 0;
 }
 
-struct notifier *notifier_new(struct fuse_session *session)
+struct notifier *notifier_new(struct fuse_session *session, const char *mountpoint)
 {
     struct notifier *notifier = calloc(1, sizeof *notifier);
     CHECK(notifier != NULL);
     notifier->session = session;
+    notifier->mountpoint = mountpoint;
     notifier->event_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
     list_init(&notifier->finished);
     bool is_started = notifier->event_fd >= 0 && pthread_mutex_init(&notifier->lock, NULL) == 0 &&
                       start_worker(notifier, &notifier->pages) &&
-                      start_worker(notifier, &notifier->names);
+                      start_worker(notifier, &notifier->names) &&
+                      start_worker(notifier, &notifier->visits);
     return is_started ? notifier : NULL; /* not freed: one thread may be running */
 }
 
@@ -157,13 +202,13 @@ int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
                : fuse_lowlevel_notify_inval_inode(notifier->session, number, -1, 0);
 }
 
-static void submit(struct worker *worker, uint64_t number, const char *name, size_t size,
-                   bool only_expires, notifier_done done, void *arg)
+static void submit(struct worker *worker, uint64_t number, uint64_t grows_to, const char *name,
+                   size_t size, notifier_done done, void *arg)
 {
     struct job *job = calloc(1, sizeof *job + size + 1);
     CHECK(job != NULL);
     *job = (struct job){
-        .number = number, .done = done, .arg = arg, .only_expires = only_expires, .size = size
+        .number = number, .grows_to = grows_to, .done = done, .arg = arg, .size = size
     };
     memcpy(job->name, name, size);
     worker->notifier->job_count++;
@@ -179,19 +224,29 @@ static void submit(struct worker *worker, uint64_t number, const char *name, siz
 
 void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
 {
-    submit(&notifier->pages, number, "", 0, false, done, arg);
+    submit(&notifier->pages, number, 0, "", 0, done, arg);
+}
+
+void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
+                   notifier_done done, void *arg)
+{
+    CHECK(size > 0);
+    submit(&notifier->pages, number, size, (const char *)&last, 1, done, arg);
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg)
 {
     CHECK(size > 0);
-    submit(&notifier->names, parent, name, size, true, done, arg);
+    submit(&notifier->names, parent, 0, name, size, done, arg);
 }
 
-void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
-                        notifier_done done, void *arg)
+void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
 {
-    CHECK(size > 0);
-    submit(&notifier->names, parent, name, size, false, done, arg);
+    submit(&notifier->visits, 0, 0, path, strlen(path), done, arg);
+}
+
+void *notifier_visit_of(const struct notifier *notifier, pid_t thread)
+{
+    return thread > 0 && thread == notifier->visitor ? notifier->visit_arg : NULL;
 }

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 struct fuse_session;
 struct notifier;
@@ -15,7 +16,7 @@ typedef void (*notifier_done)(void *arg, int error);
 
 /* Returns NULL if the threads cannot be started. They end with the process, which must not join
  * them: the kernel may block them until the process is gone. */
-struct notifier *notifier_new(struct fuse_session *session);
+struct notifier *notifier_new(struct fuse_session *session, const char *mountpoint);
 /* Readable when notifier_step has callbacks to run. */
 int notifier_fd(const struct notifier *notifier);
 void notifier_step(struct notifier *notifier);
@@ -30,12 +31,16 @@ void notifier_note_unmount(struct notifier *notifier);
 int notifier_drop_attributes(struct notifier *notifier, uint64_t number);
 /* Invalidates an inode's pages and attributes; waits for reads in progress. `done` may be NULL. */
 void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg);
+/* Raises the kernel's size of a file to at least `size`, by storing the last byte in its pages. That
+ * happens in order with the invalidations of pages. */
+void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
+                   notifier_done done, void *arg);
 /* Makes the kernel look a name up again; waits for the directory's lock. `done` may be NULL. */
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg);
-/* The same, but the kernel also frees the name's dentry unless it is in use, and detaches whatever
- * is mounted on or below it. */
-void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
-                        notifier_done done, void *arg);
+/* Has a child process call lstat on a path below the mount point. */
+void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg);
+/* The `arg` of the visit that this thread is making, or NULL. */
+void *notifier_visit_of(const struct notifier *notifier, pid_t thread);
 
 #endif

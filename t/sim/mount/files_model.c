@@ -4,9 +4,11 @@
  *       conflict with another host drops only edits, never appends.
  *   F2  Each truncating open has its own draft, unless the mount has -o inplace. Its opener sees
  *       it. Finishing it discards earlier local changes. Later local appends go to both versions.
- *   F3  Only its writer finishes a draft: by the last close, fsync or unlock, or as a pid file.
+ *   F3  Only its writer finishes a draft: by the last close, fsync, unlock or rename, or as a pid
+ *       file.
  *   F4  A read-only descriptor reads one version and what is appended to it. A lock brings any
- *       descriptor up to date, but never loads another file that took the name.
+ *       descriptor up to date, but never loads another file that took the name. Readers that
+ *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
  *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
  *
  * The model demands no more than that. A function that returns false has met a case that the rules
@@ -204,19 +206,37 @@ static void limit_sure_size(struct model_descriptor *fd, int size)
 static void keep_versions(struct place at, const struct text *next)
 {
     bool is_shared = count_open(at, MODEL_ANY) - count_open(at, VIEW_OLD) > 1;
+    bool has_follower = false;
+    FOR_OPEN(at)
+    {
+        has_follower |= each->view != VIEW_OLD && each->view != VIEW_DRAFT &&
+                        (each->has_locked || (each->flags & (O_ACCMODE | O_APPEND)) == O_RDWR);
+    }
     FOR_OPEN(at)
     {
         each->shares_inode |= is_shared && each->view != VIEW_OLD;
         if (each->view == VIEW_SHARED && can_write(each)) {
             limit_sure_size(each, 0);
         } else if (each->view == VIEW_SHARED) {
-            each->view = is_dirty(at) || (each->has_locked && next) ? VIEW_UNKNOWN : VIEW_OLD;
+            each->view = is_dirty(at) || (has_follower && next) ? VIEW_UNKNOWN : VIEW_OLD;
             each->text = at.file->stored;
             limit_sure_size(each, text_size(&each->text));
         }
         /* A version that extends the reader's cannot be told from an append. */
         if (each->view == VIEW_OLD && next &&
             strncmp(each->text.letters, next->letters, (size_t)each->sure_size) == 0) {
+            each->view = VIEW_UNKNOWN;
+        }
+    }
+}
+
+/* F4: the kernel has one set of pages for the descriptors that were open together. */
+static void take_readers_along(struct place at, const struct model_descriptor *fd)
+{
+    FOR_OPEN(at)
+    {
+        if (each != fd && each->view == VIEW_OLD && each->shares_inode && fd->shares_inode &&
+            fd->view != VIEW_DRAFT) {
             each->view = VIEW_UNKNOWN;
         }
     }
@@ -516,6 +536,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     if (!can_change(at, fd, step)) {
         return false;
     }
+    take_readers_along(at, fd);
     fd->has_changes = true;
     if (fd->view == VIEW_DRAFT) {
         change_text(&fd->text, fd, step);
@@ -584,6 +605,7 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     }
     fd->lock = (int8_t)lock;
     fd->has_locked = true;
+    take_readers_along(at, fd);
     bring_up_to_date(at, fd);
     return !(step->flags & LOCK_NB);
 }
@@ -785,6 +807,9 @@ static bool call_by_name(struct model *model, const struct files_step *step,
         file->mode = (int16_t)step->flags; /* F5 */
         return true;
     case FILES_RENAME:
+        if (find_draft(at, step->descriptor / 2)) {
+            finish_draft(at, find_draft(at, step->descriptor / 2));
+        }
         return call_rename(at, step->new_name);
     case FILES_UNLINK:
         return remove_name(at);

@@ -123,8 +123,9 @@ void machine_mount(struct machine *machine)
                machine_open_client(machine, daemon->options.endpoints, daemon->options.timeout_ms),
                &daemon->options.mapping);
     mount->timeout_ms = daemon->options.timeout_ms;
+    mount->is_inplace = daemon->options.is_inplace;
     mount->maps_direct = !machine->is_linux_6_1;
-    mount->notifier = notifier_new(NULL);
+    mount->notifier = notifier_new(NULL, "");
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
         cache_enable(mount->cache, UINT32_MAX, machine->names_max);
     }

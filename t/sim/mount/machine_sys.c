@@ -95,11 +95,9 @@ enum caller_gave caller_gave(pid_t thread)
     if (!process || !process->call || !process->has_path) {
         return CALLER_GAVE_DESCRIPTOR;
     }
-    return strcmp(process->call, "open") == 0         ? CALLER_OPENS_NAME
-           : strcmp(process->call, "stat") == 0       ? CALLER_GAVE_NAME
+    return strcmp(process->call, "stat") == 0         ? CALLER_GAVE_NAME
            : strncmp(process->call, "rename", 6) == 0 ? CALLER_RENAMES
            : strcmp(process->call, "exchange") == 0   ? CALLER_RENAMES
-           : strcmp(process->call, "truncate") == 0   ? CALLER_TRUNCATES
                                                       : CALLER_DOES_OTHER;
 }
 
@@ -137,14 +135,15 @@ bool holders_are_family(pid_t opener, pid_t asking)
 struct notice {
     struct list link;
     uint64_t number;
-    char name[VFS_NAME_BYTES]; /* empty: drop pages */
-    bool drops_name;
+    char name[8 * VFS_NAME_BYTES]; /* or a path to visit */
+    uint64_t grows_to;
+    uint8_t last;
     notifier_done done;
     void *arg;
 };
 
 struct notifier_thread {
-    struct fiber fiber;
+    struct vfs_process process; /* only the visitor makes system calls */
     struct notifier *notifier;
     struct list notices, idle;
 };
@@ -152,15 +151,20 @@ struct notifier_thread {
 struct notifier {
     struct machine *machine;
     struct vfs *vfs; /* after the daemon's end, the threads finish their work on its kernel */
-    struct notifier_thread pages, names;
+    struct notifier_thread pages, names, visits;
     struct list finished;
 };
 
-enum { THREAD_WAKE_US = 40, THREAD_PREEMPTED_US = 5000, THREAD_PREEMPTED_EVERY = 10 };
+enum {
+    VISITOR_PID = 9999,
+    THREAD_WAKE_US = 40,
+    THREAD_PREEMPTED_US = 5000,
+    THREAD_PREEMPTED_EVERY = 10
+};
 
 static void notifier_work(struct fiber *fiber)
 {
-    struct notifier_thread *thread = container_of(fiber, struct notifier_thread, fiber);
+    struct notifier_thread *thread = container_of(fiber, struct notifier_thread, process.fiber);
     struct machine *machine = thread->notifier->machine;
     const struct env_sim *env = machine->caller.env;
     for (;;) {
@@ -174,11 +178,15 @@ static void notifier_work(struct fiber *fiber)
             fiber_sleep(fiber, env->paused_until_us - env->schedule->now_us);
         }
         struct notice *notice = container_of(thread->notices.next, struct notice, link);
-        if (notice->name[0] == 0) {
+        if (thread == &thread->notifier->visits) {
+            vfs_stat(&thread->process, notice->name, &(struct stat){ 0 });
+        } else if (notice->grows_to > 0) {
+            vfs_notify_store(thread->notifier->vfs, fiber, notice->number,
+                             (off_t)notice->grows_to - 1, &notice->last, 1);
+        } else if (thread == &thread->notifier->pages) {
             vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
         } else {
-            vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name,
-                              notice->drops_name);
+            vfs_notify_expire(thread->notifier->vfs, fiber, notice->number, notice->name);
         }
         list_remove(&notice->link);
         list_append(&thread->notifier->finished, &notice->link);
@@ -191,10 +199,14 @@ static void thread_start(struct notifier_thread *thread, struct notifier *notifi
     thread->notifier = notifier;
     list_init(&thread->notices);
     list_init(&thread->idle);
-    fiber_start(&thread->fiber, notifier->machine->caller.env->schedule, notifier_work);
+    fiber_start(&thread->process.fiber, notifier->machine->caller.env->schedule, notifier_work);
 }
 
-struct notifier *notifier_new(struct fuse_session *session)
+static void ignore_result(struct vfs_process *process, int result)
+{
+}
+
+struct notifier *notifier_new(struct fuse_session *session, const char *mountpoint)
 {
     struct notifier *notifier = MEM_NEW(struct notifier);
     notifier->machine = machine_current();
@@ -202,6 +214,10 @@ struct notifier *notifier_new(struct fuse_session *session)
     list_init(&notifier->finished);
     thread_start(&notifier->pages, notifier);
     thread_start(&notifier->names, notifier);
+    notifier->visits.process.pid = VISITOR_PID;
+    notifier->visits.process.returned = ignore_result;
+    vfs_attach(&notifier->visits.process, notifier->vfs);
+    thread_start(&notifier->visits, notifier);
     return notifier;
 }
 
@@ -234,13 +250,27 @@ void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_do
     thread_give(&notifier->pages, &(struct notice){ .number = number, .done = done, .arg = arg });
 }
 
-void notifier_drop_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
-                        notifier_done done, void *arg)
+void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
+                   notifier_done done, void *arg)
 {
-    struct notice notice = { .number = parent, .drops_name = true, .done = done, .arg = arg };
-    CHECK(size > 0 && size < sizeof notice.name);
-    memcpy(notice.name, name, size);
-    thread_give(&notifier->names, &notice);
+    struct notice notice = {
+        .number = number, .grows_to = size, .last = last, .done = done, .arg = arg
+    };
+    thread_give(&notifier->pages, &notice);
+}
+
+void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
+{
+    struct notice notice = { .done = done, .arg = arg };
+    snprintf(notice.name, sizeof notice.name, "/%s", path);
+    thread_give(&notifier->visits, &notice);
+}
+
+void *notifier_visit_of(const struct notifier *notifier, pid_t thread)
+{
+    return thread == VISITOR_PID
+               ? container_of(notifier->visits.notices.next, struct notice, link)->arg
+               : NULL;
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,

@@ -129,8 +129,7 @@ int vfs_notify_pages(struct vfs *vfs, struct fiber *thread, uint64_t number);
 /* fuse_lowlevel_notify_store: copies bytes into the pages, and raises the size to their end. */
 int vfs_notify_store(struct vfs *vfs, struct fiber *thread, uint64_t number, off_t offset,
                      const void *bytes, size_t size);
-int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name,
-                      bool drops);
+int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name);
 
 /* --- The daemon's side */
 

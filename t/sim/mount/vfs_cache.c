@@ -593,9 +593,8 @@ int vfs_notify_store(struct vfs *vfs, struct fiber *thread, uint64_t number, off
     return log_notification(vfs, "store", number, true);
 }
 
-/* fuse_reverse_inval_entry with FUSE_EXPIRE_ONLY, or without it if `drops` */
-int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name,
-                      bool drops)
+/* fuse_reverse_inval_entry with FUSE_EXPIRE_ONLY */
+int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, const char *name)
 {
     struct vfs_inode *directory = inode_find(vfs, parent);
     if (!directory) {
@@ -607,9 +606,6 @@ int vfs_notify_expire(struct vfs *vfs, struct fiber *thread, uint64_t parent, co
     if (dentry) {
         directory->attr_until_us = 0;
         dentry->until_us = 0;
-    }
-    if (dentry && drops) {
-        vfs_unhash(vfs, dentry);
     }
     vfs_unlock(directory);
     inode_put(vfs, directory);

@@ -89,7 +89,7 @@ static enum caller_gave gave_with_stack(long number, const char *stack)
 static void test_only_known_calls_of_64_bit_programs_are_identified(void **state)
 {
     const char *high = "0x7ffd5b0c1000";
-    assert_int_equal(gave_with_stack(SYS_openat, high), CALLER_OPENS_NAME);
+    assert_int_equal(gave_with_stack(SYS_openat, high), CALLER_DOES_OTHER);
     assert_int_equal(gave_with_stack(SYS_renameat2, high), CALLER_RENAMES);
     assert_int_equal(gave_with_stack(SYS_unlinkat, high), CALLER_DOES_OTHER);
     assert_int_equal(gave_with_stack(SYS_io_uring_enter, high), CALLER_IS_HIDDEN);

@@ -1,0 +1,258 @@
+/* The kernel has one size and one set of pages for each knode. Mappings, sendfile and splice use
+ * them even if a description bypasses the pages for read and write.
+ *
+ * P1  They stand for the data of one description, the *owner*. Lookups and opens keep descriptions
+ *     with other data away from the knode. Those that share it nevertheless bypass the pages.
+ * P2  Descriptions that use one knode's pages cannot read different versions. If a lock or a write
+ *     through that knode needs the working copy, they all move to it.
+ * P3  sendfile does not ask for the size. A size that is too small is raised, but only after the
+ *     pages are dropped, because the rest of the last page would read as zeros. The kernel corrects
+ *     a size that is too large at the first short read.
+ * P4  An invalidation makes the kernel ignore the replies that are on their way, and so end a read
+ *     at the old size. A file that has only grown therefore gets none: the kernel drops the pages
+ *     itself when it learns the new size. */
+#include "pages.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/mem.h"
+#include "fuse/sys/host.h"
+#include "fuse/sys/notifier.h"
+
+enum {
+    PAGES_MIXED = 1, /* in knode->pages_version: the kernel may have pages of any version */
+    /* Until the caller of truncate has run again, the kernel ignores all sizes and would fill its
+     * pages with zeros up to the old one. */
+    SIZE_UNSTABLE_US = 1000 * 1000,
+};
+
+static int claim_to_pages(const struct description *description)
+{
+    if (!description->can_read) {
+        return description->data->role == DATA_DRAFT;
+    }
+    return 2 + (description->can_write || description->has_locked) + 2 * !description->is_direct;
+}
+
+const struct description *pages_owner(const struct knode *knode)
+{
+    const struct description *owner = NULL;
+    LIST_FOR(link, &knode->descriptions)
+    {
+        if (owner == NULL || claim_to_pages(KNODE_DESCRIPTION(link)) > claim_to_pages(owner)) {
+            owner = KNODE_DESCRIPTION(link);
+        }
+    }
+    return owner;
+}
+
+const struct description *pages_rival(const struct knode *knode, const struct data *data,
+                                      bool can_read)
+{
+    const struct description *owner = pages_owner(knode);
+    return owner != NULL && owner->data != data && (can_read || owner->can_read) ? owner : NULL;
+}
+
+/* The time tells apart equal versions of two keys that the file has had. */
+static uint64_t version_of(const struct data *data)
+{
+    return data_is_changed(data)
+               ? PAGES_MIXED
+               : (data->base_version ^ data->meta.time_us << 20) | (uint64_t)1 << 63;
+}
+
+/* --- Invalidation */
+
+struct drop {
+    struct mount *mount;
+    struct knode *knode; /* with a lookup */
+    uint64_t grows_to;
+};
+
+static void dropped(void *arg, int error)
+{
+    struct drop *drop = arg;
+    struct knode *knode = drop->knode;
+    if (drop->grows_to > knode->size) { /* a truncation has overtaken the stored byte */
+        knode->has_other_size = true;
+        pages_drop(drop->mount, knode);
+    }
+    knode->inode->page_drops--;
+    knode_forget(drop->mount, knode, 1);
+    free(drop);
+}
+
+static struct drop *drop_new(struct mount *mount, struct knode *knode, uint64_t grows_to)
+{
+    struct drop *drop = mem_alloc(sizeof *drop);
+    *drop = (struct drop){ mount, knode, grows_to };
+    knode->lookups++;
+    knode->inode->page_drops++;
+    return drop;
+}
+
+void pages_drop(struct mount *mount, struct knode *knode)
+{
+    notifier_drop_pages(mount->notifier, knode->number, dropped, drop_new(mount, knode, 0));
+}
+
+static bool may_be_short(const struct knode *knode, const struct data *data)
+{
+    return data_size(data) > (knode->has_other_size ? 0 : knode->size);
+}
+
+static int read_last_byte(struct data *data, uint8_t *out)
+{
+    size_t done = 0;
+    return buffer_read(&data->buffer, data_size(data) - 1, out, 1, &done);
+}
+
+bool pages_await_chunk(const struct knode *knode, struct data *data)
+{
+    uint8_t last;
+    return may_be_short(knode, data) && read_last_byte(data, &last) == EAGAIN;
+}
+
+/* P3 */
+static void reload(struct knode *knode, struct data *data)
+{
+    uint64_t size = data_size(data);
+    uint8_t last;
+    knode->pages_version = version_of(data);
+    pages_drop(data->mount, knode);
+    if (may_be_short(knode, data) && read_last_byte(data, &last) == 0) {
+        knode->size = size > knode->size ? size : knode->size;
+        knode->has_other_size = false;
+        notifier_grow(data->mount->notifier, knode->number, size, last, dropped,
+                      drop_new(data->mount, knode, size));
+    }
+}
+
+/* The notifier works in order, and no knode has the number 0. */
+void op_await_pages(struct op *op, const struct inode *inode, op_step step)
+{
+    if (inode->page_drops == 0) {
+        step(op, 0);
+        return;
+    }
+    op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
+    notifier_drop_pages(op->mount->notifier, 0, op_wake, op);
+}
+
+/* --- Opening */
+
+/* Reads use the pages of earlier opens if nobody here writes the file and a cache lease covers it.
+ * Other descriptions bypass the pages. Before Linux 6.6 that prevents shared mappings, so there they
+ * bypass them only if they cannot be mapped, if they append, or for P1. */
+void pages_choose_mode(struct description *description)
+{
+    struct data *data = description->data;
+    const struct inode *inode = data->inode;
+    bool may_use = description->can_read && !description->is_append &&
+                   pages_rival(description->knode, data, true) == NULL;
+    bool is_resized = inode->resizes > 0 || (inode->resized_us != 0 &&
+                                             clock_now_us() < inode->resized_us + SIZE_UNSTABLE_US);
+    description->has_pages = may_use && data->writers == 0 && !data_is_changed(data) &&
+                             !is_resized && !inode->is_detached && data->buffer.content == NULL &&
+                             data_is_current(data);
+    description->is_direct = !description->has_pages && (data->mount->maps_direct || !may_use);
+}
+
+/* The kernel drops the pages itself if an open does not keep them, but perhaps only after the next
+ * open has kept them. */
+void pages_note_open(const struct description *description)
+{
+    struct knode *knode = description->knode;
+    struct data *data = description->data;
+    if (!data->is_loaded || pages_owner(knode)->data != data) {
+        return;
+    }
+    bool has_other_pages = knode->pages_version != 0 && knode->pages_version != version_of(data);
+    if (knode->size < data_size(data) ||
+        (description->can_read && (knode->has_other_size || knode->size > data_size(data))) ||
+        (has_other_pages && description->has_pages)) {
+        reload(knode, data);
+    } else if (description->can_read) {
+        knode->pages_version = has_other_pages ? PAGES_MIXED : version_of(data);
+    }
+}
+
+void pages_note_attributes(struct knode *knode, const struct stat *attributes)
+{
+    knode->has_other_size |=
+        knode->shown_number != 0 && knode->size != (uint64_t)attributes->st_size;
+    knode->size = (uint64_t)attributes->st_size;
+    knode->shown_number = attributes->st_ino;
+}
+
+/* --- Changes */
+
+/* P2. If nobody has seen the new st_ino through a descriptor, the file gets the old one back. */
+static bool take_readers_along(struct knode *knode, struct data *data)
+{
+    bool has_moved = false;
+    LIST_FOR(link, &knode->descriptions)
+    {
+        struct description *at = KNODE_DESCRIPTION(link);
+        if (!at->is_direct && at->data->role == DATA_OLD_VERSION &&
+            data->role == DATA_WORKING_COPY) {
+            if (data->readers == 0 && !at->is_superseded) {
+                data->inode->shown_number = at->data->shown_number;
+            }
+            description_move(at, data);
+            has_moved = true;
+        }
+    }
+    return has_moved;
+}
+
+void pages_note_lock(const struct description *description)
+{
+    struct knode *knode = description->knode;
+    struct data *data = description->data;
+    bool has_moved =
+        (description->can_read || description->is_append) && take_readers_along(knode, data);
+    bool has_other_pages = knode->pages_version == PAGES_MIXED ||
+                           (knode->pages_version != 0 && knode->pages_version != version_of(data));
+    if (data->is_loaded && pages_owner(knode)->data == data &&
+        (has_moved || has_other_pages || knode->has_other_size || knode->size != data_size(data))) {
+        reload(knode, data);
+    }
+}
+
+/* Reloads the knodes whose owner reads the data, except one. */
+static void reload_readers(struct data *data, const struct knode *except, bool only_marks)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        const struct description *at = DESCRIPTION(link);
+        if (at->knode->pages_version != 0) {
+            at->knode->pages_version = PAGES_MIXED;
+        }
+        if (!only_marks && at->can_read && at->knode != except && pages_owner(at->knode) == at) {
+            reload(at->knode, data);
+        }
+    }
+}
+
+void pages_note_change(struct data *data, struct knode *knode, bool is_applied)
+{
+    bool has_moved = knode != NULL && take_readers_along(knode, data);
+    reload_readers(data, knode, false);
+    const struct description *owner = knode != NULL ? pages_owner(knode) : NULL;
+    if (owner == NULL || !owner->can_read) {
+        return;
+    }
+    /* Readers may have read the old bytes again while a write that bypasses them was on its way. */
+    if (owner->data != data) {
+        pages_drop(data->mount, knode);
+    } else if (has_moved || (!is_applied && (!owner->is_direct || knode->size < data_size(data)))) {
+        reload(knode, data);
+    }
+}
+
+void pages_note_version(struct data *data, bool is_extension)
+{
+    reload_readers(data, NULL, is_extension); /* P4 */
+}

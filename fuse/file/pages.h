@@ -1,0 +1,41 @@
+/* Keeps the kernel's pages and sizes in step with the bytes of open files. */
+#ifndef FUSE_PAGES_H
+#define FUSE_PAGES_H
+
+#include <sys/stat.h>
+
+#include "description.h"
+
+/* The description whose data the knode's pages and size stand for, or NULL if it has none. */
+const struct description *pages_owner(const struct knode *knode);
+/* The owner, if it and a new description with this data would disturb each other; else NULL. `data`
+ * is NULL for a new draft. */
+const struct description *pages_rival(const struct knode *knode, const struct data *data,
+                                      bool can_read);
+
+/* Sets is_direct and has_pages of a description that has not joined its knode yet. */
+void pages_choose_mode(struct description *description);
+/* The kernel is about to take these attributes for the knode. */
+void pages_note_attributes(struct knode *knode, const struct stat *attributes);
+
+/* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
+bool pages_await_chunk(const struct knode *knode, struct data *data);
+
+/* These four may start invalidations. */
+
+void pages_note_open(const struct description *description);
+/* The description has taken a lock, so the pages must be those of its data. */
+void pages_note_lock(const struct description *description);
+/* The data has changed through a request for `knode`, which may be NULL. `is_applied`: the kernel
+ * makes the same change to that knode's pages. */
+void pages_note_change(struct data *data, struct knode *knode, bool is_applied);
+/* The data is another version. With `is_extension`, that begins with the old bytes. */
+void pages_note_version(struct data *data, bool is_extension);
+
+/* Waits for the inode's invalidations so far. They wait for locked and dirty pages, so this is not
+ * for a write that came through the pages, nor for a truncation. */
+void op_await_pages(struct op *op, const struct inode *inode, op_step step);
+/* Writes the knode's dirty pages back, and removes all pages from its mappings. */
+void pages_drop(struct mount *mount, struct knode *knode);
+
+#endif

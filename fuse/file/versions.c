@@ -1,0 +1,153 @@
+/* Moves a working copy on to a newer version: one that another host has stored, or a draft.
+ *
+ * Readers come along if the new version begins with all that they can have seen, as tail -f expects.
+ * Otherwise they stay behind with the old bytes (description.c, O4). */
+#include <errno.h>
+
+#include "base/check.h"
+#include "description.h"
+#include "pages.h"
+#include "task.h"
+
+/* Readers never see unstored appends (ops/io.c). */
+static uint64_t seen_size(const struct data *data)
+{
+    return data->changes.kind == DATA_APPENDED ? data->base.size : data_size(data);
+}
+
+static struct data *split_old_version(struct data *data)
+{
+    struct data *old = data_open_copy(data, DATA_OLD_VERSION);
+    old->meta = data->meta;
+    old->is_loaded = true;
+    old->shown_number = data->inode->shown_number;
+    if (seen_size(data) < data_size(data)) {
+        buffer_resize(&data->buffer, seen_size(data));
+    }
+    buffer_move(&old->buffer, &data->buffer);
+    return old;
+}
+
+static void leave_readers(struct data *data, bool is_extension)
+{
+    struct data *old = NULL;
+    bool has_locker = false;
+    LIST_FOR_SAFE(link, &data->descriptions)
+    {
+        struct description *description = DESCRIPTION(link);
+        if (description->is_superseded ||
+            (!is_extension && description_keeps_version(description))) {
+            old = old != NULL ? old : split_old_version(data);
+            old->is_removed |= description->is_superseded;
+            description_move(description, old);
+        } else {
+            has_locker |= description->has_locked;
+        }
+    }
+    /* tail -F notices a new version by its st_ino. Programs that lock a file compare st_ino to find
+ * out whether it still has its name, so it stays the same for them. */
+    if (old != NULL && (old->is_removed || !has_locker)) {
+        data->inode->shown_number = old->is_removed ? data->inode->id : old->shown_number + 1;
+    }
+    data_close(old);
+}
+
+static void move_on(struct data *data, struct buffer *next, const struct cairn_meta *meta,
+                    bool is_extension)
+{
+    bool had_bytes = data->is_loaded;
+    bool has_grown = is_extension && next->size > data_size(data);
+    bool is_same = is_extension && next->size == data_size(data) && !data_is_dirty(data);
+    if (had_bytes) {
+        leave_readers(data, is_extension);
+    }
+    buffer_move(&data->buffer, next);
+    data->meta = *meta;
+    data->base_version = meta->version;
+    data->base = (struct buffer_digest){ .size = meta->size };
+    data->is_loaded = true;
+    data->is_outdated = data->is_created = data->is_new = false;
+    data->unknown_count = 0;
+    op_queue_wake(&data->progress);
+    if (had_bytes) {
+        pages_note_version(data, (has_grown || is_same) && data->mount->outage.began_us == 0);
+    }
+}
+
+/* --- A stored version */
+
+static void compare(struct data *data)
+{
+    struct task *task = data->task;
+    int error = buffer_compare(&task->other, &data->buffer, &task->offset, seen_size(data));
+    task->resume = error == EAGAIN ? compare : NULL; /* writes wait meanwhile */
+    if (error != EAGAIN) {
+        task->is_extension = error == 0 && task->offset == seen_size(data);
+        task->offset = 0;
+        op_queue_wake(&data->progress);
+        task->taken(data);
+    }
+}
+
+/* Chunks are fetched only for readers of a short file: a log that a host has just cut into chunks. */
+static bool is_worth_comparing(const struct data *data)
+{
+    bool has_chunks = data->buffer.content != NULL || data->task->other.content != NULL;
+    return !has_chunks || (data->readers > 0 && seen_size(data) <= CAIRN_VALUE_BYTES_MAX);
+}
+
+void task_take_version(struct data *data, struct cairn_result *result, task_step taken)
+{
+    struct task *task = data->task;
+    const struct cairn_content *content = data->buffer.content;
+    task->other_meta = result->meta;
+    task->offset = task->range = 0;
+    task->taken = taken;
+    task->is_extension =
+        content != NULL && cairn_content_compare(content, result) != CAIRN_CONTENT_OTHER;
+    int error = buffer_take(&task->other, result);
+    if (error != 0) {
+        task_end(data, error);
+    } else if (data->is_loaded && !task->is_extension && is_worth_comparing(data)) {
+        compare(data);
+    } else {
+        taken(data);
+    }
+}
+
+void data_adopt(struct data *data)
+{
+    move_on(data, &data->task->other, &data->task->other_meta, data->task->is_extension);
+}
+
+/* --- A draft */
+
+static bool is_small_extension(struct data *draft, struct data *working)
+{
+    uint64_t offset = 0;
+    return draft->buffer.content == NULL && working->buffer.content == NULL &&
+           buffer_compare(&draft->buffer, &working->buffer, &offset, data_size(working)) == 0 &&
+           offset == data_size(working);
+}
+
+void data_finish_draft(struct data *draft)
+{
+    struct data *working = data_open(draft->mount, draft->inode);
+    CHECK(draft->role == DATA_DRAFT && working->task == NULL);
+    data_discard(working);
+    working->is_created = working->is_exclusive = working->is_new = false;
+    /* It stays a draft if it was written to meanwhile, or if its last close may be yet to come. */
+    if (!data_is_dirty(draft) && !description_has_blind(draft)) {
+        data_follow_inode(working);
+        move_on(working, &draft->buffer, &draft->meta, is_small_extension(draft, working));
+        working->base = draft->base;
+        working->is_outdated = draft->is_outdated;
+        working->creator = draft->creator;
+        draft->is_loaded = false;
+        LIST_FOR_SAFE(link, &draft->descriptions)
+        {
+            description_move(DESCRIPTION(link), working);
+        }
+    }
+    data_close(working);
+}

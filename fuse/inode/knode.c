@@ -1,0 +1,224 @@
+/* The kernel's view of the files.
+ *
+ * FUSE does not say whether a request came through a path or a descriptor, or whether it is the one
+ * retry that the kernel makes after ESTALE. So all decisions rest on the state of the knode. A knode
+ * is *timed* while an entry timeout may be running, and *lost* when its name leads elsewhere.
+ *
+ * N1  rename(2) never gets one knode under two names, unless both are links of the file. It would
+ *     report success without a request, although another host has done the rename (ops/lookup.c).
+ * N2  A closed file is refused, not awaited. Its recall invalidates only the attributes, so the
+ *     next use sends a request. If the knode is lost, that request gets ESTALE (ops/refusal.c).
+ * N3  Everything else is awaited, not refused: a recall waits until the name has expired (revoke.c).
+ *     This mount's own renames and removals cannot wait, so they start only on untimed names.
+ * N4  A refusal makes the retry safe. For a while, lookups of that name return untimed knodes that
+ *     have the file's value attached and are never refused (ops/refusal.c).
+ * N5  Names get no timeout in a directory that others have changed lately (names/grant.c).
+ * N6  Dropping a cache entry always expires the names that got a timeout from it.
+ *
+ * A struct dentry lasts until the directory's lock has been free or ours since the name was last
+ * returned. rename(2) holds that lock from its first lookup on, so none can be using the name then. */
+#include "knode.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/mem.h"
+#include "fuse/state.h"
+#include "fuse/sys/host.h"
+
+void knode_table_init(struct mount *mount)
+{
+    struct knode *root = knode_new(mount, mount->inodes.root);
+    root->lookups = UINT32_MAX; /* never forgotten */
+    CHECK(root->number == INODE_ROOT);
+}
+
+void knode_table_fini(struct mount *mount)
+{
+    struct knode *knode;
+    uint64_t number;
+    for (size_t at = 0; (knode = hashtab_next(&mount->knodes.by_number, &at, &number)) != NULL;) {
+        knode_forget(mount, knode, knode->lookups);
+    }
+    hashtab_fini(&mount->knodes.by_number);
+    hashtab_fini(&mount->knodes.dentries);
+}
+
+struct knode *knode_find(const struct mount *mount, uint64_t number)
+{
+    return hashtab_find(&mount->knodes.by_number, number);
+}
+
+struct knode *knode_new(struct mount *mount, struct inode *inode)
+{
+    struct knode *knode = mem_zalloc(sizeof *knode);
+    knode->number = ++mount->knodes.last_number;
+    knode->inode = inode;
+    knode->turn = inode->turn;
+    list_init(&knode->dentries);
+    list_init(&knode->descriptions);
+    list_append(&inode->knodes, &knode->sibling);
+    hashtab_put(&mount->knodes.by_number, knode->number, knode);
+    return knode;
+}
+
+void knode_forget(struct mount *mount, struct knode *knode, uint64_t lookups)
+{
+    knode->lookups -= lookups < knode->lookups ? lookups : knode->lookups;
+    if (knode->lookups > 0) {
+        return;
+    }
+    LIST_FOR_SAFE(link, &knode->dentries)
+    {
+        dentry_remove(mount, DENTRY(link));
+    }
+    struct inode *inode = inode_ref(knode->inode);
+    list_remove(&knode->sibling);
+    free(hashtab_take(&mount->knodes.by_number, knode->number));
+    inode_unref(&mount->inodes, inode);
+}
+
+void knode_prefer(struct knode *knode)
+{
+    list_remove(&knode->sibling);
+    list_prepend(&knode->inode->knodes, &knode->sibling);
+}
+
+uint64_t knode_hash_name(const char *name)
+{
+    return hash_bytes(name, strlen(name));
+}
+
+void knode_place(struct knode *knode, uint64_t parent, const char *name)
+{
+    knode->parent = parent;
+    knode->name_hash = knode_hash_name(name);
+    knode->turn = knode->inode->turn;
+    knode->returned_us = clock_now_us();
+}
+
+/* A directory has one dentry, which the kernel moves to the new name. Moving it to another parent
+ * takes a lock that rename(2) holds itself. */
+bool knode_may_have_name(const struct knode *knode, uint64_t parent, const char *name)
+{
+    LIST_FOR(link, &knode->dentries)
+    {
+        if (!dentry_has_name(DENTRY(link), parent, name)) {
+            return false;
+        }
+    }
+    return !knode->inode->is_directory || knode->parent == parent;
+}
+
+bool knode_is_awaited(const struct knode *knode)
+{
+    return knode->inode->is_directory || knode->inode->type != 0 ||
+           !list_is_empty(&knode->descriptions) || knode->protection != NULL;
+}
+
+bool knode_is_timed(const struct knode *knode)
+{
+    LIST_FOR(link, &knode->dentries)
+    {
+        if (dentry_is_timed(DENTRY(link))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool knode_is_in_place(const struct mount *mount, const struct knode *knode)
+{
+    while (knode->number != INODE_ROOT) {
+        const struct knode *parent = knode_find(mount, knode->parent);
+        if (parent == NULL || parent->inode != knode->inode->parent ||
+            knode->turn != knode->inode->turn) {
+            return false;
+        }
+        knode = parent;
+    }
+    return true;
+}
+
+/* --- Dentries */
+
+static uint64_t hash_place(uint64_t parent, const char *name)
+{
+    return hash_key(parent, span_of_string(name));
+}
+
+struct dentry *dentry_first(const struct mount *mount, uint64_t parent, const char *name)
+{
+    return hashtab_find(&mount->knodes.dentries, hash_place(parent, name));
+}
+
+struct dentry *dentry_find(const struct mount *mount, uint64_t parent, const char *name,
+                           uint64_t number)
+{
+    struct dentry *dentry = dentry_first(mount, parent, name);
+    while (dentry != NULL && dentry->knode->number != number) {
+        dentry = dentry->next;
+    }
+    return dentry;
+}
+
+/* Returns the chain without the dentry. */
+static struct dentry *unchain(struct dentry *first, const struct dentry *dentry)
+{
+    struct dentry **link = &first;
+    for (; *link != dentry; link = &(*link)->next) {
+        CHECK(*link != NULL);
+    }
+    *link = dentry->next;
+    return first;
+}
+
+struct dentry *dentry_add(struct mount *mount, struct knode *knode, uint64_t parent,
+                          const char *name)
+{
+    uint64_t hash = hash_place(parent, name);
+    struct dentry *first = hashtab_find(&mount->knodes.dentries, hash), *dentry = NULL;
+    for (struct dentry *at = first; at != NULL; at = at->next) {
+        at->is_reset = true;
+        dentry = at->knode == knode ? at : dentry;
+    }
+    if (dentry != NULL) {
+        first = unchain(first, dentry);
+    } else {
+        dentry = mem_zalloc(sizeof *dentry + strlen(name) + 1);
+        dentry->knode = knode;
+        dentry->parent = parent;
+        dentry->is_reset = true;
+        memcpy(dentry->name, name, strlen(name) + 1);
+        list_append(&knode->dentries, &dentry->sibling);
+    }
+    dentry->next = first;
+    dentry->is_checked = false;
+    dentry->serial = ++mount->knodes.last_serial;
+    dentry->is_revoked &= dentry_is_timed(dentry);
+    hashtab_put(&mount->knodes.dentries, hash, dentry);
+    return dentry;
+}
+
+void dentry_remove(struct mount *mount, struct dentry *dentry)
+{
+    uint64_t hash = hash_place(dentry->parent, dentry->name);
+    struct dentry *first = unchain(hashtab_take(&mount->knodes.dentries, hash), dentry);
+    if (first != NULL) {
+        hashtab_put(&mount->knodes.dentries, hash, first);
+    }
+    list_remove(&dentry->sibling);
+    free(dentry);
+}
+
+bool dentry_has_name(const struct dentry *dentry, uint64_t parent, const char *name)
+{
+    return dentry->parent == parent && strcmp(dentry->name, name) == 0;
+}
+
+bool dentry_is_timed(const struct dentry *dentry)
+{
+    return dentry->timed_until_us != 0 && clock_now_us() < dentry->timed_until_us;
+}

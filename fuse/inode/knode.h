@@ -1,0 +1,100 @@
+/* The kernel's inodes ("knodes"), and the names under which the kernel may have them. knode.c has
+ * the rules. */
+#ifndef FUSE_KNODE_H
+#define FUSE_KNODE_H
+
+#include "base/hashtab.h"
+#include "inode.h"
+
+struct mount;
+
+/* One FUSE node id. The kernel has one size and one set of pages for it. Times are monotonic. */
+struct knode {
+    uint64_t number;  /* the node id; never reused */
+    uint64_t lookups; /* held by the kernel, and one for each description */
+    struct inode *inode;
+    struct list sibling;  /* in inode->knodes */
+    struct list dentries; /* struct dentry */
+    /* The reply that returned it last: the directory's knode, the name, and the inode's turn. */
+    uint64_t parent, name_hash, turn, returned_us;
+    uint64_t attributes_until_us; /* the kernel may cache them until then; 0: it does not */
+    uint64_t untimed_until_us;    /* it gets no entry timeout until then */
+    uint64_t avoided_until_us;    /* lookups return another knode until then */
+    bool is_dead;                 /* the kernel has marked this directory as removed */
+    bool was_timed;               /* a request may come by a name from the kernel's cache */
+
+    /* ops/refusal.c */
+    uint64_t refused_us;           /* the first of its recent refusals; or 0 */
+    uint64_t refused_threads;      /* a bit for each of their callers, by hash */
+    struct protection *protection; /* not NULL: requests are never refused */
+
+    /* ops/revisit.c */
+    uint64_t revisited_us, revisited_turn;
+    bool is_revisiting;
+
+    /* file/pages.c */
+    struct list descriptions;
+    uint64_t pages_version;      /* of the bytes in its pages; 0: it has none */
+    uint64_t size, shown_number; /* as last reported to the kernel */
+    bool has_other_size;         /* the kernel may have ignored that report */
+};
+
+/* A name under which the kernel has cached a knode, or under which a rename(2) may be holding it. */
+struct dentry {
+    struct knode *knode;
+    struct list sibling; /* in knode->dentries */
+    struct dentry *next; /* with the same parent and name, most recently returned first */
+    uint64_t parent;     /* the directory's knode */
+    uint64_t serial;     /* changes whenever a reply returns it */
+    uint64_t timed_us, timed_until_us; /* its last entry timeout; 0: none, or it has expired */
+    bool is_reset;                     /* the last reply for this name gave it no timeout */
+    bool is_revoked;                   /* an expiry was started since it was returned */
+    bool is_checked;                   /* ops/dentry_change.c */
+    char name[];
+};
+
+struct knode_table {
+    struct hashtab by_number, dentries;
+    uint64_t last_number, last_serial;
+};
+
+#define KNODE(link) container_of(link, struct knode, sibling)
+#define DENTRY(link) container_of(link, struct dentry, sibling)
+
+/* The new table has the root's knode. End it before the inode table. */
+void knode_table_init(struct mount *mount);
+void knode_table_fini(struct mount *mount);
+
+/* NULL if the kernel has forgotten it. */
+struct knode *knode_find(const struct mount *mount, uint64_t number);
+/* Count a lookup for the new knode at once. */
+struct knode *knode_new(struct mount *mount, struct inode *inode);
+void knode_forget(struct mount *mount, struct knode *knode, uint64_t lookups);
+/* Makes it the first choice of lookups. */
+void knode_prefer(struct knode *knode);
+uint64_t knode_hash_name(const char *name);
+/* Notes that the kernel has the knode under this name now. */
+void knode_place(struct knode *knode, uint64_t parent, const char *name);
+
+/* Whether any lookup may return it under this name (N1). */
+bool knode_may_have_name(const struct knode *knode, uint64_t parent, const char *name);
+/* Whether requests for it can come through a descriptor, or without a check of its attributes. Such
+ * a knode is awaited and not refused (N3). */
+bool knode_is_awaited(const struct knode *knode);
+bool knode_is_timed(const struct knode *knode);
+/* Whether the kernel has this directory, and all above it, where they are now. */
+bool knode_is_in_place(const struct mount *mount, const struct knode *knode);
+
+/* The first of the name's dentries, or NULL. */
+struct dentry *dentry_first(const struct mount *mount, uint64_t parent, const char *name);
+/* The name's dentry for one knode, or NULL. */
+struct dentry *dentry_find(const struct mount *mount, uint64_t parent, const char *name,
+                           uint64_t number);
+/* Notes that a reply returns the knode under this name, without a timeout so far. */
+struct dentry *dentry_add(struct mount *mount, struct knode *knode, uint64_t parent,
+                          const char *name);
+void dentry_remove(struct mount *mount, struct dentry *dentry);
+bool dentry_has_name(const struct dentry *dentry, uint64_t parent, const char *name);
+bool dentry_is_timed(const struct dentry *dentry);
+
+#endif

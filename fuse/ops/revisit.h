@@ -1,0 +1,16 @@
+/* Has a path looked up on the mount's behalf, to correct what no notification can (revisit.c). */
+#ifndef FUSE_REVISIT_H
+#define FUSE_REVISIT_H
+
+#include "fuse/op/op.h"
+
+/* Whether a directory that is in use needs a visit, so that `..` and getcwd show its place. */
+bool revisit_is_due(const struct mount *mount, const struct knode *directory);
+void revisit_start(struct mount *mount, struct knode *knode);
+/* Whether the operation should poll for the knode's visit. The visitor may need a lock that the
+ * caller holds, so this ends after a while. */
+bool revisit_is_pending(const struct op *op, const struct knode *knode);
+/* If the caller is the visitor, the knode that it must get for this inode; else NULL. */
+struct knode *revisit_knode(const struct op *op, const struct inode *inode);
+
+#endif

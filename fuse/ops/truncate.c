@@ -1,0 +1,149 @@
+/* SETATTR with a size: ftruncate(2), which names its description, and truncate(2). The latter has no
+ * close that would store it, so it is stored before the reply. */
+#include <errno.h>
+#include <fcntl.h>
+
+#include "fuse/file/pages.h"
+#include "fuse/sys/host.h"
+#include "handlers.h"
+#include "refusal.h"
+#include "reply.h"
+
+enum { PAGES_WAIT_US = 200 * 1000 };
+
+struct truncation {
+    struct op op;
+    struct knode *knode;
+    struct description *description; /* NULL: truncate(2) */
+    struct data *data;               /* a reference */
+    struct cairn_attributes set;
+    uint64_t size;
+    uint64_t changed_us;
+};
+
+static void truncation_finish(struct op *op)
+{
+    struct truncation *self = OP_STATE(struct truncation, op);
+    self->knode->inode->resizes--;
+    self->knode->inode->resized_us = clock_now_us();
+    data_close(self->data);
+}
+
+/* The kernel holds back this knode's dirty pages until the reply, and an invalidation may be waiting
+ * for them. So the wait for the pages of other knodes has a limit. */
+static void truncation_reply(struct op *op, int error)
+{
+    struct truncation *self = OP_STATE(struct truncation, op);
+    if (op_failed(op, error)) {
+        return;
+    }
+    if (self->knode->inode->page_drops > 0 && clock_now_us() < self->changed_us + PAGES_WAIT_US) {
+        op_poll(op, truncation_reply);
+    } else {
+        reply_setattr(op, self->knode);
+    }
+}
+
+/* The put of a failed truncate(2) may have landed. Storing it again could undo a later write. */
+static void truncation_stored(struct op *op, int error)
+{
+    struct truncation *self = OP_STATE(struct truncation, op);
+    struct data *data = self->data;
+    if (error != 0 && data->writers == 0 && !data->is_created) {
+        data_abandon(data);
+    }
+    if (error == ESTALE) {
+        op_refuse(op, self->knode);
+    } else {
+        truncation_reply(op, error);
+    }
+}
+
+static void find_data(struct truncation *self)
+{
+    struct inode *inode = self->knode->inode;
+    struct data *data =
+        self->description != NULL ? self->description->data : drafts_find(inode, self->op.thread);
+    data = data != NULL ? data_ref(data) : data_open(self->op.mount, inode);
+    data_close(self->data);
+    self->data = data;
+}
+
+static int change_size(struct truncation *self)
+{
+    struct description *description = self->description;
+    struct data *data = self->data;
+    if (description == NULL) {
+        struct opener caller = opener_of(&self->op, O_WRONLY, data->inode, &data->inode->meta);
+        openers_note_absent(data, &caller);
+    }
+    if (self->size > 0) {
+        return data_resize(data, self->size,
+                           description != NULL ? description_change_kind(description)
+                                               : DATA_EDITED);
+    }
+    if (description != NULL) {
+        description_truncate(description, false);
+        find_data(self);
+    } else {
+        data_replace(data);
+    }
+    return 0;
+}
+
+static void resize(struct op *op, int error)
+{
+    struct truncation *self = OP_STATE(struct truncation, op);
+    struct description *description = self->description;
+    if (description == NULL &&
+        refusal_is_due_for_change(op->mount, self->knode, self->knode->inode->is_detached)) {
+        op_refuse(op, self->knode);
+        return;
+    }
+    error = error == 0 && description != NULL ? description_write_error(description) : error;
+    if (op_failed(op, error)) {
+        return;
+    }
+    find_data(self);
+    if (self->size > 0 && !data_is_ready(self->data)) {
+        op_data(op, self->data, DATA_LOAD, resize);
+        return;
+    }
+    error = change_size(self);
+    if (error == EAGAIN) {
+        op_data_progress(op, self->data, resize);
+        return;
+    }
+    if (op_failed(op, error)) {
+        return;
+    }
+    self->data->writer = op->uid;
+    self->changed_us = clock_now_us();
+    data_set_attributes(self->data, &self->set);
+    pages_note_change(self->data, self->knode, true);
+    if (description != NULL) {
+        description_note_change(description, DATA_EDITED);
+    }
+    if (description == NULL && self->data->role != DATA_DRAFT) {
+        op_data(op, self->data, DATA_COMMIT, truncation_stored);
+    } else {
+        truncation_reply(op, 0);
+    }
+}
+
+void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
+                   const struct cairn_attributes *set, const struct fuse_file_info *file)
+{
+    struct truncation *self = OP_START(struct truncation, request, truncation_finish);
+    self->knode = knode;
+    self->description = file != NULL ? description_of(file) : NULL;
+    self->set = *set;
+    self->size = size;
+    knode->inode->resizes++;
+    if (self->description != NULL && size > 0) {
+        description_begin_change(self->description);
+    } else if (self->description != NULL) {
+        self->description->is_stale = false; /* nothing of the dropped changes is left */
+    }
+    resize(&self->op, size > data_bytes_max(self->op.mount) ? EFBIG : 0);
+}
