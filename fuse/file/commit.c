@@ -134,7 +134,8 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.mtime_us = data->changed_us;
         *ctime_us = data->is_time_shown ? data->changed_us : 0;
     }
-    data_merge_attributes(&attributes, &data->changes.attributes);
+    struct cairn_attributes pending = data_pending_attributes(data);
+    data_merge_attributes(&attributes, &pending);
     if (!has_bytes_to_store(data)) {
         setattr_keep_time(&attributes, &data->meta);
     }
@@ -180,6 +181,8 @@ static void stored(struct data *data, const struct cairn_meta *written)
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;
         data->base = task->sent;
+        data->withheld_mode =
+            sent->attributes.mode == data->withheld_mode ? 0 : data->withheld_mode;
         data->unknown_count = 0;
         mount_note_time(data->mount,
                         sent->attributes.mask & CAIRN_ATTR_MTIME ? 0 : written->time_us);

@@ -210,6 +210,23 @@ void data_note_version(struct data *data)
     data->is_outdated |= !data_is_changed(data) && data->inode->meta.version != data->base_version;
 }
 
+struct cairn_attributes data_pending_attributes(const struct data *data)
+{
+    const struct inode *inode = data->inode;
+    struct cairn_attributes pending = { 0 };
+    if (data->role == DATA_DRAFT && inode->data != NULL) {
+        pending = inode->data->changes.attributes;
+        pending.mask &= META_KEPT_BY_PUT;
+    }
+    if (data->withheld_mode != 0 && data->changes.kind == DATA_REPLACED &&
+        inode->meta.attributes.mode == data->interim_mode) {
+        pending.mask |= CAIRN_ATTR_MODE;
+        pending.mode = data->withheld_mode;
+    }
+    data_merge_attributes(&pending, &data->changes.attributes);
+    return pending;
+}
+
 struct cairn_meta data_show(struct data *data)
 {
     struct cairn_meta meta = data->meta;
@@ -223,7 +240,8 @@ struct cairn_meta data_show(struct data *data)
         meta.attributes.mask &= ~(uint32_t)CAIRN_ATTR_MTIME;
         data->is_time_shown = true;
     }
-    data_merge_attributes(&meta.attributes, &data->changes.attributes);
+    struct cairn_attributes pending = data_pending_attributes(data);
+    data_merge_attributes(&meta.attributes, &pending);
     meta.size = data->is_loaded ? data_size(data) : meta.size;
     return meta;
 }
@@ -671,6 +689,9 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
 {
     const struct cairn_meta *record = &data->inode->meta;
     data->changes.attributes.mask &= ~set->mask;
+    if (set->mask & CAIRN_ATTR_MODE) {
+        data->withheld_mode = 0;
+    }
     data_merge_attributes(&data->meta.attributes, set);
     if (version != 0 && version == data->base_version && data->task == NULL && !data->is_local) {
         data->meta = *record;

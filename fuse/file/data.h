@@ -42,6 +42,7 @@ struct data {
     enum data_role role;
     struct data *next_copy;
     uint64_t serial; /* rises with each new data */
+    uint64_t outer_serial; /* of the draft that the opener of this draft saw; or 0 */
     uint32_t references;
     /* The key that the versions below belong to. It follows the inode between requests. */
     size_t key_size;
@@ -66,6 +67,8 @@ struct data {
     struct buffer_digest base; /* its size always; its hash from the first edit on */
 
     struct changes changes; /* since the base */
+    /* A replacement sets `withheld_mode` if the stored file still has `interim_mode` (ops/attr.c). */
+    uint32_t withheld_mode, interim_mode;
     uint64_t changed_us;    /* wall clock of the last unstored write; else 0 */
     bool is_time_shown;     /* a program has seen changed_us */
     uid_t writer;           /* the user who changed it last, for the claim of its puts */
@@ -156,6 +159,8 @@ static inline bool data_is_held(const struct data *data)
 bool data_is_current(struct data *data);
 /* The record as it would be after a commit. The commit then keeps the times in it. */
 struct cairn_meta data_show(struct data *data);
+/* The attributes that the next commit sets. */
+struct cairn_attributes data_pending_attributes(const struct data *data);
 /* The largest file that the cluster accepts. */
 uint64_t data_bytes_max(const struct mount *mount);
 

@@ -4,8 +4,8 @@
  *     with another host drops the edits, never the appends (commit.c).
  * O2  Each truncating open has its own *draft*, which only its opener and that process's descendants
  *     see. The last draft to be finished wins, and discards the changes in the working copy
- *     (versions.c). So an append goes to the working copy and to each draft (ops/io.c).
- * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock.
+ *     (versions.c). So others' appends go to the working copy and to each draft (ops/io.c).
+ * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock or rename.
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
  *     A lock brings any description up to date, but never to a file that took the name.
  * O5  Attributes and lookups do not wait for unstored data (ops/attr.c), and appends are stored
@@ -118,8 +118,8 @@ void description_truncate(struct description *description, bool is_opening)
     }
     /* A description that can read may be mapped, and cannot leave the pages of its knode. */
     struct data *data = description->data;
-    if (!is_opening && !description->can_read && data->role == DATA_WORKING_COPY &&
-        !data->is_local && !data->is_new &&
+    if (!is_opening && !description->can_read && !description->is_append &&
+        data->role == DATA_WORKING_COPY && !data->is_local && !data->is_new &&
         description_needs_draft(data, O_WRONLY | O_TRUNC, opener)) {
         data = data_open_copy(data, DATA_DRAFT);
         description_move(description, data);
@@ -176,7 +176,7 @@ bool description_may_store(const struct description *description)
 {
     const struct data *data = description->data;
     if (data->role == DATA_DRAFT) {
-        return description->has_truncated;
+        return description->has_truncated || (description->can_write && data->writers == 1);
     }
     return description->can_write || data->is_new || data->changes.kind != DATA_REPLACED;
 }

@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "description.h"
+#include "fuse/inode/meta.h"
 #include "pages.h"
 #include "task.h"
 
@@ -130,10 +131,35 @@ static bool is_small_extension(struct data *draft, struct data *working)
            offset == data_size(working);
 }
 
+/* In `(flock 9; echo data >f) 9>f`, the outer draft is a mere truncation that came first. It must not
+ * wipe the file afterwards. If it is written to after all, it begins again. */
+static void end_outer_draft(const struct data *draft, struct data *working)
+{
+    struct data *outer = draft->inode->copies;
+    while (outer != NULL && outer->serial != draft->outer_serial) {
+        outer = outer->next_copy;
+    }
+    if (outer == NULL || !data_is_dirty(outer) || data_size(outer) > 0) {
+        return;
+    }
+    data_discard(data_ref(outer));
+    LIST_FOR_SAFE(link, &outer->descriptions)
+    {
+        DESCRIPTION(link)->is_used = false;
+        description_move(DESCRIPTION(link), working);
+    }
+    pages_note_change(working, NULL, false);
+    data_close(outer);
+}
+
 void data_finish_draft(struct data *draft)
 {
     struct data *working = data_open(draft->mount, draft->inode);
     CHECK(draft->role == DATA_DRAFT && working->task == NULL);
+    struct cairn_meta wanted = draft->meta;
+    struct cairn_attributes pending = working->changes.attributes;
+    pending.mask &= META_KEPT_BY_PUT;
+    data_merge_attributes(&wanted.attributes, &pending);
     data_discard(working);
     working->is_created = working->is_exclusive = working->is_new = false;
     /* It stays a draft if it was written to meanwhile, or if its last close may be yet to come. */
@@ -149,5 +175,10 @@ void data_finish_draft(struct data *draft)
             description_move(DESCRIPTION(link), working);
         }
     }
+    if (!meta_has_same_rights(&wanted, &draft->meta) ||
+        wanted.attributes.flags != draft->meta.attributes.flags) {
+        data_set_attributes(working, &pending); /* they were set after the put was sent */
+    }
+    end_outer_draft(draft, working);
     data_close(working);
 }

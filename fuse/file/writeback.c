@@ -32,10 +32,18 @@ void writeback_note_open(struct mount *mount)
     }
 }
 
+/* An append must not publish half of a replacement that is being written in place. */
+static bool is_log(const struct data *data)
+{
+    const struct ranges *appends = &data->changes.appends;
+    return appends->count > 0 &&
+           (data->changes.kind != DATA_REPLACED || appends->items[0].start == 0);
+}
+
 static bool may_be_partial(const struct data *data)
 {
     return data->role == DATA_WORKING_COPY &&
-           (data->is_new || data->changes.appends.count > 0 || data->changes.kind == DATA_CLEAN ||
+           (data->is_new || is_log(data) || data->changes.kind == DATA_CLEAN ||
             data->mount->is_inplace);
 }
 

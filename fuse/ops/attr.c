@@ -32,7 +32,8 @@ struct attr {
     bool was_open; /* so the refresh follows renames */
     bool is_missing;
     struct cairn_attributes set;
-    /* For `-o nlink`. */
+    uint32_t withheld_mode; /* or 0 */
+                            /* For `-o nlink`. */
     struct dir *dir;
     uint64_t offset;
     uint32_t directories;
@@ -218,6 +219,26 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 
 /* --- SETATTR */
 
+static bool is_replacement(const struct data *data)
+{
+    return data != NULL && data_is_dirty(data) && data->changes.kind == DATA_REPLACED &&
+           !data->is_new;
+}
+
+/* The writer of a replacement means the new contents. The old ones must not become readable or
+ * set-ID meanwhile, so those bits are added only with the commit. */
+static void withhold_mode(struct attr *self, const struct data *data)
+{
+    const struct inode *inode = self->knode->inode;
+    struct stat stored;
+    mount_stat(self->op.mount, inode, &inode->meta, &stored);
+    uint32_t added = self->set.mode & ~stored.st_mode & (S_ISUID | S_ISGID | S_IRGRP | S_IROTH);
+    if (added != 0 && is_replacement(data) && stored.st_size > 0) {
+        self->withheld_mode = self->set.mode;
+        self->set.mode &= ~added;
+    }
+}
+
 static void setattr_done(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -242,6 +263,16 @@ static void setattr_done(struct op *op, int error)
                              self->is_missing ? 0 : self->refresh.changed_version);
     }
     struct data *seen = find_seen(self);
+    if (self->withheld_mode != 0 && (!is_replacement(seen) || seen->task != NULL)) {
+        self->set.mode = self->withheld_mode; /* the replacement was finished meanwhile */
+        self->withheld_mode = 0;
+        op_change_inode(op, &self->refresh, &self->set, false, setattr_done);
+        return;
+    }
+    if (self->withheld_mode != 0) {
+        seen->withheld_mode = self->withheld_mode;
+        seen->interim_mode = self->set.mode;
+    }
     if ((self->set.mask & CAIRN_ATTR_MTIME) && data_is_changed(seen)) {
         self->set.mask = CAIRN_ATTR_MTIME;
         data_set_attributes(seen, &self->set); /* or its commit would move the time */
@@ -324,7 +355,10 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
         reply_setattr(&self->op, knode);
-    } else if (set.mask == 0 || (self->was_open && !knode_is_awaited(knode))) {
+        return;
+    }
+    withhold_mode(self, data);
+    if (set.mask == 0 || (self->was_open && !knode_is_awaited(knode))) {
         op_refresh_inode(&self->op, &self->refresh, setattr_send);
     } else {
         setattr_send(&self->op, 0);

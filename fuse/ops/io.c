@@ -280,6 +280,7 @@ static void append_to_drafts(struct op *op, int error)
             op_data_progress(op, draft, append_to_drafts);
             return;
         }
+        file_drop_privileges(op->request, draft);
         pages_note_change(draft, NULL, false);
         self->draft_serial = draft->serial;
     }

@@ -80,7 +80,9 @@ static void open_described(struct open *self)
     struct op *op = &self->op;
     struct knode *knode = self->knode;
     if (needs_draft(self)) {
+        const struct data *outer = drafts_find(knode->inode, op->thread);
         struct data *draft = data_open_copy(self->data, DATA_DRAFT);
+        draft->outer_serial = outer != NULL ? outer->serial : 0;
         data_close(self->data);
         self->data = draft;
     }
@@ -134,7 +136,7 @@ static void open_checked(struct op *op, int error)
     bool lacks_bytes = needs_bytes(self) && !data->is_loaded;
     if (error != 0 && error != ESTALE) {
         op_fail(op, error);
-    } else if (data->role == DATA_DRAFT ? !data_is_dirty(data) : error == ESTALE && !is_missing) {
+    } else if (data->role == DATA_DRAFT ? !data_is_changed(data) : error == ESTALE && !is_missing) {
         open_begin(op, 0); /* a draft was finished meanwhile, or changes were dropped */
     } else if (lacks_bytes && knode->protection != NULL) {
         op_fail(op, ENOENT);
@@ -151,10 +153,12 @@ static void open_begin(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
     struct inode *inode = self->knode->inode;
-    /* An appender reaches the drafts through the working copy. */
-    bool only_appends = access_of(self) == O_WRONLY && (self->file.flags & O_APPEND);
-    struct data *draft =
-        only_appends || (self->file.flags & O_TRUNC) ? NULL : drafts_find(inode, op->thread);
+    const struct description *owner = pages_owner(self->knode);
+    struct data *draft = self->file.flags & O_TRUNC ? NULL : drafts_find(inode, op->thread);
+    if (owner != NULL && owner->data->role == DATA_DRAFT && owner->data->is_local &&
+        !(self->file.flags & O_TRUNC) && holders_are_family(owner->holders.opener, op->thread)) {
+        draft = owner->data; /* it was unlinked, and is opened again through /proc */
+    }
     struct data *data = draft != NULL ? data_ref(draft) : data_open(op->mount, inode);
     data_close(self->data);
     self->data = data;

@@ -56,7 +56,8 @@ void file_drop_privileges(fuse_req_t request, struct data *data)
 {
     const struct fuse_ctx *caller = fuse_req_ctx(request);
     struct cairn_attributes now = (data->is_created ? &data->meta : &data->inode->meta)->attributes;
-    data_merge_attributes(&now, &data->changes.attributes);
+    struct cairn_attributes pending = data_pending_attributes(data);
+    data_merge_attributes(&now, &pending);
     if (caller->uid == 0 || !(now.mask & CAIRN_ATTR_MODE) || !(now.mode & (S_ISUID | S_ISGID))) {
         return;
     }

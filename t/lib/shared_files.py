@@ -212,21 +212,58 @@ def chmod_beside_writer(m, n):
 # --- Names
 
 def moved_working_directory(m, n):
-    """Nothing on M uses the new path, and the kernel answers getcwd and ".." by itself."""
-    def move(old, new, expected):
+    """Nothing on M uses the new path, so the first use of the directory must correct getcwd."""
+    def move(old, new):
         os.rename(n + old, n + new)
-        deadline = time.monotonic() + 10
-        while attempt(os.getcwd) != m + expected and time.monotonic() < deadline:
-            time.sleep(0.02)
-        return attempt(os.getcwd).replace(m, ""), attempt(get, "../f")
+        above = attempt(get, "../f")
+        return attempt(os.getcwd).replace(m, ""), above
 
     for name in "a", "b":
         os.mkdir(m + "/" + name)
         put(m + "/" + name + "/f", name.encode())
     os.mkdir(m + "/a/job")
     os.chdir(m + "/a/job")
-    return (move("/a/job", "/b/job", "/b/job"), move("/b/job", "/b/done", "/b/done"),
-            move("/b", "/a/c", "/a/c/done"))
+    return move("/a/job", "/b/job"), move("/b/job", "/b/done"), move("/b", "/a/c")
+
+
+def inner_rewrite(m, n):
+    seen = []
+    for command in '(flock 9; echo data >f) 9>f', '(echo data >/dev/stdout) >f':
+        put(m + "/f", b"old")
+        subprocess.run(["bash", "-c", command], cwd=m, check=True)
+        seen.append(get(n + "/f"))
+    return seen
+
+
+def draft_keeps_pending_mode(m, n):
+    fd = os.open(m + "/f", os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o644)
+    os.fchmod(fd, 0o600)
+    put(m + "/f", b"secret")
+    os.close(fd)
+    return oct(os.stat(n + "/f").st_mode), get(n + "/f")
+
+
+def widened_draft(m, n):
+    seen = []
+    for rival_mode in None, 0o400:
+        put(m + "/f", b"secret")
+        os.chmod(m + "/f", 0o600)
+        fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
+        os.fchmod(fd, 0o744)
+        seen.append(os.stat(n + "/f").st_mode)
+        if rival_mode:
+            os.chmod(n + "/f", rival_mode)
+        os.close(fd)
+        seen.append(os.stat(n + "/f").st_mode)
+    return " ".join("%o" % (mode & 0o777) for mode in seen)
+
+
+def unlinked_draft(m, n):
+    put(m + "/f", b"old")
+    fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
+    os.write(fd, b"new")
+    os.unlink(m + "/f")
+    return get("/proc/self/fd/%d" % fd)
 
 
 def mapped_links(m, n):

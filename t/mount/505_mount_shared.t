@@ -126,7 +126,7 @@ is(seen('shell', '{ echo head; /bin/echo middle; sleep .1; echo tail; } > $M/she
 is(seen('copies', 'exec 7>$M/copies; echo a >&7; exec 8>&7 7>&-; sleep .1; echo b >&8; exec 8>&-'), 'old| a|b| then a|b|', 'a copied descriptor');
 is(seen('orphan', 'sh -c "(sleep .1; echo late) & echo early" > $M/orphan; until grep -q late $M/orphan; do sleep .02; done'), "old| early|late| then early|late|", 'a process whose parent is gone');
 is(seen('killed', '(bash -c "exec > \$M/killed; echo half; kill -9 \$\$"; true) 2>/dev/null; until grep -q half $M/killed; do sleep .02; done'), "old| half| then half|", 'a process that is killed leaves what it wrote');
-is(seen('other', 'begin $M/other "echo x"; echo y >> $M/other; sleep .1; finish'), 'old| old|y| x| then x|', 'an append beside it goes to what is stored');
+is(seen('other', 'begin $M/other "echo x"; echo y >> $M/other; sleep .1; finish'), 'old| old|y| x|y| then x|y|', 'an append beside it goes to what is stored, and to the draft');
 is(seen('apart', 'exec 7>$M/apart; echo a >&7; (echo b >> $M/apart); /bin/true; exec 7<&-'), 'old| a|b| then a|b|', 'children that close nothing else');
 is(sh('head -c 9000000 /dev/zero 2>/dev/null > $M/shell; cat $M/shell'), "head\nmiddle\ntail\n", 'what is too large leaves the old file');
 like(sh('head -c 9000000 /dev/zero > $M/toolarge; ls $M/toolarge'), qr/No such file/, 'or none');
@@ -279,9 +279,8 @@ with open(sys.argv[1], "r+b") as f:
 
 # --- Open files are stored after a time
 my $seconds = do { local $/; <$found> };
-cmp_ok($seconds, '>', 4, 'a log is stored while it is open, not at once');
-cmp_ok($seconds, '<', 30, 'before it is closed');
-timing_ok($seconds, '<', 8, "but after five seconds ($seconds)");
+cmp_ok($seconds, '<', 4, 'a log is stored while it is open, sooner than a new file');
+timing_ok($seconds, '<', 0.3, "within 100 ms, plus the time to look ($seconds)");
 is(read_bytes($n->path('report')), 'first page', 'a new file as well');
 is(stored('whole'), 'old', 'what replaces a value is not');
 my $follower = opened($n->path('service'), O_RDONLY);

@@ -41,6 +41,10 @@ shows(reader_beside_appender => "(b'a', b'b', b'a')", 'a reader does not mix ver
 shows(read_write_draft => "((b'old', b'old'), b'new')", "a reader's lock does not finish a draft");
 shows(append_during_draft => "(b'old line', b'new line')", 'an append goes to both versions');
 shows(draft_discards_edit => "(None, b'new')", 'one host alone gets no ESTALE');
+shows(inner_rewrite => "[b'data\\n', b'data\\n']", "an unwritten draft does not wipe its descendant's file");
+shows(draft_keeps_pending_mode => "('0o100600', b'secret')", "a draft keeps a new file's mode");
+shows(widened_draft => '700 744 700 400', "a draft's wider mode does not expose the old contents");
+shows(unlinked_draft => "b'new'", 'an unlinked draft can be opened through /proc');
 
 shows(conflict_spares_appender => "(5, None, b'new line')", "an editor's conflict drops only edits");
 shows(chmod_beside_writer => "(['640 600', '640 600'], b'new')", 'chmod is stored at once, and only once');

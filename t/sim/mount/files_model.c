@@ -804,6 +804,11 @@ static bool call_by_name(struct model *model, const struct files_step *step,
     case FILES_OPEN:
         return call_open(at, step, out);
     case FILES_CHMOD:
+        /* Bits that would expose the old contents wait for their replacement. */
+        if ((file->mode == MODEL_ANY || (step->flags & ~file->mode & 044)) &&
+            (count_open(at, VIEW_DRAFT) > 0 || (model->is_inplace && at.copy->has_edits))) {
+            return false;
+        }
         file->mode = (int16_t)step->flags; /* F5 */
         return true;
     case FILES_RENAME:
