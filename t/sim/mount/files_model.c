@@ -1,4 +1,5 @@
-/* The manual's rules for open files (docs/interfaces/mount.md). It shares no code with the mount.
+/* The manual's rules for open files (docs/interfaces/mount-files.md). It shares no code with the
+ * mount.
  *
  *   F1  Local writers that do not truncate share one working copy, and local readers see it. A
  *       conflict with another host drops only edits, never appends.
