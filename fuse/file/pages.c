@@ -221,7 +221,7 @@ void pages_note_lock(const struct description *description)
     }
 }
 
-/* Reloads the knodes whose owner reads the data, except one. */
+/* Reloads the knodes whose owner reads the data or appends to it, except one. */
 static void reload_readers(struct data *data, const struct knode *except, bool only_marks)
 {
     LIST_FOR(link, &data->descriptions)
@@ -230,7 +230,8 @@ static void reload_readers(struct data *data, const struct knode *except, bool o
         if (at->knode->pages_version != 0) {
             at->knode->pages_version = PAGES_MIXED;
         }
-        if (!only_marks && at->can_read && at->knode != except && pages_owner(at->knode) == at) {
+        if (!only_marks && (at->can_read || at->is_append) && at->knode != except &&
+            pages_owner(at->knode) == at) {
             reload(at->knode, data);
         }
     }

@@ -78,16 +78,19 @@ static struct data *find_seen(const struct attr *self)
     if (self->description != NULL || knode->inode->copies == NULL) {
         return self->description != NULL ? self->description->data : knode->inode->data;
     }
-    const struct description *meant = pages_owner(knode);
+    /* A lookup never returns a knode for the sake of an old version. */
+    bool is_looked_up = self->op.started_us < knode->returned_us + WALK_US;
+    const struct description *own = NULL;
     LIST_FOR(link, &knode->descriptions)
     {
         const struct description *at = KNODE_DESCRIPTION(link);
-        meant = caller > 0 && at->holders.opener == caller ? at : meant;
+        bool is_unlikely = at->data->role == DATA_OLD_VERSION && (is_looked_up || own != NULL);
+        own = caller > 0 && at->holders.opener == caller && !is_unlikely ? at : own;
     }
+    const struct description *meant = own != NULL ? own : pages_owner(knode);
     bool is_by_path = has_cached_name(knode);
     if (meant != NULL && meant->data->role == DATA_DRAFT) {
-        is_by_path = meant->holders.opener != caller &&
-                     (is_by_path || self->op.started_us < knode->returned_us + WALK_US);
+        is_by_path = meant->holders.opener != caller && (is_by_path || is_looked_up);
     }
     return meant == NULL || is_by_path ? drafts_or_data(knode->inode, caller) : meant->data;
 }
@@ -105,6 +108,12 @@ static int note_result(struct attr *self, int error)
 
 /* --- GETATTR */
 
+static void getattr_send(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    reply_attr(op, self->knode, find_seen(self), false);
+}
+
 static void getattr_reply(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -120,6 +129,9 @@ static void getattr_reply(struct op *op, int error)
         op_poll(op, getattr_reply);
     } else if (gave != CALLER_GAVE_DESCRIPTOR) {
         op_refuse(op, self->knode);
+    } else if (self->description != NULL) {
+        /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
+        op_await_pages(op, self->knode->inode, getattr_send);
     } else {
         reply_attr(op, self->knode, find_seen(self), !self->is_missing);
     }

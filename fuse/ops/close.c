@@ -64,6 +64,23 @@ void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse
     }
 }
 
+static unsigned count_lookalikes(const struct description *description)
+{
+    unsigned count = 0;
+    for (const struct data *data = NULL;
+         (data = data_next(description->data->inode, data)) != NULL;) {
+        LIST_FOR(link, &data->descriptions)
+        {
+            const struct description *at = DESCRIPTION(link);
+            count += !at->was_flushed && at->can_write && at->can_read == description->can_read &&
+                     at->is_append == description->is_append &&
+                     at->holders.opener == description->holders.opener &&
+                     at->knode->shown_number == description->knode->shown_number;
+        }
+    }
+    return count;
+}
+
 static bool may_have_copies(const struct description *description, pid_t closing)
 {
     const struct data *data = description->data;
@@ -78,7 +95,9 @@ static bool may_have_copies(const struct description *description, pid_t closing
         .device = data->mount->device,
         .shown_number = description->knode->shown_number,
         .is_append = description->is_append,
+        .can_read = description->can_read,
         .position = description->position,
+        .lookalikes = count_lookalikes(description),
     };
     return holders_remain(&description->holders, closing, &file);
 }
@@ -86,7 +105,7 @@ static bool may_have_copies(const struct description *description, pid_t closing
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct description *description = description_of(file);
-    description->is_closed = true;
+    description->is_closed = description->was_flushed = true;
     if (lock_flush(request, file)) {
         return;
     }

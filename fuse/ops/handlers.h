@@ -14,7 +14,7 @@ void ops_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
 void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
                  struct fuse_file_info *file);
 
-/* truncate.c: a SETATTR with a size */
+/* resize.c: a SETATTR with a size */
 void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,
                    const struct cairn_attributes *set, const struct fuse_file_info *file);
 

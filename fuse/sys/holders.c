@@ -63,15 +63,17 @@ static bool is_writer(pid_t process, const char *fdinfo, const struct held_file 
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
     return proc_number(fdinfo, "\nino:", 10) == file->shown_number &&
-           (flags & O_ACCMODE) != O_RDONLY && !(flags & O_APPEND) == !file->is_append &&
-           proc_number(fdinfo, "pos:", 10) == file->position &&
+           (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
+           !(flags & O_APPEND) == !file->is_append &&
            (file->device == 0 ||
             proc_mount_device(process, NULL, proc_number(fdinfo, "mnt_id:", 10)) == file->device);
 }
 
-/* Searches a process, or all processes if it is 0. */
-static bool holds(pid_t process, const struct held_file *file)
+/* Searches a process, or all processes if it is 0. So many `lookalikes` are no copies. */
+static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
 {
+    unsigned writers = 0;
+    bool has_position = false;
     char path[300], fdinfo[512];
     bool is_found = false;
     snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)process);
@@ -80,10 +82,13 @@ static bool holds(pid_t process, const struct held_file *file)
     while (!is_found && listing != NULL && (entry = readdir(listing)) != NULL) {
         pid_t number = (pid_t)strtol(entry->d_name, NULL, 10);
         if (process == 0) {
-            is_found = number > 0 && holds(number, file);
+            is_found = number > 0 && holds(number, file, 0);
         } else if (entry->d_name[0] != '.') {
             snprintf(path, sizeof path, "fdinfo/%s", entry->d_name);
-            is_found = is_writer(process, proc_read(process, path, fdinfo, sizeof fdinfo), file);
+            if (is_writer(process, proc_read(process, path, fdinfo, sizeof fdinfo), file)) {
+                has_position |= proc_number(fdinfo, "pos:", 10) == file->position;
+                is_found = ++writers > lookalikes && has_position;
+            }
         }
     }
     if (listing != NULL) {
@@ -122,17 +127,18 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
      * before the first write: for `>`, a shell replaces its output by a copy and closes the original. */
     bool has_no_copy = is_opener && file->position > 0 && holders->descriptors > 0 &&
                        count_descriptors(closing) + 1 == holders->descriptors;
-    if (!has_no_copy && (holds(closing, file) || (!is_opener && holds(holders->opener, file)))) {
+    if (!has_no_copy && (holds(holders->opener, file, file->lookalikes) ||
+                         (!is_opener && holds(closing, file, 0)))) {
         return true;
     }
     uint32_t first = holders->last_pid, last = read_last_pid();
     /* If the opening thread has ended, the pid of its process is unknown. */
     if ((!is_opener && !is_there(holders->opener)) || first == 0 || last < first ||
         last - first > YOUNGER_MAX) {
-        return holds(0, file);
+        return holds(0, file, 0);
     }
     for (uint32_t pid = first + 1; pid <= last; pid++) {
-        if (holds((pid_t)pid, file)) {
+        if (holds((pid_t)pid, file, 0)) {
             return true;
         }
     }

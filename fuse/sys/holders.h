@@ -10,8 +10,9 @@
 struct held_file {
     dev_t device;          /* of the mount; 0: any */
     uint64_t shown_number; /* st_ino */
-    bool is_append;
+    bool is_append, can_read;
     uint64_t position;
+    unsigned lookalikes; /* other descriptions with these flags that the opener certainly has */
 };
 
 /* The state of the host when a file was opened. */

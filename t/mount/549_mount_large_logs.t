@@ -79,7 +79,10 @@ sub make_large {
     append("$m/middle", '.') for 1 .. 10;
     cmp_ok(written_by($cluster->pid(1)) - $before, '<', 4 * $size, 'a node does not write a log ten times for ten lines');
     ok(close $writer, 'another host still had it in one piece') or diag $!;
-    is(read_on($reader), 'first..........late', 'and all lines are there');
+    # The open writer's line is stored after 100 ms, wherever the other host is by then.
+    my $followed = read_on($reader);
+    is($followed, substr(read_bytes("$m/middle"), $size), 'a reader follows both');
+    is(join('|', $followed =~ s/late//r, length $followed), 'first..........|19', 'and all lines are there');
 }
 
 # --- Rotation

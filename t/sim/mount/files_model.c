@@ -275,6 +275,9 @@ static void publish(struct place at, const struct text *next, bool is_append)
                 limit_sure_size(each, text_size(&at.file->stored));
             }
         }
+        /* A truncation can bring back the very bytes that were edited, which ends the conflict. */
+        at.file->is_unknown |=
+            count_open(there, VIEW_REFUSED) > 0 && text_size(next) < text_size(&at.file->stored);
         if (there.copy->has_edits) {
             there.copy->may_win_conflict |= strcmp(next->letters, at.file->stored.letters) == 0;
             refuse_edits(there);

@@ -1,4 +1,5 @@
 /* fuse/sys/ for the daemon that is running: clocks, the log, /proc and the notifier's threads. */
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -92,6 +93,9 @@ bool caller_has_group(pid_t thread, gid_t group)
 enum caller_gave caller_gave(pid_t thread)
 {
     const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    if (thread % 4 == 1) {
+        return CALLER_IS_HIDDEN; /* as for a 32-bit program or io_uring */
+    }
     if (!process || !process->call || !process->has_path) {
         return CALLER_GAVE_DESCRIPTOR;
     }
@@ -122,7 +126,8 @@ bool holders_are_visible(pid_t thread)
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
     const struct vfs_process *process = vfs_find_process(machine_current()->vfs, closing);
-    return process && vfs_has_writer(process, file->shown_number, file->is_append);
+    int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
+    return process && vfs_count_descriptors(process, file->shown_number, flags) > file->lookalikes;
 }
 
 bool holders_are_family(pid_t opener, pid_t asking)

@@ -141,6 +141,7 @@ bool vfs_has_requests(const struct vfs *vfs);
 
 /* What /proc tells. */
 const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
-bool vfs_has_writer(const struct vfs_process *process, uint64_t st_ino, bool is_append);
+/* `flags` has the access mode and O_APPEND. */
+unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags);
 
 #endif

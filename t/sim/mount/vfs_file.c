@@ -92,16 +92,17 @@ int vfs_close(struct vfs_file *file)
     return end_call(file, NULL, error);
 }
 
-bool vfs_has_writer(const struct vfs_process *process, uint64_t st_ino, bool is_append)
+unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags)
 {
+    unsigned count = 0;
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         const struct vfs_file *file = process->files[i];
-        if (file && file->descriptors > 0 && file->inode->attr.st_ino == st_ino &&
-            (file->flags & O_ACCMODE) != O_RDONLY && !(file->flags & O_APPEND) == !is_append) {
-            return true;
+        if (file && file->inode->attr.st_ino == st_ino &&
+            (file->flags & (O_ACCMODE | O_APPEND)) == flags) {
+            count += file->descriptors;
         }
     }
-    return false;
+    return count;
 }
 
 /* --- Reading */
@@ -284,7 +285,9 @@ static int write_direct(struct vfs_file *file, const void *bytes, size_t size, o
 {
     if (!file->process->vfs->config.is_linux_6_1 && file->inode->pages) {
         vfs_await_pages(&file->process->fiber, file->inode);
-        file->inode->valid_pages &= ~pages_of(size, offset);
+        /* An append begins at the kernel's size, which can be that of a longer version. */
+        bool fits = offset + (off_t)size <= VFS_FILE_BYTES;
+        file->inode->valid_pages &= fits ? ~pages_of(size, offset) : 0;
     }
     return send_bytes(file, bytes, size, offset);
 }
