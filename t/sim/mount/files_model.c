@@ -614,12 +614,13 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     return !(step->flags & LOCK_NB);
 }
 
-/* A draft whose file another host has removed or replaced is stored under the old name. */
+/* A draft whose file another host has removed or replaced is stored under the old name. After a
+ * rename, that is whichever name its host saw last. */
 static bool store_orphan(struct place at, const struct model_descriptor *fd)
 {
     struct model_file *file = find_file(at.model, at.file->name);
     file = file ? file : create_file(at.model, at.file->name);
-    if (!file || is_open_anywhere(at.model, file) || !fd->has_changes ||
+    if (!file || is_open_anywhere(at.model, file) || at.file->was_renamed || !fd->has_changes ||
         count_open(at, MODEL_ANY) > 1) {
         return false;
     }
@@ -778,6 +779,7 @@ static bool call_rename(struct place at, int new_name)
         }
     }
     at.file->name = (int8_t)new_name;
+    at.file->was_renamed = true;
     return count_open(at, VIEW_REFUSED) == 0; /* or the rename may report the conflict */
 }
 

@@ -31,6 +31,7 @@ struct model_file {
     int16_t mode;
     int8_t name;    /* the last one, if it has none */
     int8_t creator; /* the descriptor that has yet to store the new file, or -1 */
+    bool was_renamed;
     bool has_name;
     bool is_unknown; /* something has happened to it that the manual leaves open */
 };
