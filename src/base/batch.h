@@ -100,6 +100,13 @@ static inline bool batch_addresses_link(const struct batch_item *item)
     return item->condition != BATCH_IF_ID && (item->version & NAME_VERSION);
 }
 
+/* Whether the item can end its key's reference to a list of extended attributes. */
+static inline bool batch_may_detach_xattrs(const struct batch_item *item)
+{
+    bool sets_flags = item->kind == BATCH_PUT && (item->attributes.mask & ATTRIBUTE_FLAGS);
+    return (item->kind == BATCH_DELETE || sets_flags) && item->condition != BATCH_IF_ABSENT;
+}
+
 /* Whether the item uses file identity, which needs LEVEL_0_2. */
 static inline bool batch_uses_ids(const struct batch_item *item)
 {

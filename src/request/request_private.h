@@ -58,6 +58,7 @@ struct operation {
     bool is_control;          /* of a key of the control group: asked by nodes, or by the verb users */
     Cairn__V1__Space space;   /* what the key names */
     bool was_read_here;
+    bool guards_xattrs;       /* of a delete: see files/xattr_guard.h */
     Cairn__V1__Consistency consistency; /* of a read; becomes linearizable when the weaker way is barred */
     uint64_t max_staleness_ms;          /* 0: any */
     struct span key;          /* the request's arena */

@@ -31,6 +31,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "request/files/xattr_guard.h"
 #include "request/history/past_read.h"
 #include "request/verb_kv_private.h"
 #include "store/txn/store_range.h"
@@ -138,6 +139,9 @@ static void on_write_done(struct replica_write *write, int status,
                      env_now_us(host->env) - operation->request->started_us);
         operation->result = *result;
         status = result->status;
+        if (status == ERR_ABORTED && operation->guards_xattrs) {
+            status = ERR_LINKED;
+        }
     }
     if (status == ERR_IO) { /* any other failure of the disk stops the node */
         operation->text = "the primary has lost its data directory; nothing was applied, see "
@@ -247,11 +251,16 @@ static void start_here(struct operation *operation, struct replica *replica)
                replica_would_stall(replica, operation->command)) {
         operation->text = "a client that caches the key has not answered the recall of its lease";
     } else if (own_command(operation)) {
+        struct blob *refusal =
+            operation->guards_xattrs
+                ? xattr_guard_check(operation->request, replica, operation->command)
+                : NULL;
+        struct blob *payload = refusal ? refusal : blob_ref(operation->command);
         operation->text = NULL;
         operation->replica = replica;
         operation->request->may_have_written = true;
         operation->state = OPERATION_WRITING;
-        operation->write = (struct replica_write){ .payload = blob_ref(operation->command),
+        operation->write = (struct replica_write){ .payload = payload,
                                                    .ack_all = operation->ack_all,
                                                    .done = on_write_done };
         replica_write(replica, &operation->write);

@@ -47,6 +47,7 @@ static Operation *remake_operation(const struct operation *operation, struct rem
     out->condition = (Cairn__V1__Condition)command.condition;
     out->version = command.condition_version;
     out->fence = command.fence;
+    out->guards_xattrs = operation->guards_xattrs;
     out->ancestors =
         (ProtobufCBinaryData){ command.ancestors.size, (uint8_t *)command.ancestors.data };
     out->value_size = (uint32_t)command.value.size;

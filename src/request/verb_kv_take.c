@@ -257,6 +257,7 @@ static void take_operation(struct request *request, struct operation *operation,
     operation->max_staleness_ms = from->max_staleness_ms;
     operation->ack_all = from->ack == CAIRN__V1__ACK__ALL;
     operation->is_control = from->is_control;
+    operation->guards_xattrs = from->guards_xattrs;
     operation->space = from->space;
     operation->id = from->version;
     operation->ancestors = span_of(from->ancestors.data, from->ancestors.len);
@@ -363,6 +364,7 @@ static bool take_single(struct request *request, const struct frame *frame, Oper
             out->session = delete->session;
             out->ack = delete->ack;
             out->fence = delete->fence;
+            out->guards_xattrs = delete->guards_xattrs;
         }
         return delete != NULL && take_tickets(request, delete->tickets, delete->lock_place);
     }

@@ -235,6 +235,11 @@ bool store_has_txns(const struct store_replica *replica);
 bool store_is_locked(const struct store_replica *replica, struct span key, bool is_write, uint64_t index);
 /* The same for reading any key of [from, to); empty spans are open ends. */
 bool store_range_is_locked(const struct store_replica *replica, struct span from, struct span to, uint64_t index);
+struct batch_item;
+/* Calls `matches` for the items of a COMMAND_TXN, staged or not, until it returns true. Returns
+ * whether it did. Items that cannot be read are left out: applying the command reports that. */
+bool store_txn_find_item(struct store_replica *replica, const struct command *command,
+                         bool (*matches)(void *ctx, const struct batch_item *item), void *ctx);
 /* Would a COMMAND_TXN meet locks? The items of a staged part are read from its pieces. */
 bool store_txn_is_locked(struct store_replica *replica, const struct command *command);
 /* --- Keys that end (expiry_table.h). Times are those of the own monotonic clock, µs.

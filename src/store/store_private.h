@@ -578,10 +578,6 @@ void store_past_close(struct past_cursor *past);
 /* A command from COMMAND_TXN on, after its session let it pass. As apply_command in store.c. */
 int store_txn_apply(struct store_replica *replica, uint64_t index, const struct command *command, struct blob *payload,
                     struct store_result *result, struct err *err);
-/* Calls `matches` for the items of a COMMAND_TXN, staged or not, until it returns true. Returns
- * whether it did. Items that cannot be read are left out: applying the command reports that. */
-bool store_txn_find_item(struct store_replica *replica, const struct command *command,
-                         bool (*matches)(void *ctx, const struct batch_item *item), void *ctx);
 /* Was the transaction of an abort committed here, as somebody has still to hear? */
 bool store_txn_is_decided(const struct store_replica *replica, const struct command *command);
 /* Reads what a generation's state holds of transactions and of keys' ends into initialised tables. */

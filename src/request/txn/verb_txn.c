@@ -44,6 +44,7 @@
 #include "base/name.h"
 #include "base/reference.h"
 #include "request/files/tickets.h"
+#include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"
 #include "store/txn/store_txn_result.h"
 
@@ -377,6 +378,8 @@ static void fill_response(struct request *request, Cairn__V1__TxnResponse *respo
         response->ticket = tickets_issue_created(request, ticket);
     } else if (txn->status == ERR_CONDITION_FAILED) {
         response->version = txn->is_uncompared;
+    } else if (txn->status == ERR_LINKED) {
+        response->version = txn->has_xattrs;
     }
 }
 
@@ -405,6 +408,7 @@ static void note(struct txn *txn, uint32_t step, int status, uint64_t reported)
         txn->status = status;
         txn->failed = !is_condition ? 0 : txn->numbers ? txn->numbers[step][item] : item;
         txn->is_uncompared = is_condition && (reported & STORE_TXN_UNCOMPARED);
+        txn->has_xattrs = is_condition && reported == XATTR_GUARD_REFUSED;
         txn->failed_group = txn->is_staged ? txn->steps[step].group : 0;
     }
 }
@@ -672,6 +676,7 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     txn->id = (struct txn_id){ head.session, head.number };
     txn->client_time = head.client_time;
     txn->is_patient = message->is_patient;
+    txn->guards_xattrs = message->guards_xattrs;
     txn->next = txn->expired = expired;
     if (!do_ranges_fit(&division)) {
         *limit = batch_range_limit_text;

@@ -29,6 +29,7 @@ struct txn_step {
     bool is_patient; /* waits if other transactions have locked its keys */
     bool is_early;   /* is prepared before the others (begin_early in verb_txn.c) */
     bool is_blocked; /* is waiting for keys now */
+    bool is_refused; /* by files/xattr_guard.h, when it was last proposed */
     bool maybe_applied;
     struct list patient_link; /* in requests->patient */
     struct list waiting_link; /* in requests->waiting */
@@ -56,6 +57,7 @@ struct txn {
     struct txn_id id;
     uint64_t client_time;
     enum txn_phase phase;
+    bool guards_xattrs; /* see files/xattr_guard.h */
     bool is_patient;
     struct txn_step *steps; /* one per group: home first, the others by descending number */
     uint32_t step_count;
@@ -69,6 +71,7 @@ struct txn {
     int status;
     uint32_t failed, failed_group;
     bool is_uncompared; /* the failed item has STORE_TXN_UNCOMPARED */
+    bool has_xattrs;    /* the failure is XATTR_GUARD_REFUSED */
     /* The decision's commit (store/txn/command_txn.h), once a step has learned it from home. */
     uint8_t commit[TXN_COMMIT_BYTES_MAX];
     size_t commit_size;

@@ -32,6 +32,7 @@
  * ERR_UNAVAILABLE. */
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
+#include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"
 #include "store/txn/store_range.h"
 #include "store/txn/txn_cost.h"
@@ -265,7 +266,12 @@ static void on_write_done(struct replica_write *write, int status,
         }
         return;
     }
-    if (status == 0) {
+    if (status == 0 && step->is_refused && result->status == ERR_ABORTED) {
+        struct store_result refused = { .status = ERR_LINKED,
+                                        .version = XATTR_GUARD_REFUSED,
+                                        .time = result->time };
+        finish(step, true, &refused);
+    } else if (status == 0) {
         finish(step, true, result);
     } else {
         fail(step, status);
@@ -382,8 +388,12 @@ static void propose(struct txn_step *step, struct replica *replica, uint64_t cos
     if (step->is_patient) {
         list_append(&request_owner(step->request)->patient, &step->patient_link);
     }
-    step->write =
-        (struct replica_write){ .payload = blob_ref(step->command), .done = on_write_done };
+    struct blob *refusal = step->request->txn->guards_xattrs
+                               ? xattr_guard_check(step->request, replica, step->command)
+                               : NULL;
+    step->is_refused = refusal != NULL;
+    step->write = (struct replica_write){ .payload = refusal ? refusal : blob_ref(step->command),
+                                          .done = on_write_done };
     replica_write(replica, &step->write);
 }
 
@@ -395,6 +405,7 @@ static bool forward(struct txn_step *step, struct peer_link *link)
     struct conn_piece piece = { blob_span(step->command), step->command };
     message.group = step->group;
     message.is_patient = step->is_patient;
+    message.guards_xattrs = request->txn->guards_xattrs;
     struct forward *made =
         request_forward(request, link, step->group, VERB_STEP, &message.base, &piece, 1);
     if (!made) {
@@ -591,6 +602,7 @@ static void step_start(struct request *request, const struct frame *frame)
     request->txn->next = request->txn->expired = step_done;
     request->txn->steps[0].group = message->group;
     request->txn->steps[0].is_patient = message->is_patient;
+    request->txn->guards_xattrs = message->guards_xattrs;
     txn_step_begin(request, &request->txn->steps[0], copy);
     txn_go_on(request);
 }
