@@ -69,7 +69,7 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
         transaction->timeout_ms =
             (uint32_t)Max(TimestampDifferenceMilliseconds(GetCurrentTimestamp(), end), 1);
         status = transact_once(connection, transaction, ranges, outcome);
-        if (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL) {
+        if (status == 0 || (status != CAIRN_UNKNOWN_OUTCOME && connection->pending == NULL)) {
             return status;
         }
         status = query_outcome(connection, outcome->id,

@@ -39,7 +39,10 @@ bool load_is_used(struct write_buffer *buffer)
 {
     const struct load *load = *write_buffer_load(buffer);
 
-    return is_large(buffer) || (load != NULL && load->is_forced && !load->has_links);
+    if (load != NULL && load->has_links) {
+        return false;
+    }
+    return is_large(buffer) || (load != NULL && load->is_forced);
 }
 
 void load_abandon(struct connection *connection, struct load **load)

@@ -340,5 +340,10 @@ void move_refuse_piecemeal(const struct connection *connection)
             refuse(key, "The key has a large value or is a hard link, and the transaction is too "
                         "large to be applied atomically.");
         }
+        /* A separate delete of the old key would remove the attributes that the flags refer to. */
+        if (key->move != NULL && (key->move->attributes.flags & ~CAIRN_FLAG_DIRECTORY) != 0) {
+            refuse(key, "The key may have extended attributes, and the transaction is too large to "
+                        "be applied atomically.");
+        }
     }
 }

@@ -65,6 +65,16 @@ uint8_t *batch_item_pack(uint8_t *at, const struct batch_item *item)
     return pack_span(pack_span(pack_span(at, item->key), item->value), item->expected);
 }
 
+bool batch_try_append(struct buf *batch, struct mem_gate *gate, const struct batch_item *item)
+{
+    size_t size = batch_item_size(item);
+    if (!buf_try_reserve(batch, gate, size)) {
+        return false;
+    }
+    batch_item_pack(buf_extend(batch, size), item);
+    return true;
+}
+
 static bool is_sound(const struct batch_item *item)
 {
     bool has_attributes = item->attributes.mask != 0;

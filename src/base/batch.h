@@ -30,7 +30,7 @@
  *
  * A *fence* is a number that grows with each holder of a lock. The client packs items with
  * batch_item_pack (client/txn/txn.c); the node that receives them and every replica read them
- * with batch_next. Nothing here allocates: an unpacked item points into the batch, which must
+ * with batch_next. An unpacked item points into the batch, which must
  * outlive it. A node refuses the whole transaction with ERR_BAD_REQUEST if an item is malformed or
  * has a wrong checksum. */
 #ifndef BASE_BATCH_H
@@ -118,6 +118,8 @@ size_t batch_item_size(const struct batch_item *item);
 /* Writes batch_item_size(item) bytes at `at` and returns their end. It computes the checksum and
  * ignores item->checksum. */
 uint8_t *batch_item_pack(uint8_t *at, const struct batch_item *item);
+/* Packs the item at the end of `batch`. Returns false if out of memory. */
+bool batch_try_append(struct buf *batch, struct mem_gate *gate, const struct batch_item *item);
 /* Unpacks the first item of *rest and advances *rest. Returns false at the end, or if the item is
  * malformed; in that case *rest is not empty. Does not verify the checksum. */
 bool batch_next(struct span *rest, struct batch_item *out);

@@ -584,8 +584,8 @@ int cairn_txn_commit(struct cairn_txn *txn, struct cairn_outcome *outcome);
 void cairn_txn_abandon(struct cairn_txn *txn);
 
 /* A load is a transaction that is sent to the nodes while it is being built. It holds about 25 MiB
- * in memory, whatever its size. Nothing is visible before the commit. Other calls on the handle may
- * be made between the calls on a load. */
+ * in memory, and the keys that it deletes. Nothing is visible before the commit. Other calls on the
+ * handle may be made between the calls on a load. */
 struct cairn_load;
 
 /* Starts a load and stores it in *out. End it with cairn_load_commit or cairn_load_abandon. */
@@ -707,6 +707,10 @@ void cairn_content_fetch(struct cairn_content *content, void (*moved)(void *arg)
  * A DELETE removes the link, and with the last link the inode. result.meta.size is the number of
  * links that remain. The delete is faster if the request has attributes.form = CAIRN_NAME. A hard
  * link cannot have an expiry or be deleted with a fence; both fail with CAIRN_LINKED.
+ *
+ * Deleting a file's only name, alone or in a transaction, also removes the extended attributes to
+ * which its `flags` refer. To rename such a file, put the new key with these flags and delete the
+ * old key in one transaction.
  *
  * A program that renames links needs the link's own record. To get it, use a CAIRN_GET or
  * CAIRN_GET_META with attributes.form = CAIRN_NAME, or a scan with `references`. For a link, the

@@ -236,6 +236,7 @@ int call_submit_question(struct core *core, const struct core_question *question
     if (status == 0) {
         call->operations[0].is_patient = question->is_patient;
         call->operations[0].is_staged = question->is_staged;
+        call->operations[0].is_unguarded = question->is_unguarded;
         call->operations[0].space = (uint8_t)question->space;
         call->operations[0].group = question->group;
         call->done_one = done;
@@ -259,6 +260,13 @@ int call_submit_put(struct core *core, const struct cairn_request *request, bool
         *id = call->id;
     }
     return status;
+}
+
+void call_skip_guard(struct core *core, uint64_t id)
+{
+    struct call *call = slots_find(&core->calls, id);
+    CHECK(call && call->operations[0].state == OPERATION_READY);
+    call->operations[0].is_unguarded = true;
 }
 
 struct session_mark call_mark(struct core *core, uint64_t id)

@@ -8,6 +8,7 @@
 #include "client/client_private.h"
 #include "client/file_access.h"
 #include "client/core_private.h"
+#include "client/files/side_records.h"
 #include "client/users.h"
 #include "client/versions.h"
 #include "cluster/rights.h"
@@ -67,6 +68,15 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
 void file_access_separate_links(struct cairn *cairn)
 {
     core_separate_links(cairn->core);
+}
+
+void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
+{
+    uint32_t number = side_records_number(file);
+    if (number != 0) {
+        sockets_touch(cairn->sockets);
+        side_records_remove(cairn->core, &number, 1, claim, NULL, NULL, sockets_now_us());
+    }
 }
 
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size)

@@ -103,6 +103,8 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
                   struct core_txn **out);
 /* Forgets it without a callback; what was sent may take effect: `id` (CAIRN_TXN_ID_BYTES) names it. Only before the callback. */
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
+/* Returns the outcome if it is final and the transaction is only cleaning up; otherwise NULL. */
+struct cairn_outcome *core_txn_peek_outcome(struct core_txn *txn);
 /* A transaction that is sent while it is written, as cairn_load_open says. core_load_add takes one of write and check; CORE_LOAD_WAITS: it has not, `moved`
  * (from core_step) says when to try again; 1: core_step has something to send. After another error, and instead of the commit:
  * core_txn_abandon. */
@@ -111,6 +113,8 @@ int core_load_open(struct core *core, void (*moved)(void *arg), void *arg, uint6
 /* Makes an empty load keep its items and send them in one frame, which must hold them. It then takes
  * no ranges and no flush. */
 void core_load_unstage(struct core_txn *txn);
+/* The load leaves the attribute lists of deleted files alone, because its caller handles them. */
+void core_load_keep_xattrs(struct core_txn *txn);
 /* Gives the load a claim, which must be valid, in place of the handle's. */
 void core_load_claim(struct core_txn *txn, const char *claim);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);

@@ -318,6 +318,7 @@ struct operation {
     /* Its answer didn't fit beside others: not to be put into a MULTI again. */
     bool is_alone;
     bool is_patient, is_staged; /* a transaction's: see TxnRequest */
+    bool is_unguarded;          /* see operation_guards_xattrs */
     /* Large values: what the key names; the value is a reference, or may be; the bytes that one names are being gathered. */
     uint8_t space;
     bool is_reference;
@@ -405,7 +406,7 @@ static inline const char *operation_claim(const struct operation *operation)
  * its group above 32 bits. */
 struct core_question {
     uint8_t verb;
-    bool is_patient, is_staged;
+    bool is_patient, is_staged, is_unguarded;
     Cairn__V1__Space space; /* with CAIRN_GET and CAIRN_PUT */
     bool is_stale_read;
     struct span key, value;
@@ -416,6 +417,8 @@ struct core_question {
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);
 /* As core_submit with a PUT, whose value may be a reference to a large one. */
 int call_submit_put(struct core *core, const struct cairn_request *request, bool is_reference, cairn_done done, void *arg, uint64_t *id);
+/* Turns off operation_guards_xattrs for a delete that was just submitted. */
+void call_skip_guard(struct core *core, uint64_t id);
 /* The session and number of a transaction under way, or just ended. */
 struct session_mark {
     uint64_t number, client_time;
@@ -664,6 +667,15 @@ struct core {
     char last_error[256];
     struct cairn_stats stats;
 };
+
+/* Whether the nodes are to refuse the write if it detaches a list of extended attributes
+ * (files/side_records.h). A mount removes its lists itself. */
+static inline bool operation_guards_xattrs(const struct core *core,
+                                           const struct operation *operation)
+{
+    return (operation->verb == CAIRN_DELETE || operation->verb == CORE_TXN) &&
+           !operation->is_unguarded && !core->separates_links;
+}
 
 /* Returns the start of a wait, moved forward by the time that the program was away. */
 static inline uint64_t core_excuse(const struct core *core, uint64_t since_us, uint64_t away_us)

@@ -22,7 +22,12 @@ enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
 
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
- * matches another file that takes the key (base/name.h). Such versions must not be shown to users. */
+ * matches another file that takes the key (base/name.h). Such versions must not be shown to users.
+ * The handle's deletes also leave side records to file_access_remove. */
 void file_access_separate_links(struct cairn *cairn);
+
+/* Removes the extended attributes and dead locks of a file that has no name and is no longer open
+ * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */
+void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim);
 
 #endif

@@ -8,6 +8,9 @@
  *   delete   refused with ERR_LINKED ──▶ read the link ──▶ read the link count ──▶ in one
  *            transaction, delete the link and either lower the count or delete the inode
  *
+ * The delete of a file with a list of extended attributes is refused in the same way. The client
+ * reads the key, deletes it if it is still that file, and removes the list (side_records.h).
+ *
  * A link may be replaced or deleted at any time. An operation that notices this restarts. So a read
  * returns a value that the key had at some time during the call. A write that reaches an inode
  * after the link was removed is ordered before that removal.
@@ -35,6 +38,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
+#include "client/files/side_records.h"
 
 enum {
     ATTEMPTS_MAX = 1000, /* the deadline usually comes first */
@@ -114,6 +118,7 @@ struct following {
     struct cairn_meta name;
     struct cairn_result found; /* the result from the inode, while the link is reread */
     uint64_t left;             /* links that remain after this delete */
+    struct side_records *removal; /* in progress after a delete, whose result is `found` */
 };
 
 static void read_link(struct following *following, cairn_done done);
@@ -132,6 +137,7 @@ void names_abandon(struct operation *operation)
         char id[CAIRN_TXN_ID_BYTES];
         core_txn_abandon(following->core, following->txn, id);
     }
+    side_records_detach(following->removal);
     cairn_result_free(&following->found);
     mem_free(following);
 }
@@ -159,12 +165,12 @@ static uint32_t left_ms(const struct following *following)
                : 1;
 }
 
-/* Submits the caller's operation for `key`, with `condition`. */
 static uint64_t offset_of(const struct following *following)
 {
     return name_link_offset(following->core, name_number(&following->name));
 }
 
+/* Submits the caller's operation for `key`, with `condition`. */
 static void submit(struct following *following, struct span key, enum cairn_condition condition,
                    cairn_done done)
 {
@@ -445,6 +451,81 @@ static void delete_name(struct following *following)
     }
 }
 
+/* --- Deletes of files with side records. following->name is the file's own record. */
+
+/* Repeats the caller's delete, so that an attribute list does not stop it. A nonzero `id` replaces
+ * the caller's condition. */
+static void delete_unguarded(struct following *following, uint64_t id, cairn_done done)
+{
+    const struct operation *operation = following->operation;
+    struct core *core = following->core;
+    struct cairn_request request = {
+        .verb = CAIRN_DELETE,
+        .key = operation->key.data,
+        .key_size = operation->key.size,
+        .condition = id ? CAIRN_IF_ID : (enum cairn_condition)operation->condition,
+        .version = operation->version,
+        .id = id ? id : operation->id,
+        .fence = operation->fence,
+        .ack = (enum cairn_ack)operation->ack,
+        .timeout_ms = left_ms(following),
+        .claim = operation_claim(operation),
+    };
+    int status = core_submit(core, &request, done, following, core->now_us, &following->request);
+    if (status != 0) {
+        finish(following, status);
+    } else {
+        call_skip_guard(core, following->request);
+    }
+}
+
+static void on_side_records_removed(void *arg)
+{
+    struct following *following = arg;
+    following->removal = NULL;
+    adopt(following, &following->found);
+}
+
+static void on_file_deleted(void *arg, struct cairn_result *result)
+{
+    struct following *following = arg;
+    uint32_t number = side_records_number(&following->name);
+    following->request = 0;
+    if (result->status == ERR_CONDITION_FAILED && !has_inode_condition(following->operation)) {
+        restart(following); /* the file has left the key */
+        return;
+    }
+    /* The size is not 0 if the file has just got another hard link, which keeps the list. */
+    if (result->status == 0 && result->meta.size == 0) {
+        following->found = *result;
+        following->removal =
+            side_records_remove(following->core, &number, 1, operation_claim(following->operation),
+                                on_side_records_removed, following, following->core->now_us);
+    }
+    if (!following->removal) {
+        adopt(following, result);
+    }
+}
+
+static void delete_file(struct following *following, const struct cairn_meta *file)
+{
+    const struct operation *operation = following->operation;
+    uint64_t id = meta_file_id(operation->key, file);
+    following->name = *file;
+    if (!has_ids(following->core)) {
+        following->core->topology_wanted = true; /* the feature level may have risen */
+        delete_unguarded(following, 0, on_answered);
+        return;
+    }
+    if (!has_inode_condition(operation)) {
+        delete_unguarded(following, id, on_file_deleted);
+        return;
+    }
+    bool is_meant = operation->condition == CAIRN_IF_ID ? operation->id == id
+                                                        : operation->version == file->version;
+    delete_unguarded(following, 0, is_meant ? on_file_deleted : on_answered);
+}
+
 /* --- Reading the link */
 
 static void read_link(struct following *following, cairn_done done)
@@ -467,9 +548,16 @@ static void on_named(void *arg, struct cairn_result *result)
 {
     struct following *following = arg;
     following->request = 0;
-    if (result->status != 0 && result->status != ERR_NOT_FOUND) {
+    bool is_guarded = operation_guards_xattrs(following->core, following->operation) &&
+                      following->operation->condition != CAIRN_IF_ABSENT;
+    bool is_file = result->status == 0 && result->meta.attributes.form != CAIRN_NAME;
+    if (is_guarded && result->status == ERR_DENIED) {
+        delete_unguarded(following, 0, on_answered); /* the user may only write the key */
+    } else if (result->status != 0 && result->status != ERR_NOT_FOUND) {
         finish(following, result->status);
-    } else if (result->status != 0 || result->meta.attributes.form != CAIRN_NAME) {
+    } else if (is_guarded && is_file && side_records_number(&result->meta) != 0) {
+        delete_file(following, &result->meta);
+    } else if (result->status != 0 || is_file) {
         restart(following);
     } else {
         following->name = result->meta;
@@ -500,6 +588,12 @@ bool names_follow(struct core *core, struct operation *operation)
     timer_clear(core, &operation->timer);
     while (operation->flight_count) {
         operation_unhook(operation, operation->flights[0].flight);
+    }
+    /* The refused writes of a large batch would fill the session's window, and leave no number for
+     * the writes that replace them. A cache tracks the write by its number until it ends. */
+    if (operation->number != 0 && !core->keep) {
+        session_answered(core, operation->number);
+        operation->number = 0;
     }
     if (operation->is_write) {
         read_link(following, on_named);

@@ -384,6 +384,7 @@ static int open_part(struct undo *undo)
         return status;
     }
     core_load_claim(undo->txn, undo->options.claim);
+    core_load_keep_xattrs(undo->txn);
     if (is_one_frame) {
         core_load_unstage(undo->txn);
     }

@@ -157,6 +157,7 @@ static void send_delete(struct core *core, struct link *link, struct frame *fram
     delete.session = &write->session;
     delete.ack = (Cairn__V1__Ack)operation->ack;
     delete.fence = operation->fence;
+    delete.guards_xattrs = operation_guards_xattrs(core, operation);
     struct tickets_shown shown = show(core, link, operation);
     delete.tickets = shown.tickets;
     delete.lock_place = shown.lock_place;
@@ -207,6 +208,7 @@ static void send_txn(struct core *core, struct link *link, struct frame *frame,
     Cairn__V1__TxnRequest txn = CAIRN__V1__TXN_REQUEST__INIT;
     txn.session = &write->session;
     txn.is_patient = operation->is_patient;
+    txn.guards_xattrs = operation_guards_xattrs(core, operation);
     if (operation->is_staged) {
         send_staged(core, link, frame, operation, &txn);
         return;
@@ -330,6 +332,7 @@ static void pack_operation(struct core *core, struct operation *operation,
     if (operation->is_write) {
         out->ack = (Cairn__V1__Ack)operation->ack;
         out->fence = operation->fence;
+        out->guards_xattrs = operation_guards_xattrs(core, operation);
         pack_write(core, operation, write);
         out->session = &write->session;
         out->attributes = write->has_attributes ? &write->attributes : NULL;
@@ -648,6 +651,9 @@ static void operation_conclude(struct core *core, struct operation *operation,
 {
     operation_unhook(operation, flight);
     int status = outcome->status;
+    if (status == ERR_ABORTED && operation->verb == CAIRN_DELETE) {
+        status = ERR_LINKED; /* a refusal by request/files/xattr_guard.h, as a session stores it */
+    }
     if (err_is_answer(status) || (operation->verb >= CORE_TXN && is_outcome(status))) {
         bool has_memory = operation_answer(core, operation, outcome);
         if (has_memory && must_follow(operation, status)) {

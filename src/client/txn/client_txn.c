@@ -32,13 +32,17 @@ static void transaction_done(void *arg, struct cairn_outcome *outcome)
 
 /* Returns the outcome's status, or why the wait hook gave up. */
 static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
-                                const struct waiting_txn *waiting)
+                                struct waiting_txn *waiting)
 {
     while (!waiting->is_done) {
         int status = client_turn(cairn, &waiting->is_done);
         if (status) {
-            core_txn_abandon(cairn->core, txn, waiting->outcome->id);
+            struct cairn_outcome *final = core_txn_peek_outcome(txn);
             waiting->outcome->status = status;
+            if (final) {
+                transaction_done(waiting, final);
+            }
+            core_txn_abandon(cairn->core, txn, waiting->outcome->id);
             break;
         }
     }

@@ -303,6 +303,11 @@ bool stage_name(const struct stage *stage, struct buf *out)
     return true;
 }
 
+size_t stage_count(const struct stage *stage)
+{
+    return stage->count;
+}
+
 uint32_t stage_home(const struct stage *stage)
 {
     size_t at = 0;

@@ -46,6 +46,8 @@ int stage_flush(struct stage *stage);
  * group and number of pieces. The latter has STAGE_EARLY set if the part got an item after
  * stage_flush. Returns false if out of memory. */
 bool stage_name(const struct stage *stage, struct buf *out);
+/* Returns how many items were added. All items of one range count as one. */
+size_t stage_count(const struct stage *stage);
 /* Returns the group that decides the transaction. At least one item must have been added. */
 uint32_t stage_home(const struct stage *stage);
 /* Converts a failed item as the response reports it (group << 32 | index in the group) to its index

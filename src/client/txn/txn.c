@@ -14,6 +14,8 @@
  *
  * An attempt that meets hard links (txn_names.c) or has a value condition on a large value
  * (txn_values.h) is refused. The client then rewrites the batch, in that order, and tries again.
+ * An attempt that detaches extended attributes is refused too. The next one has further conditions
+ * (txn_xattrs.h), and the attributes are removed between its commit and the callback.
  *
  * A large transaction stages its items first (stage.h), and each attempt only refers to them. So
  * does a *load*, a transaction that the caller writes item by item (core_load_open).
@@ -36,11 +38,13 @@
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
+#include "client/files/side_records.h"
 #include "client/txn/range.h"
 #include "client/txn/stage.h"
 #include "client/files/ticket_cache.h"
 #include "client/txn/txn_moves.h"
 #include "client/txn/txn_values.h"
+#include "client/txn/txn_xattrs.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
@@ -50,7 +54,7 @@ struct core_txn {
     struct core *core;
     cairn_done_transaction done;
     void *arg;
-    struct buf batch;     /* conditions and writes, packed */
+    struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
     struct buf judgement; /* packed checks of the versions that were read */
     struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
@@ -69,9 +73,14 @@ struct core_txn {
     struct buf named;        /* the output of stage_name */
     struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
     struct txn_values *values; /* the last comparison of large values; NULL if there is none */
+    struct txn_xattrs *xattrs; /* the attribute lists that it detaches; NULL if none was met */
+    size_t xattr_checks_at;    /* the position of the first of txn_xattrs_checks */
+    struct side_records *removal; /* of those lists, while it is in progress */
+    bool may_detach_xattrs, keeps_xattrs;
+    bool is_finished; /* the outcome is final */
     /* Range conditions. In `batch` they follow the `key_items` other items. */
     struct range_cost *range_costs; /* by partition; NULL if there is no range */
-    size_t range_parts, key_items;
+    size_t range_parts, range_count, key_items;
     size_t range_next; /* the partition at which add_range continues */
     /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
@@ -83,10 +92,13 @@ struct core_txn {
 
 static void try(struct core_txn *txn);
 static void read_else(struct core_txn *txn);
+static void resend(struct core_txn *txn);
 static void fill_stage(void *arg);
 
 static void txn_free(struct core_txn *txn)
 {
+    side_records_detach(txn->removal);
+    txn_xattrs_free(txn->xattrs);
     stage_free(txn->stage);
     txn_values_free(txn->values);
     txn_names_free(txn->names);
@@ -120,6 +132,14 @@ static const char *name_limit(int status)
     return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a transaction" : NULL;
 }
 
+static void call_back(void *arg)
+{
+    struct core_txn *txn = arg;
+    txn->removal = NULL;
+    txn->done(txn->arg, &txn->outcome);
+    txn_free(txn);
+}
+
 static void finish(struct core_txn *txn, int status)
 {
     /* A node of 0.1.0 takes a range condition or a file id for a malformed item. */
@@ -135,8 +155,16 @@ static void finish(struct core_txn *txn, int status)
     if (status == ERR_ABORTED) {
         core_set_error(txn->core, status, NULL);
     }
-    txn->done(txn->arg, &txn->outcome);
-    txn_free(txn);
+    txn->is_finished = true;
+    if (status == 0 && txn->xattrs) {
+        size_t count;
+        const uint32_t *numbers = txn_xattrs_numbers(txn->xattrs, &count);
+        txn->removal = side_records_remove(txn->core, numbers, count, txn->claim, call_back, txn,
+                                           txn->core->now_us);
+    }
+    if (!txn->removal) {
+        call_back(txn);
+    }
 }
 
 /* Returns the batch with its hard links resolved. */
@@ -226,7 +254,7 @@ static void on_names(void *arg, int status)
     if (status != 0) {
         finish(txn, status);
     } else {
-        try(txn);
+        resend(txn);
     }
 }
 
@@ -236,7 +264,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
 {
     bool is_due = status == ERR_LINKED ||
                   (txn->names && is_refusal(status) && txn_names_is_ours(txn->names, failed));
-    if (!is_due || txn->stage || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
+    if (!is_due || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
         txn->core->now_us >= txn->deadline_us) {
         return false;
     }
@@ -254,6 +282,14 @@ static size_t caller_index(const struct core_txn *txn, size_t item)
                : txn->key_items + (item - txn->key_items) / txn->range_parts;
 }
 
+/* Converts a position in the stage, where a range is one item, to that in the batch. */
+static size_t batch_index(const struct core_txn *txn, size_t staged)
+{
+    size_t ranges = staged > txn->key_items ? staged - txn->key_items : 0;
+    ranges = ranges < txn->range_count ? ranges : txn->range_count;
+    return staged - ranges + ranges * txn->range_parts;
+}
+
 /* Ends the attempts. If a condition has failed, performs the caller's reads first. */
 static void conclude(struct core_txn *txn, int status)
 {
@@ -268,6 +304,9 @@ static void conclude(struct core_txn *txn, int status)
 /* Sends the batch again after its conditions have changed, which makes staged pieces useless. */
 static void resend(struct core_txn *txn)
 {
+    CHECK(!txn->is_load || !txn->stage);
+    txn_xattrs_free(txn->xattrs);
+    txn->xattrs = NULL;
     if (!txn->stage) {
         try(txn);
         return;
@@ -301,7 +340,7 @@ static void on_compared(void *arg, int status, size_t failed)
 static bool needs_comparison(const struct core_txn *txn, const struct cairn_result *result)
 {
     size_t failed = txn->outcome.failed;
-    if (result->status != ERR_CONDITION_FAILED) {
+    if (result->status != ERR_CONDITION_FAILED || txn->is_load) {
         return false;
     }
     bool is_uncompared = result->meta.version != 0; /* see TxnResponse */
@@ -323,6 +362,44 @@ static void compare_values(struct core_txn *txn)
     }
 }
 
+static void on_xattrs_found(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    if (status != 0) {
+        finish(txn, status);
+    } else if (txn->stage) { /* the nodes still have the pieces, so the checks are added to them */
+        txn->xattr_checks_at = stage_count(txn->stage);
+        txn->rest = txn_xattrs_checks(txn->xattrs);
+        buf_clear(&txn->named);
+        fill_stage(txn);
+    } else {
+        struct batch_item item;
+        txn->xattr_checks_at = 0;
+        for (struct span rest = sent_batch(txn); batch_next(&rest, &item);) {
+            txn->xattr_checks_at++;
+        }
+        try(txn);
+    }
+}
+
+/* Handles an attempt that has met an attribute list, or in which one of txn_xattrs_checks has
+ * failed. A load cannot take back those checks. */
+static void find_xattrs(struct core_txn *txn)
+{
+    if (++txn->attempts >= ATTEMPTS_MAX || !has_time_to_retry(txn) ||
+        (txn->xattrs && txn->is_load)) {
+        finish(txn, ERR_ABORTED);
+    } else if (txn->xattrs) {
+        resend(txn);
+    } else {
+        int status = txn_xattrs_find(txn->core, resolved_batch(txn), left_ms(txn), on_xattrs_found,
+                                     txn, &txn->xattrs);
+        if (status != 0) {
+            finish(txn, status);
+        }
+    }
+}
+
 static void on_tried(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
@@ -334,15 +411,21 @@ static void on_tried(void *arg, struct cairn_result *result)
         try(txn);
         return;
     }
-    if (find_names(txn, status, result->meta.size & UINT32_MAX)) {
+    size_t failed =
+        txn->stage ? stage_item(txn->stage, result->meta.size) : result->meta.size & UINT32_MAX;
+    bool has_xattrs = status == ERR_LINKED && result->meta.version != 0; /* see TxnResponse */
+    if (has_xattrs || (txn->xattrs && is_refusal(status) && failed >= txn->xattr_checks_at)) {
+        find_xattrs(txn);
+        return;
+    }
+    if (find_names(txn, status, txn->stage ? batch_index(txn, failed) : failed)) {
         return;
     }
     uint64_t version = status == 0 ? result->meta.version : 0;
     txn->outcome.version = txn->names ? txn_names_version(txn->names, version) : version;
     txn->outcome.commit = call_mark(txn->core, txn->request).commit;
-    txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED && status != ERR_MOVED ? 0
-                          : txn->stage ? stage_item(txn->stage, result->meta.size)
-                                       : caller_index(txn, result->meta.size & UINT32_MAX);
+    bool has_failed_item = is_refusal(status) || status == ERR_FENCED || status == ERR_MOVED;
+    txn->outcome.failed = !has_failed_item ? 0 : txn->stage ? failed : caller_index(txn, failed);
     if (needs_comparison(txn, result)) {
         compare_values(txn);
     } else {
@@ -350,17 +433,37 @@ static void on_tried(void *arg, struct cairn_result *result)
     }
 }
 
+static int submit_attempt(struct core_txn *txn)
+{
+    struct core_question question = {
+        .verb = CORE_TXN,
+        .is_patient = txn->attempts > 0,
+        .is_staged = txn->stage != NULL,
+        .is_unguarded = !txn->may_detach_xattrs || txn->keeps_xattrs || txn->xattrs,
+        .key = txn->home,
+        .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
+        .claim = txn->claim,
+        .timeout_ms = left_ms(txn),
+    };
+    struct buf joined = { 0 };
+    if (txn->xattrs && !txn->stage) {
+        struct span checks = txn_xattrs_checks(txn->xattrs);
+        if (!buf_try_reserve(&joined, txn->core->gate, question.value.size + checks.size)) {
+            return ERR_NO_MEMORY;
+        }
+        buf_append_span(&joined, question.value);
+        buf_append_span(&joined, checks);
+        question.value = buf_span(&joined);
+    }
+    int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
+    buf_fini(&joined);
+    return status;
+}
+
 static void try(struct core_txn *txn)
 {
     buf_clear(&txn->judgement);
-    struct core_question question = { .verb = CORE_TXN,
-                                      .is_patient = txn->attempts > 0,
-                                      .is_staged = txn->stage != NULL,
-                                      .key = txn->home,
-                                      .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
-                                      .claim = txn->claim,
-                                      .timeout_ms = left_ms(txn) };
-    int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
+    int status = submit_attempt(txn);
     if (status) {
         finish(txn, status);
     }
@@ -479,11 +582,9 @@ static bool judge_reads(struct core_txn *txn, const struct cairn_result *results
                                        results[i].status == 0 ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
                                    .version = results[i].status == 0 ? results[i].meta.version : 0,
                                    .key = span_of(txn->asked[i].key, txn->asked[i].key_size) };
-        size_t size = batch_item_size(&item);
-        if (!buf_try_reserve(&txn->judgement, txn->core->gate, size)) {
+        if (!batch_try_append(&txn->judgement, txn->core->gate, &item)) {
             return false;
         }
-        batch_item_pack(buf_extend(&txn->judgement, size), &item);
     }
     struct core_question question = { .verb = CORE_TXN,
                                       .is_patient = true,
@@ -547,18 +648,21 @@ static int add_item(struct core_txn *txn, const struct batch_item *item)
         return ERR_VALUE_TOO_LARGE;
     }
     txn->uses_ids = txn->uses_ids || batch_uses_ids(item);
+    txn->may_detach_xattrs = txn->may_detach_xattrs || batch_may_detach_xattrs(item);
+    if (txn->stage && !txn->keeps_xattrs && txn_xattrs_needs(item)) {
+        struct batch_item bare = *item;
+        bare.value = bare.expected = span_of(NULL, 0);
+        if (!batch_try_append(&txn->batch, gate, &bare)) {
+            return ERR_NO_MEMORY;
+        }
+    }
     if (txn->stage) {
         return stage_add(txn->stage, item);
     }
-    size_t size = batch_item_size(item);
-    if (txn->batch.size + size > BATCH_BYTES_MAX) {
+    if (txn->batch.size + batch_item_size(item) > BATCH_BYTES_MAX) {
         return ERR_LIMIT;
     }
-    if (!buf_try_reserve(&txn->batch, gate, size)) {
-        return ERR_NO_MEMORY;
-    }
-    batch_item_pack(buf_extend(&txn->batch, size), item);
-    return 0;
+    return batch_try_append(&txn->batch, gate, item) ? 0 : ERR_NO_MEMORY;
 }
 
 static int add_check(struct core_txn *txn, const struct cairn_check *check)
@@ -772,6 +876,7 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
         status = add_write(txn, &transaction->writes[i]);
     }
     txn->key_items = transaction->check_count + transaction->write_count;
+    txn->range_count = transaction->range_count;
     for (size_t i = 0; i < transaction->range_count && status == 0; i++) {
         int added = add_range(txn, transaction->ranges[i]);
         if (added != 0) {
@@ -822,12 +927,7 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
         txn->rest = buf_span(&txn->batch);
         status = stage_new(core, txn->timeout_us, fill_stage, txn, &txn->stage);
     } else {
-        struct core_question question = { .verb = CORE_TXN,
-                                          .key = txn->home,
-                                          .value = buf_span(&txn->batch),
-                                          .claim = txn->claim,
-                                          .timeout_ms = timeout_ms };
-        status = call_submit_question(core, &question, on_tried, txn, &txn->request);
+        status = submit_attempt(txn);
     }
     if (status) {
         core_set_error(core, status, name_limit(status));
@@ -847,6 +947,11 @@ void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
     memcpy(id, txn->outcome.id, sizeof txn->outcome.id);
     core_abandon(core, txn->request);
     txn_free(txn);
+}
+
+struct cairn_outcome *core_txn_peek_outcome(struct core_txn *txn)
+{
+    return txn->is_finished ? &txn->outcome : NULL;
 }
 
 /* --- Loads */
@@ -889,6 +994,11 @@ void core_load_unstage(struct core_txn *txn)
     CHECK(txn->keys.size == 0);
     stage_free(txn->stage);
     txn->stage = NULL;
+}
+
+void core_load_keep_xattrs(struct core_txn *txn)
+{
+    txn->keeps_xattrs = true;
 }
 
 void core_load_claim(struct core_txn *txn, const char *claim)

@@ -42,12 +42,7 @@ struct txn_names {
 
 static bool add(struct txn_names *names, const struct batch_item *item)
 {
-    size_t size = batch_item_size(item);
-    if (!buf_try_reserve(&names->out, names->core->gate, size)) {
-        return false;
-    }
-    batch_item_pack(buf_extend(&names->out, size), item);
-    return true;
+    return batch_try_append(&names->out, names->core->gate, item);
 }
 
 static struct batch_item check_name(const struct named_item *named, struct span key)

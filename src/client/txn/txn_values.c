@@ -52,11 +52,9 @@ static int pin(struct txn_values *values)
             item.version = values->comparisons[at++].version;
             item.expected = span_of(NULL, 0);
         }
-        size_t size = batch_item_size(&item);
-        if (!buf_try_reserve(&values->out, values->core->gate, size)) {
+        if (!batch_try_append(&values->out, values->core->gate, &item)) {
             return ERR_NO_MEMORY;
         }
-        batch_item_pack(buf_extend(&values->out, size), &item);
     }
     CHECK(at == values->count);
     return 0;

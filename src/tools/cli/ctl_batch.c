@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "tools/transfer/xattrs.h"
+#include "fsformat/xattr_list.h"
 #include "tools/cli/ctl_warnings.h"
 
 enum {
@@ -170,34 +170,9 @@ static bool is_numbered(const struct cairn_entry *entry, size_t prefix_size, siz
     return at == entry->key_size && at == prefix_size + digits;
 }
 
-/* What names the extended attributes of the keys in this batch, without --prefix. */
-static void find_xattrs(struct ctl *ctl, const struct batch *batch, uint32_t *ids)
-{
-    struct batch looks;
-    batch_init(&looks);
-    for (size_t i = 0; i < batch->count; i++) {
-        const struct cairn_request *request = &batch->requests[i];
-        batch_add(&looks, CAIRN_GET_META, request->key, request->key_size, NULL, 0);
-    }
-    (void)cairn_call_many(ctl_open(ctl), looks.requests, looks.count, looks.results);
-    for (size_t i = 0; i < looks.count; i++) {
-        ids[i] = looks.results[i].status == 0 ? xattr_id(&looks.results[i].meta) : 0;
-    }
-    batch_fini(&looks);
-}
-
-/* Deletes these keys, and the extended attributes of those that were there: nobody would find them any more. */
-static int send_deletes(struct ctl *ctl, struct batch *batch, uint32_t *ids, uint64_t *count)
+static int send_deletes(struct ctl *ctl, struct batch *batch, uint64_t *count)
 {
     int exit_code = batch_send(ctl, batch, count);
-    size_t gone = 0;
-    for (size_t i = 0; i < batch->count; i++) {
-        if (ids[i] != 0 && batch->results[i].status == 0 && batch->results[i].existed &&
-            batch->results[i].meta.size == 0) { /* names of the file that are left */
-            ids[gone++] = ids[i];
-        }
-    }
-    xattrs_drop(ctl, ids, gone);
     batch_clear(batch);
     return exit_code;
 }
@@ -210,7 +185,6 @@ int batch_delete_prefix(struct ctl *ctl, const char *prefix, size_t digits, uint
     struct cairn_scan *scan;
     struct cairn_entry entry;
     struct batch batch;
-    uint32_t ids[BATCH_OPERATIONS] = { 0 };
     int exit_code = 0;
     int status = cairn_scan_open(ctl_open(ctl), &options, &scan);
     if (status) {
@@ -221,15 +195,17 @@ int batch_delete_prefix(struct ctl *ctl, const char *prefix, size_t digits, uint
         if (digits && !is_numbered(&entry, options.prefix_size, digits)) {
             continue;
         }
-        ids[batch.count] = xattr_id(&entry.meta);
         batch_add(&batch, CAIRN_DELETE, entry.key, entry.key_size, NULL, 0);
+        if (xattr_id(&entry.meta) != 0) { /* saves the attempt that a node would refuse */
+            batch.requests[batch.count - 1].attributes.form = CAIRN_NAME;
+        }
         if (batch_is_full(&batch)) {
-            exit_code = send_deletes(ctl, &batch, ids, count);
+            exit_code = send_deletes(ctl, &batch, count);
         }
     }
     if (exit_code == 0) {
-        exit_code = status < 0 ? ctl_fail_scan(ctl, status, prefix)
-                               : send_deletes(ctl, &batch, ids, count);
+        exit_code =
+            status < 0 ? ctl_fail_scan(ctl, status, prefix) : send_deletes(ctl, &batch, count);
     }
     batch_fini(&batch);
     cairn_scan_close(scan);
@@ -255,7 +231,6 @@ int ctl_del(struct ctl *ctl)
         return ctl_usage("del needs at least one key, or --prefix");
     }
     struct batch batch;
-    uint32_t ids[BATCH_OPERATIONS] = { 0 };
     batch_init(&batch);
     uint64_t count = 0;
     int exit_code = 0;
@@ -267,8 +242,7 @@ int ctl_del(struct ctl *ctl)
         exit_code = ctl_apply_condition(ctl, false, &batch.requests[batch.count - 1]);
         exit_code = exit_code ? exit_code : ctl_apply_fence(ctl, &batch.requests[batch.count - 1]);
         if (exit_code == 0 && (batch_is_full(&batch) || i + 1 == ctl->argc)) {
-            find_xattrs(ctl, &batch, ids);
-            exit_code = send_deletes(ctl, &batch, ids, &count);
+            exit_code = send_deletes(ctl, &batch, &count);
         }
     }
     batch_fini(&batch);

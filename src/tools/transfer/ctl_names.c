@@ -6,7 +6,6 @@
 
 #include "base/err.h"
 #include "client/files/names.h"
-#include "tools/transfer/xattrs.h"
 
 /* A linked inode whose link count changes. */
 struct shared {
@@ -14,8 +13,7 @@ struct shared {
     struct cairn_meta link; /* any of its links */
     int64_t change;
     uint64_t count, version; /* of its link count record, before the change; 0 if it has none */
-    uint32_t xattrs;         /* id of its extended attributes; 0 if it has none */
-    struct name_key content, names;
+    struct name_key names;
     struct cairn_link_writes update;
 };
 
@@ -62,8 +60,8 @@ static void sum_up(struct named *named)
  * yet. If it exists after all, creating it fails. */
 static int first_failure(const struct named *named, const struct cairn_result *found)
 {
-    for (size_t i = 0; i < 2 * named->shared_count; i++) {
-        bool is_new = found[i].status == CAIRN_DENIED && named->shared[i / 2].change > 0;
+    for (size_t i = 0; i < named->shared_count; i++) {
+        bool is_new = found[i].status == CAIRN_DENIED && named->shared[i].change > 0;
         if (!is_new && !err_is_answer(found[i].status)) {
             return found[i].status;
         }
@@ -74,31 +72,25 @@ static int first_failure(const struct named *named, const struct cairn_result *f
 static int ask_counts(struct ctl *ctl, struct named *named)
 {
     size_t count = named->shared_count;
-    struct cairn_request *asks = calloc(2 * count + 1, sizeof *asks);
-    struct cairn_result *found = calloc(2 * count + 1, sizeof *found);
+    struct cairn_request *asks = calloc(count + 1, sizeof *asks);
+    struct cairn_result *found = calloc(count + 1, sizeof *found);
     int status = asks && found ? 0 : CAIRN_NO_MEMORY;
     for (size_t i = 0; i < count && status == 0; i++) {
         struct shared *shared = &named->shared[i];
-        shared->content = name_key_of(shared->number, "");
         shared->names = name_key_of(shared->number, NAME_COUNT);
-        asks[2 * i] = (struct cairn_request){ .verb = CAIRN_GET,
-                                              .key = shared->names.text,
-                                              .key_size = strlen(shared->names.text) };
-        asks[2 * i + 1] = (struct cairn_request){ .verb = CAIRN_GET_META,
-                                                  .key = shared->content.text,
-                                                  .key_size = strlen(shared->content.text) };
+        asks[i] = (struct cairn_request){ .verb = CAIRN_GET,
+                                          .key = shared->names.text,
+                                          .key_size = strlen(shared->names.text) };
     }
     if (status == 0 && count > 0) {
-        status = cairn_call_many(ctl_open(ctl), asks, 2 * count, found);
+        status = cairn_call_many(ctl_open(ctl), asks, count, found);
         status = status == CAIRN_DENIED ? first_failure(named, found) : status;
     }
     for (size_t i = 0; i < count && found; i++) {
-        const struct cairn_result *names = &found[2 * i], *content = &found[2 * i + 1];
+        const struct cairn_result *names = &found[i];
         named->shared[i].count = cairn_link_count(names);
         named->shared[i].version = names->status == 0 ? names->meta.version : 0;
-        named->shared[i].xattrs = content->status == 0 ? xattr_id(&content->meta) : 0;
-        cairn_result_free(&found[2 * i]);
-        cairn_result_free(&found[2 * i + 1]);
+        cairn_result_free(&found[i]);
     }
     free(asks);
     free(found);
@@ -178,20 +170,6 @@ static int transact(struct ctl *ctl, const struct named *named)
     return is_refused ? CAIRN_ABORTED : status;
 }
 
-/* Deletes the extended attributes of the deleted inodes. */
-static void drop_xattrs(struct ctl *ctl, const struct named *named)
-{
-    uint32_t *ids = calloc(named->shared_count + 1, sizeof *ids);
-    size_t count = 0;
-    for (size_t i = 0; i < named->shared_count && ids; i++) {
-        if (is_over(&named->shared[i]) && named->shared[i].xattrs) {
-            ids[count++] = named->shared[i].xattrs;
-        }
-    }
-    xattrs_drop(ctl, ids, count);
-    free(ids);
-}
-
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
               size_t count, const struct batch *contents, const struct cairn_request *behind)
 {
@@ -215,9 +193,6 @@ int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct ca
             add_count(&named, &named.shared[i]);
         }
         status = status ? status : transact(ctl, &named);
-        if (status == 0) {
-            drop_xattrs(ctl, &named);
-        }
     }
     free(named.shared);
     free(named.writes);

@@ -5,8 +5,6 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "tools/cli/ctl_batch.h"
-
 enum { ATTEMPTS_MAX = 32 };
 
 bool xattrs_is_record(const void *key, size_t key_size)
@@ -177,20 +175,4 @@ int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *p
         (put->attributes.mask & CAIRN_ATTR_FLAGS ? put->attributes.flags : 0) | id;
     put->attributes.mask |= CAIRN_ATTR_FLAGS;
     return 0;
-}
-
-void xattrs_drop(struct ctl *ctl, const uint32_t *ids, size_t count)
-{
-    struct batch batch;
-    if (count == 0) {
-        return;
-    }
-    batch_init(&batch);
-    for (size_t i = 0; i < count; i++) {
-        char key[XATTR_KEY_BYTES];
-        xattr_key(ids[i], key);
-        batch_add(&batch, CAIRN_DELETE, key, strlen(key), NULL, 0);
-    }
-    (void)cairn_call_many(ctl_open(ctl), batch.requests, batch.count, batch.results);
-    batch_fini(&batch);
 }

@@ -1,4 +1,4 @@
-/* Extended attributes, for the commands that copy or delete keys. A mount stores a file's
+/* Extended attributes, for the commands that copy keys. A mount stores a file's
  * attributes in a separate record (src/fsformat/xattr_list.h). An exported row has them as "xattrs":
  * {"user.color": "red"}, with {"value_b64": "…"} for a value that is not UTF-8.
  *
@@ -26,8 +26,5 @@ int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
 int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put);
 /* Does the same with an already packed list. */
 int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put);
-/* Deletes the records of deleted keys. Failures are ignored, because an unreferenced record is
- * harmless. */
-void xattrs_drop(struct ctl *ctl, const uint32_t *ids, size_t count);
 
 #endif
