@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "fsformat/xattr_list.h"
+#include "client/file_access.h"
 #include "meta.h"
 
 struct inode *mount_inode(fuse_req_t request, fuse_ino_t number)
@@ -109,18 +109,8 @@ void mount_stat(const struct mount *mount, const struct inode *inode, const stru
     };
 }
 
-static void ignore(void *arg, struct cairn_result *result)
-{
-}
-
 void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer)
 {
-    char key[XATTR_KEY_BYTES];
-    if (xattr_id(meta) != 0) {
-        xattr_key(xattr_id(meta), key);
-        struct cairn_request deletion = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
-        struct claim claim = claim_of(writer);
-        deletion.claim = claim.text;
-        cairn_submit(mount->cairn, &deletion, ignore, NULL, NULL);
-    }
+    struct claim claim = claim_of(writer);
+    file_access_remove(mount->cairn, meta, claim.text);
 }

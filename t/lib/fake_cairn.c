@@ -121,6 +121,7 @@ static const struct {
 #define UNKNOWN false
 #define ERROR(name, number, retry, http, errno_, sqlstate, exit_, text_)                           \
     { -(number), { #name, text_, sqlstate, errno_, exit_, retry } },
+#include "fsformat/xattr_list.h"
 #include "tbl/errors.def"
 #undef ERROR
 };
@@ -731,6 +732,22 @@ const char *cairn_last_error(const struct cairn *cairn)
 void file_access_separate_links(struct cairn *cairn)
 {
     (void)cairn; /* all its keys share one counter of versions */
+}
+
+static void ignore_result(void *arg, struct cairn_result *result)
+{
+}
+
+void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
+{
+    char key[XATTR_KEY_BYTES];
+    if (xattr_id(file) != 0) {
+        xattr_key(xattr_id(file), key);
+        struct cairn_request request = {
+            .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key), .claim = claim
+        };
+        cairn_submit(cairn, &request, ignore_result, NULL, NULL);
+    }
 }
 
 void client_read_stale(struct cairn *cairn, bool is_on)
