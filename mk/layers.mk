@@ -68,7 +68,7 @@ SIBLINGS_client/lock      :=
 SIBLINGS_client/scan      := files large
 SIBLINGS_client/snapshot  :=
 SIBLINGS_client/transport := files/ticket_cache.h
-SIBLINGS_client/txn       := files
+SIBLINGS_client/txn       := files large
 SIBLINGS_client/watch     :=
 
 SIBLINGS_door/http        :=

@@ -363,8 +363,9 @@ static int judge_results(struct core_diff *diff)
         } else if (diff->phase == PHASE_LISTS) {
             judge_lists(pair, results);
         } else {
-            int status = value_compare(diff->cursor.core, &results[0], &results[1], &diff->compare,
-                                       cursor_resume, &diff->cursor);
+            int status =
+                value_compare(diff->cursor.core, &results[0], &results[1], VALUE_BY_CHECKSUMS,
+                              &diff->compare, cursor_resume, &diff->cursor);
             if (status < 0) {
                 return status;
             }

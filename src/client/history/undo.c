@@ -92,6 +92,8 @@ static void stop_step(struct undo *undo)
     undo->scan = NULL;
     undo->txn = NULL;
     undo->error = 0;
+    value_compare_free(undo->compare);
+    undo->compare = NULL;
     undo_stream_fini(&undo->stream);
     undo_free_results(undo);
     close_snapshot(undo);

@@ -64,30 +64,6 @@ static int fill_block(struct undo *undo)
     return got < 0 ? wait_for(undo, stream->from, got) : 0;
 }
 
-int undo_compare_large(struct undo *undo, const struct cairn_result *old,
-                       const struct cairn_result *current, bool *is_same)
-{
-    struct undo_stream *stream = &undo->stream;
-    int status = stream->bytes ? 0 : open_stream(undo, old, span_of(NULL, 0), current);
-    while (status == 0 && (status = fill_block(undo)) == 0 && stream->size > 0) {
-        uint8_t *other = stream->bytes + BLOCK_BYTES;
-        int64_t got = core_content_read(stream->to, stream->offset + stream->handled, other,
-                                        stream->size - stream->handled);
-        if (got < 0) {
-            return wait_for(undo, stream->to, got);
-        }
-        if (got == 0 || memcmp(other, stream->bytes + stream->handled, (size_t)got) != 0) {
-            break;
-        }
-        stream->handled += (size_t)got;
-    }
-    if (status == 0) {
-        *is_same = stream->size == 0;
-        undo_stream_fini(stream);
-    }
-    return status;
-}
-
 /* --- Copying */
 
 static bool is_zero(const uint8_t *bytes, size_t size)

@@ -5,6 +5,7 @@
 #include "client/core_private.h"
 #include "client/large/content.h"
 #include "client/history/undo.h"
+#include "client/large/value_compare.h"
 
 enum {
     UNDO_WAITS = 1, /* a step has started a request, whose callback calls undo_resume */
@@ -158,6 +159,7 @@ struct undo {
     struct cairn_history_report *rules; /* NULL until the past is searched */
     struct core_txn *txn;
     struct undo_stream stream;
+    struct value_compare *compare;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
     size_t batch_count, batch_at;
     struct cairn_result results[2 * UNDO_BATCH_RECORDS];
@@ -286,9 +288,6 @@ int undo_read_shared_log(struct undo *undo);
 /* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
 bool undo_choose_search(struct undo *undo);
 int undo_search_names(struct undo *undo);
-/* Compares the large values of two results, which it uses only in the first call. */
-int undo_compare_large(struct undo *undo, const struct cairn_result *old,
-                       const struct cairn_result *current, bool *is_same);
 void undo_stream_fini(struct undo_stream *stream);
 /* Checks that a later read of the record's source has found the version that was planned. */
 int undo_check_source(struct undo *undo, const struct undo_record *record,

@@ -389,12 +389,10 @@ static int compare_values(struct undo *undo, struct undo_record *record,
         !past->has_old) {
         return 0;
     }
-    *is_same = old->meta.attributes.form == current->meta.attributes.form &&
-               span_equal(span_of(old->value, old->value_size),
-                          span_of(current->value, current->value_size));
-    bool has_chunks =
-        old->meta.attributes.form == CAIRN_LARGE || current->meta.attributes.form == CAIRN_LARGE;
-    return !*is_same && has_chunks ? undo_compare_large(undo, old, current, is_same) : 0;
+    int differs =
+        value_compare(undo->core, old, current, VALUE_BY_BYTES, &undo->compare, undo_resume, undo);
+    *is_same = differs == 0;
+    return differs == ERR_BUSY ? UNDO_WAITS : differs < 0 ? differs : 0;
 }
 
 static int compare_stage(struct undo *undo)

@@ -30,9 +30,10 @@ static bool is_large(const struct cairn_result *result)
     return result->meta.attributes.form == CAIRN_LARGE;
 }
 
-/* Returns true if the checksums show a difference. Else *equal_bytes is how far they show none. A
- * last piece may be shorter than its chunk, so its checksum proves nothing. */
-static bool do_pieces_differ(struct span left, struct span right, uint64_t *equal_bytes)
+/* Returns true if the checksums show a difference. Else *equal_bytes is how far the values are
+ * proved equal. A last piece may be shorter than its chunk, so its checksum proves nothing. */
+static bool do_pieces_differ(struct span left, struct span right, enum value_proof proof,
+                             uint64_t *equal_bytes)
 {
     struct reference a, b;
     if (!reference_unpack(left, &a) || !reference_unpack(right, &b) ||
@@ -48,6 +49,8 @@ static bool do_pieces_differ(struct span left, struct span right, uint64_t *equa
             is_certain = false; /* the chunk may hold zeroes */
         } else if (one.checksum != other.checksum) {
             return true;
+        } else if (proof == VALUE_BY_BYTES && memcmp(one.key, other.key, sizeof one.key) != 0) {
+            is_certain = false;
         }
         *equal_bytes += is_certain ? a.chunk_bytes : 0;
     }
@@ -89,8 +92,8 @@ static int compare_bytes(struct value_compare *state, uint64_t size)
 }
 
 int value_compare(struct core *core, const struct cairn_result *left,
-                  const struct cairn_result *right, struct value_compare **state,
-                  void (*moved)(void *arg), void *arg)
+                  const struct cairn_result *right, enum value_proof proof,
+                  struct value_compare **state, void (*moved)(void *arg), void *arg)
 {
     struct span a = span_of(left->value, left->value_size);
     struct span b = span_of(right->value, right->value_size);
@@ -100,7 +103,7 @@ int value_compare(struct core *core, const struct cairn_result *left,
         if (is_large(left) == is_large(right) && (span_equal(a, b) || !is_large(left))) {
             return !span_equal(a, b);
         }
-        if (is_large(left) && is_large(right) && do_pieces_differ(a, b, &equal_bytes)) {
+        if (is_large(left) && is_large(right) && do_pieces_differ(a, b, proof, &equal_bytes)) {
             return 1;
         }
         *state = MEM_TRY_NEW(core->gate, struct value_compare);

@@ -1,17 +1,20 @@
 /* Compares value conditions with large values. See txn_values.h.
  *
- * The first round reads the metadata of all keys with a value condition. The second fetches only
- * the large values that have the expected size. The nodes decide all other conditions. */
+ * The first round reads the metadata of all keys with a value condition. The second reads the
+ * references of the large values that have the expected size, and those are compared one by one.
+ * The nodes decide all other conditions. */
 #include "client/txn/txn_values.h"
 
 #include "base/batch.h"
 #include "base/reference.h"
 #include "client/core_private.h"
+#include "client/large/value_compare.h"
 
 struct comparison {
     size_t index; /* of the item in the batch */
     struct span key, expected;
     uint64_t version; /* the item's, which may be 0; after the first round, the record's */
+    struct cairn_result stored; /* from the second round */
 };
 
 struct txn_values {
@@ -20,9 +23,11 @@ struct txn_values {
     /* Sorted by index. Each round drops some, and those that remain at the end are pinned. */
     struct comparison *comparisons;
     size_t count;
+    size_t compared; /* how many were found equal so far */
+    struct value_compare *compare;
     struct buf out;
     uint64_t request, deadline_us;
-    struct timer timer; /* the chunk reads of a get do not observe the get's timeout */
+    struct timer timer; /* the reads of chunks have longer timeouts */
     txn_values_done *done;
     void *arg;
 };
@@ -75,7 +80,7 @@ static int read_keys(struct txn_values *values, enum cairn_verb verb, cairn_done
             .verb = verb,
             .key = values->comparisons[i].key.data,
             .key_size = values->comparisons[i].key.size,
-            .attributes.form = verb == CAIRN_GET_META ? CAIRN_NAME : 0,
+            .attributes.form = CAIRN_NAME,
             .timeout_ms = left_us >= 1000 ? (uint32_t)(left_us / 1000) : 1,
         };
     }
@@ -95,26 +100,49 @@ static int first_error(const struct cairn_result *results, size_t count)
     return status;
 }
 
+static void compare_next(void *arg)
+{
+    struct txn_values *values = arg;
+    for (; values->compared < values->count; values->compared++) {
+        const struct comparison *comparison = &values->comparisons[values->compared];
+        struct cairn_result expected = { .value = comparison->expected.data,
+                                         .value_size = comparison->expected.size };
+        int differs = value_compare(values->core, &comparison->stored, &expected, VALUE_BY_BYTES,
+                                    &values->compare, compare_next, values);
+        if (differs == ERR_BUSY) {
+            return;
+        }
+        if (differs > 0) {
+            finish(values, ERR_CONDITION_FAILED, comparison->index);
+            return;
+        }
+        if (differs < 0) {
+            finish(values, differs, 0);
+            return;
+        }
+    }
+    finish(values, pin(values), 0);
+}
+
 static void on_values(void *arg, struct cairn_result *results, size_t count)
 {
     struct txn_values *values = arg;
     int status = first_error(results, count);
     values->request = 0;
     values->count = 0;
-    for (size_t i = 0; i < count && status == 0; i++) {
-        const struct comparison *comparison = &values->comparisons[i];
-        if (results[i].status != 0) {
-            continue;
-        }
-        if (!span_equal(span_of(results[i].value, results[i].value_size), comparison->expected)) {
-            finish(values, ERR_CONDITION_FAILED, comparison->index);
-            return;
-        }
-        if (results[i].meta.version == comparison->version) {
-            values->comparisons[values->count++] = *comparison;
+    if (status != 0 || values->core->now_us >= values->deadline_us) {
+        finish(values, status ? status : ERR_TIMEOUT, 0);
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct comparison comparison = values->comparisons[i];
+        if (results[i].status == 0 && results[i].meta.version == comparison.version) {
+            comparison.stored = results[i];
+            results[i].value = NULL;
+            values->comparisons[values->count++] = comparison;
         }
     }
-    finish(values, status ? status : pin(values), 0);
+    compare_next(values);
 }
 
 static void on_sizes(void *arg, struct cairn_result *results, size_t count)
@@ -143,9 +171,24 @@ static void on_sizes(void *arg, struct cairn_result *results, size_t count)
     }
 }
 
+static void on_late(void *arg, struct cairn_result *results, size_t count)
+{
+    struct txn_values *values = arg;
+    values->request = 0;
+    finish(values, ERR_TIMEOUT, 0);
+}
+
+/* A timer must not run callbacks, so an empty round of reads reports the timeout. */
 static void on_deadline(struct core *core, struct timer *timer)
 {
-    core_cancel(core, container_of(timer, struct txn_values, timer)->request);
+    struct txn_values *values = container_of(timer, struct txn_values, timer);
+    if (!values->compare) {
+        core_cancel(core, values->request);
+    } else if (core_submit_many(core, NULL, 0, on_late, values, core->now_us, &values->request) ==
+               0) {
+        value_compare_free(values->compare);
+        values->compare = NULL;
+    }
 }
 
 /* Returns the number of value conditions in the batch, and stores them unless `out` is NULL. */
@@ -158,7 +201,9 @@ static size_t list_conditions(struct span batch, struct comparison *out)
             continue;
         }
         if (out) {
-            out[count] = (struct comparison){ index, item.key, item.expected, item.version };
+            out[count] = (struct comparison){
+                .index = index, .key = item.key, .expected = item.expected, .version = item.version
+            };
         }
         count++;
     }
@@ -209,6 +254,10 @@ void txn_values_free(struct txn_values *values)
     }
     timer_clear(values->core, &values->timer);
     timers_release(values->core, 1);
+    value_compare_free(values->compare);
+    for (size_t i = 0; values->comparisons && i < values->count; i++) {
+        cairn_result_free(&values->comparisons[i].stored);
+    }
     buf_fini(&values->out);
     mem_free(values->comparisons);
     mem_free(values);
