@@ -6,6 +6,7 @@
  *   .cairn-xattrs/NUMBER/        the extended attributes of a file (8 hex digits)
  *   .cairn-locks/HASH/           a lock table; HASH (32 hex digits) is that of its lock place
  *   .cairn-locks/mount-NUMBER/   the session of a mount that holds locks (16 hex digits)
+ *   .cairn-locks/upload-RANDOM   a large value before its transaction (client/large/upload.h)
  *
  * The *lock place* of a file is the key that identifies it for locking: the key of its extended
  * attributes, or else its own key (fuse/ops/file_lock.c). The lock place of a deleted file begins with
@@ -37,6 +38,7 @@
 #define INTERNAL_LOCKS INTERNAL_PREFIX "locks/"
 #define INTERNAL_XATTRS INTERNAL_PREFIX "xattrs/"
 #define INTERNAL_LOCAL_PLACE INTERNAL_LOCKS "local-"
+#define INTERNAL_UPLOAD INTERNAL_LOCKS "upload-"
 
 /* These numbers are sent in tickets. */
 enum internal_kind {
@@ -65,7 +67,7 @@ enum {
 
 /* Whether the key lies in one of the three directories. */
 bool internal_key_is_inside(struct span key);
-/* INTERNAL_NONE unless the key has exactly one of the forms above. */
+/* INTERNAL_NONE unless the key has exactly one of the forms above. An upload has no id. */
 struct internal_id internal_key_parse(struct span key);
 /* Returns the key of a linked inode, an attribute list or a session. It borrows from `out`. */
 struct span internal_key_format(struct internal_id id, char out[INTERNAL_KEY_BYTES]);

@@ -264,6 +264,14 @@ static unsigned table_rights(const struct request *request, struct span key)
                : file_rights(request, place);
 }
 
+/* Any writer may use the temporary key of an upload. Like a chunk, it is protected by its random
+ * name. It yields no tickets, and the move to its final key needs the right to write there. */
+static bool may_upload(const struct request *request, struct span key)
+{
+    return span_has_prefix(key, span_of_string(INTERNAL_UPLOAD)) &&
+           user_of(request)->of[RIGHTS_WRITE].count > 0;
+}
+
 static unsigned rights_on(const struct request *request, struct span key)
 {
     struct internal_id id = internal_key_parse(key);
@@ -280,7 +288,7 @@ static unsigned rights_on(const struct request *request, struct span key)
 bool tickets_may_read(const struct request *request, struct span key)
 {
     return rights_allow(user_of(request), RIGHTS_READ, key) ||
-           (rights_on(request, key) & TICKET_READ);
+           (rights_on(request, key) & TICKET_READ) || may_upload(request, key);
 }
 
 bool tickets_may_read_past(const struct request *request, struct span key, uint64_t time)
@@ -357,6 +365,9 @@ static bool is_plain_marker(const struct batch_item *write)
 bool tickets_allow_write(const struct request *request, const struct batch_item *write)
 {
     enum internal_kind kind = internal_key_parse(write->key).kind;
+    if (may_upload(request, write->key)) {
+        return true;
+    }
     if (kind == INTERNAL_NONE || !secret_of(request) ||
         (kind != INTERNAL_CONTENT && !is_plain_marker(write))) {
         return false;

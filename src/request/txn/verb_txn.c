@@ -41,6 +41,7 @@
 #include "base/batch_range.h"
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/hashtab.h"
 #include "base/name.h"
 #include "base/reference.h"
 #include "request/files/tickets.h"
@@ -774,15 +775,16 @@ static void stage_done(struct request *request)
     }
 }
 
-/* The put and the delete that move a reference arrive in different pieces, so this node cannot
- * check that they match. Only an administrator is trusted to pair them, since it may write every
- * key anyway. Other users get ERR_LIMIT. */
-static int judge_staged_reference(const struct request *request, const struct batch_item *item)
+/* A move between partitions arrives in two pieces, so this node cannot check that its put and its
+ * delete match. Only an administrator is trusted to pair them, since it may write every key anyway.
+ * Other users get ERR_LIMIT unless both are in this piece, as they are for an upload. */
+static int judge_staged_reference(const struct request *request, const struct batch_item *item,
+                                  struct moving *moving)
 {
     struct reference reference;
     bool gives = gives_reference(item);
     uint32_t level = request->host->groups->topology->feature_level;
-    if (item->attributes.form == FORM_INLINE && !gives) {
+    if (item->attributes.form == FORM_INLINE && !gives && !moving->taken.data) {
         return 0;
     }
     if (gives && item->kind == BATCH_PUT && level < LEVEL_NAMES) {
@@ -793,8 +795,8 @@ static int judge_staged_reference(const struct request *request, const struct ba
          !reference_unpack(item->value, &reference) || level < LEVEL_LARGE)) {
         return ERR_BAD_REQUEST;
     }
-    return request_is_judged(request) && !request->origin->principal->user->is_admin ? ERR_LIMIT
-                                                                                     : 0;
+    bool is_trusted = !request_is_judged(request) || request->origin->principal->user->is_admin;
+    return is_trusted || judge_reference(request, item, moving) == 0 ? 0 : ERR_LIMIT;
 }
 
 /* Validates the items of a piece. Returns ERR_BAD_REQUEST if one is malformed or belongs to another
@@ -803,18 +805,69 @@ static int judge_items(struct request *request, struct span items, uint32_t grou
 {
     const struct topology *topology = request->host->groups->topology;
     struct batch_item item;
+    struct moving moving = { 0 };
     while (batch_next(&items, &item)) {
         if (!batch_item_is_whole(&item) ||
             topology->partitions[locate(topology, &item)].group != group) {
             return ERR_BAD_REQUEST;
         }
         int status = judge_item(request, &item);
-        status = status ? status : judge_staged_reference(request, &item);
+        status = status ? status : judge_staged_reference(request, &item, &moving);
         if (status != 0) {
             return status;
         }
     }
-    return items.size == 0 ? 0 : ERR_BAD_REQUEST;
+    return items.size > 0 ? ERR_BAD_REQUEST : span_equal(moving.taken, moving.owed) ? 0 : ERR_LIMIT;
+}
+
+/* The keys of a staged part from or to which a reference moves. */
+struct moved_keys {
+    struct hashtab by_hash;
+    struct mem_gate *gate;
+    int status;
+};
+
+static bool is_half_of_move(const struct batch_item *item)
+{
+    return item->attributes.form != FORM_INLINE || gives_reference(item);
+}
+
+static bool add_moved_key(void *ctx, const struct batch_item *item)
+{
+    struct moved_keys *keys = ctx;
+    if (!is_half_of_move(item)) {
+        return false;
+    }
+    if (!hashtab_try_reserve(&keys->by_hash, keys->gate)) {
+        keys->status = ERR_NO_MEMORY;
+    } else if (hashtab_put(&keys->by_hash, hash_bytes(item->key.data, item->key.size), keys)) {
+        keys->status = ERR_BAD_REQUEST;
+    }
+    return keys->status != 0;
+}
+
+static bool rewrites_moved_key(void *ctx, const struct batch_item *item)
+{
+    const struct moved_keys *keys = ctx;
+    return batch_writes(item) && !is_half_of_move(item) &&
+           hashtab_find(&keys->by_hash, hash_bytes(item->key.data, item->key.size));
+}
+
+int txn_check_staged_moves(const struct request *request, struct store_replica *store,
+                           const struct command *command)
+{
+    struct moved_keys keys = { .gate = env_gate(request->host->env, MEM_REQUEST) };
+    struct txn_part part;
+    if (command->type != COMMAND_TXN || !txn_part_unpack(command->value, &part) ||
+        !part.is_staged) {
+        return 0;
+    }
+    if (!store_txn_find_item(store, command, add_moved_key, &keys) && keys.by_hash.count > 0 &&
+        store_txn_find_item(store, command, rewrites_moved_key, &keys)) {
+        keys.status = ERR_BAD_REQUEST;
+    }
+    hashtab_fini(&keys.by_hash);
+    return keys.status;
 }
 
 static void stage_start(struct request *request, const struct frame *frame)

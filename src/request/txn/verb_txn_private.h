@@ -82,6 +82,14 @@ struct txn {
     void (*expired)(struct request *request);
 };
 
+/* --- verb_txn.c */
+
+/* Returns ERR_BAD_REQUEST if the command prepares a staged part that writes the old or new key of a
+ * moved large value twice. Only one of the writes would count, and the chunks could get two owners.
+ * Otherwise returns 0 or ERR_NO_MEMORY. */
+int txn_check_staged_moves(const struct request *request, struct store_replica *store,
+                           const struct command *command);
+
 /* --- verb_txn_step.c */
 
 /* Begins a step and takes over the reference to `command`. If that is NULL (the caller was out of

@@ -446,7 +446,13 @@ static void send(struct txn_step *step)
             request_park(request);
             return;
         }
-        propose(step, replica, cost);
+        struct command command = command_of(step);
+        status = txn_check_staged_moves(request, replica_store(replica), &command);
+        if (status != 0) {
+            fail(step, status);
+        } else {
+            propose(step, replica, cost);
+        }
         return;
     }
     struct peer_link *link = request_link_to(request, step->group, &status);
