@@ -6,7 +6,7 @@
  *   .cairn-xattrs/NUMBER/        the extended attributes of a file (8 hex digits)
  *   .cairn-locks/HASH/           a lock table; HASH (32 hex digits) is that of its lock place
  *   .cairn-locks/mount-NUMBER/   the session of a mount that holds locks (16 hex digits)
- *   .cairn-locks/upload-RANDOM   a large value before its transaction (client/large/upload.h)
+ *   .cairn-locks/upload-RANDOM/  a large value before its transaction (client/large/upload.h)
  *
  * The *lock place* of a file is the key that identifies it for locking: the key of its extended
  * attributes, or else its own key (fuse/ops/file_lock.c). The lock place of a deleted file begins with

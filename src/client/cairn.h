@@ -465,7 +465,11 @@ void cairn_snapshot_detach(struct cairn_snapshot *snapshot);
  *   cairn_load_open   a streamed transaction, for more data than should be held in memory
  *
  * A transaction fails with CAIRN_LIMIT if it exceeds 320 MiB, which leaves room for 256 MiB of
- * values. It fails with CAIRN_UNSUPPORTED if a node is too old for transactions. */
+ * values. It fails with CAIRN_UNSUPPORTED if a node is too old for transactions.
+ *
+ * Except in a load, a PUT may have more than CAIRN_VALUE_BYTES_MAX ("Large values"). The library
+ * uploads such a value first, which counts toward neither that limit nor the timeout. If the
+ * transaction fails, the library deletes the upload; if the program dies, it expires in six hours. */
 
 enum { CAIRN_TXN_ID_BYTES = 96 };
 

@@ -101,6 +101,10 @@ int core_link(struct core *core, const struct cairn_linking *linking, cairn_done
 /* As cairn_submit_transaction and cairn_txn_outcome (`done` gets a result with that status). */
 int core_transact(struct core *core, const struct cairn_transaction *transaction, cairn_done_transaction done, void *arg, uint64_t now_us,
                   struct core_txn **out);
+/* The same, but the keys and values of large puts must stay valid until the transaction ends. */
+int core_transact_borrowing(struct core *core, const struct cairn_transaction *transaction,
+                            cairn_done_transaction done, void *arg, uint64_t now_us,
+                            struct core_txn **out);
 /* Forgets it without a callback; what was sent may take effect: `id` (CAIRN_TXN_ID_BYTES) names it. Only before the callback. */
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id);
 /* Returns the outcome if it is final and the transaction is only cleaning up; otherwise NULL. */

@@ -122,7 +122,7 @@ like(join('', cairn('txn', { input => "if t/a value 1\nput t/a 2 \ndelete\tt/old
 is((cairn('scan', 't/'))[0], "0 t/a\t2 \nt/b\t\n", 'it keeps the space, and so does a key behind a tab');
 like(join('', cairn('txn', { input => '{"if":[{"key":"t/a","absent":true}],"if":[],"then":[{"key":"t/a","value":""}]}' })),
     qr/^2 .*duplicate/, 'a second "if" does not replace the first');
-like((cairn('txn', { input => 'put t/a ' . 'x' x (9 << 20) }))[1], qr/limit: 8 MiB for a value in a transaction/, 'txn names its limit');
+like((cairn('txn', { input => 'if t/a value ' . 'x' x (9 << 20) }))[1], qr/limit: 8 MiB for a value in a condition/, 'txn names its limit');
 cairn('del', '--prefix', 't/');
 
 # --- --exec

@@ -43,6 +43,8 @@ static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
                 transaction_done(waiting, final);
             }
             core_txn_abandon(cairn->core, txn, waiting->outcome->id);
+            sockets_touch(cairn->sockets);
+            sockets_step(cairn->sockets); /* sends the deletes of its uploads */
             break;
         }
     }
@@ -56,8 +58,8 @@ int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transact
     struct core_txn *txn;
     memset(outcome, 0, sizeof *outcome);
     sockets_touch(cairn->sockets);
-    outcome->status =
-        core_transact(cairn->core, transaction, transaction_done, &waiting, sockets_now_us(), &txn);
+    outcome->status = core_transact_borrowing(cairn->core, transaction, transaction_done, &waiting,
+                                              sockets_now_us(), &txn);
     return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
 }
 

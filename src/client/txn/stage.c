@@ -4,8 +4,9 @@
  * Invariants
  * S1  A part's pieces are numbered in the order sent, and its items in the order added. So "item n
  *     of group g" in a response identifies one item.
- * S2  At most HELD_BYTES plus one item are buffered, and at most FLYING_BYTES plus one piece are in
- *     flight. */
+ * S2  At most HELD_BYTES plus two items are buffered, and at most FLYING_BYTES plus two pieces are
+ *     in flight.
+ * S3  The put and the delete that move a large value within a partition are in one piece. */
 #include "client/txn/stage.h"
 
 #include "base/batch_range.h"
@@ -53,6 +54,7 @@ struct stage {
     struct flying flying[PLACES];
     uint32_t flying_count;
     bool is_flushed;
+    const struct part *moving; /* the part of the last item, if that was the put of a move */
     int status;
 };
 
@@ -230,7 +232,10 @@ static int add(struct stage *stage, const struct batch_item *item)
         return ERR_USAGE; /* the range was read from another cluster */
     }
     struct part *part = &stage->parts[index];
-    bool is_cut = part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
+    bool ends_move = stage->moving == part && item->kind == BATCH_DELETE; /* S3 */
+    stage->moving = item->attributes.form == FORM_MOVED ? part : NULL;
+    bool is_cut =
+        !ends_move && part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
     int status = stage->bytes + size > STAGE_BYTES_MAX ? ERR_LIMIT : is_cut ? cut(stage, part) : 0;
     if (status) {
         return status;
@@ -245,7 +250,7 @@ static int add(struct stage *stage, const struct batch_item *item)
     stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;
     stage->held_bytes += size;
-    bool is_much = stage->held_bytes > HELD_BYTES;
+    bool is_much = stage->held_bytes > HELD_BYTES && !stage->moving;
     status = is_much ? cut(stage, largest(stage)) : 0;
     return status ? status : is_cut || is_much;
 }

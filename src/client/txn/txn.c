@@ -17,6 +17,8 @@
  * An attempt that detaches extended attributes is refused too. The next one has further conditions
  * (txn_xattrs.h), and the attributes are removed between its commit and the callback.
  *
+ * Values over 8 MiB are uploaded before the first attempt, which then moves them (txn_uploads.h).
+ *
  * A large transaction stages its items first (stage.h), and each attempt only refers to them. So
  * does a *load*, a transaction that the caller writes item by item (core_load_open).
  *
@@ -43,6 +45,7 @@
 #include "client/txn/stage.h"
 #include "client/files/ticket_cache.h"
 #include "client/txn/txn_moves.h"
+#include "client/txn/txn_uploads.h"
 #include "client/txn/txn_values.h"
 #include "client/txn/txn_xattrs.h"
 
@@ -68,7 +71,7 @@ struct core_txn {
     struct buf keys;
     struct cairn_outcome outcome;
     struct stage *stage;     /* NULL if the transaction fits in one frame */
-    bool is_stage_outdated;  /* it holds pinned conditions that `values` no longer knows */
+    bool is_sent_outdated;   /* what was sent has conditions that `values` no longer knows */
     struct span rest;        /* the part of the batch that is not staged yet */
     struct buf named;        /* the output of stage_name */
     struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
@@ -76,6 +79,9 @@ struct core_txn {
     struct txn_xattrs *xattrs; /* the attribute lists that it detaches; NULL if none was met */
     size_t xattr_checks_at;    /* the position of the first of txn_xattrs_checks */
     struct side_records *removal; /* of those lists, while it is in progress */
+    struct txn_uploads uploads;
+    char error[sizeof((struct core *)0)->last_error]; /* kept while they are discarded */
+    size_t item_count;                                /* in `batch`, unless it is a staged load */
     bool may_detach_xattrs, keeps_xattrs;
     bool is_finished; /* the outcome is final */
     /* Range conditions. In `batch` they follow the `key_items` other items. */
@@ -93,11 +99,13 @@ struct core_txn {
 static void try(struct core_txn *txn);
 static void read_else(struct core_txn *txn);
 static void resend(struct core_txn *txn);
+static bool needs_stage(const struct core_txn *txn);
 static void fill_stage(void *arg);
 
 static void txn_free(struct core_txn *txn)
 {
     side_records_detach(txn->removal);
+    txn_uploads_fini(&txn->uploads);
     txn_xattrs_free(txn->xattrs);
     stage_free(txn->stage);
     txn_values_free(txn->values);
@@ -129,7 +137,7 @@ static const char *name_limit(int status)
     if (status == ERR_LIMIT) {
         return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values";
     }
-    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a transaction" : NULL;
+    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a condition or a load" : NULL;
 }
 
 static void call_back(void *arg)
@@ -138,6 +146,13 @@ static void call_back(void *arg)
     txn->removal = NULL;
     txn->done(txn->arg, &txn->outcome);
     txn_free(txn);
+}
+
+static void on_discarded(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    memcpy(txn->core->last_error, txn->error, sizeof txn->error);
+    call_back(txn);
 }
 
 static void finish(struct core_txn *txn, int status)
@@ -156,6 +171,14 @@ static void finish(struct core_txn *txn, int status)
         core_set_error(txn->core, status, NULL);
     }
     txn->is_finished = true;
+    stage_free(txn->stage); /* its pieces in flight must not call back any more */
+    txn->stage = NULL;
+    if (status == 0) {
+        txn_uploads_mark_moved(&txn->uploads);
+    } else if (txn_uploads_discard(&txn->uploads, on_discarded)) {
+        memcpy(txn->error, txn->core->last_error, sizeof txn->error);
+        return;
+    }
     if (status == 0 && txn->xattrs) {
         size_t count;
         const uint32_t *numbers = txn_xattrs_numbers(txn->xattrs, &count);
@@ -173,15 +196,21 @@ static struct span resolved_batch(const struct core_txn *txn)
     return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
 }
 
-/* Returns the batch that is sent to the nodes. */
-static struct span sent_batch(const struct core_txn *txn)
+/* Returns that batch with the results of comparing large values. */
+static struct span compared_batch(const struct core_txn *txn)
 {
     return txn->values ? txn_values_batch(txn->values) : resolved_batch(txn);
 }
 
+/* Returns the batch that is sent to the nodes. */
+static struct span sent_batch(const struct core_txn *txn)
+{
+    return txn->uploads.count > 0 ? buf_span(&txn->uploads.batch) : compared_batch(txn);
+}
+
 static void drop_values(struct core_txn *txn)
 {
-    txn->is_stage_outdated |= txn->stage && txn->values;
+    txn->is_sent_outdated |= txn->values != NULL;
     txn_values_free(txn->values);
     txn->values = NULL;
 }
@@ -211,7 +240,7 @@ static void note_id(struct core_txn *txn)
     if (!core->topology || mark.client_time == 0) {
         return; /* never sent */
     }
-    for (struct span rest = resolved_batch(txn); !txn->stage && batch_next(&rest, &item);) {
+    for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
         /* a range condition involves all partitions */
         size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
@@ -307,13 +336,17 @@ static void resend(struct core_txn *txn)
     CHECK(!txn->is_load || !txn->stage);
     txn_xattrs_free(txn->xattrs);
     txn->xattrs = NULL;
-    if (!txn->stage) {
+    txn->is_sent_outdated = false;
+    if (txn_uploads_rewrite(&txn->uploads, compared_batch(txn)) != 0) {
+        finish(txn, ERR_NO_MEMORY);
+        return;
+    }
+    if (!txn->stage && !(txn->uploads.has_links && needs_stage(txn))) {
         try(txn);
         return;
     }
     stage_free(txn->stage);
     txn->stage = NULL;
-    txn->is_stage_outdated = false;
     buf_clear(&txn->named);
     txn->rest = sent_batch(txn);
     txn->timeout_us = left_ms(txn) * 1000ull; /* fill_stage restarts the timeout */
@@ -416,6 +449,11 @@ static void on_tried(void *arg, struct cairn_result *result)
     bool has_xattrs = status == ERR_LINKED && result->meta.version != 0; /* see TxnResponse */
     if (has_xattrs || (txn->xattrs && is_refusal(status) && failed >= txn->xattr_checks_at)) {
         find_xattrs(txn);
+        return;
+    }
+    failed = txn_uploads_original_index(&txn->uploads, failed);
+    if (failed == SIZE_MAX) { /* the temporary key has expired or was deleted */
+        finish(txn, ERR_ABORTED);
         return;
     }
     if (find_names(txn, status, txn->stage ? batch_index(txn, failed) : failed)) {
@@ -605,7 +643,7 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
     }
     if (do_conditions_hold(txn, results)) { /* nothing was written, so it is safe to try again */
         txn->was_overtaken = true;
-        if (txn->is_stage_outdated) {
+        if (txn->is_sent_outdated) {
             resend(txn);
         } else {
             try(txn);
@@ -614,6 +652,7 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
     }
     bool is_judged = count > 1;
     if ((is_judged && !judge_reads(txn, results)) || !keep_reads(txn, results)) {
+        core_abandon(txn->core, txn->request); /* the judgement, if it was submitted */
         finish(txn, ERR_NO_MEMORY);
     } else if (!is_judged) {
         finish(txn, txn->outcome.status);
@@ -662,6 +701,7 @@ static int add_item(struct core_txn *txn, const struct batch_item *item)
     if (txn->batch.size + batch_item_size(item) > BATCH_BYTES_MAX) {
         return ERR_LIMIT;
     }
+    txn->item_count++;
     return batch_try_append(&txn->batch, gate, item) ? 0 : ERR_NO_MEMORY;
 }
 
@@ -690,6 +730,14 @@ static bool is_reference(const struct cairn_request *request)
     struct reference reference;
     return request->attributes.form == CAIRN_LARGE && request->verb != CAIRN_SETATTR &&
            reference_unpack(span_of(request->value, request->value_size), &reference);
+}
+
+static int add_large_put(struct core_txn *txn, const struct batch_item *put)
+{
+    struct batch_item empty = *put;
+    empty.value = span_of(NULL, 0);
+    int status = add_item(txn, &empty);
+    return status ? status : txn_uploads_add(&txn->uploads, txn->item_count - 1, put);
 }
 
 static int add_write(struct core_txn *txn, const struct cairn_request *request)
@@ -743,7 +791,9 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
         item.value = span_of(NULL, 0);
         item.attributes = (struct attributes){ 0 };
     }
-    return add_item(txn, &item);
+    return !is_moved && !txn->is_load && item.value.size > txn->core->whole_bytes
+               ? add_large_put(txn, &item)
+               : add_item(txn, &item);
 }
 
 /* Adds a range to the transaction's costs. Returns 0, ERR_LIMIT, ERR_USAGE or ERR_NO_MEMORY. */
@@ -900,8 +950,40 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
     return status;
 }
 
-int core_transact(struct core *core, const struct cairn_transaction *transaction,
-                  cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+static bool needs_stage(const struct core_txn *txn)
+{
+    struct span batch = sent_batch(txn);
+    return batch.size > txn->core->frame_bytes &&
+           (batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(batch));
+}
+
+/* Starts staging the items, or makes the first attempt if they fit in one frame. */
+static int send_first(struct core_txn *txn)
+{
+    if (!needs_stage(txn)) {
+        return submit_attempt(txn);
+    }
+    txn->rest = sent_batch(txn);
+    return stage_new(txn->core, txn->timeout_us, fill_stage, txn, &txn->stage);
+}
+
+static void on_uploaded(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    txn->deadline_us = txn->core->now_us + txn->timeout_us; /* uploading does not count */
+    if (status == 0 && txn->uploads.has_links && find_names(txn, ERR_LINKED, 0)) {
+        return; /* the upload is in the partition of the inode, so the put must go there at once */
+    }
+    status = status ? status : txn_uploads_rewrite(&txn->uploads, compared_batch(txn));
+    status = status ? status : send_first(txn);
+    if (status != 0) {
+        finish(txn, status);
+    }
+}
+
+static int start(struct core *core, const struct cairn_transaction *transaction,
+                 bool borrows_values, cairn_done_transaction done, void *arg, uint64_t now_us,
+                 struct core_txn **out)
 {
     struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
     if (!txn) {
@@ -915,20 +997,14 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     txn->arg = arg;
     txn->timeout_us = (uint64_t)timeout_ms * 1000;
     txn->deadline_us = core->now_us + txn->timeout_us;
+    txn->uploads = (struct txn_uploads){ .core = core, .borrows_values = borrows_values };
     int status = fill(txn, transaction);
     if (status) {
         txn_free(txn);
         return status;
     }
-    bool is_large =
-        txn->batch.size > core->frame_bytes &&
-        (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
-    if (is_large) {
-        txn->rest = buf_span(&txn->batch);
-        status = stage_new(core, txn->timeout_us, fill_stage, txn, &txn->stage);
-    } else {
-        status = submit_attempt(txn);
-    }
+    status = txn->uploads.count > 0 ? txn_uploads_start(&txn->uploads, timeout_ms, on_uploaded, txn)
+                                    : send_first(txn);
     if (status) {
         core_set_error(core, status, name_limit(status));
         txn_free(txn);
@@ -938,9 +1014,22 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     return 0;
 }
 
+int core_transact(struct core *core, const struct cairn_transaction *transaction,
+                  cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+{
+    return start(core, transaction, false, done, arg, now_us, out);
+}
+
+int core_transact_borrowing(struct core *core, const struct cairn_transaction *transaction,
+                            cairn_done_transaction done, void *arg, uint64_t now_us,
+                            struct core_txn **out)
+{
+    return start(core, transaction, true, done, arg, now_us, out);
+}
+
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
 {
-    if (txn->judgement.size == 0) {
+    if (txn->judgement.size == 0 && !txn->is_finished) {
         /* otherwise the attempt has ended and the judgement is in flight */
         note_id(txn);
     }

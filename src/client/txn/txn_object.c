@@ -146,10 +146,6 @@ int cairn_txn_write(struct cairn_txn *txn, const struct cairn_request *request)
                         request->condition == CAIRN_IF_ID || request->ancestor_count > 0)) {
         status = CAIRN_USAGE;
     }
-    if (status == 0 && request->value_size > CAIRN_VALUE_BYTES_MAX) {
-        status = CAIRN_VALUE_TOO_LARGE;
-        core_set_error(txn->cairn->core, status, "8 MiB for a value in a transaction");
-    }
     if (status != 0) {
         return status;
     }

@@ -21,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/internal_key.h"
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/units.h"
@@ -295,6 +296,9 @@ static int take(struct run *run, const struct cairn_entry *entry)
     bool is_shared = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
     if (is_shared && name_read_number(key) == 0) {
         return 0; /* a link count, which a restore can recompute */
+    }
+    if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
+        return 0; /* its transaction has not committed */
     }
     meta.version &= ~NAME_VERSION;
     run->end.keys += !is_shared;

@@ -85,10 +85,11 @@ static bool add_tsv_line(struct batch *batch, char *line, size_t size)
 static int mput_added(struct mput *mput, const char *what, uint64_t number)
 {
     const struct cairn_request *request = &mput->batch.requests[mput->batch.count - 1];
-    int code = request->key_size == 0                        ? CAIRN_KEY_EMPTY
-               : request->key_size > CAIRN_KEY_BYTES_MAX     ? CAIRN_KEY_TOO_LONG
-               : request->value_size > CAIRN_VALUE_BYTES_MAX ? CAIRN_VALUE_TOO_LARGE
-                                                             : 0;
+    bool is_too_large = request->value_size > CAIRN_VALUE_BYTES_MAX && !mput->batch.is_whole;
+    int code = request->key_size == 0                    ? CAIRN_KEY_EMPTY
+               : request->key_size > CAIRN_KEY_BYTES_MAX ? CAIRN_KEY_TOO_LONG
+               : is_too_large                            ? CAIRN_VALUE_TOO_LARGE
+                                                         : 0;
     if (code) {
         return ctl_fail(
             code, "%s %llu: %s%s", what, (unsigned long long)number, cairn_error(code)->text,

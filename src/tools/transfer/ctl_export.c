@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/internal_key.h"
 #include "base/mem.h"
 #include "client/files/names.h"
 #include "tools/cli/ctl.h"
@@ -259,6 +260,9 @@ static int write_rows(struct export *export, int *exit_code)
                              !xattrs_is_record(prefix, strlen(prefix));
         if (span_equal(key, buf_span(&export->last)) || is_content || is_attributes) {
             continue; /* the key already exported, a linked inode, or extended attributes */
+        }
+        if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
+            continue; /* its transaction has not committed */
         }
         status = add_row(export, &entry);
         if (status != 0) {
