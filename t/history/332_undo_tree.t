@@ -104,10 +104,9 @@ is(shell('stat -c %a p/d; cat p/d/f'), "711\n1\n", 'a restored file gets its dir
 shell("head -c 5M /dev/urandom | tee p/five p/five2 > $folder/five");
 $point = snapshot();
 shell('rm p/five p/five2 p/large');
-like((attempt(qw(undo w/p/ --to), $point))[2], qr/only an administrator.*--in-parts/,
-    'large values with many other bytes are too much for one transaction of a user');
-is(scalar @{ json(qw(undo w/p/ --in-parts --to), $point, { timeout => 200 })->{transactions} }, 2, 'but not for two');
-is(shell("cmp p/five $folder/five; cmp p/five2 $folder/five; cmp p/large $folder/copy/large"), '', 'which restore them');
+is(scalar @{ json(qw(undo w/p/ --to), $point, { timeout => 200 })->{transactions} }, 1,
+    'a large value and many other bytes are one transaction of a user');
+is(shell("cmp p/five $folder/five; cmp p/five2 $folder/five; cmp p/large $folder/copy/large"), '', 'which restores them');
 
 shell('echo 1 > p/own; setfattr -n user.a -v 1 p/own');
 $point = snapshot();

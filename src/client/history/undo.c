@@ -94,7 +94,6 @@ static void stop_step(struct undo *undo)
     undo->error = 0;
     value_compare_free(undo->compare);
     undo->compare = NULL;
-    undo_stream_fini(&undo->stream);
     undo_free_results(undo);
     close_snapshot(undo);
 }
@@ -102,6 +101,9 @@ static void stop_step(struct undo *undo)
 static void undo_free(struct undo *undo)
 {
     undo_plan_fini(&undo->plan);
+    for (struct undo_copy *copy = undo->copies; copy; copy = copy->next) {
+        upload_free(copy->upload);
+    }
     hashtab_fini(&undo->copies_by_source);
     arena_fini(&undo->arena);
     free(undo->rules);
@@ -328,7 +330,7 @@ void core_undo_cancel(struct undo *undo, int status)
 {
     stop_step(undo);
     core_set_error(undo->core, status, NULL);
-    finish(undo, status); /* the copies expire */
+    finish(undo, status);
 }
 
 void undos_cancel_all(struct core *core)

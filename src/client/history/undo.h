@@ -16,8 +16,8 @@ void core_undo_cancel(struct undo *undo, int status);
 /* Cancels all undos, for core_close. */
 void undos_cancel_all(struct core *core);
 
-/* An undo copies a large value to a temporary key, which ends in this text and 16 hexadecimal
- * digits. */
+/* The undo of 0.2.0 copies a large value to a temporary key beside the file, which ends in this
+ * text and 16 hexadecimal digits. */
 #define UNDO_COPY_MARK ".cairn-undo-"
 enum { UNDO_COPY_SUFFIX_BYTES = sizeof UNDO_COPY_MARK - 1 + 16 };
 

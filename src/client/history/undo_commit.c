@@ -3,8 +3,8 @@
  * splits a group.
  *
  * A small load is sent in one frame. That saves round trips, and is the only way in which a user
- * without administrator rights may move a large value (request/txn/verb_txn.c) or refer to a new
- * internal record. */
+ * without administrator rights may refer to a new internal record, or move a large value on nodes
+ * of 0.2.0. */
 #include <stdlib.h>
 
 #include "base/reference.h"
@@ -22,11 +22,6 @@ enum {
 };
 enum { OPEN, ASK, ADD };
 enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_KINDS }; /* of one record, in this order */
-
-static bool is_copied(const struct undo_record *record)
-{
-    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE;
-}
 
 static bool needs_value(const struct undo_record *record)
 {
@@ -52,7 +47,7 @@ static const struct undo_record *find_destination(const struct undo_record *reco
 static uint64_t value_bytes(const struct undo *undo, const struct undo_record *record)
 {
     uint64_t size = needs_value(record) ? record->old.size : 0;
-    if (!is_copied(record) || size <= undo->core->whole_bytes) {
+    if (!undo_is_copied(undo, record)) {
         return size;
     }
     uint64_t pieces = size / undo->core->chunk_bytes + 1, tail = size % undo->core->chunk_bytes;
@@ -64,7 +59,7 @@ static uint64_t work_of(const struct undo *undo, const struct undo_record *recor
 {
     const struct undo_record *to = find_destination(record);
     return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
-           (is_copied(record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
+           (undo_is_copied(undo, record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
            (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0);
 }
 
@@ -94,7 +89,7 @@ int undo_measure(struct undo *undo)
             undo->write_count++;
             values += value_bytes(undo, record);
             bytes += work_of(undo, record);
-            copied += is_copied(record) ? record->old.size : 0;
+            copied += undo_is_copied(undo, record) ? record->old.size : 0;
         }
     }
     undo->is_split =
@@ -163,9 +158,31 @@ static struct cairn_request write_of(const struct undo_record *record,
     if (source) {
         write.value = source->value;
         write.value_size = source->value_size;
-        write.attributes.form = source->meta.attributes.form;
+        write.attributes.form = 0;
+    } else if (record->copy) {
+        struct span reference = upload_reference(record->copy->upload);
+        write.value = reference.data;
+        write.value_size = reference.size;
+        write.attributes.form = CAIRN_LARGE;
     }
     return write;
+}
+
+/* Splits the undo, or returns ERR_LIMIT, if it does not fit in one frame. */
+static int limit_to_frames(struct undo *undo)
+{
+    if (undo->item_bytes <= LIMIT_VALUE_BYTES) {
+        return 0;
+    }
+    if (!undo->options.in_parts) {
+        core_set_error(
+            undo->core, ERR_LIMIT,
+            "only an administrator can restore these files together with more than "
+            "8 MiB of small values in one transaction; undo in parts, which is not atomic");
+        return ERR_LIMIT;
+    }
+    undo->is_split = undo->has_small_parts = true;
+    return 0;
 }
 
 /* The nodes have refused a staged load, perhaps because the user is not an administrator. */
@@ -176,7 +193,7 @@ static int judge_limit(struct undo *undo, int status)
     if (!needs_frame || undo->has_small_parts) {
         return status;
     }
-    int limited = undo_limit_to_frames(undo);
+    int limited = limit_to_frames(undo);
     return limited ? limited : undo->has_small_parts ? UNDO_STALE : status;
 }
 
@@ -218,12 +235,12 @@ static int add_count(struct undo *undo, const struct undo_record *counter)
 static int add_release(struct undo *undo, const struct undo_copy *copy,
                        const struct cairn_request *put)
 {
-    bool is_reference = put->attributes.form == CAIRN_LARGE;
+    struct span key = upload_key(copy->upload);
     struct cairn_request release = { .verb = CAIRN_DELETE,
-                                     .key = copy->key.data,
-                                     .key_size = copy->key.size,
-                                     .value = is_reference ? put->value : NULL,
-                                     .value_size = is_reference ? put->value_size : 0,
+                                     .key = key.data,
+                                     .key_size = key.size,
+                                     .value = put->value,
+                                     .value_size = put->value_size,
                                      .attributes.form = put->attributes.form };
     return add(undo, &release);
 }
@@ -253,27 +270,14 @@ static int add_record(struct undo *undo, const struct undo_record *record,
     return 0;
 }
 
-static int check_value(struct undo *undo, const struct undo_record *record,
-                       const struct cairn_result *result)
-{
-    if (!record->copy) {
-        return undo_check_source(undo, record, result);
-    }
-    if (result->status == ERR_NOT_FOUND) { /* it has expired */
-        record->copy->is_stored = false;
-        return UNDO_STALE;
-    }
-    return result->status;
-}
-
 /* undo->batch_at is the index of the next result. */
 static int add_batch(struct undo *undo)
 {
     for (; undo->at < undo->batch_end; undo->at++) {
         const struct undo_record *record = undo->plan.records[undo->at];
         const struct cairn_result *source =
-            needs_value(record) ? &undo->results[undo->batch_at] : NULL;
-        int status = source ? check_value(undo, record, source) : 0;
+            needs_value(record) && !record->copy ? &undo->results[undo->batch_at] : NULL;
+        int status = source ? undo_check_source(undo, record, source) : 0;
         status = status ? status : add_record(undo, record, source);
         if (status != 0) {
             return status;
@@ -297,10 +301,12 @@ static int ask_values(struct undo *undo)
     for (uint64_t bytes = 0;
          at < undo->part_end && count < UNDO_BATCH_RECORDS && bytes < UNDO_BATCH_BYTES; at++) {
         const struct undo_record *record = undo->plan.records[at];
-        if (needs_value(record)) {
+        if (needs_value(record) && !record->copy) {
             room->requests[count] =
-                undo_get(undo, CAIRN_GET, record->copy ? record->copy->key : record->source,
-                         record->copy ? 0 : record->time, &room->snapshots[count]);
+                undo_get(undo, CAIRN_GET, record->source, record->time, &room->snapshots[count]);
+            if (record->old.attributes.form == CAIRN_LARGE) {
+                room->requests[count].attributes.form = 0; /* its bytes, not its reference */
+            }
             count++;
             bytes += value_bytes(undo, record);
         }
@@ -326,7 +332,7 @@ static bool choose_part(struct undo *undo)
     undo->part_end = undo->part_begin;
     for (size_t end = undo->part_begin + 1; end <= undo->write_count; end++) {
         bytes += work_of(undo, records[end - 1]);
-        needs_frame |= is_copied(records[end - 1]) || records[end - 1]->is_renumbered;
+        needs_frame |= undo_is_copied(undo, records[end - 1]) || records[end - 1]->is_renumbered;
         if (undo->is_split && undo->part_end > undo->part_begin &&
             (bytes > most || end - undo->part_begin > PART_WRITES)) {
             break;
@@ -338,22 +344,6 @@ static bool choose_part(struct undo *undo)
         }
     }
     return part_bytes <= (part_needs_frame ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
-}
-
-int undo_limit_to_frames(struct undo *undo)
-{
-    if (undo->item_bytes <= LIMIT_VALUE_BYTES) {
-        return 0;
-    }
-    if (!undo->options.in_parts) {
-        core_set_error(
-            undo->core, ERR_LIMIT,
-            "only an administrator can restore these files together with more than "
-            "8 MiB of small values in one transaction; undo in parts, which is not atomic");
-        return ERR_LIMIT;
-    }
-    undo->is_split = undo->has_small_parts = true;
-    return 0;
 }
 
 static void on_load_moved(void *arg)
@@ -406,7 +396,7 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
         struct undo_record *record = undo->plan.records[undo->part_begin];
         undo_root(record)->is_committed = true;
         if (record->copy) {
-            record->copy->is_used = true;
+            upload_mark_moved(record->copy->upload);
         }
     }
     undo->stage = OPEN;

@@ -3,7 +3,7 @@
 #define CLIENT_UNDO_PRIVATE_H
 
 #include "client/core_private.h"
-#include "client/large/content.h"
+#include "client/large/upload.h"
 #include "client/history/undo.h"
 #include "client/large/value_compare.h"
 
@@ -108,9 +108,9 @@ struct undo_record {
 /* A large value that has been copied to a temporary key. It outlives a plan. */
 struct undo_copy {
     struct undo_copy *next;
-    struct span key, source, owner; /* the temporary key, and the value's old and future keys */
-    uint64_t version;               /* of the source */
-    bool may_exist, is_stored, is_used;
+    struct span source, owner; /* the value's old and future keys */
+    uint64_t version;          /* of the source */
+    struct upload *upload;
 };
 
 /* The records of one attempt. */
@@ -121,14 +121,6 @@ struct undo_plan {
     size_t count, capacity;
     bool has_searched_links;
     bool has_stray_file; /* the renames of markers cannot be inferred from those of the files */
-};
-
-/* Streams a large value from `from` into `to`, or compares the two. */
-struct undo_stream {
-    struct core_content *from, *to;
-    uint8_t *bytes;       /* two blocks */
-    uint64_t offset;      /* of the block that was read from `from` */
-    size_t size, handled; /* of that block, and how much of it was written or compared */
 };
 
 struct undo {
@@ -158,7 +150,6 @@ struct undo {
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
     struct cairn_history_report *rules; /* NULL until the past is searched */
     struct core_txn *txn;
-    struct undo_stream stream;
     struct value_compare *compare;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
     size_t batch_count, batch_at;
@@ -167,8 +158,7 @@ struct undo {
 
     struct undo_copy *copies;
     struct hashtab copies_by_source;
-    bool copies_beside; /* the user may not write the directory for copies */
-    int store_status;   /* of the last copy */
+    size_t discarding; /* deletes of copies in flight */
 
     /* Positions in plan.records, which then begins with the records that are written. */
     size_t write_count, part_begin, part_end, batch_end;
@@ -241,6 +231,13 @@ static inline bool undo_is_link(const struct cairn_meta *meta)
     return meta->attributes.form == CAIRN_NAME;
 }
 
+/* Whether the restored value is too large to be sent in the transaction. */
+static inline bool undo_is_copied(const struct undo *undo, const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE &&
+           record->old.size > undo->core->whole_bytes;
+}
+
 /* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
 static inline bool undo_is_gone(const struct undo_record *record)
 {
@@ -288,13 +285,9 @@ int undo_read_shared_log(struct undo *undo);
 /* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
 bool undo_choose_search(struct undo *undo);
 int undo_search_names(struct undo *undo);
-void undo_stream_fini(struct undo_stream *stream);
 /* Checks that a later read of the record's source has found the version that was planned. */
 int undo_check_source(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *result);
-/* For a non-administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
- * be moved in one frame. */
-int undo_limit_to_frames(struct undo *undo);
 /* Whether a record with own_until is still as its last selected change left it. */
 bool undo_is_as_left(const struct undo_record *record);
 

@@ -4,10 +4,7 @@
  * A put keeps the attributes that it does not set, and it writes through hard links. A plain put
  * could therefore turn a file's bytes into the target of a symbolic link, or change another file.
  * So the loader first looks up each key, and makes the put set every attribute that must not
- * survive. A key that is or becomes a hard link is written in a transaction (ctl_names.h).
- *
- * A large value cannot be part of a transaction. It is staged under a key that scans do not show,
- * with a TTL that removes it if this process dies. */
+ * survive. A key that is or becomes a hard link is written in a transaction (ctl_names.h). */
 #include "tools/transfer/ctl_load.h"
 
 #include <errno.h>
@@ -25,7 +22,6 @@
 enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
 /* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
-#define STAGED_TTL_US (24ull * 3600 * 1000000) /* TTL of a staged large value */
 
 static uint64_t draw_number(void)
 {
@@ -182,7 +178,7 @@ static int send_named(struct load *load, size_t *count)
         }
     }
     if (status == 0 && named > 0) {
-        status = names_put(load->ctl, batch->requests, there, named, &load->contents, NULL);
+        status = names_put(load->ctl, batch->requests, there, named, &load->contents);
     }
     if (status == 0) {
         load->stored += named;
@@ -287,26 +283,6 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
     return status;
 }
 
-/* Stages a large value under the key of an inode that has no link yet. The key is first created
- * empty, because that gives a user the ticket for the upload. */
-static int store_staged(struct cairn *cairn, const char *key, const struct cairn_request *put)
-{
-    struct cairn_request staged = *put;
-    staged.key = key;
-    staged.key_size = strlen(key);
-    staged.attributes.mask |= CAIRN_ATTR_EXPIRES | CAIRN_ATTR_TTL;
-    staged.attributes.expires_at_us = STAGED_TTL_US;
-    struct cairn_request create = { .verb = CAIRN_PUT,
-                                    .key = key,
-                                    .key_size = staged.key_size,
-                                    .condition = CAIRN_IF_ABSENT,
-                                    .attributes = staged.attributes };
-    struct cairn_result result = { 0 };
-    int status = cairn_call(cairn, &create, &result);
-    cairn_result_free(&result);
-    return status == 0 || status == CAIRN_EXISTS ? store_large(cairn, &staged) : status;
-}
-
 /* Returns the metadata of a hard link to this inode; see base/name.h. */
 static struct cairn_meta name_of(uint64_t number, uint32_t mode)
 {
@@ -319,33 +295,6 @@ static struct cairn_meta name_of(uint64_t number, uint32_t mode)
                                             .form = CAIRN_NAME } };
 }
 
-/* Replaces a hard link with a large value: stages the value, then moves it in a transaction. */
-static int replace_name(const struct load *load, const struct cairn_request *put,
-                        const struct cairn_meta *there)
-{
-    struct cairn *cairn = ctl_open(load->ctl);
-    struct cairn_meta place = name_of(draw_number(), 0);
-    char key[CAIRN_CONTENT_KEY_BYTES];
-    cairn_content_key(&place, key);
-    struct cairn_request get = {
-        .verb = CAIRN_GET, .key = key, .key_size = strlen(key), .attributes.form = CAIRN_LARGE
-    };
-    struct cairn_result found = { 0 };
-    int status = store_staged(cairn, key, put);
-    status = status ? status : cairn_call(cairn, &get, &found);
-    if (status == 0) {
-        struct cairn_request move = *put, leave = get;
-        move.verb = CAIRN_PUT;
-        leave.verb = CAIRN_DELETE;
-        move.value = leave.value = found.value;
-        move.value_size = leave.value_size = found.value_size;
-        move.attributes.form = CAIRN_LARGE;
-        status = names_put(load->ctl, &move, there, 1, NULL, &leave);
-    }
-    cairn_result_free(&found);
-    return status;
-}
-
 static int put_over(const struct load *load, const struct cairn_request *put)
 {
     struct cairn_request named = *put;
@@ -356,24 +305,22 @@ static int put_over(const struct load *load, const struct cairn_request *put)
     }
     status = status ? status
              : there && there->attributes.form == CAIRN_NAME
-                 ? replace_name(load, &named, there)
+                 ? names_put(load->ctl, &named, there, 1, NULL)
                  : store_large(ctl_open(load->ctl), &named);
     free(there);
     return status;
 }
 
 /* Stores a large value on its own. It flushes the batch first, so that the last write of a repeated
- * key wins. `content` is the inode's key if the value is staged for a hard link, and NULL
- * otherwise. */
-static int put_large(struct load *load, const struct cairn_request *put, const char *content)
+ * key wins. */
+static int put_large(struct load *load, const struct cairn_request *put)
 {
     int status, exit_code = load_flush(load);
     if (exit_code) {
         return exit_code;
     }
     time_t until = time(NULL) + RETRY_S;
-    while ((status = content ? store_staged(ctl_open(load->ctl), content, put)
-                             : put_over(load, put)) != 0) {
+    while ((status = put_over(load, put)) != 0) {
         if (!may_repeat(status)) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);
         }
@@ -397,7 +344,7 @@ static void add(struct batch *batch, const struct cairn_request *request, const 
 int load_put(struct load *load, const struct cairn_request *put)
 {
     if (put->value_size > CAIRN_VALUE_BYTES_MAX) {
-        int exit_code = put_large(load, put, NULL);
+        int exit_code = put_large(load, put);
         load->stored += exit_code == 0;
         return exit_code;
     }
@@ -413,13 +360,7 @@ int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode
     char shared[CAIRN_CONTENT_KEY_BYTES];
     int exit_code = 0;
     cairn_content_key(&name, shared);
-    if (content && content->value_size > CONTENTS_BYTES_MAX) {
-        /* The transaction that creates the first link also removes the TTL. */
-        struct cairn_request stay = { .verb = CAIRN_SETATTR,
-                                      .attributes.mask = CAIRN_ATTR_EXPIRES };
-        exit_code = put_large(load, content, shared);
-        add(&load->contents, &stay, shared, strlen(shared));
-    } else if (content) {
+    if (content) {
         if (load->contents.bytes + content->value_size > CONTENTS_BYTES_MAX) {
             exit_code = load_flush(load);
         }
@@ -427,7 +368,8 @@ int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode
     }
     add(&load->batch, &put, key.data, key.size);
     load->has_names = true;
-    bool is_full = batch_is_full(&load->batch) || batch_is_full(&load->contents);
+    bool is_full = batch_is_full(&load->batch) || batch_is_full(&load->contents) ||
+                   load->contents.bytes > CONTENTS_BYTES_MAX;
     return exit_code || !is_full ? exit_code : load_flush(load);
 }
 

@@ -133,7 +133,7 @@ static int add_contents(struct named *named, const struct batch *contents)
             struct cairn_request *write = &named->writes[named->write_count++];
             *write = *content;
             /* Creating the inode gives a user the permission to link to it. */
-            write->condition = write->verb == CAIRN_PUT ? CAIRN_IF_ABSENT : write->condition;
+            write->condition = CAIRN_IF_ABSENT;
             missing--;
         }
     }
@@ -171,7 +171,7 @@ static int transact(struct ctl *ctl, const struct named *named)
 }
 
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
-              size_t count, const struct batch *contents, const struct cairn_request *behind)
+              size_t count, const struct batch *contents)
 {
     size_t most = count + 1 + (contents ? contents->count : 0) + 4 * count;
     struct named named = { .shared = calloc(2 * count + 1, sizeof *named.shared),
@@ -185,9 +185,6 @@ int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct ca
     status = status ? status : ask_counts(ctl, &named);
     if (status == 0) {
         add_puts(&named, puts, there, count);
-        if (behind) {
-            named.writes[named.write_count++] = *behind;
-        }
         status = add_contents(&named, contents);
         for (size_t i = 0; i < named.shared_count; i++) {
             add_count(&named, &named.shared[i]);

@@ -17,10 +17,9 @@
  *             its uid and gid hold the inode number, as in a link's record
  *   there     each key's current metadata, from CAIRN_GET_META with that form; version 0 if absent
  *   contents  the puts that create inodes; an inode is written together with its first link
- *   behind    one more write, placed directly after the puts, or NULL
  *
  * Returns 0 or a status. CAIRN_ABORTED means that a key has changed since `there` was read. */
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
-              size_t count, const struct batch *contents, const struct cairn_request *behind);
+              size_t count, const struct batch *contents);
 
 #endif
