@@ -51,6 +51,9 @@ extern struct cairn_request commit_request(const struct connection *connection,
 extern struct cairn_request commit_request_of(const struct connection *connection,
                                               const struct write_key *key, const char *value);
 
+/* Returns true if a value over CAIRN_VALUE_BYTES_MAX is to be sent. It visits every write. */
+extern bool commit_has_large_value(const struct write_buffer *buffer);
+
 #define VERSION_UNKNOWN UINT64_MAX
 
 /* Why a commit failed. */

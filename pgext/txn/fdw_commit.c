@@ -127,6 +127,17 @@ struct cairn_request commit_request_of(const struct connection *connection,
     return request;
 }
 
+bool commit_has_large_value(const struct write_buffer *buffer)
+{
+    for (const struct write *write = write_buffer_top(buffer); write != NULL;
+         write = write->below) {
+        if (write_is_large(write) && write == write->key->newest) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static size_t count_keys(const struct connection *connection)
 {
     size_t count = 0;
@@ -196,26 +207,6 @@ static void tell_piecemeal(const struct connection *connection, enum piecemeal w
     }
 }
 
-/* The cluster's transactions have none. Sent beside them, such a value could be all that is applied. */
-static void refuse_large(const struct connection *connection)
-{
-    for (const struct write *write = write_buffer_top(connection->buffer); write != NULL;
-         write = write->below) {
-        if (write_is_large(write) && write == write->key->newest) {
-            ereport(
-                ERROR,
-                (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-                 errmsg("cannot write a value of more than %d bytes together with other writes",
-                        CAIRN_VALUE_BYTES_MAX),
-                 errdetail("The value of key %s has %d bytes.",
-                           key_quote(write->key->bytes, write->key->size), write->value_size),
-                 errhint(
-                     "Write it in a separate transaction that changes neither its key nor any "
-                     "other row.")));
-        }
-    }
-}
-
 /* Checks what would otherwise be found only after another connection has committed. */
 static void check_server(struct connection *connection, void *arg)
 {
@@ -228,9 +219,6 @@ static void check_server(struct connection *connection, void *arg)
     }
     if (count > 0) {
         tell_piecemeal(connection, PIECEMEAL_SERVERS);
-        if (count > 1 || locks + ranges.count > 0) {
-            refuse_large(connection);
-        }
         check_conditions(connection, locks, commit);
     } else if (locks > 0 && commit_transact(connection, 0, locks, &(struct range_conditions){ 0 },
                                             commit) != 0) {
@@ -255,11 +243,12 @@ static void commit_server(struct connection *connection, void *arg)
         return;
     }
     if (count > 1 || locks + ranges.count > 0) {
-        int status;
+        int status = commit_transact(connection, count, locks, &ranges, commit);
 
-        refuse_large(connection);
-        status = commit_transact(connection, count, locks, &ranges, commit);
         is_sent = status == 0;
+        if (!is_sent && commit_has_large_value(connection->buffer)) {
+            connection_raise(connection, status, NULL); /* send_writes takes one only alone */
+        }
         if (!is_sent) {
             move_refuse_piecemeal(connection);
             tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);

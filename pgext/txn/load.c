@@ -8,7 +8,7 @@
  *                                 └──▶ abandoned ──COMMIT──▶ rebuilt from the buffer, committed
  *
  * I1: While streaming, the load holds exactly the buffer's writes, and each key once. It holds no
- *     large value, because those cannot be part of a transaction (fdw_commit.c). It holds no row
+ *     large value, because only cairn_transact uploads those. It holds no row
  *     whose key was changed, because that row's attributes are known only at commit (move.c).
  * I2: The write buffer still keeps every write. Later statements read from it, and an abandoned
  *     load is rebuilt from it. */
@@ -42,7 +42,8 @@ bool load_is_used(struct write_buffer *buffer)
     if (load != NULL && load->has_links) {
         return false;
     }
-    return is_large(buffer) || (load != NULL && load->is_forced);
+    return (is_large(buffer) || (load != NULL && load->is_forced)) &&
+           !commit_has_large_value(buffer);
 }
 
 void load_abandon(struct connection *connection, struct load **load)
@@ -167,7 +168,7 @@ void load_send_ahead(struct connection *connection)
 {
     struct load **place = write_buffer_load(connection->buffer), *load = *place;
 
-    if (load != NULL && load->has_links) {
+    if ((load != NULL && load->has_links) || commit_has_large_value(connection->buffer)) {
         return;
     }
     load_abandon(connection, place);

@@ -51,7 +51,7 @@ subtest 'others get in the way' => sub {
     like($session->ask('COMMIT'), qr/could not serialize/, 'a conflict');
     is(value("SELECT count(*) FROM t WHERE pad LIKE '%u'"), 0, 'and nothing is written');
 };
-subtest 'a value that is larger than a transaction takes' => sub {
+subtest 'a value that is larger than a request' => sub {
     my $large = "repeat('0123456789', 1000000)";
     my $whole = "SELECT length(pad), pad = $large FROM t WHERE id = 1";
     is(value("TRUNCATE t; INSERT INTO t VALUES (1, 1, $large); $whole"), '10000000|t', 'INSERT, and its own transaction sees it');
@@ -65,9 +65,9 @@ subtest 'a value that is larger than a transaction takes' => sub {
     $session->ask('COMMIT');
     unlike($second->receive, qr/ERROR/, 'a second client waits for the first');
     is(value("SELECT v FROM t; $whole"), "14\n10000000|t", 'and changes what the first wrote');
-    is(why("BEGIN; INSERT INTO t VALUES (2, 2, 'x'); INSERT INTO t VALUES (3, 3, $large); COMMIT"), '54000', 'beside others it is refused');
-    is(why("INSERT INTO t SELECT i, i, CASE i WHEN 2 THEN $large ELSE repeat('x', 100000) END FROM generate_series(2, 200) i"), '54000', 'in a load, too');
-    is(value("SELECT count(*) FROM t"), 1, 'and nothing is written');
+    is(value("BEGIN; INSERT INTO t VALUES (2, 2, 'x'); INSERT INTO t VALUES (3, 3, $large); COMMIT"), '', 'beside others');
+    is(value("INSERT INTO t SELECT i, i, CASE i WHEN 150 THEN $large ELSE repeat('x', 100000) END FROM generate_series(4, 200) i"), '', 'in a load, too');
+    is(value("SELECT count(*), count(*) FILTER (WHERE pad = $large) FROM t"), '200|3', 'and all is written');
 };
 
 done_testing;

@@ -14,7 +14,6 @@ my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--par
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "write_bytes_max '12582912'");
 sub sql { return $postgres->value($_[0]) }
 sub ends { return sql("SELECT string_agg(key || ' ' || coalesce(to_char(expires_at AT TIME ZONE 'UTC', 'YYYY'), '-'), ', ' ORDER BY key) FROM t") }
-sub fails { my $text = sql($_[0]); return $text =~ /ERROR:  (\w+)/ ? $1 : $text }
 
 my $large = join('', map { chr(97 + $_ % 23) } 1 .. 1000) x 9000;    # 9 MB
 is(sql(q{CREATE FOREIGN TABLE t (key text COLLATE "C" NOT NULL, value text, version bigint, expires_at timestamptz) SERVER cairn OPTIONS (prefix 'ends/')}), '', 'a table');
@@ -34,7 +33,8 @@ is(sql("BEGIN; UPDATE t SET value = 'new' WHERE key = 'small'; UPDATE t SET expi
 is(sql("SELECT value FROM t WHERE key = 'small'") . ends(), 'newa -, b 2103, c 2104, small 2106', 'both are written');
 is(sql("BEGIN; UPDATE t SET expires_at = '2107-01-01' WHERE key = 'small'; UPDATE t SET value = 'newer' WHERE key = 'small'; COMMIT"), '', 'an end, then a value');
 is(sql("SELECT value FROM t WHERE key = 'small'") . ends(), 'newera -, b 2103, c 2104, small 2107', 'likewise');
-is(fails("BEGIN; UPDATE t SET expires_at = NULL, value = value || 'z' WHERE key = 'a'; UPDATE t SET value = 'z' WHERE key = 'small'; COMMIT"), '54000', 'a large value that is written still goes alone');
+is(sql("BEGIN; UPDATE t SET expires_at = NULL, value = value || 'z' WHERE key = 'a'; UPDATE t SET value = 'z' WHERE key = 'small'; COMMIT"), '', 'a large value and its end, beside another row');
+is(sql("SELECT length(value) FROM t WHERE key = 'a'"), length($large) + 1, 'it is written');
 
 my $session = $postgres->session;
 $session->ask($_) for 'BEGIN', "UPDATE t SET expires_at = '2108-01-01' WHERE key = 'a'", 'SELECT count(*) FROM t';

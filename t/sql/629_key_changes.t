@@ -73,7 +73,8 @@ is(md5_hex(($cluster->cairn('get', "big/$_"))[1]), md5_hex($large), "$_ holds wh
 like(($cluster->cairn('get', '--meta', 'big/a'))[1], qr/^mode +0600$/m, 'with its mode');
 is(($cluster->cairn('ls', 'large/'))[1], '', 'the old keys are gone');
 like(sql('BEGIN;' . rename_sql('big/a', 'big/c') . "INSERT INTO t VALUES ('big/a', ''); COMMIT"), qr/0A000.*writes another row to the same key/s, 'no other row gets the key at once');
-like(sql("UPDATE t SET key = 'big/c', value = value || 'z' WHERE key = 'big/a'"), qr/54000.*neither its key/s, 'a new large value is written alone');
+is(sql("UPDATE t SET key = 'big/c', value = value || 'z' WHERE key = 'big/a'"), '', 'a large value changes with its key');
+is_deeply([ md5_hex(file('big/c')->{value}), file('big/c')->{mode}, file('big/a') ], [ md5_hex("${large}z"), '0600', undef ], 'and keeps its mode');
 make(map { { key => "many/$_", value => '', mode => '0600' } } 1 .. 1100);
 sql("UPDATE t SET key = 'load' || substr(key, 5), value = repeat('x', 8000) WHERE key LIKE 'many/%'");
 is(scalar(() = ($cluster->cairn('ls', '-l', '-o', 'jsonl', 'load/'))[1] =~ /"0600"/g), 1100, 'modes go along in what is sent as a load');
