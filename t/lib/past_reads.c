@@ -543,19 +543,19 @@ static void on_moved(void *arg)
 static int count_revealed(uint64_t since, uint64_t until, bool is_commit)
 {
     bool has_moved;
-    struct log_merge_options options = { .request = CAIRN__V1__JOURNAL_REQUEST__INIT,
-                                         .moved = on_moved,
-                                         .arg = &has_moved };
+    struct journal_merge_options options = { .request = CAIRN__V1__JOURNAL_REQUEST__INIT,
+                                             .moved = on_moved,
+                                             .arg = &has_moved };
     options.request.since = since;
     options.request.until = until;
     options.request.is_commit = is_commit;
-    struct log_merge *merge = log_merge_new(cairn->core, &options);
-    must(log_merge_add(merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL, span_of(NULL, 0), NULL,
-                       false));
+    struct journal_merge *merge = journal_merge_new(cairn->core, &options);
+    must(journal_merge_add(merge, CAIRN__V1__JOURNAL_REQUEST__SCOPE__INTERNAL, span_of(NULL, 0),
+                           NULL, false));
     const Cairn__V1__JournalEntry *entry;
     const void *tag;
     int status, count = 0;
-    while ((status = log_merge_try(merge, &entry, &tag)) != 0) {
+    while ((status = journal_merge_try(merge, &entry, &tag)) != 0) {
         if (status == 1) {
             count += entry->key.len > strlen(".cairn-") || entry->time != until;
         } else {
@@ -563,7 +563,7 @@ static int count_revealed(uint64_t since, uint64_t until, bool is_commit)
             must(status == ERR_BUSY ? client_wait_for(cairn, &has_moved, 0) : status);
         }
     }
-    log_merge_free(merge);
+    journal_merge_free(merge);
     return count;
 }
 
