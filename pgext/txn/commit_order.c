@@ -27,7 +27,7 @@
 /* The state of the current transaction. */
 static struct {
     bool is_begun, is_applied;
-    bool is_cancel_held;
+    bool is_cancel_blocked;
     bool is_cancel_postponed;
     ErrorContextCallback context;
 } order;
@@ -130,8 +130,8 @@ void commit_order_finish(void)
         return;
     }
     install_rewrite();
-    if (!order.is_cancel_held) {
-        order.is_cancel_held = true;
+    if (!order.is_cancel_blocked) {
+        order.is_cancel_blocked = true;
         HOLD_CANCEL_INTERRUPTS();
     }
 }
@@ -141,13 +141,13 @@ void commit_order_transaction_end(void)
     if (error_context_stack == &order.context) {
         error_context_stack = order.context.previous;
     }
-    if (order.is_cancel_held && QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
+    if (order.is_cancel_blocked && QueryCancelHoldoffCount > 0) { /* an error has set it to 0 */
         RESUME_CANCEL_INTERRUPTS();
     }
     /* A cancel that came too late for the commit still ends the rest of a procedure. */
     if (order.is_cancel_postponed && is_in_procedure()) {
         QueryCancelPending = InterruptPending = true;
-    } else if (order.is_cancel_held && !is_in_procedure()) {
+    } else if (order.is_cancel_blocked && !is_in_procedure()) {
         QueryCancelPending = false;
     }
     memset(&order, 0, sizeof order);

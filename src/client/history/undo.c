@@ -57,16 +57,16 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,     undo_read_log,  undo_read_records,  undo_compare, undo_judge,
-    undo_keep_markers, close_snapshot, undo_complete_plan, undo_measure, undo_check_grants,
-    undo_copy_values,  undo_commit,    undo_drop_copies,
+    open_snapshot,     undo_read_journal, undo_read_records,  undo_compare, undo_judge,
+    undo_keep_markers, close_snapshot,    undo_complete_plan, undo_measure, undo_check_grants,
+    undo_copy_values,  undo_commit,       undo_drop_copies,
 };
 enum { STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {
     undo->step = step;
-    undo->stage = 0;
+    undo->phase = 0;
     undo->at = 0;
     undo->batch_count = undo->batch_at = 0;
 }

@@ -313,7 +313,7 @@ static int ask_values(struct undo *undo)
     }
     undo->batch_end = at;
     undo->batch_at = 0;
-    undo->stage = ADD;
+    undo->phase = ADD;
     int status = count > 0 ? undo_ask(undo, room->requests, count) : 0;
     mem_free(room);
     return status;
@@ -368,7 +368,7 @@ static int open_part(struct undo *undo)
     bool is_one_frame = choose_part(undo);
     undo->awaits_load = false;
     undo->items_added = 0;
-    undo->stage = ASK;
+    undo->phase = ASK;
     int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
     if (status != 0) {
         return status;
@@ -399,7 +399,7 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
             upload_mark_moved(record->copy->upload);
         }
     }
-    undo->stage = OPEN;
+    undo->phase = OPEN;
     undo_resume(undo);
 }
 
@@ -407,11 +407,11 @@ int undo_commit(struct undo *undo)
 {
     int status = 0;
     while (status == 0 && undo->part_begin < undo->write_count) {
-        if (undo->stage == OPEN) {
+        if (undo->phase == OPEN) {
             status = open_part(undo);
-        } else if (undo->stage == ADD) {
+        } else if (undo->phase == ADD) {
             status = add_batch(undo);
-            undo->stage = status == 0 ? ASK : ADD;
+            undo->phase = status == 0 ? ASK : ADD;
         } else if (undo->at < undo->part_end) {
             status = ask_values(undo);
         } else {

@@ -65,13 +65,13 @@ static int start_copy(struct undo *undo, struct undo_record *record, const struc
 
 int undo_copy_values(struct undo *undo)
 {
-    for (; undo->at < undo->plan.count; undo->at++, undo->stage = ASK) {
+    for (; undo->at < undo->plan.count; undo->at++, undo->phase = ASK) {
         struct undo_record *record = undo->plan.records[undo->at];
-        if (!undo_is_copied(undo, record) || undo->stage == UPLOADED) {
+        if (!undo_is_copied(undo, record) || undo->phase == UPLOADED) {
             continue;
         }
-        if (undo->stage == UPLOAD) {
-            undo->stage = UPLOADED;
+        if (undo->phase == UPLOAD) {
+            undo->phase = UPLOADED;
             int status = undo_check_source(undo, record, &undo->results[0]);
             return status ? status : start_copy(undo, record, &undo->results[0]);
         }
@@ -80,7 +80,7 @@ int undo_copy_values(struct undo *undo)
             struct cairn_snapshot snapshot;
             struct cairn_request get =
                 undo_get(undo, CAIRN_GET, record->source, record->time, &snapshot);
-            undo->stage = UPLOAD;
+            undo->phase = UPLOAD;
             return undo_ask(undo, &get, 1);
         }
         undo_advance(undo, record->old.size);

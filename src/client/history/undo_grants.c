@@ -50,7 +50,7 @@ static void on_grants(void *arg, int status, const struct frame *frame)
 
 int undo_check_grants(struct undo *undo)
 {
-    if (!undo->options.is_dry_run || undo->write_count == 0 || undo->stage++ > 0) {
+    if (!undo->options.is_dry_run || undo->write_count == 0 || undo->phase++ > 0) {
         return 0;
     }
     Cairn__V1__UsersRequest request = CAIRN__V1__USERS_REQUEST__INIT;

@@ -219,13 +219,13 @@ static int drain(struct undo *undo, int (*note)(struct undo *, const struct cair
     return status;
 }
 
-static int open_raw_log(struct undo *undo, struct cairn_log_options options)
+static int open_raw_journal(struct undo *undo, struct cairn_log_options options)
 {
     options.timeout_ms = undo->options.timeout_ms;
     return core_log_open_raw(undo->core, &options, undo->core->now_us, &undo->log);
 }
 
-int undo_read_log(struct undo *undo)
+int undo_read_journal(struct undo *undo)
 {
     const struct cairn_undo_options *options = &undo->options;
     struct cairn_log_options all = { .prefix = options->prefix,
@@ -254,7 +254,7 @@ static int note_own_entry(struct undo *undo, const struct cairn_log_entry *entry
         entry->commit.time > record->same_since) {
         record->is_recreated = true;
     }
-    if (!record || !record->needs_log || entry->commit.time <= record->own_until) {
+    if (!record || !record->needs_journal || entry->commit.time <= record->own_until) {
         return 0;
     }
     /* Without own_until, it is an internal record that the main log has not reported. */
@@ -271,13 +271,13 @@ static bool is_unreadable(int status)
 }
 
 /* Reads one log of the common prefix if many keys need theirs, as after a large delete. */
-int undo_read_shared_log(struct undo *undo)
+int undo_read_shared_journal(struct undo *undo)
 {
     struct cairn_log_options options = { .since = UINT64_MAX };
     size_t count = 0;
     for (size_t i = 0; !undo->log && i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
-        if (!record->needs_log || record->role != UNDO_KEY) {
+        if (!record->needs_journal || record->role != UNDO_KEY) {
             continue;
         }
         if (count++ == 0) {
@@ -292,11 +292,11 @@ int undo_read_shared_log(struct undo *undo)
     if (!undo->log && count < SHARED_LOG_RECORDS_MIN) {
         return 0;
     }
-    int status = undo->log ? 0 : open_raw_log(undo, options);
+    int status = undo->log ? 0 : open_raw_journal(undo, options);
     status = status ? status : drain(undo, note_own_entry);
     for (size_t i = 0; status == 0 && i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
-        record->needs_log = record->needs_log && record->role != UNDO_KEY;
+        record->needs_journal = record->needs_journal && record->role != UNDO_KEY;
     }
     return is_unreadable(status) ? 0 : status;
 }
@@ -314,34 +314,34 @@ static void assume_change(struct undo_record *record)
     }
 }
 
-static uint64_t own_log_since(const struct undo *undo, const struct undo_record *record)
+static uint64_t own_journal_since(const struct undo *undo, const struct undo_record *record)
 {
     uint64_t since = record->own_until ? record->own_until : undo->options.to;
-    return record->may_be_reused && (!record->needs_log || record->same_since < since)
+    return record->may_be_reused && (!record->needs_journal || record->same_since < since)
                ? record->same_since
                : since;
 }
 
-int undo_read_own_logs(struct undo *undo)
+int undo_read_own_journals(struct undo *undo)
 {
     for (; undo->at < undo->plan.count; undo->at++) {
         struct undo_record *record = undo->plan.records[undo->at];
-        if (!record->needs_log && !record->may_be_reused) {
+        if (!record->needs_journal && !record->may_be_reused) {
             continue;
         }
         struct cairn_log_options options = { .key = record->key.data,
                                              .key_size = record->key.size,
-                                             .since = own_log_since(undo, record) };
-        int status = undo->log ? 0 : open_raw_log(undo, options);
+                                             .since = own_journal_since(undo, record) };
+        int status = undo->log ? 0 : open_raw_journal(undo, options);
         status = status ? status : drain(undo, note_own_entry);
         if (status != 0 && !is_unreadable(status)) {
             return status;
         }
-        if (status != 0 && record->needs_log) {
+        if (status != 0 && record->needs_journal) {
             assume_change(record);
         }
         record->may_be_reused &= status != 0 || record->is_recreated;
-        record->needs_log = false;
+        record->needs_journal = false;
     }
     return 0;
 }

@@ -93,11 +93,11 @@ static void judge_outside(struct undo *undo, struct undo_record *record)
         note_return_below_ancestors(undo, record->key);
         return;
     }
-    bool spares_target = has_changed_target(undo, record);
-    record->is_kept = record->write != UNDO_NOTHING || spares_target;
+    bool preserves_target = has_changed_target(undo, record);
+    record->is_kept = record->write != UNDO_NOTHING || preserves_target;
     record->write = UNDO_NOTHING;
-    if (spares_target) {
-        undo_spare(record->current_target);
+    if (preserves_target) {
+        undo_preserve(record->current_target);
     }
 }
 

@@ -75,7 +75,7 @@ static void judge_record(const struct undo *undo, struct undo_record *record)
 
 /* Whether the log shows a key that the read snapshot lacks. The condition that the key is absent
  * would hold again if another user deleted it, and that conflict would go unnoticed. */
-static bool is_snapshot_behind_log(const struct undo *undo)
+static bool is_snapshot_behind_journal(const struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
         const struct undo_record *record = undo->plan.records[i];
@@ -90,7 +90,7 @@ static bool is_snapshot_behind_log(const struct undo *undo)
 
 int undo_judge(struct undo *undo)
 {
-    if (undo->options.by && is_snapshot_behind_log(undo)) {
+    if (undo->options.by && is_snapshot_behind_journal(undo)) {
         return UNDO_STALE;
     }
     struct undo_plan *plan = &undo->plan;
@@ -207,13 +207,13 @@ static void restore_traced_markers(struct undo *undo)
 int undo_keep_markers(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
-    for (size_t i = 0; undo->stage == 0 && i < plan->count; i++) {
+    for (size_t i = 0; undo->phase == 0 && i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
         if (record->role == UNDO_KEY && record->write == UNDO_PUT) {
             occupy_ancestors(undo, record->key, !record->has_current);
         }
     }
-    undo->stage = 1;
+    undo->phase = 1;
     /* In descending order, a directory is decided before the one that contains it. */
     for (; undo->at < plan->count; undo->at++) {
         struct undo_record *marker = plan->records[plan->count - 1 - undo->at];

@@ -43,7 +43,7 @@ struct undo_record {
     bool has_conflict;     /* another change follows the first selected one */
     bool is_touched;       /* of a marker: others have changed only its attributes */
     bool is_moved_out;     /* another author has renamed its file to an outside key */
-    bool needs_log;        /* its own log must still be read */
+    bool needs_journal;        /* its own log must still be read */
     uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version;  /* the version that the last selected change has left, or 0 */
     uint64_t own_us;       /* for an outside key: the date of that change */
@@ -133,7 +133,7 @@ struct undo {
     uint32_t attempts;
 
     size_t step;
-    int stage;  /* within the step; 0 at its start */
+    int phase;  /* within the step; 0 at its start */
     size_t at;  /* the step's position in plan.records; 0 at its start */
     int error;  /* what a callback has found; an error or UNDO_STALE */
     int ending; /* the status to report after the cleanup */
@@ -267,7 +267,7 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
 
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
-int undo_read_log(struct undo *undo);      /* undo_journal.c */
+int undo_read_journal(struct undo *undo);      /* undo_journal.c */
 int undo_read_records(struct undo *undo);  /* undo_read.c */
 int undo_compare(struct undo *undo);       /* undo_read.c */
 int undo_judge(struct undo *undo);         /* undo_plan.c */
@@ -279,9 +279,9 @@ int undo_copy_values(struct undo *undo);   /* undo_copy.c */
 int undo_commit(struct undo *undo);        /* undo_commit.c */
 int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
 
-/* Parts of steps, with the same results. undo_read_own_logs uses undo->at. */
-int undo_read_own_logs(struct undo *undo);
-int undo_read_shared_log(struct undo *undo);
+/* Parts of steps, with the same results. undo_read_own_journals uses undo->at. */
+int undo_read_own_journals(struct undo *undo);
+int undo_read_shared_journal(struct undo *undo);
 /* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
 bool undo_choose_search(struct undo *undo);
 int undo_search_names(struct undo *undo);
@@ -301,7 +301,7 @@ void undo_avoid_reused(struct undo *undo);
 /* Whether the chosen writes change an attribute list, or an inode or its list. */
 bool undo_would_change(const struct undo_record *internal);
 /* Leaves such a record as it is. The keys that need its old state get a copy. */
-void undo_spare(struct undo_record *internal);
+void undo_preserve(struct undo_record *internal);
 
 /* --- undo_outside.c */
 

@@ -94,7 +94,7 @@ static void need_target(const struct undo *undo, const struct undo_record *recor
             target->is_selected = true;
             target->time = record->time;
         }
-        target->needs_log = undo->options.by != NULL;
+        target->needs_journal = undo->options.by != NULL;
     }
     need(target, record->time);
 }
@@ -293,14 +293,14 @@ static void find_doubts(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
         bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
-        record->needs_log = record->own_until != 0 && !is_sure && !record->is_hidden;
+        record->needs_journal = record->own_until != 0 && !is_sure && !record->is_hidden;
     }
     undo_suspect_reuse(undo);
 }
 
-static int run_stage(struct undo *undo)
+static int run_phase(struct undo *undo)
 {
-    switch (undo->stage) {
+    switch (undo->phase) {
     case SEARCH:
         return undo_search_names(undo);
     case CHOOSE_ROLE:
@@ -309,28 +309,28 @@ static int run_stage(struct undo *undo)
     case READ:
         return read_role(undo);
     case SHARED_LOG:
-        return undo_read_shared_log(undo);
+        return undo_read_shared_journal(undo);
     default:
-        return undo_read_own_logs(undo);
+        return undo_read_own_journals(undo);
     }
 }
 
 int undo_read_records(struct undo *undo)
 {
     for (;;) {
-        int status = run_stage(undo);
-        if (status != 0 || undo->stage == LOGS_AFTER) {
+        int status = run_phase(undo);
+        if (status != 0 || undo->phase == LOGS_AFTER) {
             return status;
         }
         undo->at = 0;
-        if (undo->stage == CHOOSE_ROLE && undo->role > UNDO_INODE && undo_choose_search(undo)) {
-            undo->stage = SEARCH;
-        } else if (undo->stage == CHOOSE_ROLE && undo->role == UNDO_ROLES) {
+        if (undo->phase == CHOOSE_ROLE && undo->role > UNDO_INODE && undo_choose_search(undo)) {
+            undo->phase = SEARCH;
+        } else if (undo->phase == CHOOSE_ROLE && undo->role == UNDO_ROLES) {
             find_doubts(undo);
-            undo->stage = SHARED_LOG;
+            undo->phase = SHARED_LOG;
         } else {
-            undo->stage =
-                undo->stage == READ || undo->stage == SEARCH ? CHOOSE_ROLE : undo->stage + 1;
+            undo->phase =
+                undo->phase == READ || undo->phase == SEARCH ? CHOOSE_ROLE : undo->phase + 1;
         }
     }
 }
@@ -395,9 +395,9 @@ static int compare_values(struct undo *undo, struct undo_record *record,
     return differs == ERR_BUSY ? UNDO_WAITS : differs < 0 ? differs : 0;
 }
 
-static int compare_stage(struct undo *undo)
+static int compare_phase(struct undo *undo)
 {
-    bool of_origins = undo->stage == ORIGIN_VALUES;
+    bool of_origins = undo->phase == ORIGIN_VALUES;
     for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
         struct undo_record *record = undo->batch[undo->batch_at];
         int status = compare_values(
@@ -423,11 +423,11 @@ static int compare_stage(struct undo *undo)
 
 int undo_compare(struct undo *undo)
 {
-    int status = compare_stage(undo);
-    if (status != 0 || undo->stage == ORIGIN_VALUES) {
+    int status = compare_phase(undo);
+    if (status != 0 || undo->phase == ORIGIN_VALUES) {
         return status;
     }
-    undo->stage = ORIGIN_VALUES;
+    undo->phase = ORIGIN_VALUES;
     undo->at = 0;
-    return compare_stage(undo);
+    return compare_phase(undo);
 }

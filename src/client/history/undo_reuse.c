@@ -134,7 +134,7 @@ bool undo_would_change(const struct undo_record *internal)
            is_changed(internal->current_target);
 }
 
-void undo_spare(struct undo_record *internal)
+void undo_preserve(struct undo_record *internal)
 {
     struct undo_record *lists[] = { internal->old_target, internal->current_target };
     detach(internal);
@@ -162,7 +162,7 @@ void undo_avoid_reused(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
         if (belongs_outside(undo, record) && undo_would_change(record)) {
-            undo_spare(record);
+            undo_preserve(record);
         }
     }
     avoid_role(&undo->plan, UNDO_XATTRS); /* first, because an inode may need a new list */

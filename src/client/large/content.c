@@ -35,10 +35,9 @@ enum {
     AHEAD_CELLS = 6,     /* read ahead during sequential reads */
     CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
     SENDING_MAX = 4,     /* chunk writes in flight */
-    SPARE_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
+    EXTRA_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
     NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
-    PATIENCE =
-        4, /* timeout factor for chunks, which queue behind much other data */
+    PATIENCE = 4,        /* timeout factor for chunks, which queue behind much other data */
 };
 
 enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
@@ -986,7 +985,7 @@ static bool write_tail(struct core_content *content, uint32_t index, uint32_t fr
 /* Returns whether too many written cells are waiting to be sent. */
 static bool is_crowded(const struct core_content *content)
 {
-    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + SPARE_CELLS;
+    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + EXTRA_CELLS;
     for (uint32_t i = 0; i < content->resident_count; i++) {
         const struct cell *cell = &content->cells[content->resident[i]];
         dirty += cell->is_dirty || cell->state == CELL_SENDING;

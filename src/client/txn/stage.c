@@ -4,7 +4,7 @@
  * Invariants
  * S1  A part's pieces are numbered in the order sent, and its items in the order added. So "item n
  *     of group g" in a response identifies one item.
- * S2  At most HELD_BYTES plus two items are buffered, and at most FLYING_BYTES plus two pieces are
+ * S2  At most UNSENT_BYTES plus two items are buffered, and at most FLYING_BYTES plus two pieces are
  *     in flight.
  * S3  The put and the delete that move a large value within a partition are in one piece. */
 #include "client/txn/stage.h"
@@ -13,7 +13,7 @@
 #include "client/core_private.h"
 
 enum {
-    HELD_BYTES = 16 << 20,
+    UNSENT_BYTES = 16 << 20,
     FLYING_BYTES = 8 << 20,
     FLYING_MAX = 32,
     PLACES = FLYING_MAX + 1, /* stage_add starts below FLYING_MAX and sends at most two pieces */
@@ -49,7 +49,7 @@ struct stage {
     uint64_t number, asked; /* asked: id of the request for the topology */
     struct part *parts;     /* one per partition; NULL until the topology is known */
     size_t part_count;
-    uint64_t bytes, held_bytes, flying_bytes;
+    uint64_t bytes, unsent_bytes, flying_bytes;
     uint32_t count;
     struct flying flying[PLACES];
     uint32_t flying_count;
@@ -187,11 +187,11 @@ static int cut(struct stage *stage, struct part *part)
     flying->size = part->items.size;
     stage->flying_count++;
     stage->flying_bytes += flying->size;
-    stage->held_bytes -= part->items.size;
+    stage->unsent_bytes -= part->items.size;
     part->pieces++;
     part->sent_us = core->now_us;
     buf_fini(
-        &part->items); /* free it: full-size buffers for all parts would far exceed HELD_BYTES */
+        &part->items); /* free it: full-size buffers for all parts would far exceed UNSENT_BYTES */
     return 0;
 }
 
@@ -249,8 +249,8 @@ static int add(struct stage *stage, const struct batch_item *item)
     /* The items of a range, one for each partition, share an index. */
     stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;
-    stage->held_bytes += size;
-    bool is_much = stage->held_bytes > HELD_BYTES && !stage->moving;
+    stage->unsent_bytes += size;
+    bool is_much = stage->unsent_bytes > UNSENT_BYTES && !stage->moving;
     status = is_much ? cut(stage, largest(stage)) : 0;
     return status ? status : is_cut || is_much;
 }

@@ -23,7 +23,7 @@
  * does a *load*, a transaction that the caller writes item by item (core_load_open).
  *
  * The reads must all come from one point in time at which a condition fails. So the keys of the
- * conditions are read together with them. A second transaction (the *judgement*), which only checks
+ * conditions are read together with them. A second transaction (the *validation*), which only checks
  * versions, then validates that all those values existed at the same time. A single key needs no
  * validation.
  *
@@ -58,7 +58,7 @@ struct core_txn {
     cairn_done_transaction done;
     void *arg;
     struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
-    struct buf judgement; /* packed checks of the versions that were read */
+    struct buf validation; /* packed checks of the versions that were read */
     struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
@@ -113,7 +113,7 @@ static void txn_free(struct core_txn *txn)
     buf_fini(&txn->named);
     cairn_outcome_free(&txn->outcome);
     buf_fini(&txn->batch);
-    buf_fini(&txn->judgement);
+    buf_fini(&txn->validation);
     buf_fini(&txn->keys);
     mem_free(txn->asked);
     mem_free(txn->places);
@@ -191,7 +191,7 @@ static void finish(struct core_txn *txn, int status)
 }
 
 /* Returns the batch with its hard links resolved. */
-static struct span resolved_batch(const struct core_txn *txn)
+static struct span linked_batch(const struct core_txn *txn)
 {
     return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
 }
@@ -199,7 +199,7 @@ static struct span resolved_batch(const struct core_txn *txn)
 /* Returns that batch with the results of comparing large values. */
 static struct span compared_batch(const struct core_txn *txn)
 {
-    return txn->values ? txn_values_batch(txn->values) : resolved_batch(txn);
+    return txn->values ? txn_values_batch(txn->values) : linked_batch(txn);
 }
 
 /* Returns the batch that is sent to the nodes. */
@@ -369,7 +369,7 @@ static void on_compared(void *arg, int status, size_t failed)
 }
 
 /* Returns whether the failed item's value condition may hold nevertheless, because the node could
- * not compare it or because it was pinned. A load has no batch to send again, so it fails. */
+ * not compare it or because it was resolved. A load has no batch to send again, so it fails. */
 static bool needs_comparison(const struct core_txn *txn, const struct cairn_result *result)
 {
     size_t failed = txn->outcome.failed;
@@ -377,8 +377,8 @@ static bool needs_comparison(const struct core_txn *txn, const struct cairn_resu
         return false;
     }
     bool is_uncompared = result->meta.version != 0; /* see TxnResponse */
-    return (is_uncompared && txn_values_has_condition(resolved_batch(txn), failed)) ||
-           (txn->values && txn_values_is_pinned(txn->values, failed));
+    return (is_uncompared && txn_values_has_condition(linked_batch(txn), failed)) ||
+           (txn->values && txn_values_is_resolved(txn->values, failed));
 }
 
 static void compare_values(struct core_txn *txn)
@@ -387,7 +387,7 @@ static void compare_values(struct core_txn *txn)
     drop_values(txn);
     txn->outcome.failed = 0;
     if (++txn->attempts < ATTEMPTS_MAX && txn->core->now_us < txn->deadline_us) {
-        status = txn_values_compare(txn->core, resolved_batch(txn), txn->deadline_us, on_compared,
+        status = txn_values_compare(txn->core, linked_batch(txn), txn->deadline_us, on_compared,
                                     txn, &txn->values);
     }
     if (status != 0) {
@@ -425,7 +425,7 @@ static void find_xattrs(struct core_txn *txn)
     } else if (txn->xattrs) {
         resend(txn);
     } else {
-        int status = txn_xattrs_find(txn->core, resolved_batch(txn), left_ms(txn), on_xattrs_found,
+        int status = txn_xattrs_find(txn->core, linked_batch(txn), left_ms(txn), on_xattrs_found,
                                      txn, &txn->xattrs);
         if (status != 0) {
             finish(txn, status);
@@ -500,7 +500,7 @@ static int submit_attempt(struct core_txn *txn)
 
 static void try(struct core_txn *txn)
 {
-    buf_clear(&txn->judgement);
+    buf_clear(&txn->validation);
     int status = submit_attempt(txn);
     if (status) {
         finish(txn, status);
@@ -589,7 +589,7 @@ static bool keep_reads(struct core_txn *txn, struct cairn_result *results)
     return true;
 }
 
-static void on_judged(void *arg, struct cairn_result *result)
+static void on_validated(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
     if (result->status == 0 ||
@@ -601,7 +601,7 @@ static void on_judged(void *arg, struct cairn_result *result)
         cairn_outcome_free(&txn->outcome);
         read_else(txn);
     } else {
-        /* The judgement writes nothing, so an unknown outcome is reported as a timeout. */
+        /* The validation writes nothing, so an unknown outcome is reported as a timeout. */
         bool is_late = result->status == ERR_UNKNOWN_OUTCOME || result->status == ERR_LOCKED ||
                        is_time_over(txn);
         cairn_outcome_free(&txn->outcome);
@@ -609,27 +609,27 @@ static void on_judged(void *arg, struct cairn_result *result)
     }
 }
 
-/* Submits the judgement, which checks that no key has changed since it was read. Returns false if
+/* Submits the validation, which checks that no key has changed since it was read. Returns false if
  * out of memory. */
-static bool judge_reads(struct core_txn *txn, const struct cairn_result *results)
+static bool validate_reads(struct core_txn *txn, const struct cairn_result *results)
 {
-    buf_clear(&txn->judgement);
+    buf_clear(&txn->validation);
     for (size_t i = 0; i < txn->asked_count; i++) {
         struct batch_item item = { .kind = BATCH_CHECK,
                                    .condition =
                                        results[i].status == 0 ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
                                    .version = results[i].status == 0 ? results[i].meta.version : 0,
                                    .key = span_of(txn->asked[i].key, txn->asked[i].key_size) };
-        if (!batch_try_append(&txn->judgement, txn->core->gate, &item)) {
+        if (!batch_try_append(&txn->validation, txn->core->gate, &item)) {
             return false;
         }
     }
     struct core_question question = { .verb = CORE_TXN,
                                       .is_patient = true,
                                       .key = txn->home,
-                                      .value = buf_span(&txn->judgement),
+                                      .value = buf_span(&txn->validation),
                                       .timeout_ms = left_ms(txn) };
-    return call_submit_question(txn->core, &question, on_judged, txn, &txn->request) == 0;
+    return call_submit_question(txn->core, &question, on_validated, txn, &txn->request) == 0;
 }
 
 static void on_read(void *arg, struct cairn_result *results, size_t count)
@@ -650,11 +650,11 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
         }
         return;
     }
-    bool is_judged = count > 1;
-    if ((is_judged && !judge_reads(txn, results)) || !keep_reads(txn, results)) {
-        core_abandon(txn->core, txn->request); /* the judgement, if it was submitted */
+    bool is_validated = count > 1;
+    if ((is_validated && !validate_reads(txn, results)) || !keep_reads(txn, results)) {
+        core_abandon(txn->core, txn->request); /* the validation, if it was submitted */
         finish(txn, ERR_NO_MEMORY);
-    } else if (!is_judged) {
+    } else if (!is_validated) {
         finish(txn, txn->outcome.status);
     }
 }
@@ -1029,8 +1029,8 @@ int core_transact_borrowing(struct core *core, const struct cairn_transaction *t
 
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
 {
-    if (txn->judgement.size == 0 && !txn->is_finished) {
-        /* otherwise the attempt has ended and the judgement is in flight */
+    if (txn->validation.size == 0 && !txn->is_finished) {
+        /* otherwise the attempt has ended and the validation is in flight */
         note_id(txn);
     }
     memcpy(id, txn->outcome.id, sizeof txn->outcome.id);

@@ -20,7 +20,7 @@ struct comparison {
 struct txn_values {
     struct core *core;
     struct span batch;
-    /* Sorted by index. Each round drops some, and those that remain at the end are pinned. */
+    /* Sorted by index. Each round drops some, and those that remain at the end are resolved. */
     struct comparison *comparisons;
     size_t count;
     size_t compared; /* how many were found equal so far */
@@ -46,8 +46,8 @@ static void finish(struct txn_values *values, int status, size_t failed)
     values->done(values->arg, is_late ? ERR_TIMEOUT : status, failed);
 }
 
-/* Packs the batch with the remaining comparisons pinned. Returns 0 or ERR_NO_MEMORY. */
-static int pin(struct txn_values *values)
+/* Packs the batch with the remaining comparisons resolved. Returns 0 or ERR_NO_MEMORY. */
+static int resolve(struct txn_values *values)
 {
     struct batch_item item;
     size_t index = 0, at = 0;
@@ -121,7 +121,7 @@ static void compare_next(void *arg)
             return;
         }
     }
-    finish(values, pin(values), 0);
+    finish(values, resolve(values), 0);
 }
 
 static void on_values(void *arg, struct cairn_result *results, size_t count)
@@ -162,7 +162,7 @@ static void on_sizes(void *arg, struct cairn_result *results, size_t count)
         }
     }
     if (status != 0 || values->count == 0 || values->core->now_us >= values->deadline_us) {
-        finish(values, status ? status : pin(values), 0);
+        finish(values, status ? status : resolve(values), 0);
         return;
     }
     status = read_keys(values, CAIRN_GET, on_values);
@@ -268,7 +268,7 @@ struct span txn_values_batch(const struct txn_values *values)
     return buf_span(&values->out);
 }
 
-bool txn_values_is_pinned(const struct txn_values *values, size_t index)
+bool txn_values_is_resolved(const struct txn_values *values, size_t index)
 {
     for (size_t i = 0; i < values->count; i++) {
         if (values->comparisons[i].index == index) {

@@ -3,7 +3,7 @@
  * The record of a large value holds only a reference to chunks in other partitions, so a node
  * cannot compare it. If the sizes are equal, the node refuses the attempt and says so
  * (store/txn/store_txn_result.h). The client then reads and compares the value. If it is equal, the
- * next attempt requires the version that was read: the condition is *pinned*. If a pinned condition
+ * next attempt requires the version that was read: the condition is *resolved*. If a resolved condition
  * fails, the key may still have the same value, so the client compares again.
  *
  * txn.c is the only caller. A comparison only reads, so a failure leaves nothing to undo. It needs
@@ -28,9 +28,9 @@ int txn_values_compare(struct core *core, struct span batch, uint64_t deadline_u
 /* Abandons the reads and frees the comparison and its batch. Accepts NULL. */
 void txn_values_free(struct txn_values *values);
 
-/* Returns the batch with the equal conditions pinned. All items keep their indexes. */
+/* Returns the batch with the equal conditions resolved. All items keep their indexes. */
 struct span txn_values_batch(const struct txn_values *values);
-bool txn_values_is_pinned(const struct txn_values *values, size_t index);
+bool txn_values_is_resolved(const struct txn_values *values, size_t index);
 /* Returns whether item `index` of the batch has a value condition. The move of a reference does
  * not count: it is meant to compare the reference. */
 bool txn_values_has_condition(struct span batch, size_t index);

@@ -88,7 +88,7 @@ void stream_writer_fini(struct stream_writer *writer)
 static int refuse(struct stream_reader *reader, uint64_t number, const char *why, struct err *err)
 {
     uint64_t at = number * (STREAM_HEAD_BYTES + STREAM_BLOCK_BYTES);
-    reader->held = UINT64_MAX;
+    reader->loaded = UINT64_MAX;
     return err_set(err, ERR_CORRUPT, "%s is damaged: the block at byte %llu %s", reader->path,
                    (unsigned long long)at, why);
 }
@@ -123,7 +123,7 @@ static int read_block(struct stream_reader *reader, uint64_t number, struct err 
         is_last != (reader->size <= number * STREAM_BLOCK_BYTES + reader->filled)) {
         return refuse(reader, number, "is misplaced, or other blocks are missing", err);
     }
-    reader->held = number;
+    reader->loaded = number;
     return 0;
 }
 
@@ -131,7 +131,7 @@ int stream_open(struct stream_reader *reader, const char *path, uint64_t id, str
 {
     enum { WHOLE = STREAM_HEAD_BYTES + STREAM_BLOCK_BYTES };
     struct stat stat;
-    *reader = (struct stream_reader){ .path = mem_strdup(path), .id = id, .held = UINT64_MAX };
+    *reader = (struct stream_reader){ .path = mem_strdup(path), .id = id, .loaded = UINT64_MAX };
     reader->fd = open(path, O_RDONLY | O_CLOEXEC);
     if (reader->fd < 0 || fstat(reader->fd, &stat) != 0) {
         return errno == ENOENT ? err_set(err, ERR_NOT_FOUND, "%s is missing", path)
@@ -155,7 +155,7 @@ int stream_peek(struct stream_reader *reader, size_t size_max, struct span *out,
     if (reader->position >= reader->size) {
         return 0;
     }
-    int code = number == reader->held ? 0 : read_block(reader, number, err);
+    int code = number == reader->loaded ? 0 : read_block(reader, number, err);
     if (code == 0) {
         size_t left = reader->filled - at, size = left < size_max ? left : size_max;
         *out = span_of(reader->block + STREAM_HEAD_BYTES + at, size);

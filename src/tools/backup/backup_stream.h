@@ -47,7 +47,7 @@ struct stream_reader {
     char *path;
     uint64_t id, size; /* size: total content, computed from the file's size */
     uint64_t position; /* of the next byte */
-    uint64_t held;     /* number of the block in `block`; UINT64_MAX: none */
+    uint64_t loaded;   /* number of the block in `block`; UINT64_MAX: none */
     size_t filled;
     uint8_t *block;
 };
