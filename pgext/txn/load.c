@@ -17,6 +17,7 @@
 #include "pgext/connection.h"
 #include "pgext/write/write_buffer.h"
 
+#include "pgext/invariant.h"
 #include "utils/memutils.h"
 
 enum { LOAD_BYTES = 8 << 20 };
@@ -69,8 +70,10 @@ static void abandon_stream(struct connection *connection, struct load *load, int
 static bool send_write(struct connection *connection, struct load *load, struct write *write,
                        const struct cairn_request *request)
 {
-    int status = connection_load_add(connection, load->handle, request, NULL);
+    int status;
 
+    CHECK(write == write->key->newest && !write_is_large(write)); /* I1 */
+    status = connection_load_add(connection, load->handle, request, NULL);
     write->number = load->count++;
     if (status != 0) {
         abandon_stream(connection, load, status);

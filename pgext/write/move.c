@@ -25,6 +25,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/write/write_buffer.h"
 
+#include "pgext/invariant.h"
 #include "utils/memutils.h"
 
 enum {
@@ -164,6 +165,7 @@ static void take_large(struct connection *connection, struct write_key *key)
         refuse(origin, "The key has a large value, and the transaction is large enough to be sent "
                        "as a bulk load.");
     }
+    CHECK(origin->move->stored.version == write_oldest(origin)->version); /* I1 */
     origin->move->is_left_by_large = true;
     key->move->reference = origin->move->reference;
     key->move->reference_size = origin->move->reference_size;

@@ -417,6 +417,7 @@ static void on_counted(void *arg, struct cairn_result *result)
     cairn_link_writes(&following->name, following->left,
                       result->status == 0 ? result->meta.version : 0, &count);
     memcpy(&writes[1], count.writes, sizeof count.writes);
+    CHECK((following->left == 0) == (count.write_count == 2)); /* N2 */
     struct cairn_transaction transaction = { .checks = &check,
                                              .check_count = has_condition,
                                              .writes = writes,
@@ -691,6 +692,7 @@ static void link_transact(struct linking *linking, const struct cairn_request *w
                                              .move_count = move != NULL,
                                              .claim = linking->claim };
     struct core *core = linking->core;
+    CHECK(linking->count >= 2 && writes[count - 1].condition != CAIRN_ALWAYS); /* N1 */
     linking->made.id = writes[0].id;
     linking->made.attributes = writes[0].attributes;
     linking->made.attributes.form = CAIRN_NAME;

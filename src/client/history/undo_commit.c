@@ -252,6 +252,8 @@ static int add_record(struct undo *undo, const struct undo_record *record,
         return add_count(undo, record);
     }
     struct cairn_request write = write_of(record, source);
+    CHECK(write.condition != CAIRN_ALWAYS); /* U1 */
+    CHECK(record->write != UNDO_NOTHING);   /* U4 */
     const struct undo_record *to = find_destination(record);
     for (; undo->items_added < ITEM_KINDS; undo->items_added++) {
         int status = 0;
@@ -343,6 +345,8 @@ static bool choose_part(struct undo *undo)
             part_needs_frame = needs_frame;
         }
     }
+    CHECK(undo->part_end == undo->write_count ||
+          undo_root(records[undo->part_end]) != undo_root(records[undo->part_end - 1])); /* U3 */
     return part_bytes <= (part_needs_frame ? LIMIT_VALUE_BYTES : undo->core->frame_bytes);
 }
 

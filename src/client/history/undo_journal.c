@@ -227,6 +227,7 @@ static int open_raw_journal(struct undo *undo, struct cairn_log_options options)
 
 int undo_read_journal(struct undo *undo)
 {
+    CHECK(undo->snapshot != 0); /* U2 */
     const struct cairn_undo_options *options = &undo->options;
     struct cairn_log_options all = { .prefix = options->prefix,
                                      .prefix_size = options->prefix_size,

@@ -309,6 +309,7 @@ static bool make_resident(struct core_content *content, uint32_t index)
     }
     content->resident_capacity = (uint32_t)capacity;
     content->resident[content->resident_count++] = index;
+    CHECK(!cell->bytes && cell->state != CELL_LOADING); /* C4 */
     cell->bytes = bytes;
     cell->used = ++content->uses;
     return true;
@@ -599,6 +600,7 @@ static void send(struct core_content *content, uint32_t index)
     }
     uint8_t key[CHUNK_KEY_BYTES];
     memcpy(key, content->upload, REFERENCE_UPLOAD_BYTES);
+    CHECK(content->next_number < content->granted); /* C1 */
     transfer->number = content->next_number++;
     put_u32(key + REFERENCE_UPLOAD_BYTES, transfer->number);
     transfer->size = cell->size;

@@ -172,6 +172,7 @@ static int cut(struct stage *stage, struct part *part)
         place++;
         CHECK(place < PLACES);
     }
+    CHECK(stage->unsent_bytes >= part->items.size);
     struct core_question question = { .verb = CORE_STAGE,
                                       .key = first.key,
                                       .value = buf_span(&value),
@@ -187,6 +188,8 @@ static int cut(struct stage *stage, struct part *part)
     flying->size = part->items.size;
     stage->flying_count++;
     stage->flying_bytes += flying->size;
+    CHECK(stage->flying_bytes <=
+          FLYING_BYTES + 2ull * (LIMIT_PART_BYTES + LIMIT_VALUE_BYTES)); /* S2 */
     stage->unsent_bytes -= part->items.size;
     part->pieces++;
     part->sent_us = core->now_us;
@@ -244,6 +247,7 @@ static int add(struct stage *stage, const struct batch_item *item)
         return ERR_NO_MEMORY;
     }
     batch_item_pack(buf_extend(&part->items, size), item);
+    CHECK(part->count == 0 || part->numbers[part->count - 1] <= stage->count); /* S1 */
     part->numbers[part->count++] = stage->count;
     part->is_early = stage->is_flushed;
     /* The items of a range, one for each partition, share an index. */
