@@ -117,6 +117,7 @@ def transactions(p, a, b, c):
     check("text with NUL", record(b, p + "\0ü")["value"], "\0\U0001f600")
 
     write = {"key": p + "a", "value": "0"}
+    large = {"key": p + "large", "value": "v" * (8 << 20) + "v"}
     for text, code, body in [
         ("no conditions and no writes", "ERR_USAGE", {}),
         ("conditions[0]: a condition must have one of version, exists and value", "ERR_USAGE", dict(conditions=[{"key": p + "a"}], writes=[write])),
@@ -131,10 +132,15 @@ def transactions(p, a, b, c):
         ("writes[1]: the key has 512 bytes; the limit is 511 bytes", "ERR_KEY_TOO_LONG", dict(writes=[write, {"key": "k" * 512, "value": "1"}])),
         ("limit is 10000", "ERR_LIMIT", dict(writes=[write] * 10001)),
         ("limit is 1000", "ERR_LIMIT", dict(writes=[write], else_reads=["k"] * 1001)),
-        ("8388608 bytes", "ERR_VALUE_TOO_LARGE", dict(writes=[{"key": p + "a", "value": "v" * (8 << 20) + "v"}])),
+        ("8388608 bytes", "ERR_VALUE_TOO_LARGE", dict(conditions=[large], writes=[write])),
     ]:
         refused(f"refused: {text}", code, text, a.call, "txn", **body)
     check("none of these was applied", record(b, p + "a"), after)
+
+    a.call("txn", writes=[large, {"key": p + "beside", "value": "1"}])
+    written = [{"key": p + "large", "exists": True}, {"key": p + "beside", "value": "1"}]
+    deletes = [{"key": each["key"], "delete": True} for each in written]
+    check("a value over 8 MiB beside another", b.call("txn", conditions=written, writes=deletes)["committed"], True)
 
 
 def snapshots(p, a, b, c):

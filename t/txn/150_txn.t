@@ -69,7 +69,8 @@ is((cairn('ls', '-R', 'larger/'))[1], '', 'and nothing is written');
 my ($most, $first, $second) = (8 << 20, map { $_ x 511 } 'y', 'z');
 is((txn("if $first absent\nput $first " . ('1' x $most) . "\nput $second " . ('2' x $most) . "\n"))[0], 0, 'the largest values');
 ok(value($first) eq '1' x $most, 'as they were');
-is((txn("put $second " . ('2' x ($most + 1)) . "\n"))[0], 1, 'larger ones are refused');
+is((txn("put $second " . ('2' x ($most + 1)) . "\n"))[0], 0, 'a larger one is uploaded first');
+ok(value($second) eq '2' x ($most + 1), 'and arrives whole');
 
 # --- Transfers
 
