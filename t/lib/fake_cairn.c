@@ -12,6 +12,7 @@
 #include "fake_cairn.h"
 
 #include "base/file_id.h"
+#include "base/internal_key.h"
 #include "client/file_access.h"
 #include "client/capacity.h"
 #include "client/trouble.h"
@@ -121,7 +122,6 @@ static const struct {
 #define UNKNOWN false
 #define ERROR(name, number, retry, http, errno_, sqlstate, exit_, text_)                           \
     { -(number), { #name, text_, sqlstate, errno_, exit_, retry } },
-#include "fsformat/xattr_list.h"
 #include "tbl/errors.def"
 #undef ERROR
 };
@@ -740,9 +740,11 @@ static void ignore_result(void *arg, struct cairn_result *result)
 
 void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
 {
-    char key[XATTR_KEY_BYTES];
-    if (xattr_id(file) != 0) {
-        xattr_key(xattr_id(file), key);
+    char key[INTERNAL_KEY_BYTES];
+    struct attributes given = { .mask = file->attributes.mask, .flags = file->attributes.flags };
+    struct internal_id list = internal_xattrs_of(&given);
+    if (list.kind != INTERNAL_NONE) {
+        internal_key_format(list, key);
         struct cairn_request request = {
             .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key), .claim = claim
         };
