@@ -791,7 +791,7 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
         item.value = span_of(NULL, 0);
         item.attributes = (struct attributes){ 0 };
     }
-    return !is_moved && !txn->is_load && item.value.size > txn->core->whole_bytes
+    return !is_moved && !txn->is_load && item.value.size > LIMIT_VALUE_BYTES
                ? add_large_put(txn, &item)
                : add_item(txn, &item);
 }
