@@ -68,7 +68,7 @@ SIBLINGS_client/lock      :=
 SIBLINGS_client/scan      := files large
 SIBLINGS_client/snapshot  :=
 SIBLINGS_client/transport := files/ticket_cache.h
-SIBLINGS_client/txn       := files
+SIBLINGS_client/txn       := files large
 SIBLINGS_client/watch     :=
 
 SIBLINGS_door/http        :=
@@ -76,7 +76,7 @@ SIBLINGS_door/api         := http
 SIBLINGS_door/grpc        := api http
 SIBLINGS_door/rest        := api http
 
-SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h transfer/xattrs.h
+SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h
 SIBLINGS_tools/backup     := cli history transfer watch
 SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/cluster    := cli dev/dev_process.h

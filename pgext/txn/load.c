@@ -8,7 +8,7 @@
  *                                 └──▶ abandoned ──COMMIT──▶ rebuilt from the buffer, committed
  *
  * I1: While streaming, the load holds exactly the buffer's writes, and each key once. It holds no
- *     large value, because those cannot be part of a transaction (fdw_commit.c). It holds no row
+ *     large value, because only cairn_transact uploads those. It holds no row
  *     whose key was changed, because that row's attributes are known only at commit (move.c).
  * I2: The write buffer still keeps every write. Later statements read from it, and an abandoned
  *     load is rebuilt from it. */
@@ -17,6 +17,7 @@
 #include "pgext/connection.h"
 #include "pgext/write/write_buffer.h"
 
+#include "pgext/invariant.h"
 #include "utils/memutils.h"
 
 enum { LOAD_BYTES = 8 << 20 };
@@ -39,7 +40,11 @@ bool load_is_used(struct write_buffer *buffer)
 {
     const struct load *load = *write_buffer_load(buffer);
 
-    return is_large(buffer) || (load != NULL && load->is_forced && !load->has_links);
+    if (load != NULL && load->has_links) {
+        return false;
+    }
+    return (is_large(buffer) || (load != NULL && load->is_forced)) &&
+           !commit_has_large_value(buffer);
 }
 
 void load_abandon(struct connection *connection, struct load **load)
@@ -65,8 +70,10 @@ static void abandon_stream(struct connection *connection, struct load *load, int
 static bool send_write(struct connection *connection, struct load *load, struct write *write,
                        const struct cairn_request *request)
 {
-    int status = connection_load_add(connection, load->handle, request, NULL);
+    int status;
 
+    CHECK(write == write->key->newest && !write_is_large(write)); /* I1 */
+    status = connection_load_add(connection, load->handle, request, NULL);
     write->number = load->count++;
     if (status != 0) {
         abandon_stream(connection, load, status);
@@ -164,7 +171,7 @@ void load_send_ahead(struct connection *connection)
 {
     struct load **place = write_buffer_load(connection->buffer), *load = *place;
 
-    if (load != NULL && load->has_links) {
+    if ((load != NULL && load->has_links) || commit_has_large_value(connection->buffer)) {
         return;
     }
     load_abandon(connection, place);

@@ -25,6 +25,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/write/write_buffer.h"
 
+#include "pgext/invariant.h"
 #include "utils/memutils.h"
 
 enum {
@@ -164,6 +165,7 @@ static void take_large(struct connection *connection, struct write_key *key)
         refuse(origin, "The key has a large value, and the transaction is large enough to be sent "
                        "as a bulk load.");
     }
+    CHECK(origin->move->stored.version == write_oldest(origin)->version); /* I1 */
     origin->move->is_left_by_large = true;
     key->move->reference = origin->move->reference;
     key->move->reference_size = origin->move->reference_size;
@@ -339,6 +341,11 @@ void move_refuse_piecemeal(const struct connection *connection)
         if (key->move != NULL && (key->move->is_left_by_large || key->move->is_left_by_link)) {
             refuse(key, "The key has a large value or is a hard link, and the transaction is too "
                         "large to be applied atomically.");
+        }
+        /* A separate delete of the old key would remove the attributes that the flags refer to. */
+        if (key->move != NULL && (key->move->attributes.flags & ~CAIRN_FLAG_DIRECTORY) != 0) {
+            refuse(key, "The key may have extended attributes, and the transaction is too large to "
+                        "be applied atomically.");
         }
     }
 }

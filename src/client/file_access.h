@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. The last two functions are settings instead of hints.
+ * base/internal_key.h defines the terms. The last three functions are no hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -22,7 +22,8 @@ enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
 
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
- * matches another file that takes the key (base/name.h). Such versions must not be shown to users. */
+ * matches another file that takes the key (base/name.h). Such versions must not be shown to users.
+ * The handle's deletes also leave side records to file_access_remove. */
 void file_access_separate_links(struct cairn *cairn);
 
 /* From now on, a change of attributes alone calls `outdated` instead of dropping the entry. The
@@ -30,5 +31,9 @@ void file_access_separate_links(struct cairn *cairn);
  * other change still drops it. The callback must not forget entries. */
 void file_access_keep_names(struct cairn_keep *keep,
                             void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own));
+
+/* Removes the extended attributes and dead locks of a file that has no name and is no longer open
+ * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */
+void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim);
 
 #endif

@@ -12,6 +12,7 @@
 #include "fake_cairn.h"
 
 #include "base/file_id.h"
+#include "base/internal_key.h"
 #include "client/file_access.h"
 #include "client/capacity.h"
 #include "client/trouble.h"
@@ -732,6 +733,24 @@ const char *cairn_last_error(const struct cairn *cairn)
 void file_access_separate_links(struct cairn *cairn)
 {
     (void)cairn; /* all its keys share one counter of versions */
+}
+
+static void ignore_result(void *arg, struct cairn_result *result)
+{
+}
+
+void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim)
+{
+    char key[INTERNAL_KEY_BYTES];
+    struct attributes given = { .mask = file->attributes.mask, .flags = file->attributes.flags };
+    struct internal_id list = internal_xattrs_of(&given);
+    if (list.kind != INTERNAL_NONE) {
+        internal_key_format(list, key);
+        struct cairn_request request = {
+            .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key), .claim = claim
+        };
+        cairn_submit(cairn, &request, ignore_result, NULL, NULL);
+    }
 }
 
 void client_read_stale(struct cairn *cairn, bool is_on)

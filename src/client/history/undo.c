@@ -57,16 +57,16 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,     undo_read_log,  undo_read_records,  undo_compare, undo_judge,
-    undo_keep_markers, close_snapshot, undo_complete_plan, undo_measure, undo_check_grants,
-    undo_copy_values,  undo_commit,    undo_drop_copies,
+    open_snapshot,     undo_read_journal, undo_read_records,  undo_compare, undo_judge,
+    undo_keep_markers, close_snapshot,    undo_complete_plan, undo_measure, undo_check_grants,
+    undo_copy_values,  undo_commit,       undo_drop_copies,
 };
 enum { STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {
     undo->step = step;
-    undo->stage = 0;
+    undo->phase = 0;
     undo->at = 0;
     undo->batch_count = undo->batch_at = 0;
 }
@@ -92,7 +92,8 @@ static void stop_step(struct undo *undo)
     undo->scan = NULL;
     undo->txn = NULL;
     undo->error = 0;
-    undo_stream_fini(&undo->stream);
+    value_compare_free(undo->compare);
+    undo->compare = NULL;
     undo_free_results(undo);
     close_snapshot(undo);
 }
@@ -100,6 +101,9 @@ static void stop_step(struct undo *undo)
 static void undo_free(struct undo *undo)
 {
     undo_plan_fini(&undo->plan);
+    for (struct undo_copy *copy = undo->copies; copy; copy = copy->next) {
+        upload_free(copy->upload);
+    }
     hashtab_fini(&undo->copies_by_source);
     arena_fini(&undo->arena);
     free(undo->rules);
@@ -326,7 +330,7 @@ void core_undo_cancel(struct undo *undo, int status)
 {
     stop_step(undo);
     core_set_error(undo->core, status, NULL);
-    finish(undo, status); /* the copies expire */
+    finish(undo, status);
 }
 
 void undos_cancel_all(struct core *core)

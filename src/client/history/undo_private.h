@@ -3,8 +3,9 @@
 #define CLIENT_UNDO_PRIVATE_H
 
 #include "client/core_private.h"
-#include "client/large/content.h"
+#include "client/large/upload.h"
 #include "client/history/undo.h"
+#include "client/large/value_compare.h"
 
 enum {
     UNDO_WAITS = 1, /* a step has started a request, whose callback calls undo_resume */
@@ -42,7 +43,7 @@ struct undo_record {
     bool has_conflict;     /* another change follows the first selected one */
     bool is_touched;       /* of a marker: others have changed only its attributes */
     bool is_moved_out;     /* another author has renamed its file to an outside key */
-    bool needs_log;        /* its own log must still be read */
+    bool needs_journal;        /* its own log must still be read */
     uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version;  /* the version that the last selected change has left, or 0 */
     uint64_t own_us;       /* for an outside key: the date of that change */
@@ -107,9 +108,9 @@ struct undo_record {
 /* A large value that has been copied to a temporary key. It outlives a plan. */
 struct undo_copy {
     struct undo_copy *next;
-    struct span key, source, owner; /* the temporary key, and the value's old and future keys */
-    uint64_t version;               /* of the source */
-    bool may_exist, is_stored, is_used;
+    struct span source, owner; /* the value's old and future keys */
+    uint64_t version;          /* of the source */
+    struct upload *upload;
 };
 
 /* The records of one attempt. */
@@ -122,14 +123,6 @@ struct undo_plan {
     bool has_stray_file; /* the renames of markers cannot be inferred from those of the files */
 };
 
-/* Streams a large value from `from` into `to`, or compares the two. */
-struct undo_stream {
-    struct core_content *from, *to;
-    uint8_t *bytes;       /* two blocks */
-    uint64_t offset;      /* of the block that was read from `from` */
-    size_t size, handled; /* of that block, and how much of it was written or compared */
-};
-
 struct undo {
     struct list node; /* in core->undos */
     struct core *core;
@@ -140,7 +133,7 @@ struct undo {
     uint32_t attempts;
 
     size_t step;
-    int stage;  /* within the step; 0 at its start */
+    int phase;  /* within the step; 0 at its start */
     size_t at;  /* the step's position in plan.records; 0 at its start */
     int error;  /* what a callback has found; an error or UNDO_STALE */
     int ending; /* the status to report after the cleanup */
@@ -157,7 +150,7 @@ struct undo {
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
     struct cairn_history_report *rules; /* NULL until the past is searched */
     struct core_txn *txn;
-    struct undo_stream stream;
+    struct value_compare *compare;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
     size_t batch_count, batch_at;
     struct cairn_result results[2 * UNDO_BATCH_RECORDS];
@@ -165,8 +158,7 @@ struct undo {
 
     struct undo_copy *copies;
     struct hashtab copies_by_source;
-    bool copies_beside; /* the user may not write the directory for copies */
-    int store_status;   /* of the last copy */
+    size_t discarding; /* deletes of copies in flight */
 
     /* Positions in plan.records, which then begins with the records that are written. */
     size_t write_count, part_begin, part_end, batch_end;
@@ -239,6 +231,13 @@ static inline bool undo_is_link(const struct cairn_meta *meta)
     return meta->attributes.form == CAIRN_NAME;
 }
 
+/* Whether the restored value is too large to be sent in the transaction. */
+static inline bool undo_is_copied(const struct undo *undo, const struct undo_record *record)
+{
+    return record->write == UNDO_PUT && record->old.attributes.form == CAIRN_LARGE &&
+           record->old.size > undo->core->whole_bytes;
+}
+
 /* A deleted file's attribute list is deleted or emptied, depending on the user's rights. */
 static inline bool undo_is_gone(const struct undo_record *record)
 {
@@ -268,7 +267,7 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
 
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
-int undo_read_log(struct undo *undo);      /* undo_journal.c */
+int undo_read_journal(struct undo *undo);      /* undo_journal.c */
 int undo_read_records(struct undo *undo);  /* undo_read.c */
 int undo_compare(struct undo *undo);       /* undo_read.c */
 int undo_judge(struct undo *undo);         /* undo_plan.c */
@@ -280,22 +279,15 @@ int undo_copy_values(struct undo *undo);   /* undo_copy.c */
 int undo_commit(struct undo *undo);        /* undo_commit.c */
 int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
 
-/* Parts of steps, with the same results. undo_read_own_logs uses undo->at. */
-int undo_read_own_logs(struct undo *undo);
-int undo_read_shared_log(struct undo *undo);
+/* Parts of steps, with the same results. undo_read_own_journals uses undo->at. */
+int undo_read_own_journals(struct undo *undo);
+int undo_read_shared_journal(struct undo *undo);
 /* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
 bool undo_choose_search(struct undo *undo);
 int undo_search_names(struct undo *undo);
-/* Compares the large values of two results, which it uses only in the first call. */
-int undo_compare_large(struct undo *undo, const struct cairn_result *old,
-                       const struct cairn_result *current, bool *is_same);
-void undo_stream_fini(struct undo_stream *stream);
 /* Checks that a later read of the record's source has found the version that was planned. */
 int undo_check_source(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *result);
-/* For a non-administrator: splits the undo, or returns ERR_LIMIT, if its copies cannot
- * be moved in one frame. */
-int undo_limit_to_frames(struct undo *undo);
 /* Whether a record with own_until is still as its last selected change left it. */
 bool undo_is_as_left(const struct undo_record *record);
 
@@ -309,7 +301,7 @@ void undo_avoid_reused(struct undo *undo);
 /* Whether the chosen writes change an attribute list, or an inode or its list. */
 bool undo_would_change(const struct undo_record *internal);
 /* Leaves such a record as it is. The keys that need its old state get a copy. */
-void undo_spare(struct undo_record *internal);
+void undo_preserve(struct undo_record *internal);
 
 /* --- undo_outside.c */
 

@@ -35,10 +35,9 @@ enum {
     AHEAD_CELLS = 6,     /* read ahead during sequential reads */
     CLEAN_CELLS_MAX = 8, /* clean cells cached for later reads */
     SENDING_MAX = 4,     /* chunk writes in flight */
-    SPARE_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
+    EXTRA_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
     NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
-    PATIENCE =
-        4, /* timeout factor for chunks, which queue behind much other data */
+    PATIENCE = 4,        /* timeout factor for chunks, which queue behind much other data */
 };
 
 enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
@@ -310,6 +309,7 @@ static bool make_resident(struct core_content *content, uint32_t index)
     }
     content->resident_capacity = (uint32_t)capacity;
     content->resident[content->resident_count++] = index;
+    CHECK(!cell->bytes && cell->state != CELL_LOADING); /* C4 */
     cell->bytes = bytes;
     cell->used = ++content->uses;
     return true;
@@ -600,6 +600,7 @@ static void send(struct core_content *content, uint32_t index)
     }
     uint8_t key[CHUNK_KEY_BYTES];
     memcpy(key, content->upload, REFERENCE_UPLOAD_BYTES);
+    CHECK(content->next_number < content->granted); /* C1 */
     transfer->number = content->next_number++;
     put_u32(key + REFERENCE_UPLOAD_BYTES, transfer->number);
     transfer->size = cell->size;
@@ -986,7 +987,7 @@ static bool write_tail(struct core_content *content, uint32_t index, uint32_t fr
 /* Returns whether too many written cells are waiting to be sent. */
 static bool is_crowded(const struct core_content *content)
 {
-    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + SPARE_CELLS;
+    uint32_t dirty = 0, most = content->core->whole_bytes / content->chunk_bytes + EXTRA_CELLS;
     for (uint32_t i = 0; i < content->resident_count; i++) {
         const struct cell *cell = &content->cells[content->resident[i]];
         dirty += cell->is_dirty || cell->state == CELL_SENDING;

@@ -32,13 +32,19 @@ static void transaction_done(void *arg, struct cairn_outcome *outcome)
 
 /* Returns the outcome's status, or why the wait hook gave up. */
 static int wait_for_transaction(struct cairn *cairn, struct core_txn *txn,
-                                const struct waiting_txn *waiting)
+                                struct waiting_txn *waiting)
 {
     while (!waiting->is_done) {
         int status = client_turn(cairn, &waiting->is_done);
         if (status) {
-            core_txn_abandon(cairn->core, txn, waiting->outcome->id);
+            struct cairn_outcome *final = core_txn_peek_outcome(txn);
             waiting->outcome->status = status;
+            if (final) {
+                transaction_done(waiting, final);
+            }
+            core_txn_abandon(cairn->core, txn, waiting->outcome->id);
+            sockets_touch(cairn->sockets);
+            sockets_step(cairn->sockets); /* sends the deletes of its uploads */
             break;
         }
     }
@@ -52,8 +58,8 @@ int cairn_transact(struct cairn *cairn, const struct cairn_transaction *transact
     struct core_txn *txn;
     memset(outcome, 0, sizeof *outcome);
     sockets_touch(cairn->sockets);
-    outcome->status =
-        core_transact(cairn->core, transaction, transaction_done, &waiting, sockets_now_us(), &txn);
+    outcome->status = core_transact_borrowing(cairn->core, transaction, transaction_done, &waiting,
+                                              sockets_now_us(), &txn);
     return outcome->status ? outcome->status : wait_for_transaction(cairn, txn, &waiting);
 }
 

@@ -4,15 +4,16 @@
  * Invariants
  * S1  A part's pieces are numbered in the order sent, and its items in the order added. So "item n
  *     of group g" in a response identifies one item.
- * S2  At most HELD_BYTES plus one item are buffered, and at most FLYING_BYTES plus one piece are in
- *     flight. */
+ * S2  At most UNSENT_BYTES plus two items are buffered, and at most FLYING_BYTES plus two pieces are
+ *     in flight.
+ * S3  The put and the delete that move a large value within a partition are in one piece. */
 #include "client/txn/stage.h"
 
 #include "base/batch_range.h"
 #include "client/core_private.h"
 
 enum {
-    HELD_BYTES = 16 << 20,
+    UNSENT_BYTES = 16 << 20,
     FLYING_BYTES = 8 << 20,
     FLYING_MAX = 32,
     PLACES = FLYING_MAX + 1, /* stage_add starts below FLYING_MAX and sends at most two pieces */
@@ -48,11 +49,12 @@ struct stage {
     uint64_t number, asked; /* asked: id of the request for the topology */
     struct part *parts;     /* one per partition; NULL until the topology is known */
     size_t part_count;
-    uint64_t bytes, held_bytes, flying_bytes;
+    uint64_t bytes, unsent_bytes, flying_bytes;
     uint32_t count;
     struct flying flying[PLACES];
     uint32_t flying_count;
     bool is_flushed;
+    const struct part *moving; /* the part of the last item, if that was the put of a move */
     int status;
 };
 
@@ -170,6 +172,7 @@ static int cut(struct stage *stage, struct part *part)
         place++;
         CHECK(place < PLACES);
     }
+    CHECK(stage->unsent_bytes >= part->items.size);
     struct core_question question = { .verb = CORE_STAGE,
                                       .key = first.key,
                                       .value = buf_span(&value),
@@ -185,11 +188,13 @@ static int cut(struct stage *stage, struct part *part)
     flying->size = part->items.size;
     stage->flying_count++;
     stage->flying_bytes += flying->size;
-    stage->held_bytes -= part->items.size;
+    CHECK(stage->flying_bytes <=
+          FLYING_BYTES + 2ull * (LIMIT_PART_BYTES + LIMIT_VALUE_BYTES)); /* S2 */
+    stage->unsent_bytes -= part->items.size;
     part->pieces++;
     part->sent_us = core->now_us;
     buf_fini(
-        &part->items); /* free it: full-size buffers for all parts would far exceed HELD_BYTES */
+        &part->items); /* free it: full-size buffers for all parts would far exceed UNSENT_BYTES */
     return 0;
 }
 
@@ -230,7 +235,10 @@ static int add(struct stage *stage, const struct batch_item *item)
         return ERR_USAGE; /* the range was read from another cluster */
     }
     struct part *part = &stage->parts[index];
-    bool is_cut = part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
+    bool ends_move = stage->moving == part && item->kind == BATCH_DELETE; /* S3 */
+    stage->moving = item->attributes.form == FORM_MOVED ? part : NULL;
+    bool is_cut =
+        !ends_move && part->items.size > 0 && part->items.size + size > stage->core->piece_bytes;
     int status = stage->bytes + size > STAGE_BYTES_MAX ? ERR_LIMIT : is_cut ? cut(stage, part) : 0;
     if (status) {
         return status;
@@ -239,13 +247,14 @@ static int add(struct stage *stage, const struct batch_item *item)
         return ERR_NO_MEMORY;
     }
     batch_item_pack(buf_extend(&part->items, size), item);
+    CHECK(part->count == 0 || part->numbers[part->count - 1] <= stage->count); /* S1 */
     part->numbers[part->count++] = stage->count;
     part->is_early = stage->is_flushed;
     /* The items of a range, one for each partition, share an index. */
     stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;
-    stage->held_bytes += size;
-    bool is_much = stage->held_bytes > HELD_BYTES;
+    stage->unsent_bytes += size;
+    bool is_much = stage->unsent_bytes > UNSENT_BYTES && !stage->moving;
     status = is_much ? cut(stage, largest(stage)) : 0;
     return status ? status : is_cut || is_much;
 }
@@ -301,6 +310,11 @@ bool stage_name(const struct stage *stage, struct buf *out)
         }
     }
     return true;
+}
+
+size_t stage_count(const struct stage *stage)
+{
+    return stage->count;
 }
 
 uint32_t stage_home(const struct stage *stage)

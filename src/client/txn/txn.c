@@ -14,12 +14,16 @@
  *
  * An attempt that meets hard links (txn_names.c) or has a value condition on a large value
  * (txn_values.h) is refused. The client then rewrites the batch, in that order, and tries again.
+ * An attempt that detaches extended attributes is refused too. The next one has further conditions
+ * (txn_xattrs.h), and the attributes are removed between its commit and the callback.
+ *
+ * Values over 8 MiB are uploaded before the first attempt, which then moves them (txn_uploads.h).
  *
  * A large transaction stages its items first (stage.h), and each attempt only refers to them. So
  * does a *load*, a transaction that the caller writes item by item (core_load_open).
  *
  * The reads must all come from one point in time at which a condition fails. So the keys of the
- * conditions are read together with them. A second transaction (the *judgement*), which only checks
+ * conditions are read together with them. A second transaction (the *validation*), which only checks
  * versions, then validates that all those values existed at the same time. A single key needs no
  * validation.
  *
@@ -36,11 +40,14 @@
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
+#include "client/files/side_records.h"
 #include "client/txn/range.h"
 #include "client/txn/stage.h"
 #include "client/files/ticket_cache.h"
 #include "client/txn/txn_moves.h"
+#include "client/txn/txn_uploads.h"
 #include "client/txn/txn_values.h"
+#include "client/txn/txn_xattrs.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
@@ -50,8 +57,8 @@ struct core_txn {
     struct core *core;
     cairn_done_transaction done;
     void *arg;
-    struct buf batch;     /* conditions and writes, packed */
-    struct buf judgement; /* packed checks of the versions that were read */
+    struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
+    struct buf validation; /* packed checks of the versions that were read */
     struct span home;     /* the first key, by which requests are routed */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
@@ -64,14 +71,22 @@ struct core_txn {
     struct buf keys;
     struct cairn_outcome outcome;
     struct stage *stage;     /* NULL if the transaction fits in one frame */
-    bool is_stage_outdated;  /* it holds pinned conditions that `values` no longer knows */
+    bool is_sent_outdated;   /* what was sent has conditions that `values` no longer knows */
     struct span rest;        /* the part of the batch that is not staged yet */
     struct buf named;        /* the output of stage_name */
     struct txn_names *names; /* the batch rewritten for hard links; NULL if none was found */
     struct txn_values *values; /* the last comparison of large values; NULL if there is none */
+    struct txn_xattrs *xattrs; /* the attribute lists that it detaches; NULL if none was met */
+    size_t xattr_checks_at;    /* the position of the first of txn_xattrs_checks */
+    struct side_records *removal; /* of those lists, while it is in progress */
+    struct txn_uploads uploads;
+    char error[sizeof((struct core *)0)->last_error]; /* kept while they are discarded */
+    size_t item_count;                                /* in `batch`, unless it is a staged load */
+    bool may_detach_xattrs, keeps_xattrs;
+    bool is_finished; /* the outcome is final */
     /* Range conditions. In `batch` they follow the `key_items` other items. */
     struct range_cost *range_costs; /* by partition; NULL if there is no range */
-    size_t range_parts, key_items;
+    size_t range_parts, range_count, key_items;
     size_t range_next; /* the partition at which add_range continues */
     /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
@@ -83,17 +98,22 @@ struct core_txn {
 
 static void try(struct core_txn *txn);
 static void read_else(struct core_txn *txn);
+static void resend(struct core_txn *txn);
+static bool needs_stage(const struct core_txn *txn);
 static void fill_stage(void *arg);
 
 static void txn_free(struct core_txn *txn)
 {
+    side_records_detach(txn->removal);
+    txn_uploads_fini(&txn->uploads);
+    txn_xattrs_free(txn->xattrs);
     stage_free(txn->stage);
     txn_values_free(txn->values);
     txn_names_free(txn->names);
     buf_fini(&txn->named);
     cairn_outcome_free(&txn->outcome);
     buf_fini(&txn->batch);
-    buf_fini(&txn->judgement);
+    buf_fini(&txn->validation);
     buf_fini(&txn->keys);
     mem_free(txn->asked);
     mem_free(txn->places);
@@ -117,7 +137,22 @@ static const char *name_limit(int status)
     if (status == ERR_LIMIT) {
         return "a transaction has at most 320 MiB in all, which leaves room for 256 MiB of values";
     }
-    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a transaction" : NULL;
+    return status == ERR_VALUE_TOO_LARGE ? "8 MiB for a value in a condition or a load" : NULL;
+}
+
+static void call_back(void *arg)
+{
+    struct core_txn *txn = arg;
+    txn->removal = NULL;
+    txn->done(txn->arg, &txn->outcome);
+    txn_free(txn);
+}
+
+static void on_discarded(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    memcpy(txn->core->last_error, txn->error, sizeof txn->error);
+    call_back(txn);
 }
 
 static void finish(struct core_txn *txn, int status)
@@ -135,25 +170,47 @@ static void finish(struct core_txn *txn, int status)
     if (status == ERR_ABORTED) {
         core_set_error(txn->core, status, NULL);
     }
-    txn->done(txn->arg, &txn->outcome);
-    txn_free(txn);
+    txn->is_finished = true;
+    stage_free(txn->stage); /* its pieces in flight must not call back any more */
+    txn->stage = NULL;
+    if (status == 0) {
+        txn_uploads_mark_moved(&txn->uploads);
+    } else if (txn_uploads_discard(&txn->uploads, on_discarded)) {
+        memcpy(txn->error, txn->core->last_error, sizeof txn->error);
+        return;
+    }
+    if (status == 0 && txn->xattrs) {
+        size_t count;
+        const uint32_t *numbers = txn_xattrs_numbers(txn->xattrs, &count);
+        txn->removal = side_records_remove(txn->core, numbers, count, txn->claim, call_back, txn,
+                                           txn->core->now_us);
+    }
+    if (!txn->removal) {
+        call_back(txn);
+    }
 }
 
 /* Returns the batch with its hard links resolved. */
-static struct span resolved_batch(const struct core_txn *txn)
+static struct span linked_batch(const struct core_txn *txn)
 {
     return txn->names ? txn_names_batch(txn->names) : buf_span(&txn->batch);
+}
+
+/* Returns that batch with the results of comparing large values. */
+static struct span compared_batch(const struct core_txn *txn)
+{
+    return txn->values ? txn_values_batch(txn->values) : linked_batch(txn);
 }
 
 /* Returns the batch that is sent to the nodes. */
 static struct span sent_batch(const struct core_txn *txn)
 {
-    return txn->values ? txn_values_batch(txn->values) : resolved_batch(txn);
+    return txn->uploads.count > 0 ? buf_span(&txn->uploads.batch) : compared_batch(txn);
 }
 
 static void drop_values(struct core_txn *txn)
 {
-    txn->is_stage_outdated |= txn->stage && txn->values;
+    txn->is_sent_outdated |= txn->values != NULL;
     txn_values_free(txn->values);
     txn->values = NULL;
 }
@@ -183,7 +240,7 @@ static void note_id(struct core_txn *txn)
     if (!core->topology || mark.client_time == 0) {
         return; /* never sent */
     }
-    for (struct span rest = resolved_batch(txn); !txn->stage && batch_next(&rest, &item);) {
+    for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
         /* a range condition involves all partitions */
         size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
@@ -226,7 +283,7 @@ static void on_names(void *arg, int status)
     if (status != 0) {
         finish(txn, status);
     } else {
-        try(txn);
+        resend(txn);
     }
 }
 
@@ -236,7 +293,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
 {
     bool is_due = status == ERR_LINKED ||
                   (txn->names && is_refusal(status) && txn_names_is_ours(txn->names, failed));
-    if (!is_due || txn->stage || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
+    if (!is_due || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
         txn->core->now_us >= txn->deadline_us) {
         return false;
     }
@@ -254,6 +311,14 @@ static size_t caller_index(const struct core_txn *txn, size_t item)
                : txn->key_items + (item - txn->key_items) / txn->range_parts;
 }
 
+/* Converts a position in the stage, where a range is one item, to that in the batch. */
+static size_t batch_index(const struct core_txn *txn, size_t staged)
+{
+    size_t ranges = staged > txn->key_items ? staged - txn->key_items : 0;
+    ranges = ranges < txn->range_count ? ranges : txn->range_count;
+    return staged - ranges + ranges * txn->range_parts;
+}
+
 /* Ends the attempts. If a condition has failed, performs the caller's reads first. */
 static void conclude(struct core_txn *txn, int status)
 {
@@ -268,13 +333,20 @@ static void conclude(struct core_txn *txn, int status)
 /* Sends the batch again after its conditions have changed, which makes staged pieces useless. */
 static void resend(struct core_txn *txn)
 {
-    if (!txn->stage) {
+    CHECK(!txn->is_load || !txn->stage);
+    txn_xattrs_free(txn->xattrs);
+    txn->xattrs = NULL;
+    txn->is_sent_outdated = false;
+    if (txn_uploads_rewrite(&txn->uploads, compared_batch(txn)) != 0) {
+        finish(txn, ERR_NO_MEMORY);
+        return;
+    }
+    if (!txn->stage && !(txn->uploads.has_links && needs_stage(txn))) {
         try(txn);
         return;
     }
     stage_free(txn->stage);
     txn->stage = NULL;
-    txn->is_stage_outdated = false;
     buf_clear(&txn->named);
     txn->rest = sent_batch(txn);
     txn->timeout_us = left_ms(txn) * 1000ull; /* fill_stage restarts the timeout */
@@ -297,16 +369,16 @@ static void on_compared(void *arg, int status, size_t failed)
 }
 
 /* Returns whether the failed item's value condition may hold nevertheless, because the node could
- * not compare it or because it was pinned. A load has no batch to send again, so it fails. */
+ * not compare it or because it was resolved. A load has no batch to send again, so it fails. */
 static bool needs_comparison(const struct core_txn *txn, const struct cairn_result *result)
 {
     size_t failed = txn->outcome.failed;
-    if (result->status != ERR_CONDITION_FAILED) {
+    if (result->status != ERR_CONDITION_FAILED || txn->is_load) {
         return false;
     }
     bool is_uncompared = result->meta.version != 0; /* see TxnResponse */
-    return (is_uncompared && txn_values_has_condition(resolved_batch(txn), failed)) ||
-           (txn->values && txn_values_is_pinned(txn->values, failed));
+    return (is_uncompared && txn_values_has_condition(linked_batch(txn), failed)) ||
+           (txn->values && txn_values_is_resolved(txn->values, failed));
 }
 
 static void compare_values(struct core_txn *txn)
@@ -315,11 +387,49 @@ static void compare_values(struct core_txn *txn)
     drop_values(txn);
     txn->outcome.failed = 0;
     if (++txn->attempts < ATTEMPTS_MAX && txn->core->now_us < txn->deadline_us) {
-        status = txn_values_compare(txn->core, resolved_batch(txn), txn->deadline_us, on_compared,
+        status = txn_values_compare(txn->core, linked_batch(txn), txn->deadline_us, on_compared,
                                     txn, &txn->values);
     }
     if (status != 0) {
         finish(txn, status);
+    }
+}
+
+static void on_xattrs_found(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    if (status != 0) {
+        finish(txn, status);
+    } else if (txn->stage) { /* the nodes still have the pieces, so the checks are added to them */
+        txn->xattr_checks_at = stage_count(txn->stage);
+        txn->rest = txn_xattrs_checks(txn->xattrs);
+        buf_clear(&txn->named);
+        fill_stage(txn);
+    } else {
+        struct batch_item item;
+        txn->xattr_checks_at = 0;
+        for (struct span rest = sent_batch(txn); batch_next(&rest, &item);) {
+            txn->xattr_checks_at++;
+        }
+        try(txn);
+    }
+}
+
+/* Handles an attempt that has met an attribute list, or in which one of txn_xattrs_checks has
+ * failed. A load cannot take back those checks. */
+static void find_xattrs(struct core_txn *txn)
+{
+    if (++txn->attempts >= ATTEMPTS_MAX || !has_time_to_retry(txn) ||
+        (txn->xattrs && txn->is_load)) {
+        finish(txn, ERR_ABORTED);
+    } else if (txn->xattrs) {
+        resend(txn);
+    } else {
+        int status = txn_xattrs_find(txn->core, linked_batch(txn), left_ms(txn), on_xattrs_found,
+                                     txn, &txn->xattrs);
+        if (status != 0) {
+            finish(txn, status);
+        }
     }
 }
 
@@ -334,15 +444,26 @@ static void on_tried(void *arg, struct cairn_result *result)
         try(txn);
         return;
     }
-    if (find_names(txn, status, result->meta.size & UINT32_MAX)) {
+    size_t failed =
+        txn->stage ? stage_item(txn->stage, result->meta.size) : result->meta.size & UINT32_MAX;
+    bool has_xattrs = status == ERR_LINKED && result->meta.version != 0; /* see TxnResponse */
+    if (has_xattrs || (txn->xattrs && is_refusal(status) && failed >= txn->xattr_checks_at)) {
+        find_xattrs(txn);
+        return;
+    }
+    failed = txn_uploads_original_index(&txn->uploads, failed);
+    if (failed == SIZE_MAX) { /* the temporary key has expired or was deleted */
+        finish(txn, ERR_ABORTED);
+        return;
+    }
+    if (find_names(txn, status, txn->stage ? batch_index(txn, failed) : failed)) {
         return;
     }
     uint64_t version = status == 0 ? result->meta.version : 0;
     txn->outcome.version = txn->names ? txn_names_version(txn->names, version) : version;
     txn->outcome.commit = call_mark(txn->core, txn->request).commit;
-    txn->outcome.failed = !is_refusal(status) && status != ERR_FENCED && status != ERR_MOVED ? 0
-                          : txn->stage ? stage_item(txn->stage, result->meta.size)
-                                       : caller_index(txn, result->meta.size & UINT32_MAX);
+    bool has_failed_item = is_refusal(status) || status == ERR_FENCED || status == ERR_MOVED;
+    txn->outcome.failed = !has_failed_item ? 0 : txn->stage ? failed : caller_index(txn, failed);
     if (needs_comparison(txn, result)) {
         compare_values(txn);
     } else {
@@ -350,17 +471,37 @@ static void on_tried(void *arg, struct cairn_result *result)
     }
 }
 
+static int submit_attempt(struct core_txn *txn)
+{
+    struct core_question question = {
+        .verb = CORE_TXN,
+        .is_patient = txn->attempts > 0,
+        .is_staged = txn->stage != NULL,
+        .is_unguarded = !txn->may_detach_xattrs || txn->keeps_xattrs || txn->xattrs,
+        .key = txn->home,
+        .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
+        .claim = txn->claim,
+        .timeout_ms = left_ms(txn),
+    };
+    struct buf joined = { 0 };
+    if (txn->xattrs && !txn->stage) {
+        struct span checks = txn_xattrs_checks(txn->xattrs);
+        if (!buf_try_reserve(&joined, txn->core->gate, question.value.size + checks.size)) {
+            return ERR_NO_MEMORY;
+        }
+        buf_append_span(&joined, question.value);
+        buf_append_span(&joined, checks);
+        question.value = buf_span(&joined);
+    }
+    int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
+    buf_fini(&joined);
+    return status;
+}
+
 static void try(struct core_txn *txn)
 {
-    buf_clear(&txn->judgement);
-    struct core_question question = { .verb = CORE_TXN,
-                                      .is_patient = txn->attempts > 0,
-                                      .is_staged = txn->stage != NULL,
-                                      .key = txn->home,
-                                      .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
-                                      .claim = txn->claim,
-                                      .timeout_ms = left_ms(txn) };
-    int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
+    buf_clear(&txn->validation);
+    int status = submit_attempt(txn);
     if (status) {
         finish(txn, status);
     }
@@ -448,7 +589,7 @@ static bool keep_reads(struct core_txn *txn, struct cairn_result *results)
     return true;
 }
 
-static void on_judged(void *arg, struct cairn_result *result)
+static void on_validated(void *arg, struct cairn_result *result)
 {
     struct core_txn *txn = arg;
     if (result->status == 0 ||
@@ -460,7 +601,7 @@ static void on_judged(void *arg, struct cairn_result *result)
         cairn_outcome_free(&txn->outcome);
         read_else(txn);
     } else {
-        /* The judgement writes nothing, so an unknown outcome is reported as a timeout. */
+        /* The validation writes nothing, so an unknown outcome is reported as a timeout. */
         bool is_late = result->status == ERR_UNKNOWN_OUTCOME || result->status == ERR_LOCKED ||
                        is_time_over(txn);
         cairn_outcome_free(&txn->outcome);
@@ -468,29 +609,27 @@ static void on_judged(void *arg, struct cairn_result *result)
     }
 }
 
-/* Submits the judgement, which checks that no key has changed since it was read. Returns false if
+/* Submits the validation, which checks that no key has changed since it was read. Returns false if
  * out of memory. */
-static bool judge_reads(struct core_txn *txn, const struct cairn_result *results)
+static bool validate_reads(struct core_txn *txn, const struct cairn_result *results)
 {
-    buf_clear(&txn->judgement);
+    buf_clear(&txn->validation);
     for (size_t i = 0; i < txn->asked_count; i++) {
         struct batch_item item = { .kind = BATCH_CHECK,
                                    .condition =
                                        results[i].status == 0 ? BATCH_IF_VERSION : BATCH_IF_ABSENT,
                                    .version = results[i].status == 0 ? results[i].meta.version : 0,
                                    .key = span_of(txn->asked[i].key, txn->asked[i].key_size) };
-        size_t size = batch_item_size(&item);
-        if (!buf_try_reserve(&txn->judgement, txn->core->gate, size)) {
+        if (!batch_try_append(&txn->validation, txn->core->gate, &item)) {
             return false;
         }
-        batch_item_pack(buf_extend(&txn->judgement, size), &item);
     }
     struct core_question question = { .verb = CORE_TXN,
                                       .is_patient = true,
                                       .key = txn->home,
-                                      .value = buf_span(&txn->judgement),
+                                      .value = buf_span(&txn->validation),
                                       .timeout_ms = left_ms(txn) };
-    return call_submit_question(txn->core, &question, on_judged, txn, &txn->request) == 0;
+    return call_submit_question(txn->core, &question, on_validated, txn, &txn->request) == 0;
 }
 
 static void on_read(void *arg, struct cairn_result *results, size_t count)
@@ -504,17 +643,18 @@ static void on_read(void *arg, struct cairn_result *results, size_t count)
     }
     if (do_conditions_hold(txn, results)) { /* nothing was written, so it is safe to try again */
         txn->was_overtaken = true;
-        if (txn->is_stage_outdated) {
+        if (txn->is_sent_outdated) {
             resend(txn);
         } else {
             try(txn);
         }
         return;
     }
-    bool is_judged = count > 1;
-    if ((is_judged && !judge_reads(txn, results)) || !keep_reads(txn, results)) {
+    bool is_validated = count > 1;
+    if ((is_validated && !validate_reads(txn, results)) || !keep_reads(txn, results)) {
+        core_abandon(txn->core, txn->request); /* the validation, if it was submitted */
         finish(txn, ERR_NO_MEMORY);
-    } else if (!is_judged) {
+    } else if (!is_validated) {
         finish(txn, txn->outcome.status);
     }
 }
@@ -547,18 +687,22 @@ static int add_item(struct core_txn *txn, const struct batch_item *item)
         return ERR_VALUE_TOO_LARGE;
     }
     txn->uses_ids = txn->uses_ids || batch_uses_ids(item);
+    txn->may_detach_xattrs = txn->may_detach_xattrs || batch_may_detach_xattrs(item);
+    if (txn->stage && !txn->keeps_xattrs && txn_xattrs_needs(item)) {
+        struct batch_item bare = *item;
+        bare.value = bare.expected = span_of(NULL, 0);
+        if (!batch_try_append(&txn->batch, gate, &bare)) {
+            return ERR_NO_MEMORY;
+        }
+    }
     if (txn->stage) {
         return stage_add(txn->stage, item);
     }
-    size_t size = batch_item_size(item);
-    if (txn->batch.size + size > BATCH_BYTES_MAX) {
+    if (txn->batch.size + batch_item_size(item) > BATCH_BYTES_MAX) {
         return ERR_LIMIT;
     }
-    if (!buf_try_reserve(&txn->batch, gate, size)) {
-        return ERR_NO_MEMORY;
-    }
-    batch_item_pack(buf_extend(&txn->batch, size), item);
-    return 0;
+    txn->item_count++;
+    return batch_try_append(&txn->batch, gate, item) ? 0 : ERR_NO_MEMORY;
 }
 
 static int add_check(struct core_txn *txn, const struct cairn_check *check)
@@ -586,6 +730,14 @@ static bool is_reference(const struct cairn_request *request)
     struct reference reference;
     return request->attributes.form == CAIRN_LARGE && request->verb != CAIRN_SETATTR &&
            reference_unpack(span_of(request->value, request->value_size), &reference);
+}
+
+static int add_large_put(struct core_txn *txn, const struct batch_item *put)
+{
+    struct batch_item empty = *put;
+    empty.value = span_of(NULL, 0);
+    int status = add_item(txn, &empty);
+    return status ? status : txn_uploads_add(&txn->uploads, txn->item_count - 1, put);
 }
 
 static int add_write(struct core_txn *txn, const struct cairn_request *request)
@@ -639,7 +791,9 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
         item.value = span_of(NULL, 0);
         item.attributes = (struct attributes){ 0 };
     }
-    return add_item(txn, &item);
+    return !is_moved && !txn->is_load && item.value.size > LIMIT_VALUE_BYTES
+               ? add_large_put(txn, &item)
+               : add_item(txn, &item);
 }
 
 /* Adds a range to the transaction's costs. Returns 0, ERR_LIMIT, ERR_USAGE or ERR_NO_MEMORY. */
@@ -772,6 +926,7 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
         status = add_write(txn, &transaction->writes[i]);
     }
     txn->key_items = transaction->check_count + transaction->write_count;
+    txn->range_count = transaction->range_count;
     for (size_t i = 0; i < transaction->range_count && status == 0; i++) {
         int added = add_range(txn, transaction->ranges[i]);
         if (added != 0) {
@@ -795,8 +950,40 @@ static int fill(struct core_txn *txn, const struct cairn_transaction *transactio
     return status;
 }
 
-int core_transact(struct core *core, const struct cairn_transaction *transaction,
-                  cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+static bool needs_stage(const struct core_txn *txn)
+{
+    struct span batch = sent_batch(txn);
+    return batch.size > txn->core->frame_bytes &&
+           (batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(batch));
+}
+
+/* Starts staging the items, or makes the first attempt if they fit in one frame. */
+static int send_first(struct core_txn *txn)
+{
+    if (!needs_stage(txn)) {
+        return submit_attempt(txn);
+    }
+    txn->rest = sent_batch(txn);
+    return stage_new(txn->core, txn->timeout_us, fill_stage, txn, &txn->stage);
+}
+
+static void on_uploaded(void *arg, int status)
+{
+    struct core_txn *txn = arg;
+    txn->deadline_us = txn->core->now_us + txn->timeout_us; /* uploading does not count */
+    if (status == 0 && txn->uploads.has_links && find_names(txn, ERR_LINKED, 0)) {
+        return; /* the upload is in the partition of the inode, so the put must go there at once */
+    }
+    status = status ? status : txn_uploads_rewrite(&txn->uploads, compared_batch(txn));
+    status = status ? status : send_first(txn);
+    if (status != 0) {
+        finish(txn, status);
+    }
+}
+
+static int start(struct core *core, const struct cairn_transaction *transaction,
+                 bool borrows_values, cairn_done_transaction done, void *arg, uint64_t now_us,
+                 struct core_txn **out)
 {
     struct core_txn *txn = MEM_TRY_NEW(core->gate, struct core_txn);
     if (!txn) {
@@ -810,25 +997,14 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     txn->arg = arg;
     txn->timeout_us = (uint64_t)timeout_ms * 1000;
     txn->deadline_us = core->now_us + txn->timeout_us;
+    txn->uploads = (struct txn_uploads){ .core = core, .borrows_values = borrows_values };
     int status = fill(txn, transaction);
     if (status) {
         txn_free(txn);
         return status;
     }
-    bool is_large =
-        txn->batch.size > core->frame_bytes &&
-        (txn->batch.size > LIMIT_PART_BYTES || !tickets_need_one_frame(buf_span(&txn->batch)));
-    if (is_large) {
-        txn->rest = buf_span(&txn->batch);
-        status = stage_new(core, txn->timeout_us, fill_stage, txn, &txn->stage);
-    } else {
-        struct core_question question = { .verb = CORE_TXN,
-                                          .key = txn->home,
-                                          .value = buf_span(&txn->batch),
-                                          .claim = txn->claim,
-                                          .timeout_ms = timeout_ms };
-        status = call_submit_question(core, &question, on_tried, txn, &txn->request);
-    }
+    status = txn->uploads.count > 0 ? txn_uploads_start(&txn->uploads, timeout_ms, on_uploaded, txn)
+                                    : send_first(txn);
     if (status) {
         core_set_error(core, status, name_limit(status));
         txn_free(txn);
@@ -838,15 +1014,33 @@ int core_transact(struct core *core, const struct cairn_transaction *transaction
     return 0;
 }
 
+int core_transact(struct core *core, const struct cairn_transaction *transaction,
+                  cairn_done_transaction done, void *arg, uint64_t now_us, struct core_txn **out)
+{
+    return start(core, transaction, false, done, arg, now_us, out);
+}
+
+int core_transact_borrowing(struct core *core, const struct cairn_transaction *transaction,
+                            cairn_done_transaction done, void *arg, uint64_t now_us,
+                            struct core_txn **out)
+{
+    return start(core, transaction, true, done, arg, now_us, out);
+}
+
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
 {
-    if (txn->judgement.size == 0) {
-        /* otherwise the attempt has ended and the judgement is in flight */
+    if (txn->validation.size == 0 && !txn->is_finished) {
+        /* otherwise the attempt has ended and the validation is in flight */
         note_id(txn);
     }
     memcpy(id, txn->outcome.id, sizeof txn->outcome.id);
     core_abandon(core, txn->request);
     txn_free(txn);
+}
+
+struct cairn_outcome *core_txn_peek_outcome(struct core_txn *txn)
+{
+    return txn->is_finished ? &txn->outcome : NULL;
 }
 
 /* --- Loads */
@@ -889,6 +1083,11 @@ void core_load_unstage(struct core_txn *txn)
     CHECK(txn->keys.size == 0);
     stage_free(txn->stage);
     txn->stage = NULL;
+}
+
+void core_load_keep_xattrs(struct core_txn *txn)
+{
+    txn->keeps_xattrs = true;
 }
 
 void core_load_claim(struct core_txn *txn, const char *claim)
