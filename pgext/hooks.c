@@ -7,6 +7,7 @@
  *   phase    hook                     FDW callbacks that run inside it
  *   plan     planner                  paths and plans (plan/fdw_plan.c, files/file_plan.c)
  *              get_relation_info
+ *              get_relation_stats
  *              set_join_pathlist
  *   start    ExecutorStart            BeginForeignScan, BeginForeignModify
  *              ExecutorCheckPerms
@@ -14,6 +15,7 @@
  *            ExecutorFinish
  *   end      ExecutorEnd              EndForeignScan
  *   utility  ProcessUtility           COPY, TRUNCATE, IMPORT; for EXECUTE, all phases above
+ *              ddl_command_end        (an event trigger: schema/alter.c)
  *   commit   transaction callbacks
  *
  * The buffered writes are committed to Cairn in the first of these places that is reached:
@@ -33,6 +35,7 @@
 #include "pgext/connection.h"
 #include "pgext/files/file_table.h"
 #include "pgext/lock/key_lock.h"
+#include "pgext/plan/column_sample.h"
 #include "pgext/plan/unique.h"
 #include "pgext/plan/upsert.h"
 #include "pgext/scan/lookahead.h"
@@ -57,6 +60,7 @@
 static struct {
     planner_hook_type planner;
     get_relation_info_hook_type relation_info; /* may be NULL */
+    get_relation_stats_hook_type statistics;   /* may be NULL */
     set_join_pathlist_hook_type join_paths;    /* may be NULL */
     ExecutorStart_hook_type start;
     ExecutorCheckPerms_hook_type check_privileges; /* NULL until ours is installed */
@@ -86,6 +90,13 @@ static void on_relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOp
         next.relation_info(root, relid, is_parent, rel);
     }
     unique_add_index(rel, relid, is_parent);
+}
+
+static bool on_statistics(PlannerInfo *root, RangeTblEntry *entry, AttrNumber attnum,
+                          VariableStatData *out)
+{
+    return (next.statistics != NULL && next.statistics(root, entry, attnum, out)) ||
+           column_sample_statistics(root, entry, attnum, out);
 }
 
 static void on_join_paths(PlannerInfo *root, RelOptInfo *joinrel, RelOptInfo *outer,
@@ -258,6 +269,7 @@ void hooks_install(void)
 {
     next.planner = planner_hook != NULL ? planner_hook : standard_planner;
     next.relation_info = get_relation_info_hook;
+    next.statistics = get_relation_stats_hook;
     next.join_paths = set_join_pathlist_hook;
     next.start = ExecutorStart_hook != NULL ? ExecutorStart_hook : standard_ExecutorStart;
     next.run = ExecutorRun_hook != NULL ? ExecutorRun_hook : standard_ExecutorRun;
@@ -267,6 +279,7 @@ void hooks_install(void)
 
     planner_hook = on_planner;
     get_relation_info_hook = on_relation_info;
+    get_relation_stats_hook = on_statistics;
     set_join_pathlist_hook = on_join_paths;
     ExecutorStart_hook = on_executor_start;
     ExecutorRun_hook = on_executor_run;

@@ -43,6 +43,10 @@
 #define TUPLES_DEFAULT 100000.0
 /* So few keys are looked up whatever else the table has: its rows need no counting. */
 #define FEW_KEYS 100.0
+/* The least estimate for a scan below a join. For one outer row, the planner thinks it free to run
+ * the inner side again for each row, and `LIMIT 1 FOR UPDATE` there then claims a new row each time.
+ * Only a lookup by key is sure to find one row: counts are cached, and other servers insert. */
+#define JOINED_ROWS_MIN 2.0
 /* Each takes a round trip of the planner's. */
 enum { RANGES_COUNTED = 4 };
 
@@ -228,6 +232,15 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
         List *others = list_difference_ptr(rel->baserestrictinfo, access->narrowing);
 
         rel->rows = clamp_row_est(info->entries * selectivity(root, rel, others));
+    }
+    if (bms_membership(root->all_baserels) == BMS_MULTIPLE) {
+        double least = JOINED_ROWS_MIN;
+
+        if (access->strategy <= STRATEGY_MULTI) {
+            least = Min(least, access->requests);
+        }
+        rel->rows = Max(rel->rows, least);
+        rel->tuples = Max(rel->tuples, rel->rows);
     }
 }
 
