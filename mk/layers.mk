@@ -95,12 +95,13 @@ SIBLINGS_pgext/preload    :=
 SIBLINGS_pgext/row        := files/file_value.h scan/key_filter.h
 SIBLINGS_pgext/plan       := row scan/key_filter.h scan/key_set.h scan/node_aggregate.h write/fdw_modify.h
 SIBLINGS_pgext/history    := row scan/key_set.h
-SIBLINGS_pgext/scan       := history plan row lock/row_lock.h txn/reading.h txn/repeat.h txn/serial.h write/read_set.h write/write_buffer.h
+SIBLINGS_pgext/scan       := history plan row lock/row_lock.h txn/reading.h txn/repeat.h txn/serial.h write/read_set.h write/write_buffer.h schema/publish.h
 SIBLINGS_pgext/lock       := scan write/modify_state.h write/read_set.h
-SIBLINGS_pgext/write      := history lock plan row scan txn/commit.h txn/load.h txn/reading.h txn/repeat.h txn/serial.h
+SIBLINGS_pgext/write      := history lock plan row scan txn/commit.h txn/load.h txn/reading.h txn/repeat.h txn/serial.h schema/publish.h
 SIBLINGS_pgext/txn        := lock plan row scan write
-SIBLINGS_pgext/files      := history plan row scan txn write
-SIBLINGS_pgext/import     := files row
+SIBLINGS_pgext/files      := history plan row scan txn write schema/publish.h
+SIBLINGS_pgext/import     := files row schema/publish.h
+SIBLINGS_pgext/schema     := row files/file_option.h write/write_buffer.h
 
 # The simulator, in t/sim.
 SIBLINGS_sim/env          :=

@@ -15,6 +15,7 @@
  *   node_plan.c         what the nodes filter, aggregate or rank
  *   node_condition.c    expressions -> the fields and steps of such a query
  *   estimate.c          how many rows there are; ANALYZE
+ *   column_sample.c     statistics for the columns of a table that was never analyzed
  *   effects.c           what a statement's functions may do
  *   unique.c            tells the planner that keys are unique
  *   upsert.c            ON CONFLICT (key): what the planner must not see of it
@@ -71,6 +72,13 @@
  *
  * files/, tested by t/sql/650_file_tables.t
  *   file_table.c        file tables (CSV, JSON lines, lines); README.md lists the other files
+ *
+ * schema/, tested by t/sql/690_schema.t
+ *   alter.c             the event trigger that keeps and checks old rows after ALTER TABLE
+ *   sequence.c          cairn_nextval and cairn_setval
+ *   publish.c           cairn_publish; finds definitions for IMPORT; warns of outdated copies
+ *   definition_write.c  a table -> JSON; definition_read.c makes CREATE FOREIGN TABLE of it
+ *   catalog.c           reads and sets options for these modules
  *
  * import/, tested by sql/regress
  *   import.c            IMPORT FOREIGN SCHEMA; the other files guess the columns

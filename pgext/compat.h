@@ -69,6 +69,25 @@ static inline Oid compat_scan_user(EState *estate, const ForeignScan *scan)
 #endif
 }
 
+/* PostgreSQL 15 has separate types for subcommands that also apply to a table's descendants. */
+static inline AlterTableType compat_alter_type(const AlterTableCmd *command)
+{
+    switch (command->subtype) {
+#if PG_VERSION_NUM < 160000
+    case AT_AddColumnRecurse:
+        return AT_AddColumn;
+    case AT_DropColumnRecurse:
+        return AT_DropColumn;
+    case AT_AddConstraintRecurse:
+        return AT_AddConstraint;
+    case AT_ValidateConstraintRecurse:
+        return AT_ValidateConstraint;
+#endif
+    default:
+        return command->subtype;
+    }
+}
+
 static inline AclResult compat_server_aclcheck(Oid server_id, Oid user_id, AclMode mode)
 {
 #if PG_VERSION_NUM >= 160000

@@ -65,6 +65,8 @@ static const struct option_name option_names[] = {
     { "rows", ForeignTableRelationId },
     { "exclude", ForeignTableRelationId },
     { "as_of", ForeignTableRelationId },
+    { "keep_fields", ForeignTableRelationId },
+    { "published", ForeignTableRelationId },
     { "pattern", ForeignTableRelationId },
     { "encoding", ForeignTableRelationId },
     { "header", ForeignTableRelationId },
@@ -84,6 +86,7 @@ static const struct option_name option_names[] = {
     { "role", AttributeRelationId },
     { "key", AttributeRelationId },
     { "field", AttributeRelationId },
+    { "missing", AttributeRelationId },
     { "force_null", AttributeRelationId },
     { "force_not_null", AttributeRelationId },
 };
@@ -249,7 +252,7 @@ static void validate_value(DefElem *option)
     } else if (strcmp(name, "write_bytes_max") == 0) {
         parse_bytes(name, value);
     } else if (strcmp(name, "updatable") == 0 || strcmp(name, "keep_connections") == 0 ||
-               strncmp(name, "force_", 6) == 0) {
+               strcmp(name, "keep_fields") == 0 || strncmp(name, "force_", 6) == 0) {
         (void)defGetBoolean(option);
     } else if (strcmp(name, "isolation") == 0) {
         parse_isolation(value);
@@ -565,6 +568,8 @@ struct table *table_describe(Relation relation)
             table->excluded = parse_patterns(defGetString(option));
         } else if (strcmp(option->defname, "as_of") == 0) {
             table->as_of = pstrdup(defGetString(option));
+        } else if (strcmp(option->defname, "published") == 0) {
+            table->published = pstrdup(defGetString(option));
         } else if (strcmp(option->defname, "on_invalid") == 0) {
             table->on_invalid = parse_on_invalid(defGetString(option));
         } else if (strcmp(option->defname, "on_read_only") == 0) {
@@ -642,6 +647,9 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
             column->forces_null = defGetBoolean(option);
         } else if (strcmp(option->defname, "force_not_null") == 0) {
             column->forces_not_null = defGetBoolean(option);
+        } else if (strcmp(option->defname, "missing") == 0) {
+            column->missing = pstrdup(defGetString(option));
+            column->has_default = true;
         } else {
             column->field = pstrdup(defGetString(option));
         }
@@ -701,6 +709,9 @@ static void describe_column(struct table *table, Form_pg_attribute attribute, in
     }
     column->field = text_to_cluster(column->field, strlen(column->field), &column->field_size);
     column->is_path = column->role == ROLE_FIELD && strchr(column->field, '.') != NULL;
+    column->stores_null =
+        column->role == ROLE_FIELD && column->missing != NULL && !attribute->attnotnull;
+    table->stores_nulls |= column->stores_null;
     check_column_type(table, column);
 }
 

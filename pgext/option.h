@@ -53,7 +53,9 @@ struct column {
     bool forces_null, forces_not_null; /* csv: COPY's options force_null and force_not_null */
     struct file_value *notation;       /* file tables: set during a scan, for numbers and times */
     void *state;                       /* cached conversion functions (member.c) */
-    bool has_default;     /* it is NOT NULL and has a default, which an absent member may read as */
+    const char *missing;               /* the option; NULL if it is not set */
+    bool stores_null;     /* NULL is stored as JSON's null, because an absent member is not NULL */
+    bool has_default;     /* an absent member may read as `missing`, or as a NOT NULL default */
     Const *absent;        /* that value, once it was needed (column_default.c) */
     ExprState *generator; /* the generated column's expression, once it was needed */
 };
@@ -66,6 +68,7 @@ struct table {
     const char *prefix; /* UTF-8 */
     int prefix_size;
     const char *as_of; /* the option; NULL if it is not set */
+    const char *published; /* the same (publish.h) */
     enum table_format format;
     /* NULL unless the rows are lines of files. `format` is then FORMAT_RAW, and the key is the path.
      * If no column shows the path, the key column is a hidden one after the last. */
@@ -86,6 +89,7 @@ struct table {
     /* on_invalid is 'skip' and a value can be invalid, so only the value shows if a key is a row */
     bool skips_values;
     bool has_overlap; /* setting one column can change another (overlap.c) */
+    bool stores_nulls; /* some column has stores_null */
     bool is_dumped;   /* pg_dump reads it (dump_loss.c) */
 };
 

@@ -10,6 +10,8 @@
  *
  * The option `tables` ('one' or 'each') overrides this guess. The schema "/" is the whole cluster.
  *
+ * Published definitions (schema/publish.h) replace the guesses, unless the statement has options.
+ *
  * import_files.c guesses the tables for a directory of CSV files or logs, and import_sample.c the
  * table for any other. If a guess is wrong, the user can alter the table or define it by hand. A
  * NOTICE reports whatever the import leaves out.
@@ -24,6 +26,7 @@
 #include "pgext/import/import_sample.h"
 #include "pgext/row/segment.h"
 #include "pgext/row/text.h"
+#include "pgext/schema/publish.h"
 
 #include "catalog/heap.h"
 #include "catalog/pg_type.h"
@@ -334,6 +337,7 @@ struct import {
     char files;         /* the option `files`: 's' for split, 'w' for whole, or 0 for both */
     List *file_options; /* DefElem *: the statement's options for file tables */
     bool has_directories; /* each subdirectory has tables of its own */
+    List *published;      /* struct published * */
     List *names;          /* char *: the table names that are taken */
     List *commands;
     MemoryContext context; /* of those two lists */
@@ -472,9 +476,36 @@ static bool is_wanted(const ImportForeignSchemaStmt *statement, const char *dire
     return IsImportableForeignTable(directory, (ImportForeignSchemaStmt *)statement);
 }
 
+static void import_published(struct import *import)
+{
+    ListCell *cell;
+
+    foreach (cell, import->published) {
+        const struct published *table = lfirst(cell);
+
+        import->names = lappend(import->names, pstrdup(table->name));
+        if (table->command != NULL) {
+            add_command(import, table->command);
+        }
+    }
+}
+
+static bool is_published(const struct import *import, const char *prefix)
+{
+    ListCell *cell;
+
+    foreach (cell, import->published) {
+        if (strcmp(((const struct published *)lfirst(cell))->prefix, prefix) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void import_directories(struct import *import, const char *prefix, const List *directories)
 {
-    char **names = choose_names(directories, false);
+    char **names = choose_names(list_concat_copy(import->names, directories), false) +
+                   list_length(import->names);
     ListCell *cell;
     int size;
 
@@ -487,7 +518,10 @@ static void import_directories(struct import *import, const char *prefix, const 
 
         if (is_wanted(import->statement, name)) {
             directory = text_to_cluster(directory, (int)strlen(directory), &size);
-            define_tables(import, psprintf("%s%s/", prefix, directory), name);
+            directory = psprintf("%s%s/", prefix, directory);
+            if (!is_published(import, directory)) {
+                define_tables(import, directory, name);
+            }
         }
     }
 }
@@ -508,11 +542,15 @@ static List *import_schema(ImportForeignSchemaStmt *statement, Oid server_id)
     }
     prefix = size > 0 ? psprintf("%s/", directory) : "";
     prefix = text_to_cluster(prefix, strlen(prefix), &size);
-    if (import.tables != 'o') {
+    if (statement->options == NIL) {
+        import.published = publish_list(import.connection, prefix, statement);
+        import_published(&import);
+    }
+    if (import.tables != 'o' && !is_published(&import, prefix)) {
         directories = find_directories(import.connection, prefix, import.tables == 'e',
                                        statement->list_type == FDW_IMPORT_SCHEMA_LIMIT_TO);
     }
-    if (directories != NIL) {
+    if (directories != NIL || import.published != NIL) {
         import_directories(&import, prefix, directories);
         return import.commands;
     }

@@ -7,12 +7,14 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/scan/key_filter.h"
+#include "pgext/row/column_default.h"
 #include "pgext/row/member.h"
 #include "pgext/row/segment.h"
 
 #include "access/transam.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
+#include "nodes/makefuncs.h"
 #include "optimizer/clauses.h"
 #include "optimizer/optimizer.h"
 #include "utils/array.h"
@@ -146,6 +148,7 @@ struct translation *translation_new(const struct table *table, Index varno, List
     translation->parent = parent;
     translation->field_count = translation->step_count = translation->constant_count = 0;
     translation->text_bytes = 0;
+    translation->handles_absent = false;
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
         bool is_decoded = list_member_int(wanted, i + 1) ||
@@ -157,8 +160,15 @@ struct translation *translation_new(const struct table *table, Index varno, List
         if (column->role == ROLE_KEY && (column->declared != column->type || column->typmod >= 0)) {
             return NULL;
         }
-        if (is_decoded && column_is_of_value(column) &&
-            (!describe_column(table, column, &field) || add_field(translation, &field) < 0)) {
+        if (!is_decoded || !column_is_of_value(column)) {
+            continue;
+        }
+        if (!describe_column(table, column, &field)) {
+            return NULL;
+        }
+        /* The nodes can decide on a row without this member, unless translate_field uses it too. */
+        field.required &= column->missing == NULL;
+        if (add_field(translation, &field) < 0) {
             return NULL;
         }
     }
@@ -218,6 +228,7 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
                        : !describe_extraction(translation, node, &field)) {
         return -1;
     }
+    field.required &= !translation->handles_absent;
     if (use == USE_NULLNESS) {
         return add_field(translation, &field);
     }
@@ -622,9 +633,8 @@ static bool translate_logic(struct translation *translation, const BoolExpr *exp
     return expression->boolop != NOT_EXPR || add_step(translation, CAIRN_STEP_NOT, 0);
 }
 
-static bool translate_node(struct translation *translation, Node *node)
+static bool translate_test(struct translation *translation, Node *node)
 {
-    check_stack_depth();
     switch (nodeTag(node)) {
     case T_OpExpr:
         return translate_operator(translation, (OpExpr *)node);
@@ -634,13 +644,61 @@ static bool translate_node(struct translation *translation, Node *node)
         return translate_null_test(translation, (NullTest *)node);
     case T_BooleanTest:
         return translate_boolean_test(translation, (BooleanTest *)node);
-    case T_BoolExpr:
-        return translate_logic(translation, (BoolExpr *)node);
     default: /* a boolean column */
         return add_comparison(translation, CAIRN_STEP_EQ,
                               translate_field(translation, node, USE_EQUALITY, InvalidOid),
                               BoolGetDatum(true), BOOLOID);
     }
+}
+
+static Node *replace_column(Node *node, void *value)
+{
+    return node != NULL && IsA(node, Var) ? value
+                                          : expression_tree_mutator(node, replace_column, value);
+}
+
+/* Translates a test of a column with the option `missing`. The nodes take an absent member for null,
+ * so the test becomes `test OR absent` if it holds for that value, and `test AND NOT absent` if it
+ * does not. If it is null for that value, it is null for null too. A field of type JSON is null only
+ * if its member is absent. */
+static bool translate_with_missing(struct translation *translation, Node *test, const Var *var)
+{
+    struct column *column = table_column(translation->table, var->varattno);
+    struct cairn_field member = { .path = column->field, .type = CAIRN_FIELD_JSON };
+    bool is_translated, holds = false, isnull = false;
+
+    translation->handles_absent = true;
+    is_translated = translate_test(translation, test);
+    translation->handles_absent = false;
+    if (is_translated && translation->parent != NULL) {
+        Const *value = makeNullConst(var->vartype, var->vartypmod, var->varcollid);
+
+        value->constvalue = column_default_absent(translation->table, column, &value->constisnull);
+        holds = DatumGetBool(
+            expression_evaluate(replace_column(test, value), translation->parent, &isnull));
+    }
+    if (!is_translated || isnull) {
+        return is_translated;
+    }
+    return add_step(translation, CAIRN_STEP_IS_NULL, add_field(translation, &member)) &&
+           (holds || add_step(translation, CAIRN_STEP_NOT, 0)) &&
+           add_step(translation, holds ? CAIRN_STEP_OR : CAIRN_STEP_AND, 0);
+}
+
+static bool translate_node(struct translation *translation, Node *node)
+{
+    const struct column *column;
+    List *vars;
+
+    check_stack_depth();
+    if (IsA(node, BoolExpr)) {
+        return translate_logic(translation, (BoolExpr *)node);
+    }
+    vars = pull_vars_of_level(node, 0);
+    column = list_length(vars) == 1 ? match_column(translation, linitial(vars)) : NULL;
+    return column != NULL && column->role == ROLE_FIELD && column->missing != NULL
+               ? translate_with_missing(translation, node, linitial(vars))
+               : translate_test(translation, node);
 }
 
 bool translate_clause(struct translation *translation, Node *clause)

@@ -18,6 +18,7 @@ struct translation {
     struct cairn_step steps[CAIRN_QUERY_STEPS_MAX];
     int field_count, step_count, constant_count;
     Size text_bytes;
+    bool handles_absent; /* the current test has steps of its own for rows that lack its member */
 };
 
 /* Begins a translation with a field for each column that the scan decodes, given the attnums of the

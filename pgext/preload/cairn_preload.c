@@ -49,3 +49,12 @@ void _PG_init(void)
     }
     PG_END_TRY();
 }
+
+PG_FUNCTION_INFO_V1(cairn_fdw_ddl_end);
+
+/* After the package is removed, cairn_fdw.so is a link to this library. The extension's event
+ * trigger then calls this function, so that ALTER TABLE still works on local tables. */
+Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
+{
+    PG_RETURN_VOID();
+}

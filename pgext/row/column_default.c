@@ -2,8 +2,10 @@
  *
  * After ADD COLUMN … NOT NULL DEFAULT 7, the old rows of a local table show 7, because PostgreSQL
  * records that value in the catalog. It records nothing for a foreign table, whose old rows simply
- * lack the member. An absent member normally is NULL. A NOT NULL column cannot be NULL, so there it
- * reads as the column's default. The default must be constant, or a row would change between
+ * lack the member. So schema/alter.c records the value in the column option `missing`.
+ *
+ * Without that option, an absent member normally is NULL. A NOT NULL column cannot be NULL, so there
+ * it reads as the column's default. The default must be constant, or a row would change between
  * reads. */
 #include "pgext/row/column_default.h"
 
@@ -12,7 +14,13 @@
 #include "optimizer/optimizer.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/datum.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
+
+static struct {
+    Oid relid;
+    AttrNumber attnum;
+} ignored;
 
 /* Returns the planned default expression, or NULL if the column has none. */
 static Node *plan_default(Relation relation, AttrNumber attnum)
@@ -22,26 +30,48 @@ static Node *plan_default(Relation relation, AttrNumber attnum)
     return expression != NULL ? (Node *)expression_planner((Expr *)expression) : NULL;
 }
 
-static Const *evaluate(Node *expression)
+Const *column_default_evaluate(Node *expression)
 {
     return castNode(Const, evaluate_expr((Expr *)expression, exprType(expression),
                                          exprTypmod(expression), exprCollation(expression)));
+}
+
+void column_default_ignore(Oid relid, AttrNumber attnum)
+{
+    ignored.relid = relid;
+    ignored.attnum = attnum;
+}
+
+static Const *find_absent(const struct table *table, const struct column *column)
+{
+    AttrNumber attnum = (AttrNumber)(column - table->columns + 1);
+    Const *value = makeNode(Const);
+
+    value->constisnull = column->missing == NULL;
+    if (column->missing != NULL) {
+        Oid input, parameter;
+
+        getTypeInputInfo(column->declared, &input, &parameter);
+        value->constvalue =
+            OidInputFunctionCall(input, pstrdup(column->missing), parameter, column->typmod);
+    } else if (table->relid != ignored.relid || attnum != ignored.attnum) {
+        Relation relation = RelationIdGetRelation(table->relid);
+        Node *expression = plan_default(relation, attnum);
+
+        RelationClose(relation);
+        if (expression != NULL && !contain_mutable_functions(expression)) {
+            value = column_default_evaluate(expression);
+        }
+    }
+    return value;
 }
 
 Datum column_default_absent(const struct table *table, struct column *column, bool *isnull)
 {
     if (column->absent == NULL) {
         MemoryContext old = MemoryContextSwitchTo(GetMemoryChunkContext(table->columns));
-        Relation relation = RelationIdGetRelation(table->relid);
-        Node *expression = plan_default(relation, (AttrNumber)(column - table->columns + 1));
 
-        RelationClose(relation);
-        if (expression != NULL && !contain_mutable_functions(expression)) {
-            column->absent = evaluate(expression);
-        } else {
-            column->absent = makeNode(Const);
-            column->absent->constisnull = true;
-        }
+        column->absent = find_absent(table, column);
         MemoryContextSwitchTo(old);
     }
     *isnull = column->absent->constisnull;
@@ -56,7 +86,7 @@ bool column_default_matches(Relation relation, AttrNumber attnum, Datum value)
     if (expression == NULL || contain_volatile_functions(expression)) {
         return expression != NULL;
     }
-    constant = evaluate(expression);
+    constant = column_default_evaluate(expression);
     return !constant->constisnull &&
            datum_image_eq(constant->constvalue, value, constant->constbyval, constant->constlen);
 }

@@ -606,6 +606,21 @@ static char *set_paths(const struct table *table, const Datum *values, const boo
     return text;
 }
 
+/* Writes JSON's null for the NULL columns whose absent member would read as a value. */
+static char *add_nulls(const struct table *table, const bool *isnull, const bool *is_set,
+                       char *text, int *size)
+{
+    for (int i = 0; table->stores_nulls && i < table->column_count; i++) {
+        const struct column *column = &table->columns[i];
+
+        if (column->stores_null && isnull[i] && (is_set == NULL || is_set[i]) &&
+            !document_has_member(column, text, *size)) {
+            text = set_path(column, column->field, "null", text, *size, size);
+        }
+    }
+    return text;
+}
+
 /* The document that a statement sets as a whole; NULL: it sets none. */
 static char *new_document(const struct table *table, const Datum *values, const bool *isnull,
                           const bool *is_set, int *size)
@@ -654,7 +669,8 @@ char *document_new(const struct table *table, const Datum *values, const bool *i
         for (int i = 0; i < table->column_count; i++) {
             is_set[i] = table->columns[i].role == ROLE_FIELD && !isnull[i];
         }
-        return document_update(table, values, isnull, is_set, document, *size, size);
+        document = document_update(table, values, isnull, is_set, document, *size, size);
+        return add_nulls(table, isnull, NULL, document, size);
     }
     nest_level = member_modes_enter(table);
     initStringInfo(&out);
@@ -664,7 +680,7 @@ char *document_new(const struct table *table, const Datum *values, const bool *i
     *size = out.len;
     out.data = set_paths(table, values, isnull, NULL, out.data, size);
     member_modes_leave(nest_level);
-    return out.data;
+    return add_nulls(table, isnull, NULL, out.data, size);
 }
 
 /* What becomes of a member, where it is not a column's number: the column's new value. */
@@ -762,5 +778,5 @@ char *document_update(const struct table *table, const Datum *values, const bool
     *size = out.len;
     out.data = set_paths(table, values, isnull, is_set, out.data, size);
     member_modes_leave(nest_level);
-    return out.data;
+    return add_nulls(table, isnull, is_set, out.data, size);
 }

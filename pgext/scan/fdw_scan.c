@@ -33,6 +33,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
 #include "pgext/write/write_buffer.h"
+#include "pgext/schema/publish.h"
 
 #include "access/table.h"
 #include "access/xact.h"
@@ -201,6 +202,7 @@ void scan_begin(ForeignScanState *node, int eflags)
     reading_check_parallel(state->table);
     state->connection =
         connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
+    publish_check(state->connection, state->table);
     if (state->handle != 0 || state->lock_strength != LCS_NONE) {
         as_of_refuse(state->table, state->is_modified ? "write" : "lock rows of");
     }

@@ -32,6 +32,7 @@
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
 #include "pgext/write/write_buffer.h"
+#include "pgext/schema/publish.h"
 
 #include "access/sysattr.h"
 #include "access/xact.h"
@@ -187,6 +188,7 @@ static struct modify_state *begin(EState *estate, ResultRelInfo *target, Command
     modify_check_allowed(state->table);
     state->connection = connection_get(state->table->server_id, user_id);
     write_buffer_get(state->connection); /* from here on the handle must stay */
+    publish_check(state->connection, state->table);
     state->estate = estate;
     state->cid = cid;
     state->is_set = palloc0(sizeof *state->is_set * (state->table->column_count + 1));

@@ -133,6 +133,7 @@ static bool member_is_given(const struct table *table, const TupleTableSlot *slo
                             const bool *is_given, const struct column *column)
 {
     bool *isnull = flags_new(table), has_container = false;
+    struct table containers = *table;
     const char *document;
     int size;
 
@@ -143,7 +144,8 @@ static bool member_is_given(const struct table *table, const TupleTableSlot *slo
     if (!has_container) {
         return false;
     }
-    document = document_new(table, slot->tts_values, isnull, &size);
+    containers.stores_nulls = false; /* here NULL only means that a column is left out */
+    document = document_new(&containers, slot->tts_values, isnull, &size);
     return document_has_member(column, document, size);
 }
 

@@ -1,0 +1,440 @@
+/* alter.c: makes ALTER TABLE treat the old rows of a Cairn table as those of a local table.
+ *
+ * For a foreign table, PostgreSQL changes only its catalog, and does not even load the wrapper. So
+ * an event trigger runs after the statement, in its transaction.
+ *
+ * I1: ALTER never writes a row, because other tables, servers and mounts show the same keys. What
+ *     old rows need goes into column options, which pg_dump and cairn_publish keep.
+ * I2: Where options are not enough, a message says so and names the remedy.
+ * I3: Constraints are checked last, when all columns of the statement have their options. */
+#include "pgext/cairn_fdw.h"
+#include "pgext/files/file_option.h"
+#include "pgext/row/column_default.h"
+#include "pgext/row/dump_loss.h"
+#include "pgext/schema/catalog.h"
+
+#include "access/htup_details.h"
+#include "access/relation.h"
+#include "catalog/heap.h"
+#include "catalog/pg_constraint.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "commands/event_trigger.h"
+#include "executor/spi.h"
+#include "foreign/foreign.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "optimizer/optimizer.h"
+#include "rewrite/rewriteHandler.h"
+#include "tcop/deparse_utility.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+PG_FUNCTION_INFO_V1(cairn_fdw_ddl_end);
+
+/* Unlike modify_is_ours, this neither loads another wrapper nor needs it to have a handler. */
+static bool is_cairn_table(Oid relid)
+{
+    Oid handler;
+
+    if (get_rel_relkind(relid) != RELKIND_FOREIGN_TABLE) {
+        return false;
+    }
+    handler = GetForeignDataWrapper(GetForeignServer(GetForeignTable(relid)->serverid)->fdwid)
+                  ->fdwhandler;
+    return OidIsValid(handler) && strcmp(get_func_name(handler), "cairn_fdw_handler") == 0;
+}
+
+/* Returns the Cairn tables among a table and its descendants. */
+static List *find_tables(Oid root)
+{
+    List *tables = NIL;
+    ListCell *cell;
+
+    foreach (cell, find_all_inheritors(root, NoLock, NULL)) {
+        if (is_cairn_table(lfirst_oid(cell))) {
+            tables = lappend_oid(tables, lfirst_oid(cell));
+        }
+    }
+    return tables;
+}
+
+static Form_pg_attribute get_column(Oid relid, const char *name)
+{
+    HeapTuple tuple = SearchSysCacheCopyAttName(relid, name);
+
+    if (tuple == NULL) {
+        elog(ERROR, "cache lookup failed for column \"%s\" of relation %u", name, relid);
+    }
+    return (Form_pg_attribute)GETSTRUCT(tuple);
+}
+
+static const char *column_option(Form_pg_attribute column, const char *name)
+{
+    DefElem *option =
+        catalog_find_option(GetForeignColumnOptions(column->attrelid, column->attnum), name);
+
+    return option != NULL ? defGetString(option) : NULL;
+}
+
+static bool is_json_table(Oid relid)
+{
+    DefElem *format = catalog_find_option(GetForeignTable(relid)->options, "format");
+
+    return format != NULL && strcmp(defGetString(format), "json") == 0;
+}
+
+/* Returns true for a column of a JSON table that has this role. */
+static bool has_role(Form_pg_attribute column, const char *wanted)
+{
+    const char *role = column_option(column, "key") != NULL ? "key" : column_option(column, "role");
+
+    return is_json_table(column->attrelid) && strcmp(role != NULL ? role : "field", wanted) == 0;
+}
+
+/* In such a column JSON's null is a value, so only an absent member can mean NULL. */
+static bool is_nullable_json(Form_pg_attribute column)
+{
+    Oid type = getBaseType(column->atttypid);
+
+    return !column->attnotnull && (type == JSONOID || type == JSONBOID);
+}
+
+static const char *describe(Form_pg_attribute column)
+{
+    return psprintf("column \"%s\" of foreign table \"%s\"", NameStr(column->attname),
+                    get_rel_name(column->attrelid));
+}
+
+/* --- Local sequences */
+
+static bool uses_sequence(Node *node, void *arg)
+{
+    return node != NULL && (IsA(node, NextValueExpr) ||
+                            (IsA(node, FuncExpr) && ((FuncExpr *)node)->funcid == F_NEXTVAL) ||
+                            expression_tree_walker(node, uses_sequence, arg));
+}
+
+/* Looks at one column, or at all if `name` is NULL. */
+static void warn_of_sequences(Oid relid, const char *name)
+{
+    Relation relation = relation_open(relid, AccessShareLock);
+
+    for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++) {
+        Form_pg_attribute column = TupleDescAttr(RelationGetDescr(relation), i);
+
+        if (!column->attisdropped && (name == NULL || namestrcmp(&column->attname, name) == 0) &&
+            has_role(column, "key") &&
+            (column->attidentity || uses_sequence(build_column_default(relation, i + 1), NULL))) {
+            ereport(WARNING,
+                    (errmsg("key %s uses a local sequence", describe(column)),
+                     errdetail("Another PostgreSQL server would generate the same keys, and "
+                               "Cairn's backups do not contain the sequence."),
+                     errhint("Use a bigint column with DEFAULT cairn_nextval(%s).",
+                             quote_literal_cstr(psprintf(".sequences/%s", get_rel_name(relid))))));
+        }
+    }
+    relation_close(relation, NoLock);
+}
+
+/* --- Columns */
+
+/* Returns the default of ADD COLUMN, or NULL. The catalog's may be from a later subcommand. */
+static Node *added_default(Form_pg_attribute column, const ColumnDef *definition)
+{
+    Node *expression =
+        definition->raw_default == NULL
+            ? get_typdefault(column->atttypid)
+            : cookDefault(make_parsestate(NULL), copyObjectImpl(definition->raw_default),
+                          column->atttypid, column->atttypmod, definition->colname, '\0');
+
+    return expression != NULL ? (Node *)expression_planner((Expr *)expression) : NULL;
+}
+
+/* Records the column's value in old rows. Returns false if the statement gives them none. */
+static bool add_column(Form_pg_attribute column, const ColumnDef *definition)
+{
+    const char *name = quote_identifier(definition->colname);
+    bool is_computed = column->attgenerated || column->attidentity;
+    Node *expression = is_computed ? NULL : added_default(column, definition);
+    Const *value;
+
+    if (column_option(column, "missing") != NULL ||
+        (column->attgenerated && column->attgenerated != ATTRIBUTE_GENERATED_STORED)) {
+        return true;
+    }
+    if (!is_computed &&
+        (expression == NULL || (IsA(expression, Const) && ((Const *)expression)->constisnull))) {
+        return false;
+    }
+    is_computed |= contain_volatile_functions(expression);
+    if (is_computed || is_nullable_json(column)) {
+        ereport(NOTICE,
+                (errmsg("%s is NULL in existing rows", describe(column)),
+                 is_computed
+                     ? errdetail("Each row needs its own value, and ALTER TABLE writes no rows.")
+                     : errdetail("In a nullable json column, an absent member means NULL."),
+                 errhint("Run UPDATE %s SET %s = DEFAULT.", catalog_table_name(column->attrelid),
+                         name)));
+        return true;
+    }
+    value = column_default_evaluate(expression);
+    if (!value->constisnull) {
+        catalog_set_option(column->attrelid, definition->colname, "missing",
+                           catalog_constant_text(value));
+    }
+    return !value->constisnull;
+}
+
+static void rename_column(Form_pg_attribute column, const char *old_name)
+{
+    DefElem *keeps = catalog_find_option(GetForeignTable(column->attrelid)->options, "keep_fields");
+    const char *name = NameStr(column->attname);
+
+    if (!has_role(column, "field") || column_option(column, "field") != NULL) {
+        return;
+    }
+    if (keeps != NULL && defGetBoolean(keeps)) {
+        catalog_set_option(column->attrelid, name, "field", old_name);
+        return;
+    }
+    ereport(WARNING,
+            (errmsg("%s no longer shows the JSON member \"%s\"", describe(column), old_name),
+             errhint("To keep its values, run ALTER TABLE %s ALTER %s OPTIONS (ADD field %s). The "
+                     "table option keep_fields 'true' does that for every rename.",
+                     catalog_table_name(column->attrelid), quote_identifier(name),
+                     quote_literal_cstr(old_name))));
+}
+
+static void report_dropped(Oid relid, const char *name)
+{
+    if (is_json_table(relid)) {
+        ereport(
+            NOTICE,
+            (errmsg("the values of column \"%s\" stay in the stored rows of foreign table \"%s\"",
+                    name, get_rel_name(relid)),
+             errhint("A new column with that name would show them, unless it has another \"field\" "
+                     "option. To erase them, set the column to NULL before you drop it.")));
+    }
+}
+
+static void report_new_type(Form_pg_attribute column)
+{
+    if (has_role(column, "field")) {
+        ereport(NOTICE, (errmsg("the stored values of %s are not converted", describe(column)),
+                         errhint("They are now read as %s. If some do not fit, change the type "
+                                 "back, add a new column and fill it with UPDATE.",
+                                 format_type_with_typemod(column->atttypid, column->atttypmod))));
+    }
+}
+
+static void report_nullable(Form_pg_attribute column)
+{
+    if (is_nullable_json(column) && column_option(column, "missing") != NULL) {
+        ereport(
+            NOTICE,
+            (errmsg("NULL in %s will read as JSON's null", describe(column)),
+             errhint(
+                 "Set the column to itself with UPDATE, and then drop its option \"missing\".")));
+    }
+}
+
+/* --- Constraints */
+
+static bool has_row(Oid relid, const char *condition)
+{
+    int nest_level = NewGUCNestLevel();
+    uint64 rows;
+
+    catalog_override("constraint_exclusion", "off"); /* the planner would trust the constraint */
+    catalog_override("cairn.as_of", "");
+    rows = catalog_run(
+        psprintf("SELECT FROM ONLY %s WHERE %s LIMIT 1", catalog_table_name(relid), condition));
+    AtEOXact_GUC(true, nest_level);
+    return rows > 0;
+}
+
+static void validate_not_null(Form_pg_attribute column)
+{
+    const char *name = NameStr(column->attname);
+
+    if (!column->attnotnull || has_role(column, "key")) {
+        return;
+    }
+    column_default_ignore(column->attrelid, column->attnum);
+    PG_TRY();
+    {
+        /* The planner may reduce IS NULL to false, because the column is already NOT NULL. */
+        if (has_row(column->attrelid, psprintf("pg_catalog.num_nulls(%s) OPERATOR(pg_catalog.=) 1",
+                                               quote_identifier(name)))) {
+            ereport(ERROR, (errcode(ERRCODE_NOT_NULL_VIOLATION),
+                            errmsg("column \"%s\" of relation \"%s\" contains null values", name,
+                                   get_rel_name(column->attrelid))));
+        }
+    }
+    PG_FINALLY();
+    {
+        column_default_ignore(InvalidOid, InvalidAttrNumber);
+    }
+    PG_END_TRY();
+}
+
+/* `declared` is a constraint of the table or of an ancestor. ADD COLUMN has dealt with the NULLs
+ * of the columns in `added`. */
+static void validate_constraint(Oid relid, Oid declared, const List *added)
+{
+    const char *name = get_constraint_name(declared);
+    HeapTuple tuple = SearchSysCacheCopy1(
+        CONSTROID, ObjectIdGetDatum(get_relation_constraint_oid(relid, name, true)));
+    Datum tree, condition;
+    bool is_null;
+
+    if (tuple == NULL || !((Form_pg_constraint)GETSTRUCT(tuple))->convalidated) {
+        return;
+    }
+    tree = SysCacheGetAttr(CONSTROID, tuple, Anum_pg_constraint_conbin, &is_null);
+    if (is_null) { /* not a CHECK, so a NOT NULL constraint of PostgreSQL 18 */
+        Datum columns = SysCacheGetAttr(CONSTROID, tuple, Anum_pg_constraint_conkey, &is_null);
+        ArrayType *array = is_null ? NULL : DatumGetArrayTypeP(columns);
+        int attnum = array != NULL ? *(int16 *)ARR_DATA_PTR(array) : 0;
+
+        if (attnum > 0 && !list_member_int(added, attnum)) {
+            validate_not_null(get_column(relid, get_attname(relid, (AttrNumber)attnum, false)));
+        }
+        return;
+    }
+    condition = DirectFunctionCall2(pg_get_expr, tree, ObjectIdGetDatum(relid));
+    if (has_row(relid, psprintf("NOT (%s)", TextDatumGetCString(condition)))) {
+        ereport(ERROR, (errcode(ERRCODE_CHECK_VIOLATION),
+                        errmsg("check constraint \"%s\" of relation \"%s\" is violated by some row",
+                               name, get_rel_name(relid))));
+    }
+}
+
+/* --- Statements */
+
+/* What must hold for the old rows of one table (I3). */
+struct checks {
+    List *not_null;    /* Form_pg_attribute */
+    List *constraints; /* Oid */
+    List *added;       /* the numbers of the new columns */
+};
+
+static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *definition,
+                             struct checks *checks)
+{
+    Form_pg_attribute column = get_column(relid, definition->colname);
+    bool is_merged = is_inherited && (column->attislocal || column->attinhcount > 1);
+
+    if (!is_merged && has_role(column, "field") && !add_column(column, definition)) {
+        checks->not_null = lappend(checks->not_null, column);
+    }
+    checks->added = lappend_int(checks->added, column->attnum);
+    warn_of_sequences(relid, definition->colname);
+}
+
+/* PostgreSQL reports some subcommands once for each descendant, and others only for the table that
+ * the statement names. */
+static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct checks *checks)
+{
+    const AlterTableCmd *command = castNode(AlterTableCmd, done->parsetree);
+    bool is_constraint = done->address.classId == ConstraintRelationId;
+    bool is_own = !is_constraint && done->address.objectId == relid;
+    AlterTableType type = compat_alter_type(command);
+
+    if (type == AT_AddColumn) {
+        after_add_column(relid, !is_own, castNode(ColumnDef, command->def), checks);
+    } else if (type == AT_DropColumn) {
+        report_dropped(relid, command->name);
+    } else if (type == AT_AlterColumnType && is_own) {
+        report_new_type(get_column(relid, command->name));
+    } else if (type == AT_DropNotNull && is_own) {
+        report_nullable(get_column(relid, command->name));
+    } else if ((type == AT_ColumnDefault || type == AT_AddIdentity) && is_own) {
+        warn_of_sequences(relid, command->name);
+    } else if (type == AT_SetNotNull && (is_own || is_constraint)) {
+        checks->not_null = lappend(checks->not_null, get_column(relid, command->name));
+    } else if ((type == AT_AddConstraint || type == AT_ValidateConstraint) && is_constraint) {
+        checks->constraints = lappend_oid(checks->constraints, done->address.objectId);
+    }
+}
+
+static void after_alter(Oid relid, const List *subcommands)
+{
+    struct checks checks = { 0 };
+    ListCell *cell;
+
+    foreach (cell, subcommands) {
+        const CollectedATSubcmd *done = lfirst(cell);
+
+        if (OidIsValid(done->address.objectId)) { /* otherwise it changed nothing */
+            after_subcommand(relid, done, &checks);
+        }
+    }
+    if (dump_is_restored()) { /* a dump adds constraints before the columns have their options */
+        return;
+    }
+    if (file_options_parse(GetForeignTable(relid)->options) != NULL) {
+        return; /* there NOT NULL says how to read files that lack the column */
+    }
+    foreach (cell, checks.not_null) {
+        validate_not_null(lfirst(cell));
+    }
+    foreach (cell, checks.constraints) {
+        validate_constraint(relid, lfirst_oid(cell), checks.added);
+    }
+}
+
+static void after_command(const CollectedCommand *command, bool is_create)
+{
+    const RenameStmt *rename = (const RenameStmt *)command->parsetree;
+    ListCell *cell;
+
+    if (command->type == SCT_AlterTable && !is_create) {
+        foreach (cell, find_tables(command->d.alterTable.objectId)) {
+            after_alter(lfirst_oid(cell), command->d.alterTable.subcmds);
+        }
+    } else if (command->type == SCT_Simple &&
+               command->d.simple.address.classId == RelationRelationId) {
+        foreach (cell, find_tables(command->d.simple.address.objectId)) {
+            if (IsA(command->parsetree, CreateForeignTableStmt)) {
+                warn_of_sequences(lfirst_oid(cell), NULL);
+            } else if (IsA(rename, RenameStmt) && rename->renameType == OBJECT_COLUMN) {
+                rename_column(get_column(lfirst_oid(cell), rename->newname), rename->subname);
+            }
+        }
+    }
+}
+
+Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
+{
+    SPITupleTable *commands;
+    bool is_null;
+
+    if (!CALLED_AS_EVENT_TRIGGER(fcinfo)) {
+        ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                        errmsg("cairn_fdw_ddl_end() can only be called as an event trigger")));
+    }
+    if (IsBinaryUpgrade) {
+        PG_RETURN_VOID();
+    }
+    if (SPI_connect() != SPI_OK_CONNECT ||
+        SPI_execute("SELECT command FROM pg_catalog.pg_event_trigger_ddl_commands()", false, 0) !=
+            SPI_OK_SELECT) {
+        elog(ERROR, "could not list the commands of the statement");
+    }
+    commands = SPI_tuptable;
+    for (uint64 i = 0; i < commands->numvals; i++) {
+        Datum command = SPI_getbinval(commands->vals[i], commands->tupdesc, 1, &is_null);
+
+        after_command((const CollectedCommand *)DatumGetPointer(command),
+                      ((EventTriggerData *)fcinfo->context)->tag == CMDTAG_CREATE_FOREIGN_TABLE);
+    }
+    SPI_finish();
+    PG_RETURN_VOID();
+}

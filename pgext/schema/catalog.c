@@ -1,0 +1,73 @@
+#include "pgext/schema/catalog.h"
+
+#include "executor/spi.h"
+#include "foreign/foreign.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+
+DefElem *catalog_find_option(const List *options, const char *name)
+{
+    ListCell *cell;
+
+    foreach (cell, options) {
+        if (strcmp(lfirst_node(DefElem, cell)->defname, name) == 0) {
+            return lfirst(cell);
+        }
+    }
+    return NULL;
+}
+
+char *catalog_table_name(Oid relid)
+{
+    return quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)),
+                                      get_rel_name(relid));
+}
+
+void catalog_set_option(Oid relid, const char *column, const char *name, const char *value)
+{
+    List *options = column != NULL ? GetForeignColumnOptions(relid, get_attnum(relid, column))
+                                   : GetForeignTable(relid)->options;
+
+    catalog_run(psprintf("ALTER FOREIGN TABLE ONLY %s %s OPTIONS (%s %s %s)",
+                         catalog_table_name(relid),
+                         column != NULL ? psprintf("ALTER %s", quote_identifier(column)) : "",
+                         catalog_find_option(options, name) != NULL ? "SET" : "ADD", name,
+                         quote_literal_cstr(value)));
+}
+
+uint64 catalog_run(const char *statement)
+{
+    uint64 rows;
+
+    if (SPI_connect() != SPI_OK_CONNECT || SPI_execute(statement, false, 0) < 0) {
+        elog(ERROR, "could not run: %s", statement);
+    }
+    rows = SPI_processed;
+    SPI_finish();
+    return rows;
+}
+
+void catalog_override(const char *setting, const char *value)
+{
+    set_config_option(setting, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+char *catalog_constant_text(const Const *constant)
+{
+    int nest_level = NewGUCNestLevel();
+    bool is_varlena;
+    Oid output;
+    char *text;
+
+    catalog_override("datestyle", "ISO");
+    catalog_override("intervalstyle", "postgres");
+    catalog_override("timezone", "UTC");
+    catalog_override("bytea_output", "hex");
+    catalog_override("extra_float_digits", "1");
+    catalog_override("search_path", "pg_catalog");
+    getTypeOutputInfo(constant->consttype, &output, &is_varlena);
+    text = OidOutputFunctionCall(output, constant->constvalue);
+    AtEOXact_GUC(true, nest_level);
+    return text;
+}

@@ -1,0 +1,24 @@
+/* catalog.h: reads and changes table definitions, for the modules of this directory.
+ *
+ * Unlike table_describe, these functions accept a table that is only half defined. Results are
+ * allocated in the current memory context. */
+#ifndef PGEXT_CATALOG_H
+#define PGEXT_CATALOG_H
+
+#include "pgext/cairn_fdw.h"
+
+/* Returns the option with this name, or NULL. */
+extern DefElem *catalog_find_option(const List *options, const char *name);
+/* Returns the table's name with its schema, quoted for SQL. */
+extern char *catalog_table_name(Oid relid);
+/* Sets an option of the column, or of the table if `column` is NULL. The user must own the table,
+ * and the caller must not have it open. */
+extern void catalog_set_option(Oid relid, const char *column, const char *name, const char *value);
+/* Runs a statement, and returns the number of its rows. */
+extern uint64 catalog_run(const char *statement);
+/* Changes a setting until the caller's AtEOXact_GUC. */
+extern void catalog_override(const char *setting, const char *value);
+/* Returns a non-NULL constant as text that means the same in every session. */
+extern char *catalog_constant_text(const Const *constant);
+
+#endif
