@@ -16,7 +16,7 @@ my @pages = grep { basename($_) ne 'README.md' } glob 'docs/interfaces/cookbook/
 my $index = do { local (@ARGV, $/) = 'docs/interfaces/cookbook/README.md'; <> };
 my $dir = tempdir('cairn-cookbook-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my ($home, $owner) = (getcwd(), $$);
-my $postgres;
+my ($postgres, $doomed);
 my $cairn = bin('cairn');
 $cairn = "$home/$cairn" if $cairn !~ m{^/};
 
@@ -25,7 +25,7 @@ END {
         my $status = $?;
         run_command([$cairn, 'umount', $_], timeout => 60) for glob "$dir/web?";
         run_command([$cairn, 'dev', 'destroy', '--dir', "$dir/.cairn"], timeout => 60);
-        $postgres->destroy if $postgres;
+        $_->destroy for grep { defined } $postgres, $doomed;
         chdir '/';
         $? = $status;
     }
@@ -81,7 +81,9 @@ sub is_so {
 my ($exit, undef, $err) = run_command([$cairn, 'dev', 'up', '--mount', '--dir', "$dir/.cairn"], timeout => 120);
 is($exit, 0, 'a cluster with a mount') or BAIL_OUT($err);
 my ($endpoints) = do { local (@ARGV, $/) = "$dir/.cairn/env"; <> } =~ /CAIRN_ENDPOINTS='(.*)'/;
+$doomed   = Cairn::Postgres->new(endpoints => $endpoints);    # two-servers.md kills it
 $postgres = Cairn::Postgres->new(endpoints => $endpoints);    # for psql, which `make run` provides
+@ENV{qw(HOST_A HOST_B)} = map { $_->{folder} } $doomed, $postgres;
 for my $page (@pages) {
     my $name = basename($page);
     like($index, qr/\]\(\Q$name\E\)/, "$name stands in the index");
