@@ -31,8 +31,6 @@
 #include "fuse/sys/host.h"
 #include "meta.h"
 
-enum { BUCKETS_MIN = 256 };
-
 /* --- Indexes */
 
 static uint64_t hash_name(const struct inode *directory, const char *name, size_t size)
@@ -40,79 +38,52 @@ static uint64_t hash_name(const struct inode *directory, const char *name, size_
     return hash_bytes(name, size) + directory->number * 0x9e3779b97f4a7c15;
 }
 
-static struct inode **bucket(const struct inode_table *table, enum inode_index index, uint64_t hash)
+static struct inode *inode_of(struct hashchain_node *link, enum inode_index index)
 {
-    return &table->buckets[index][(hash ^ hash >> 32) & (table->bucket_count - 1)];
+    return container_of(link - index, struct inode, links);
 }
 
-/* NULL if the inode does not belong in that index. */
-static struct inode **bucket_of(const struct inode_table *table, enum inode_index index,
-                                const struct inode *inode)
+/* I1 */
+static bool belongs_in(enum inode_index index, const struct inode *inode)
 {
     if (index == INODE_BY_NAME) {
-        bool has_name = inode->parent != NULL && !inode->is_displaced && !inode->is_detached;
-        return has_name ? bucket(table, index,
-                                 hash_name(inode->parent, inode->name, strlen(inode->name)))
-                        : NULL;
+        return inode->parent != NULL && !inode->is_displaced && !inode->is_detached;
     }
-    uint64_t hash = index == INODE_BY_ID ? inode->id : inode->number;
-    return hash != 0 ? bucket(table, index, hash) : NULL;
+    return index == INODE_BY_NUMBER || inode->id != 0;
 }
 
 static void index_add(struct inode_table *table, enum inode_index index, struct inode *inode)
 {
-    struct inode **first = bucket_of(table, index, inode);
-    if (first != NULL) {
-        inode->next[index] = *first;
-        *first = inode;
+    if (belongs_in(index, inode)) {
+        uint64_t hash = index == INODE_BY_NAME ? hash_name(inode->parent, inode->name, strlen(inode->name)) : index == INODE_BY_ID ? inode->id : inode->number;
+        hashchain_add(&table->indexes[index], NULL, &inode->links[index], hash);
     }
 }
 
 static void index_remove(struct inode_table *table, enum inode_index index, struct inode *inode)
 {
-    struct inode **link = bucket_of(table, index, inode);
-    if (link != NULL) {
-        for (; *link != inode; link = &(*link)->next[index]) {
-            CHECK(*link != NULL); /* I1 */
-        }
-        *link = inode->next[index];
-    }
-}
-
-static void resize(struct inode_table *table, size_t bucket_count)
-{
-    struct inode_table old = *table;
-    table->bucket_count = bucket_count;
-    for (int index = 0; index < INODE_INDEXES; index++) {
-        table->buckets[index] = mem_zalloc(bucket_count * sizeof(struct inode *));
-        for (size_t i = 0; i < old.bucket_count; i++) {
-            for (struct inode *inode = old.buckets[index][i], *next; inode != NULL; inode = next) {
-                next = inode->next[index];
-                index_add(table, index, inode);
-            }
-        }
-        free(old.buckets[index]);
+    if (belongs_in(index, inode)) {
+        hashchain_remove(&table->indexes[index], &inode->links[index]);
     }
 }
 
 struct inode *inode_find(struct inode_table *table, uint64_t number)
 {
-    struct inode *inode = *bucket(table, INODE_BY_NUMBER, number);
-    while (inode != NULL && inode->number != number) {
-        inode = inode->next[INODE_BY_NUMBER];
-    }
-    return inode;
+    struct hashchain_node *link = hashchain_find(&table->indexes[INODE_BY_NUMBER], number);
+    return link != NULL ? inode_of(link, INODE_BY_NUMBER) : NULL;
 }
 
 static struct inode *find_name(const struct inode_table *table, const struct inode *directory,
                                const char *name, size_t size)
 {
-    struct inode *inode = *bucket(table, INODE_BY_NAME, hash_name(directory, name, size));
-    while (inode != NULL && (inode->parent != directory || strncmp(inode->name, name, size) != 0 ||
-                             inode->name[size] != 0)) {
-        inode = inode->next[INODE_BY_NAME];
-    }
-    return inode;
+    HASHCHAIN_FOR(link, &table->indexes[INODE_BY_NAME], hash_name(directory, name, size))
+{
+struct inode *inode = inode_of(link, INODE_BY_NAME);
+if (inode->parent == directory && strncmp(inode->name, name, size) == 0 && inode->name[size] == 0) {
+return inode;
+}
+}
+return NULL;
 }
 
 struct inode *inode_child(struct inode_table *table, const struct inode *directory,
@@ -139,9 +110,10 @@ struct inode *inode_find_path(struct inode_table *table, const char *path, size_
 static struct inode *find_id(const struct inode_table *table, uint64_t id)
 {
     struct inode *found = NULL;
-    for (struct inode *at = *bucket(table, INODE_BY_ID, id); at != NULL;
-         at = at->next[INODE_BY_ID]) {
-        if (at->id == id && !at->is_detached && (found == NULL || at->references > 0)) {
+    HASHCHAIN_FOR(link, &table->indexes[INODE_BY_ID], id)
+{
+struct inode *at = inode_of(link, INODE_BY_ID);
+if ( !at->is_detached && (found == NULL || at->references > 0)) {
             found = at;
         }
     }
@@ -178,9 +150,6 @@ static void set_path(struct inode *inode, const char *name)
 static struct inode *make(struct inode_table *table, struct inode *parent, const char *name,
                           bool is_directory)
 {
-    if (table->count >= table->bucket_count) {
-        resize(table, table->bucket_count * 2);
-    }
     struct inode *inode = mem_zalloc(sizeof *inode);
     inode->number = ++table->last_number;
     inode->turn = ++table->turn;
@@ -198,6 +167,16 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
     return inode;
 }
 
+static void release(struct hashchain_node *by_number)
+{
+    struct inode *inode = inode_of(by_number, INODE_BY_NUMBER);
+    free(inode->dir_time);
+    free(inode->former);
+    free(inode->target);
+    free(inode->path);
+    free(inode);
+}
+
 static void free_if_unused(struct inode_table *table, struct inode *inode)
 {
     while (inode->references == 0 && list_is_empty(&inode->knodes) &&
@@ -209,10 +188,7 @@ static void free_if_unused(struct inode_table *table, struct inode *inode)
         }
         list_remove(&inode->sibling);
         table->count--;
-        free(inode->former);
-        free(inode->target);
-        free(inode->path);
-        free(inode);
+        release(&inode->links[INODE_BY_NUMBER]);
         inode = parent;
     }
 }
@@ -221,7 +197,6 @@ void inode_table_init(struct inode_table *table)
 {
     static const struct mapping all_keys;
     *table = (struct inode_table){ .mapping = &all_keys };
-    resize(table, BUCKETS_MIN);
     table->root = inode_ref(make(table, NULL, "", true));
     table->linked = inode_ref(make(table, NULL, "/", true));
     table->root->is_detached = table->linked->is_detached = false;
@@ -231,19 +206,9 @@ void inode_table_init(struct inode_table *table)
 
 void inode_table_fini(struct inode_table *table)
 {
-    for (size_t i = 0; i < table->bucket_count; i++) {
-        for (struct inode *at = table->buckets[INODE_BY_NUMBER][i], *next; at != NULL; at = next) {
-            next = at->next[INODE_BY_NUMBER];
-            free(at->dir_time);
-            free(at->former);
-            free(at->target);
-            free(at->path);
-            free(at);
-        }
-    }
-    for (int index = 0; index < INODE_INDEXES; index++) {
-        free(table->buckets[index]);
-    }
+    hashchain_fini(&table->indexes[INODE_BY_NAME], NULL);
+    hashchain_fini(&table->indexes[INODE_BY_ID], NULL);
+    hashchain_fini(&table->indexes[INODE_BY_NUMBER], release);
     *table = (struct inode_table){ 0 };
 }
 

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/hashchain.h"
 #include "base/list.h"
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
@@ -73,7 +74,7 @@ struct inode {
     uint64_t lock_place[2]; /* where this mount has locked it last (ops/file_lock.c) */
     /* Private. */
     struct list children, sibling;
-    struct inode *next[INODE_INDEXES];
+    struct hashchain_node links[INODE_INDEXES];
 };
 
 struct inode_table {
@@ -82,8 +83,7 @@ struct inode_table {
     struct inode *linked; /* the parent of all files with hard links, named by name_path */
     uint64_t turn; /* counts the names that inodes were given */
     /* Private. */
-    struct inode **buckets[INODE_INDEXES];
-    size_t bucket_count; /* a power of two */
+    struct hashchain indexes[INODE_INDEXES];
     size_t count;
     uint64_t last_number;
 };
