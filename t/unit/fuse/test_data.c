@@ -13,18 +13,24 @@
 
 #include "fake_cairn.h"
 #include "fuse/file/data.h"
+#include "fuse/file/description.h"
 #include "fuse/file/ranges.h"
 #include "fuse/file/writeback.h"
 #include "fuse/ops/tick.h"
+#include "fuse/sys/notifier.h"
 #include "fuse/sys/spill.h"
 
-enum { UNANSWERED = -1 };
+enum { UNANSWERED = -1, DESCRIPTIONS_MAX = 2 };
 
 struct world {
     struct cairn *cairn, *other;
     struct mount mount;
     struct data *data;
+    struct description *descriptions[DESCRIPTIONS_MAX];
+    size_t description_count;
 };
+
+static struct notifier *notifier; /* it sends nothing */
 
 static int set_up(void **state)
 {
@@ -34,6 +40,7 @@ static int set_up(void **state)
     world->other = fake_cairn_share(world->cairn);
     mount_init(&world->mount, world->cairn, &(struct mapping){ 0 });
     world->mount.timeout_ms = 100;
+    world->mount.notifier = notifier;
     *state = world;
     return 0;
 }
@@ -41,10 +48,17 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct world *world = *state;
+    while (!notifier_is_idle(notifier)) {
+        notifier_step(notifier);
+    }
+    for (size_t i = 0; i < world->description_count; i++) {
+        description_close(world->descriptions[i]);
+    }
     data_close(world->data);
     cairn_close(world->cairn);
     cairn_close(world->other);
     assert_int_equal(world->mount.pool.budget.bytes, 0);
+    knode_table_fini(&world->mount);
     inode_table_fini(&world->mount.inodes);
     free(world->mount.cache); /* it was never enabled, so it holds nothing */
     free(world);
@@ -80,6 +94,18 @@ static struct data *open_key(struct world *world, const char *key)
     }
     world->data = data_open(&world->mount, inode_get(table, table->root, key, false, &found.meta));
     return world->data;
+}
+
+/* Opens world->data through a new knode. */
+static struct description *describe(struct world *world, int flags)
+{
+    assert_true(world->description_count < DESCRIPTIONS_MAX);
+    struct knode *knode = knode_new(&world->mount, world->data->inode);
+    struct fuse_file_info file = { .flags = flags };
+    struct description *description =
+        description_open(knode, world->data, &file, &(struct opener){ 0 });
+    world->descriptions[world->description_count++] = description;
+    return description;
 }
 
 static int refresh(struct world *world)
@@ -156,6 +182,17 @@ static int write_text(struct world *world, uint64_t offset, const char *text)
 static int append_text(struct world *world, const char *text)
 {
     return write_as(world, DATA_APPENDED, 0, text);
+}
+
+/* Writes through a new description, and returns it. */
+static struct description *open_and_write(struct world *world, enum data_change kind,
+                                          uint64_t offset, const char *text)
+{
+    struct description *writer = describe(world, O_WRONLY | (kind == DATA_APPENDED ? O_APPEND : 0));
+    assert_int_equal(description_write_error(writer), 0);
+    assert_int_equal(write_as(world, kind, offset, text), 0);
+    description_note_change(writer, kind);
+    return writer;
 }
 
 /* --- One writer */
@@ -251,12 +288,11 @@ static void test_a_change_of_abandoned_data_is_refused(void **state)
     put(world->other, "k", "old");
     open_key(world, "k");
     assert_int_equal(refresh(world), 0);
-    assert_int_equal(write_text(world, 0, "new"), 0);
+    const struct description *writer = open_and_write(world, DATA_EDITED, 0, "new");
     put(world->other, "k", "other");
     assert_int_equal(commit(world), ESTALE);
-    data_abandon(world->data);
-    assert_int_equal(data_resize(world->data, 2, DATA_EDITED), ESTALE);
-    assert_int_equal(write_text(world, 0, "x"), ESTALE);
+    assert_int_equal(description_write_error(writer), ESTALE);
+    assert_false(data_is_ready(world->data)); /* other writers must load it first */
     assert_int_equal(commit(world), 0);
     assert_stored(world, "k", "other");
 }
@@ -404,10 +440,10 @@ static void test_writing_to_what_another_created(void **state)
     assert_stored(world, "replaced", "mine");
     data_close(world->data);
     create(world, "changed", false);
-    assert_int_equal(write_text(world, 0, "mine"), 0);
+    const struct description *writer = open_and_write(world, DATA_EDITED, 0, "mine");
     put(world->other, "changed", "theirs");
     assert_int_equal(commit(world), ESTALE);
-    assert_int_equal(write_text(world, 0, "mine"), ESTALE);
+    assert_int_equal(description_write_error(writer), ESTALE);
     assert_stored(world, "changed", "theirs");
 }
 
@@ -433,37 +469,34 @@ static void test_a_created_file_whose_rival_vanishes(void **state)
 
 /* --- Readers */
 
-static void hold(struct world *world, const char *key, const char *value)
+static struct description *hold(struct world *world, const char *key, const char *value)
 {
     put(world->other, key, value);
     open_key(world, key);
     assert_int_equal(refresh(world), 0);
-    world->data->readers++;
+    return describe(world, O_RDONLY);
 }
 
 static void test_readers_keep_what_was_replaced(void **state)
 {
     struct world *world = *state;
-    hold(world, "k", "one");
+    const struct description *reader = hold(world, "k", "one");
+    uint64_t number = world->data->inode->shown_number;
     put(world->other, "k", "two!");
-    assert_int_equal(refresh(world), ESTALE);
-    assert_bytes(world->data, "one");
-    assert_true(world->data->inode->is_detached);
-    struct data *before = world->data;
-    open_key(world, "k");
-    assert_ptr_not_equal(world->data, before);
     assert_int_equal(refresh(world), 0);
+    assert_bytes(reader->data, "one");
     assert_bytes(world->data, "two!");
-    data_close(before);
+    assert_int_equal(reader->data->shown_number, number);
+    assert_int_not_equal(world->data->inode->shown_number, number);
 }
 
 static void test_readers_see_what_is_appended(void **state)
 {
     struct world *world = *state;
-    hold(world, "log", "1\n");
+    const struct description *reader = hold(world, "log", "1\n");
     put(world->other, "log", "1\n2\n");
     assert_int_equal(refresh(world), 0);
-    assert_bytes(world->data, "1\n2\n");
+    assert_bytes(reader->data, "1\n2\n");
     assert_false(world->data->inode->is_detached);
 }
 
@@ -480,11 +513,11 @@ static void test_readers_keep_what_was_deleted(void **state)
 static void test_writers_see_other_versions(void **state)
 {
     struct world *world = *state;
-    hold(world, "k", "one");
-    world->data->writers++;
+    const struct description *reader = hold(world, "k", "one"), *writer = describe(world, O_RDWR);
     put(world->other, "k", "two!");
     assert_int_equal(refresh(world), 0);
-    assert_bytes(world->data, "two!");
+    assert_bytes(writer->data, "two!");
+    assert_bytes(reader->data, "one");
 }
 
 /* --- Logs that are rotated */
@@ -545,9 +578,9 @@ static void test_a_copy_gets_no_lines(void **state)
     open_key(world, "log");
     assert_int_equal(refresh(world), 0);
     rename_theirs(world, "log", "log.copy", false);
-    assert_int_equal(append_text(world, "2\n"), 0);
+    const struct description *writer = open_and_write(world, DATA_APPENDED, 0, "2\n");
     assert_int_equal(commit(world), ESTALE);
-    assert_int_equal(append_text(world, "3\n"), ESTALE);
+    assert_int_equal(description_write_error(writer), ESTALE);
     assert_stored(world, "log.copy", "1\n");
 }
 
@@ -624,11 +657,11 @@ static void test_a_changed_file_that_another_changed_is_stale(void **state)
     put(world->other, "k", "abcdef");
     open_key(world, "k");
     assert_int_equal(refresh(world), 0);
-    assert_int_equal(write_text(world, 2, "XX"), 0);
+    const struct description *writer = open_and_write(world, DATA_EDITED, 2, "XX");
     put(world->other, "k", "theirs");
     assert_int_equal(commit(world), ESTALE);
     assert_stored(world, "k", "theirs");
-    assert_int_equal(commit(world), ESTALE);
+    assert_int_equal(description_store_error(writer, commit(world)), ESTALE);
     data_replace(world->data); /* starting anew is allowed */
     assert_int_equal(write_text(world, 0, "mine"), 0);
     assert_int_equal(commit(world), 0);
@@ -1130,5 +1163,7 @@ int main(void)
         TEST(test_ranges_are_merged),
         TEST(test_only_appends_and_replacements_continue_under_the_name),
     };
+    notifier = notifier_new(NULL, NULL);
+    notifier_note_unmount(notifier);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

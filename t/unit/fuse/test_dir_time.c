@@ -29,6 +29,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     cairn_close(mount.cairn);
+    knode_table_fini(&mount);
     inode_table_fini(&mount.inodes);
     return 0;
 }
@@ -61,7 +62,7 @@ static struct inode *look_up(const char *name)
     struct cairn_result result = call(CAIRN_GET_META, key, 0);
     struct inode *inode = inode_get(&mount.inodes, mount.inodes.root, name, true,
                                     result.status == 0 ? &result.meta : NULL);
-    inode->lookups = 1;
+    knode_new(&mount, inode)->lookups = 1;
     return inode;
 }
 

@@ -55,7 +55,7 @@ static const char *invalidated_after(struct notifier *notifier, int status)
 
 static void only_enosys_invalidates(void **state)
 {
-    struct notifier *notifier = notifier_new(NULL);
+    struct notifier *notifier = notifier_new(NULL, NULL);
 
     assert_non_null(notifier);
     assert_string_equal(invalidated_after(notifier, 0), "");

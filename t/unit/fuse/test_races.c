@@ -23,6 +23,7 @@
 #include "fake_cairn.h"
 #include "fuse/op/op.h"
 #include "fuse/ops/tick.h"
+#include "fuse/sys/notifier.h"
 
 enum {
     HOSTS_MAX = 3,
@@ -68,6 +69,7 @@ struct host {
 static struct host hosts[HOSTS_MAX];
 static int host_count;
 static uint64_t time_ns;
+static struct notifier *notifier; /* of all hosts; it sends nothing */
 static const struct mapping everything;
 
 /* --- The clock, for the mount and the cluster */
@@ -225,18 +227,17 @@ static void open_file(struct host *host)
     if (host->request.error == ENOENT) {
         host->open = (struct fuse_file_info){ .flags = O_WRONLY | O_CREAT | more };
         mount_operations.create(&host->request, INODE_ROOT, name_of(host->file), 0644, &host->open);
-        host->stage = 4; /* a new file needs no truncation */
+        host->stage = 4;
     } else if (host->request.error != 0 || host->call == EXCLUSIVE) {
         end(host, host->request.error != 0 ? host->request.error : EEXIST);
     } else {
-        host->open = (struct fuse_file_info){ .flags = O_WRONLY | (more & ~O_TRUNC) };
+        host->open = (struct fuse_file_info){ .flags = O_WRONLY | more };
         mount_operations.open(&host->request, host->node, &host->open);
     }
 }
 
 static void write_file(struct host *host)
 {
-    struct stat empty = { 0 };
     int error = host->request.error;
     switch (host->stage++) {
     case 0:
@@ -256,12 +257,6 @@ static void write_file(struct host *host)
             return;
         }
         host->open = host->request.file;
-        if (host->call == REPLACE) {
-            mount_operations.setattr(&host->request, host->node, &empty, FUSE_SET_ATTR_SIZE, NULL);
-            return;
-        }
-        host->stage++; /* fall through */
-    case 3:
         mount_operations.write(&host->request, host->node, host->text, strlen(host->text), 0,
                                &host->open);
         host->stage = 5;
@@ -531,8 +526,16 @@ static void start_host(struct host *host, struct cairn *cairn, int number, int f
     host->other = (host->file + 1 + rand() % (files - 1)) % files;
     snprintf(host->text, sizeof host->text, "<%d>", number);
     mount_init(&host->mount, fake_cairn_share(cairn), &everything);
+    host->mount.notifier = notifier;
     if (is_traced) {
         fake_cairn_hook(host->mount.cairn, trace, host);
+    }
+}
+
+static void finish_notifications(void)
+{
+    while (!notifier_is_idle(notifier)) {
+        notifier_step(notifier);
     }
 }
 
@@ -554,6 +557,7 @@ static bool run_hosts(void)
         }
         time_ns += STEP_NS;
         cairn_step(hosts[i].mount.cairn);
+        finish_notifications();
         mount_tick(&hosts[i].mount);
         while (!hosts[i].is_done && hosts[i].request.is_answered) {
             go_on(&hosts[i]);
@@ -569,6 +573,7 @@ static void stop_host(struct host *host)
     while (mount_commit_all(&host->mount)) {
         cairn_step(host->mount.cairn);
     }
+    finish_notifications();
 }
 
 static bool try_once(unsigned seed, bool is_traced)
@@ -613,6 +618,7 @@ static bool try_once(unsigned seed, bool is_traced)
     }
     for (int i = 0; i < host_count && has_ended; i++) {
         cairn_close(hosts[i].mount.cairn);
+        knode_table_fini(&hosts[i].mount);
         inode_table_fini(&hosts[i].mount.inodes);
     }
     cairn_close(cairn);
@@ -743,6 +749,7 @@ static bool try_folder(unsigned seed, bool is_traced)
     }
     for (int i = 0; i < host_count && has_ended; i++) {
         cairn_close(hosts[i].mount.cairn);
+        knode_table_fini(&hosts[i].mount);
         inode_table_fini(&hosts[i].mount.inodes);
     }
     cairn_close(cairn);
@@ -768,5 +775,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_some_order_explains_all),
                                         cmocka_unit_test(test_a_renamed_folder_stays_away) };
+    notifier = notifier_new(NULL, NULL);
+    notifier_note_unmount(notifier);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
