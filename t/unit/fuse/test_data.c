@@ -20,7 +20,7 @@
 #include "fuse/sys/notifier.h"
 #include "fuse/sys/spill.h"
 
-enum { UNANSWERED = -1, DESCRIPTIONS_MAX = 2 };
+enum { UNANSWERED = -1, DESCRIPTIONS_MAX = 3 };
 
 struct world {
     struct cairn *cairn, *other;
@@ -337,6 +337,35 @@ static void test_appends_of_two_writers_both_stay(void **state)
     assert_stored(world, "log", "again\n");
 }
 
+static void test_a_conflict_drops_edits_but_not_appends(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "k", "abc");
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
+    const struct description *editor = open_and_write(world, DATA_EDITED, 0, "X");
+    const struct description *appender = open_and_write(world, DATA_APPENDED, 0, "+");
+    put(world->other, "k", "theirs");
+    int error = commit(world);
+    assert_int_equal(description_store_error(editor, error), ESTALE);
+    assert_int_equal(description_store_error(appender, error), 0);
+    assert_stored(world, "k", "theirs+");
+}
+
+static void test_only_inplace_shows_a_truncation_to_readers(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "k", "old");
+    open_key(world, "k");
+    assert_int_equal(refresh(world), 0);
+    const struct description *reader = describe(world, O_RDONLY);
+    description_truncate(describe(world, O_WRONLY), false);
+    assert_bytes(reader->data, "old");
+    world->mount.is_inplace = true;
+    description_truncate(describe(world, O_WRONLY), false);
+    assert_int_equal(data_size(reader->data), 0);
+}
+
 /* --- Files that two clients create */
 
 static struct data *create(struct world *world, const char *key, bool truncates)
@@ -534,8 +563,9 @@ static void rename_theirs(struct world *world, const char *from, const char *to,
     struct cairn_result read;
     int answer = UNANSWERED;
     assert_int_equal(cairn_call(world->other, &get, &read), 0);
-    struct cairn_move move = { cairn_file_id(from, strlen(from), &read.meta), from, to,
-                               strlen(from), strlen(to), NULL, 0 };
+    struct cairn_move move = {
+        cairn_file_id(from, strlen(from), &read.meta), from, to, strlen(from), strlen(to), NULL, 0
+    };
     struct cairn_request writes[] = {
         { .verb = CAIRN_PUT,
           .key = to,
@@ -1075,6 +1105,31 @@ static void test_ranges_are_merged(void **state)
     ranges_clear(&ranges);
 }
 
+static void test_ranges_are_limited(void **state)
+{
+    static const struct {
+        struct range limit;
+        size_t count;
+        struct range left[2];
+    } cases[] = {
+        { { 0, UINT64_MAX }, 2, { { 10, 20 }, { 30, 40 } } },
+        { { 19, 31 }, 2, { { 19, 20 }, { 30, 31 } } },
+        { { 0, 30 }, 1, { { 10, 20 } } },
+        { { 32, 35 }, 1, { { 32, 35 } } },
+        { .limit = { 20, 30 } },
+        { .limit = { 15, 15 } },
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct ranges ranges = { 0 };
+        ranges_add(&ranges, 10, 20);
+        ranges_add(&ranges, 30, 40);
+        ranges_limit(&ranges, cases[i].limit.start, cases[i].limit.end);
+        assert_int_equal(ranges.count, cases[i].count);
+        assert_memory_equal(ranges.items, cases[i].left, ranges.count * sizeof *ranges.items);
+        ranges_clear(&ranges);
+    }
+}
+
 /* --- Files that another file replaces */
 
 static void test_only_appends_and_replacements_continue_under_the_name(void **state)
@@ -1129,6 +1184,8 @@ int main(void)
         TEST(test_readers_keep_what_was_deleted),
         TEST(test_writers_see_other_versions),
         TEST(test_appends_of_two_writers_both_stay),
+        TEST(test_a_conflict_drops_edits_but_not_appends),
+        TEST(test_only_inplace_shows_a_truncation_to_readers),
         TEST(test_lines_follow_a_renamed_log),
         TEST(test_a_copy_gets_no_lines),
         TEST(test_a_failed_attempt_to_follow_loses_no_lines),
@@ -1161,6 +1218,7 @@ int main(void)
         TEST(test_patches_are_not_merged_after_their_lock_has_ended),
         TEST(test_a_refresh_merges_unstored_appends_only_if_necessary),
         TEST(test_ranges_are_merged),
+        TEST(test_ranges_are_limited),
         TEST(test_only_appends_and_replacements_continue_under_the_name),
     };
     notifier = notifier_new(NULL, NULL);

@@ -82,6 +82,16 @@ static void test_usual_options_are_taken(void **state)
     assert_false(mount_options_is_helper("/opt/mount.d/cairn-fuse"));
 }
 
+static void test_inplace(void **state)
+{
+    assert_true(parse("cairn-fuse /mnt -o inplace"));
+    assert_true(options.is_inplace);
+    assert_string_equal(options.kernel, "");
+    assert_true(parse("cairn-fuse /mnt"));
+    assert_false(options.is_inplace);
+    assert_false(parse("cairn-fuse /mnt -o inplace=0"));
+}
+
 static void test_wrong_ones_are_named(void **state)
 {
     static const char *const bad[][2] = {
@@ -133,11 +143,9 @@ static void test_what_is_mounted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_by_hand),
-        cmocka_unit_test(test_prefixes),
-        cmocka_unit_test(test_as_mount_calls_it),
-        cmocka_unit_test(test_usual_options_are_taken),
-        cmocka_unit_test(test_wrong_ones_are_named),
+        cmocka_unit_test(test_by_hand),           cmocka_unit_test(test_prefixes),
+        cmocka_unit_test(test_as_mount_calls_it), cmocka_unit_test(test_usual_options_are_taken),
+        cmocka_unit_test(test_inplace),           cmocka_unit_test(test_wrong_ones_are_named),
         cmocka_unit_test(test_what_is_mounted),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
