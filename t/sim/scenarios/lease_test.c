@@ -3,6 +3,7 @@
 #include "sim/scenarios/lease_test.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "client/cache/cache.h"
@@ -29,6 +30,7 @@ struct client {
     struct core_cache *cache;
     struct cairn_kept entry;
     int drops;
+    int outdates[2]; /* by is_own */
 };
 
 /* A group of puts. */
@@ -251,6 +253,45 @@ static void write_elsewhere(struct scenario *scenario)
           "leases: a busy subdirectory stops causing recalls, and its parent stays leased");
 }
 
+static void on_outdated(void *arg, struct cairn_kept *entry, bool is_own)
+{
+    ((struct client *)arg)->outdates[is_own]++;
+}
+
+/* Sets the key's mode, or deletes the key. Returns whether that succeeded without a long wait. */
+static bool change(struct scenario *scenario, struct caller *caller, enum cairn_verb verb,
+                   const char *key)
+{
+    struct puts puts = { scenario, .begun_us = scenario->cluster.schedule.now_us, .open = 1 };
+    struct cairn_request request = { .verb = verb, .key = key, .key_size = strlen(key) };
+    request.attributes.mask = verb == CAIRN_SETATTR ? CAIRN_ATTR_MODE : 0;
+    int status = core_submit(caller->core, &request, on_put, &puts, caller_now_us(caller), NULL);
+    CHECK(status == 0);
+    caller_rouse(caller);
+    return end_puts(&puts) < QUICK_US;
+}
+
+static void change_attributes(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    struct caller *writer = &scenario->writer;
+    core_cache_keep_names(client->cache, on_outdated);
+    put(scenario, writer, "mode/f", 0);
+    check(scenario,
+          hold(scenario, client, "mode/", CAIRN_KEEP_DIRECTORY) && fill(client, "mode/f") &&
+              change(scenario, &client->caller, CAIRN_SETATTR, "mode/f") &&
+              client->outdates[true] == 1 && !is_cached(client, &client->entry) &&
+              client->entry.name,
+          "leases: an own change of attributes outdates the entry and keeps it");
+    check(scenario,
+          fill(client, "mode/f") && change(scenario, writer, CAIRN_SETATTR, "mode/f") &&
+              client->outdates[false] > 0 && !is_cached(client, &client->entry) &&
+              client->entry.name,
+          "leases: so does a foreign one");
+    check(scenario, change(scenario, writer, CAIRN_DELETE, "mode/f") && !client->entry.name,
+          "leases: a delete right after it still drops the entry");
+}
+
 static void stay_distant(struct scenario *scenario)
 {
     struct client *client = &scenario->distant;
@@ -445,6 +486,7 @@ void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
 
     unpack_a_tree(scenario);
     write_elsewhere(scenario);
+    change_attributes(scenario);
     stay_distant(scenario);
     crowd_one_directory(scenario);
     stop_a_holder(scenario);

@@ -16,7 +16,7 @@ static struct nodes {
     int holds[FAKE_NODES];
     uint8_t last_kind, grant;
     uint64_t exempt_from;
-    int drops, own_drops;
+    int drops, own_drops, outdates;
     bool is_slow;
     uint64_t ticket;
 } nodes;
@@ -81,6 +81,13 @@ static void on_drop(void *arg, struct cairn_kept *entry)
 static void on_drop_own(void *arg, struct cairn_kept *entry)
 {
     nodes.own_drops++;
+}
+
+static void on_outdated(void *arg, struct cairn_kept *entry, bool is_own)
+{
+    assert_non_null(entry->name);
+    assert_false(is_own);
+    nodes.outdates++;
 }
 
 static bool on_dropped(void *arg, uint64_t ticket)
@@ -219,6 +226,46 @@ static void a_recall_and_its_mute_wait_for_the_caller(void **state)
     pass(10);
     assert_int_equal(nodes.dropped[1], 1);
     assert_int_equal(nodes.last_kind, CACHE_LEASE_SUPPRESS_ADDS);
+}
+
+static void a_recall_of_attributes_drops_the_entry_by_default(void **state)
+{
+    assert_true(fill(&kept, "a/b", 0));
+    recall(0, CACHE_LEASE_ADDS | CACHE_LEASE_ATTRIBUTES, "a/b");
+    assert_int_equal(nodes.drops, 1);
+}
+
+static void an_outdated_entry_is_invalid_until_it_is_filled_again(void **state)
+{
+    core_cache_keep_names(cache, on_outdated);
+    uint64_t turn = core_cache_turn(cache);
+    assert_true(fill_at(&kept, "a/b", turn, 0));
+    nodes.is_slow = true;
+    recall(0, CACHE_LEASE_ADDS | CACHE_LEASE_ATTRIBUTES, "a/b");
+    assert_int_equal(nodes.outdates, 1);
+    assert_int_equal(nodes.drops, 0);
+    assert_int_equal(left_us(&kept), 0);
+    assert_int_equal(nodes.dropped[0], 0); /* the caller has not confirmed it */
+    core_cache_dropped(cache, nodes.ticket, fake->now_us);
+    assert_false(fill(&other, "a/b", 0));
+    settle();
+    assert_int_equal(nodes.dropped[0], 1);
+    assert_int_equal(left_us(&kept), 0);
+    assert_false(fill_at(&other, "a/b", turn, 0));
+    assert_true(fill(&kept, "a/b", 0));
+    assert_true(left_us(&kept) > 0);
+}
+
+static void a_delete_drops_an_outdated_entry(void **state)
+{
+    core_cache_keep_names(cache, on_outdated);
+    assert_true(fill(&kept, "a/b", 0));
+    recall(0, CACHE_LEASE_ADDS | CACHE_LEASE_ATTRIBUTES, "a/b");
+    settle();
+    assert_int_equal(nodes.drops, 0);
+    recall(0, CACHE_LEASE_REMOVES, "a/b");
+    assert_int_equal(nodes.drops, 1);
+    assert_int_equal(nodes.outdates, 1);
 }
 
 static void entries_survive_one_break_at_a_time(void **state)
@@ -422,6 +469,9 @@ int main(void)
         TEST(an_entry_lasts_while_a_majority_renews),
         TEST(a_recalled_name_is_not_cached_until_it_is_settled),
         TEST(a_recall_and_its_mute_wait_for_the_caller),
+        TEST(a_recall_of_attributes_drops_the_entry_by_default),
+        TEST(an_outdated_entry_is_invalid_until_it_is_filled_again),
+        TEST(a_delete_drops_an_outdated_entry),
         TEST(entries_survive_one_break_at_a_time),
         TEST(a_mute_bars_only_what_it_could_hide),
         TEST(a_complete_directory_answers_absent_names),
