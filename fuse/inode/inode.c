@@ -55,7 +55,10 @@ static bool belongs_in(enum inode_index index, const struct inode *inode)
 static void index_add(struct inode_table *table, enum inode_index index, struct inode *inode)
 {
     if (belongs_in(index, inode)) {
-        uint64_t hash = index == INODE_BY_NAME ? hash_name(inode->parent, inode->name, strlen(inode->name)) : index == INODE_BY_ID ? inode->id : inode->number;
+        uint64_t hash = index == INODE_BY_NAME
+                            ? hash_name(inode->parent, inode->name, strlen(inode->name))
+                        : index == INODE_BY_ID ? inode->id
+                                               : inode->number;
         hashchain_add(&table->indexes[index], NULL, &inode->links[index], hash);
     }
 }
@@ -77,13 +80,14 @@ static struct inode *find_name(const struct inode_table *table, const struct ino
                                const char *name, size_t size)
 {
     HASHCHAIN_FOR(link, &table->indexes[INODE_BY_NAME], hash_name(directory, name, size))
-{
-struct inode *inode = inode_of(link, INODE_BY_NAME);
-if (inode->parent == directory && strncmp(inode->name, name, size) == 0 && inode->name[size] == 0) {
-return inode;
-}
-}
-return NULL;
+    {
+        struct inode *inode = inode_of(link, INODE_BY_NAME);
+        if (inode->parent == directory && strncmp(inode->name, name, size) == 0 &&
+            inode->name[size] == 0) {
+            return inode;
+        }
+    }
+    return NULL;
 }
 
 struct inode *inode_child(struct inode_table *table, const struct inode *directory,
@@ -111,9 +115,9 @@ static struct inode *find_id(const struct inode_table *table, uint64_t id)
 {
     struct inode *found = NULL;
     HASHCHAIN_FOR(link, &table->indexes[INODE_BY_ID], id)
-{
-struct inode *at = inode_of(link, INODE_BY_ID);
-if ( !at->is_detached && (found == NULL || at->references > 0)) {
+    {
+        struct inode *at = inode_of(link, INODE_BY_ID);
+        if (!at->is_detached && (found == NULL || at->references > 0)) {
             found = at;
         }
     }
