@@ -73,6 +73,7 @@ struct mount {
     /* ops/refusal.c: when a request was refused last, by the hash of its name. */
     struct refused_name {
         uint64_t use_us, change_us;
+        uint64_t directory; /* the knode in which the use was refused */
     } refused_names[REFUSED_NAME_SLOTS];
     struct list protections;
     unsigned virtual_count;

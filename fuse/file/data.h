@@ -42,7 +42,6 @@ struct data {
     enum data_role role;
     struct data *next_copy;
     uint64_t serial; /* rises with each new data */
-    uint64_t outer_serial; /* of the draft that the opener of this draft saw; or 0 */
     uint32_t references;
     /* The key that the versions below belong to. It follows the inode between requests. */
     size_t key_size;

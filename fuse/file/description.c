@@ -57,6 +57,7 @@ struct description *description_open(struct knode *knode, struct data *data,
         .can_read = (file->flags & O_ACCMODE) != O_WRONLY,
         .can_write = (file->flags & O_ACCMODE) != O_RDONLY,
         .knode = knode,
+        .serial = ++data->mount->pool.last_serial,
         .opened_us = clock_now_us(),
         .opener = *opener,
         .holders.opener = opener->process.thread,
@@ -137,7 +138,8 @@ void description_begin_change(struct description *description)
     struct data *data = description->data;
     /* A file that was created with O_TRUNC may have been stored while it was blank. Its first write
      * still replaces what other hosts have stored since. */
-    if (description->has_truncated && !description->is_used && !description->is_append) {
+    if (description->has_truncated && !description->is_used &&
+        (!description->is_append || data->role == DATA_DRAFT)) {
         if (!data->is_new) {
             description_truncate(description, false);
         } else if (data_size(data) == 0) {
@@ -231,6 +233,16 @@ static bool is_blind(const struct description *description)
     return description->is_blind && !description->can_read;
 }
 
+static bool appends(const struct description *description)
+{
+    return description->can_write && description->is_append;
+}
+
+bool description_has_appender(const struct data *data)
+{
+    return any_description(data, appends);
+}
+
 bool description_has_blind(const struct data *data)
 {
     return any_description(data, is_blind);
@@ -246,7 +258,9 @@ static bool is_reader(const struct description *description)
 bool description_keeps_version(const struct description *description)
 {
     return is_reader(description) &&
-           (description->is_direct || is_reader(pages_owner(description->knode)));
+           (description->is_direct ||
+            (is_reader(pages_owner(description->knode)) &&
+             !pages_may_be_written(description->knode, description->data)));
 }
 
 void description_note_lock(struct description *description)
@@ -306,4 +320,14 @@ struct data *drafts_or_data(const struct inode *inode, pid_t caller)
 {
     struct data *draft = drafts_find(inode, caller);
     return draft != NULL ? draft : inode->data;
+}
+
+struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller)
+{
+    for (struct data *draft = inode->copies; draft != NULL; draft = draft->next_copy) {
+        if (caller == 0 && draft->creator.thread == 0 && data_is_dirty(draft)) {
+            return draft;
+        }
+    }
+    return drafts_or_data(inode, caller);
 }

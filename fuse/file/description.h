@@ -31,6 +31,7 @@ struct description {
     /* ops/file_lock.c */
     bool has_locked; /* ever; it then counts as a writer, even if it cannot write */
     bool has_shared_flock;
+    uint64_t serial;          /* the owner of its flock lock */
     uint32_t lock_generation; /* 0: it holds no lock */
     uint64_t lock_owner;      /* of its byte-range locks; 0: it has never had one */
 };
@@ -73,6 +74,7 @@ void description_note_stored(struct data *data, enum data_change rest);
 void description_note_dropped(struct data *data, bool with_appends);
 /* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */
 void description_note_succession(struct data *data);
+bool description_has_appender(const struct data *data);
 bool description_has_blind(const struct data *data);
 
 /* --- Versions and locks */
@@ -93,5 +95,9 @@ bool description_has_lost_lock(const struct data *data);
 struct data *drafts_find(const struct inode *inode, pid_t caller);
 /* That draft, or else inode->data, which may be NULL. */
 struct data *drafts_or_data(const struct inode *inode, pid_t caller);
+
+/* The same for a change by name. Callers in another PID namespace cannot be told apart, so none of
+ * them reads an open draft, but one that changes the file is taken for the draft's writer. */
+struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller);
 
 #endif

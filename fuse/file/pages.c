@@ -54,6 +54,18 @@ const struct description *pages_rival(const struct knode *knode, const struct da
     return owner != NULL && owner->data != data && (can_read || owner->can_read) ? owner : NULL;
 }
 
+bool pages_may_be_written(const struct knode *knode, const struct data *data)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        const struct description *at = KNODE_DESCRIPTION(link);
+        if (at->data == data && at->can_read && at->can_write && !at->is_append) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The time tells apart equal versions of two keys that the file has had. */
 static uint64_t version_of(const struct data *data)
 {

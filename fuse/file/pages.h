@@ -13,6 +13,9 @@ const struct description *pages_owner(const struct knode *knode);
 const struct description *pages_rival(const struct knode *knode, const struct data *data,
                                       bool can_read);
 
+/* Whether a description of this data may have a writable shared mapping of the knode. */
+bool pages_may_be_written(const struct knode *knode, const struct data *data);
+
 /* Sets is_direct and has_pages of a description that has not joined its knode yet. */
 void pages_choose_mode(struct description *description);
 /* The kernel is about to take these attributes for the knode. */

@@ -54,7 +54,7 @@ static void drain(struct op *op, int error)
 void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
 {
     file_resume(op->mount, pause);
-    struct data *data = drafts_or_data(inode, op->thread);
+    struct data *data = drafts_or_data_to_change(inode, op->thread);
     *pause = (struct file_pause){ .inode = inode_ref(inode), .op = op, .step = step };
     list_append(&op->mount->pool.pauses, &pause->link);
     if (data != NULL && data_is_dirty(data)) {

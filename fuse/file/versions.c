@@ -131,25 +131,25 @@ static bool is_small_extension(struct data *draft, struct data *working)
            offset == data_size(working);
 }
 
-/* In `(flock 9; echo data >f) 9>f`, the outer draft is a mere truncation that came first. It must not
- * wipe the file afterwards. If it is written to after all, it begins again. */
-static void end_outer_draft(const struct data *draft, struct data *working)
+/* In `(flock 9; echo data >f) 9>f` and `program >f 2>f`, one draft is a mere truncation that came
+ * first. It must not wipe the file afterwards. If it is written to after all, it begins again.
+ * Returns whether other drafts remain. */
+static bool end_empty_drafts(const struct data *finished)
 {
-    struct data *outer = draft->inode->copies;
-    while (outer != NULL && outer->serial != draft->outer_serial) {
-        outer = outer->next_copy;
+    bool has_others = false;
+    for (struct data *draft = finished->inode->copies; draft != NULL; draft = draft->next_copy) {
+        bool is_other = draft != finished && draft->role == DATA_DRAFT && draft->writers > 0;
+        has_others |= is_other;
+        if (is_other && data_can_be_stored(draft) && data_size(draft) == 0 && draft->writers == 1 &&
+            draft->changes.attributes.mask == 0 && draft->withheld_mode == 0) {
+            data_discard(draft);
+            LIST_FOR(link, &draft->descriptions)
+            {
+                DESCRIPTION(link)->is_used = false;
+            }
+        }
     }
-    if (outer == NULL || !data_is_dirty(outer) || data_size(outer) > 0) {
-        return;
-    }
-    data_discard(data_ref(outer));
-    LIST_FOR_SAFE(link, &outer->descriptions)
-    {
-        DESCRIPTION(link)->is_used = false;
-        description_move(DESCRIPTION(link), working);
-    }
-    pages_note_change(working, NULL, false);
-    data_close(outer);
+    return has_others;
 }
 
 void data_finish_draft(struct data *draft)
@@ -162,10 +162,15 @@ void data_finish_draft(struct data *draft)
     data_merge_attributes(&wanted.attributes, &pending);
     data_discard(working);
     working->is_created = working->is_exclusive = working->is_new = false;
-    /* It stays a draft if it was written to meanwhile, or if its last close may be yet to come. */
-    if (!data_is_dirty(draft) && !description_has_blind(draft)) {
+    /* It stays a draft if it was written to meanwhile. So it does if its last close may be yet to
+ * come, and another draft could get in between. */
+    bool has_others = end_empty_drafts(draft);
+    if (!data_is_dirty(draft) && !(has_others && description_has_blind(draft))) {
+        /* Emptying a log that is being written makes no new version for tail -f. */
+        bool is_followed = data_size(draft) == 0 && description_has_appender(working);
         data_follow_inode(working);
-        move_on(working, &draft->buffer, &draft->meta, is_small_extension(draft, working));
+        move_on(working, &draft->buffer, &draft->meta,
+                is_followed || is_small_extension(draft, working));
         working->base = draft->base;
         working->is_outdated = draft->is_outdated;
         working->creator = draft->creator;
@@ -179,6 +184,5 @@ void data_finish_draft(struct data *draft)
         wanted.attributes.flags != draft->meta.attributes.flags) {
         data_set_attributes(working, &pending); /* they were set after the put was sent */
     }
-    end_outer_draft(draft, working);
     data_close(working);
 }

@@ -4,8 +4,8 @@
  * is found to lead to a record, inode_match applies the first rule that fits:
  *
  * 1. The name's inode has the record's id, or has no id yet. It stays.
- * 2. A directory or an open file has that id, so it was renamed. Its inode moves to the name. A
- *    closed file gets a new inode, unless the move was its first hard link.
+ * 2. A directory, an open file, a FIFO or a socket has that id, so it was renamed. Its inode moves
+ *    to the name. A closed file gets a new inode, unless the move was its first hard link.
  * 3. The name's inode is a closed file with the record's type, mode and owner. It is rebound to the
  *    new id. Only system calls that were given the name can be using it, and they would otherwise
  *    fail whenever another host replaces the file twice in a row. This excludes a renamed inode,
@@ -23,6 +23,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/check.h"
 #include "base/hash.h"
@@ -470,7 +471,8 @@ struct inode *inode_match(struct inode_table *table, struct inode *directory, co
     bool is_same_kind = named != NULL && named->is_directory == is_directory;
     bool has_moved = same != NULL && same->is_directory == is_directory &&
                      same->type == meta_type(meta) && !inode_is_within(directory, same) &&
-                     (is_directory || same->references > 0 || directory == table->linked);
+                     (is_directory || same->references > 0 || S_ISFIFO(same->type) ||
+                      S_ISSOCK(same->type) || directory == table->linked);
     /* A file that has come back to this name must not get a second working copy. */
     bool yields = has_moved && is_same_kind && named != same &&
                   (named->id != id || (file_is_open(same) && !file_is_open(named)));

@@ -92,7 +92,10 @@ static struct data *find_seen(const struct attr *self)
     if (meant != NULL && meant->data->role == DATA_DRAFT) {
         is_by_path = meant->holders.opener != caller && (is_by_path || is_looked_up);
     }
-    return meant == NULL || is_by_path ? drafts_or_data(knode->inode, caller) : meant->data;
+    if (meant != NULL && !is_by_path) {
+        return meant->data;
+    }
+    return (self->set.mask != 0 ? drafts_or_data_to_change : drafts_or_data)(knode->inode, caller);
 }
 
 /* Takes in the result of a refresh or a change. Returns the error that is left. */
@@ -362,8 +365,8 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
         return;
     }
     struct attr *self = attr_start(request, knode, file);
-    struct data *data = find_seen(self);
     self->set = set;
+    struct data *data = find_seen(self);
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
         reply_setattr(&self->op, knode);

@@ -472,7 +472,9 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
     self->description = description_of(file);
     self->data = data_ref(self->description->data);
     lock.pid = fuse_req_ctx(request)->pid;
-    lock.owner = file->lock_owner;
+    /* The kernel names a flock's owner by an address, which the next open can get while the release
+ * of the last one still waits for its commit. */
+    lock.owner = lock.is_flock ? self->description->serial : file->lock_owner;
     self->wish =
         (struct lock_wish){ .file = held_place(mount, self->data->inode, &is_held), .lock = lock };
     return self;
@@ -578,7 +580,23 @@ struct last_release {
     struct data *data;
     struct lock_id place;
     uint64_t range_owner, flock_owner; /* 0: none */
+    uint64_t serial;                   /* of the newest description at the RELEASE */
 };
+
+/* Whether the same owner has locked again meanwhile. Its ranges then end with that description. */
+static bool has_locked_again(const struct last_release *last)
+{
+    for (const struct data *data = NULL; (data = data_next(last->data->inode, data)) != NULL;) {
+        LIST_FOR(link, &data->descriptions)
+        {
+            if (DESCRIPTION(link)->serial > last->serial &&
+                DESCRIPTION(link)->lock_owner == last->range_owner) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
 
 static void release_last(void *arg, int error)
 {
@@ -591,7 +609,7 @@ static void release_last(void *arg, int error)
         wish.lock = (struct lock){ .owner = is_flock ? last->flock_owner : last->range_owner,
                                    .last = UINT64_MAX,
                                    .is_flock = is_flock };
-        if (wish.lock.owner != 0) {
+        if (wish.lock.owner != 0 && (is_flock || !has_locked_again(last))) {
             locks_ask(last->data->mount->locks, &wish, NULL, NULL);
         }
     }
@@ -613,7 +631,8 @@ void lock_release(const struct fuse_file_info *file)
     struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
                                    description->lock_owner,
-                                   file->flock_release ? file->lock_owner : 0 };
+                                   file->flock_release ? description->serial : 0,
+                                   data->mount->pool.last_serial };
     if (description_may_store(description)) {
         data_request(data, DATA_COMMIT, release_last, last);
     } else {

@@ -72,52 +72,55 @@ static void lookup_again(struct op *op, int error)
 /* --- Choose */
 
 /* How well the knode suits a caller that sees `data`; 0: not at all. A retry may be a truncating
- * open, so it shares a knode only with a description that may have a shared mapping. */
-static int suitability(const struct knode *knode, const struct data *data, bool is_protected)
+ * open, so it stays away from readers, unless it would lose a shared mapping. */
+static int suitability(const struct lookup *self, const struct knode *knode,
+                       const struct data *data)
 {
+    const struct mount *mount = self->op.mount;
     const struct description *owner = pages_owner(knode);
     if (knode->is_dead || clock_now_us() < knode->avoided_until_us) {
         return 0;
     }
     if (owner == NULL) {
-        bool may_be_refused =
-            !knode_is_awaited(knode) &&
-            (is_protected ? knode->was_timed
-                          : knode->turn != knode->inode->turn && knode_is_timed(knode));
-        return !may_be_refused;
+        /* A lost name that is still cached must go on being refused. */
+        bool has_lost_name = knode->turn != knode->inode->turn && knode_is_timed(knode);
+        return knode_is_awaited(knode) ||
+               !(has_lost_name || (self->is_protected && !cache_covers_name(mount->cache, knode)));
     }
     if (owner->data != data) {
         return 0;
     }
-    return owner->can_read && owner->can_write ? 4 : is_protected ? 0 : 2 + owner->can_read;
+    bool avoids_readers =
+        self->is_protected && refusal_was_in(mount, self->name.parent, self->name.text);
+    return pages_may_be_written(knode, data) ? 4 : !owner->can_read ? 2 : avoids_readers ? 0 : 3;
 }
 
-static struct knode *find_best(const struct inode *inode, const struct data *data,
-                               bool is_protected)
+static struct knode *find_best(const struct lookup *self, const struct inode *inode,
+                               const struct data *data)
 {
     struct knode *best = NULL;
     int best_score = 0, count = 0;
     const struct list *link = inode->knodes.next;
     for (; link != &inode->knodes && count < CANDIDATES_MAX; link = link->next, count++) {
-        int score = suitability(KNODE(link), data, is_protected);
+        int score = suitability(self, KNODE(link), data);
         best = score > best_score ? KNODE(link) : best;
         best_score = score > best_score ? score : best_score;
     }
     if (best_score < 2 && data != NULL && !list_is_empty(&data->descriptions)) {
         struct knode *open = DESCRIPTION(data->descriptions.next)->knode;
-        best = suitability(open, data, is_protected) > 0 ? open : best;
+        best = suitability(self, open, data) > 0 ? open : best;
     }
     return best;
 }
 
 /* A knode that has no other name. */
 static struct knode *find_separate(struct lookup *self, struct inode *inode,
-                                   const struct data *data, bool is_protected)
+                                   const struct data *data)
 {
     const struct name *name = &self->name;
     const struct dentry *at = dentry_first(self->op.mount, name->parent, name->text);
     for (; at != NULL; at = at->next) {
-        if (at->knode->inode == inode && suitability(at->knode, data, is_protected) > 0 &&
+        if (at->knode->inode == inode && suitability(self, at->knode, data) > 0 &&
             knode_may_have_name(at->knode, name->parent, name->text)) {
             return at->knode;
         }
@@ -247,7 +250,7 @@ static void choose(struct lookup *self, struct inode *inode)
     struct op *op = &self->op;
     const struct data *data = drafts_or_data(inode, op->thread);
     struct knode *visited = revisit_knode(op, inode);
-    struct knode *best = visited != NULL ? visited : find_best(inode, data, self->is_protected);
+    struct knode *best = visited != NULL ? visited : find_best(self, inode, data);
     bool is_plain = best == NULL || knode_may_have_name(best, self->name.parent, self->name.text);
     enum caller_gave gave = visited != NULL ? CALLER_GAVE_NAME
                             : is_plain      ? CALLER_IS_HIDDEN
@@ -258,8 +261,7 @@ static void choose(struct lookup *self, struct inode *inode)
     if (verdict == VERDICT_WAITS) {
         return;
     }
-    struct knode *knode =
-        verdict == VERDICT_SHARES ? best : find_separate(self, inode, data, self->is_protected);
+    struct knode *knode = verdict == VERDICT_SHARES ? best : find_separate(self, inode, data);
     if (inode->is_directory &&
         (verdict == VERDICT_SHARES || best == NULL ||
          (verdict == VERDICT_SEPARATE && !knode_is_in_place(op->mount, best)))) {

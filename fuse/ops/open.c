@@ -80,9 +80,7 @@ static void open_described(struct open *self)
     struct op *op = &self->op;
     struct knode *knode = self->knode;
     if (needs_draft(self)) {
-        const struct data *outer = drafts_find(knode->inode, op->thread);
         struct data *draft = data_open_copy(self->data, DATA_DRAFT);
-        draft->outer_serial = outer != NULL ? outer->serial : 0;
         data_close(self->data);
         self->data = draft;
     }

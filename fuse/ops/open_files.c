@@ -81,6 +81,13 @@ void file_truncate_at_open(struct op *op, struct description *description)
     if (data->role == DATA_WORKING_COPY) {
         data->inode->resized_us = clock_now_us();
     }
+    /* If this is a retry, it has its knode, and later opens must share their mappings again. */
+    LIST_FOR(link, &data->inode->knodes)
+    {
+        if (pages_may_be_written(KNODE(link), data->inode->data)) {
+            KNODE(link)->avoided_until_us = 0;
+        }
+    }
     knode->size = 0;
     knode->has_other_size = false;
     pages_note_change(data, knode, true);

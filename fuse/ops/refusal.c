@@ -69,6 +69,7 @@ void op_refuse(struct op *op, struct knode *knode)
     }
     knode->refused_threads |= thread_bit(op);
     mount->refused_names[knode->name_hash % REFUSED_NAME_SLOTS].use_us = now_us;
+    mount->refused_names[knode->name_hash % REFUSED_NAME_SLOTS].directory = knode->parent;
     LIST_FOR(link, &knode->dentries)
     {
         mount->refused_names[slot_of(DENTRY(link)->name)].use_us = now_us;
@@ -109,6 +110,11 @@ enum refusal_retry refusal_retry_of(const struct mount *mount, const char *name)
     return may_be_retrying(mount, refused->use_us)      ? REFUSAL_OF_USE
            : may_be_retrying(mount, refused->change_us) ? REFUSAL_OF_CHANGE
                                                         : REFUSAL_NO_RETRY;
+}
+
+bool refusal_was_in(const struct mount *mount, uint64_t directory, const char *name)
+{
+    return mount->refused_names[slot_of(name)].directory == directory;
 }
 
 void refusal_protect(struct knode *knode, struct data *data)

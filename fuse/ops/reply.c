@@ -23,7 +23,7 @@ static void describe(struct mount *mount, const struct inode *inode, struct data
     struct cairn_meta meta = data_show(data);
     mount_stat(mount, inode, &meta, out);
     out->st_ino = data->role == DATA_OLD_VERSION ? data->shown_number : out->st_ino;
-    out->st_nlink = data->role == DATA_OLD_VERSION ? 0 : out->st_nlink;
+    out->st_nlink = data->is_removed ? 0 : out->st_nlink;
 }
 
 /* A size that is not that of the pages' owner would cut its reads and mappings. An invalidation

@@ -62,8 +62,9 @@ static void truncation_stored(struct op *op, int error)
 static void find_data(struct truncation *self)
 {
     struct inode *inode = self->knode->inode;
-    struct data *data =
-        self->description != NULL ? self->description->data : drafts_find(inode, self->op.thread);
+    struct data *data = self->description != NULL
+                            ? self->description->data
+                            : drafts_or_data_to_change(inode, self->op.thread);
     data = data != NULL ? data_ref(data) : data_open(self->op.mount, inode);
     data_close(self->data);
     self->data = data;

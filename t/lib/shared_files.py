@@ -228,7 +228,7 @@ def moved_working_directory(m, n):
 
 def inner_rewrite(m, n):
     seen = []
-    for command in '(flock 9; echo data >f) 9>f', '(echo data >/dev/stdout) >f':
+    for command in '(flock 9; echo data >f) 9>f', '(echo data >/dev/stdout) >f', 'echo data >f 2>f':
         put(m + "/f", b"old")
         subprocess.run(["bash", "-c", command], cwd=m, check=True)
         seen.append(get(n + "/f"))
@@ -264,6 +264,51 @@ def unlinked_draft(m, n):
     os.write(fd, b"new")
     os.unlink(m + "/f")
     return get("/proc/self/fd/%d" % fd)
+
+
+def relocked_lock_file(m, n):
+    """Each open can get the kernel's address of the last one, whose release may still be waiting."""
+    put(m + "/lock", b"")
+    script = """t=$(mktemp -d); for p in 1 2 3; do for i in $(seq 20); do
+        (flock 9; mkdir $t/x || exit; sleep .01; rmdir $t/x) 9>lock; done & done; wait; rmdir $t"""
+    return subprocess.run(["bash", "-c", script], cwd=m, capture_output=True).stderr
+
+
+def emptied_log(m, n):
+    put(m + "/f", b"old")
+    logger, reader = os.open(m + "/f", os.O_WRONLY | os.O_APPEND), os.open(m + "/f", os.O_RDONLY)
+    subprocess.run(["truncate", "-s0", m + "/f"], check=True)
+    os.write(logger, b"line")
+    return os.pread(reader, 9, 0)
+
+
+def mappings_across_rewrite(m, n):
+    put(m + "/f", b"aa")
+    os.open(m + "/f", os.O_RDONLY)
+    first = mmap.mmap(os.open(m + "/f", os.O_RDWR), 2)
+    put(m + "/f", b"bb")
+    second = mmap.mmap(os.open(m + "/f", os.O_RDWR), 2)
+    first[0:1], second[1:2] = b"X", b"Y"
+    first.flush()
+    second.flush()
+    return get(n + "/f")
+
+
+def changes_by_name(m, n):
+    put(m + "/f", b"old")
+    fd = os.open(m + "/f", os.O_WRONLY | os.O_TRUNC)
+    os.write(fd, b"abcdef")
+    os.truncate(m + "/f", 3)
+    os.rename(m + "/f", m + "/g")
+    return get(n + "/g")
+
+
+def renamed_fifo(m, n):
+    os.mkfifo(m + "/p")
+    fd = os.open(m + "/p", os.O_RDWR)
+    os.rename(n + "/p", n + "/q")
+    os.write(os.open(m + "/q", os.O_WRONLY | os.O_NONBLOCK), b"hi")
+    return os.read(fd, 2)
 
 
 def mapped_links(m, n):

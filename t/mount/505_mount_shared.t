@@ -163,7 +163,7 @@ for my $how (['by rename', sub { write_bytes($m->path('next'), $_[0]) == 1 && re
     is(-s $n->path('read'), 600_000, 'and its size');
     my $rest = next_bytes($file);
     ok($rest eq 'a' x 200_000, 'a reader goes on with the old one') or diag length $rest, substr $rest, -1;
-    is(join(' ', (stat $file)[3, 7]), '0 300000', 'which has no name any more');
+    is(join(' ', (stat $file)[3, 7]), ($name eq 'by rename' ? 0 : 1) . ' 300000', 'with its size, and the link count of a disk');
 }
 {
     my $file = opened($n->path('log'), O_RDONLY);

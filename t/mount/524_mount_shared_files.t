@@ -41,7 +41,11 @@ shows(reader_beside_appender => "(b'a', b'b', b'a')", 'a reader does not mix ver
 shows(read_write_draft => "((b'old', b'old'), b'new')", "a reader's lock does not finish a draft");
 shows(append_during_draft => "(b'old line', b'new line')", 'an append goes to both versions');
 shows(draft_discards_edit => "(None, b'new')", 'one host alone gets no ESTALE');
-shows(inner_rewrite => "[b'data\\n', b'data\\n']", "an unwritten draft does not wipe its descendant's file");
+shows(inner_rewrite => "[b'data\\n', b'data\\n', b'data\\n']", "an unwritten draft does not wipe its descendant's file");
+shows(relocked_lock_file => "b''", 'a lock file that is truncated has one holder at a time');
+shows(emptied_log => "b'line'", 'a reader follows a log that is emptied');
+shows(mappings_across_rewrite => "b'XY'", 'mappings from before and after a rewrite are shared');
+shows(renamed_fifo => "b'hi'", 'a FIFO stays one pipe when another host renames it');
 shows(draft_keeps_pending_mode => "('0o100600', b'secret')", "a draft keeps a new file's mode");
 shows(widened_draft => '700 744 700 400', "a draft's wider mode does not expose the old contents");
 shows(unlinked_draft => "b'new'", 'an unlinked draft can be opened through /proc');
@@ -64,9 +68,10 @@ shows(mapped_links => "b'ab ab ab cd cd cd'", 'two hard links are one file throu
 
 SKIP: {
     my @unshare = qw(unshare --pid --kill-child);
-    skip 'cannot create a PID namespace', 2 if (run_command([ @unshare, 'true' ]))[0] ne '0';
+    skip 'cannot create a PID namespace', 3 if (run_command([ @unshare, 'true' ]))[0] ne '0';
     my $sidecar = Cairn::Mount->new(%settings, launcher => \@unshare);
     shows(rewrite_during_replacement => '[]', 'a mount in its own PID namespace gives no error', $sidecar);
+    shows(changes_by_name => "b'abc'", "and applies a writer's calls by name to its draft", $sidecar);
     is($sidecar->unmount, 0, 'umount');
 }
 

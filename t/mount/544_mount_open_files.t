@@ -55,7 +55,7 @@ my @running = map {
 for my $i (0 .. $#cases) {
     my $seen = do { local $/; readline $running[$i] };
     close $running[$i];
-    is($seen, "$cases[$i][1]\n", $cases[$i][2]);
+    is($seen, "$cases[$i][1]\n", $cases[$i][2]) or diag "wait status $?\n", map { $_->log_text } $m, $n;
 }
 
 SKIP: {

@@ -326,6 +326,19 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
     at.file->is_unknown |= !at.file->has_name;
     fd->view = VIEW_CLOSED; /* the readers that came later do not share its inode */
     keep_versions(at, &fd->text);
+    bool is_log = false;
+    FOR_OPEN(at)
+    {
+        is_log |= each->flags & O_APPEND;
+        /* An empty draft is dropped, and begins again at its first write. */
+        at.file->is_unknown |= each->view == VIEW_DRAFT && text_size(&each->text) == 0;
+    }
+    FOR_OPEN(at)
+    {
+        if (is_log && text_size(&fd->text) == 0 && each->view == VIEW_OLD) {
+            each->view = VIEW_UNKNOWN; /* readers follow a log that is emptied */
+        }
+    }
     publish(at, &fd->text, false);
     fd->view = VIEW_SHARED;
     fd->text = (struct text){ 0 };
@@ -407,8 +420,13 @@ static bool has_exact_inode(const struct model_descriptor *fd)
 static bool call_read(struct place at, const struct model_descriptor *fd,
                       const struct files_step *step, struct model_outcome *out)
 {
+    bool has_other_reader = false; /* a writer, whose own reads may have filled the pages */
+    FOR_OPEN(at)
+    {
+        has_other_reader |= (each->flags & O_ACCMODE) == O_RDWR;
+    }
     if (step->way == FILES_PLAIN && fd->view == VIEW_SHARED && !can_write(fd) &&
-        !at.copy->has_edits && step->offset == 0) {
+        !has_other_reader && !at.copy->has_edits && step->offset == 0) {
         store_copy(at); /* so that tail -f repeats nothing */
     }
     if ((fd->flags & O_ACCMODE) == O_WRONLY || !expect_view(at, fd, out)) {
