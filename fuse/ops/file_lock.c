@@ -460,6 +460,13 @@ static void wake_at(void *mount, uint64_t us)
     mount_tick_at(mount, us);
 }
 
+/* The kernel names a flock's owner by an address, which the next open can get while the release of
+ * the last one still waits for its commit. The mount's own number stays clear of small ones. */
+static uint64_t flock_owner(const struct description *description)
+{
+    return description->serial | (uint64_t)1 << 62;
+}
+
 static struct locking *locking_start(fuse_req_t request, const struct fuse_file_info *file,
                                      struct lock lock)
 {
@@ -472,9 +479,7 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
     self->description = description_of(file);
     self->data = data_ref(self->description->data);
     lock.pid = fuse_req_ctx(request)->pid;
-    /* The kernel names a flock's owner by an address, which the next open can get while the release
- * of the last one still waits for its commit. */
-    lock.owner = lock.is_flock ? self->description->serial : file->lock_owner;
+    lock.owner = lock.is_flock ? flock_owner(self->description) : file->lock_owner;
     self->wish =
         (struct lock_wish){ .file = held_place(mount, self->data->inode, &is_held), .lock = lock };
     return self;
@@ -631,7 +636,7 @@ void lock_release(const struct fuse_file_info *file)
     struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
                                    description->lock_owner,
-                                   file->flock_release ? description->serial : 0,
+                                   file->flock_release ? flock_owner(description) : 0,
                                    data->mount->pool.last_serial };
     if (description_may_store(description)) {
         data_request(data, DATA_COMMIT, release_last, last);

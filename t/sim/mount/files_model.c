@@ -485,7 +485,12 @@ static void append(struct place at, const struct model_descriptor *fd,
             limit_sure_size(each, 0);
         }
     }
-    if (fd->lock && has_exact_inode(fd)) {
+    bool has_editor = false; /* a lock does not cover what that one writes through another inode */
+    FOR_OPEN(at)
+    {
+        has_editor |= (each->flags & (O_ACCMODE | O_APPEND)) == O_RDWR;
+    }
+    if (fd->lock && has_exact_inode(fd) && !has_editor) {
         expect_view(at, fd, out); /* F4: the position */
     }
 }
