@@ -72,6 +72,7 @@ static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid, const char *a
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw history", ALLOCSET_DEFAULT_SIZES);
     struct call *call = MemoryContextAllocZero(context, sizeof *call);
+    const char *until = PG_ARGISNULL(ARGUMENT_UNTIL) ? "now" : history_text(fcinfo, ARGUMENT_UNTIL);
 
     InitMaterializedSRF(fcinfo, 0);
     call->result = (ReturnSetInfo *)fcinfo->resultinfo;
@@ -84,9 +85,11 @@ static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid, const char *a
     call->callback = (MemoryContextCallback){ .func = close_call, .arg = call };
     MemoryContextRegisterResetCallback(context, &call->callback);
     call->since = history_time(call->source.connection, fcinfo, ARGUMENT_SINCE);
-    call->until = PG_ARGISNULL(ARGUMENT_UNTIL)
-                      ? as_of_resolve(call->source.connection, "now")
-                      : history_time(call->source.connection, fcinfo, ARGUMENT_UNTIL);
+    call->until = as_of_resolve(call->source.connection, until);
+    /* "now" is the time of the cluster's latest write, so a time in the past can be later. */
+    if (pg_strcasecmp(until, "now") == 0) {
+        call->until = Max(call->until, call->since);
+    }
     return call;
 }
 

@@ -119,6 +119,10 @@ END
     fails(['SELECT cairn_history(NULL::lines)'], qr/0A000/, 'a file table');
     fails(["SELECT cairn_log('kv')"], qr/55C02/, 'a table without history');
     fails(["SELECT cairn_log('users', 'now', 'first')"], qr/22023/, 'points in the wrong order');
+    my $recent = "(now() - interval '1 ms')::text";
+    is(sql("SELECT count(*) FROM cairn_log('users', $recent)", "SELECT count(*) FROM cairn_log('users', $recent, 'now')",
+        "SELECT count(*) - (SELECT count(*) FROM users) FROM cairn_history(NULL::users, $recent)"),
+        "0\n0\n0", 'since a time after the latest write');
     fails(["SELECT cairn_snapshot_create('first')"], qr/42710/, 'a name that is taken');
     fails(["SELECT cairn_history_keep('x/', '-1 day')"], qr/22023/, 'a negative retention');
     fails(["SELECT cairn_history_keep('users/', $_)"], qr/55000.*force => true/s, "a rule is not lowered to $_")
