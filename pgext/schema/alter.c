@@ -12,6 +12,7 @@
 #include "pgext/row/column_default.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/schema/catalog.h"
+#include "pgext/schema/definition.h"
 
 #include "access/htup_details.h"
 #include "access/relation.h"
@@ -131,12 +132,14 @@ static void warn_of_sequences(Oid relid, const char *name)
         if (!column->attisdropped && (name == NULL || namestrcmp(&column->attname, name) == 0) &&
             has_role(column, "key") &&
             (column->attidentity || uses_sequence(build_column_default(relation, i + 1), NULL))) {
-            ereport(WARNING,
-                    (errmsg("key %s uses a local sequence", describe(column)),
-                     errdetail("Another PostgreSQL server would generate the same keys, and "
-                               "Cairn's backups do not contain the sequence."),
-                     errhint("Use a bigint column with DEFAULT cairn_nextval(%s).",
-                             quote_literal_cstr(psprintf(".sequences/%s", get_rel_name(relid))))));
+            ereport(
+                WARNING,
+                (errmsg("key %s uses a local sequence", describe(column)),
+                 errdetail("Another PostgreSQL server would generate the same keys, and "
+                           "Cairn's backups do not contain the sequence."),
+                 errhint("Use a bigint column with DEFAULT cairn_nextval(%s).",
+                         quote_literal_cstr(psprintf("%s%s", definition_sequence_directory(relid),
+                                                     get_rel_name(relid))))));
         }
     }
     relation_close(relation, NoLock);

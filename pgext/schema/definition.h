@@ -4,12 +4,15 @@
  *   column      {"name", "type", "options": {…}}, and optionally "collation": {"schema", "name"},
  *               "not_null": true, and an expression as "default" or "generated"
  *   check       {"name", "condition": expression}, and optionally "no_inherit": true
- *   expression  {"column"}, {"type", "value"}, {"type"} for NULL, {"cast": type, "args"} or
- *               {"form", "args"}
+ *   expression  {"column"}, {"type", "value"}, {"type"} for NULL, {"cast": type, "args"},
+ *               {"form", "args"}, or {"sequence": name, "cache": expression} for cairn_nextval
  *
  * Whoever can write the key controls this text, and a superuser may import it. So none of it
  * reaches SQL as it is: names and values are quoted, types are looked up, and operators and
- * functions come from a fixed list of *forms*. All text here is in the database's encoding. */
+ * functions come from a fixed list of *forms*. A default runs with the rights of the role that
+ * inserts, so a sequence is only a name: the importer adds the directory and the foreign server.
+ *
+ * All text here is in the database's encoding. */
 #ifndef PGEXT_DEFINITION_H
 #define PGEXT_DEFINITION_H
 
@@ -18,6 +21,7 @@
 #include "utils/jsonb.h"
 
 #define DEFINITION_FORMAT "1"
+#define DEFINITION_SEQUENCES ".sequences/"
 
 struct definition {
     const char *name, *prefix;
@@ -34,5 +38,9 @@ extern char *definition_command(const struct definition *definition, const char 
                                 const char *stamp);
 /* Returns true if an expression may use this operator, function or keyword. */
 extern bool definition_has_form(const char *name);
+/* Returns the path of the directory `name` beside the table with this prefix. */
+extern char *definition_directory(const char *prefix, const char *name);
+/* Returns the directory that must hold the table's sequences if the table is published. */
+extern char *definition_sequence_directory(Oid relid);
 
 #endif

@@ -10,7 +10,11 @@
 /* The SQL before, between and after the arguments of an expression. */
 struct form {
     const char *name, *before, *between, *after;
-    bool is_ours; /* a function in the extension's schema */
+};
+
+/* Where the imported table's sequences are. */
+struct sequences {
+    const char *directory, *server;
 };
 
 #define OPERATOR(name)                                                                             \
@@ -49,7 +53,6 @@ static const struct form forms[] = {
     FUNCTION("lower"),
     FUNCTION("upper"),
     FUNCTION("abs"),
-    { "cairn_nextval", "cairn_nextval(", ", ", ")", .is_ours = true },
     { "current_date", "(CURRENT_DATE ", ", ", ")" },
     { "= any", "(", " OPERATOR(pg_catalog.=) ANY (", "))" },
     { "<> all", "(", " OPERATOR(pg_catalog.<>) ALL (", "))" },
@@ -75,6 +78,16 @@ static const struct form *find_form(const char *name)
 bool definition_has_form(const char *name)
 {
     return find_form(name) != NULL;
+}
+
+char *definition_directory(const char *prefix, const char *name)
+{
+    int size = Max((int)strlen(prefix) - 1, 0);
+
+    while (size > 0 && prefix[size - 1] != '/') {
+        size--;
+    }
+    return psprintf("%s%s", pnstrdup(prefix, size), name);
 }
 
 /* --- JSON */
@@ -164,7 +177,7 @@ static const char *type_sql(const char *name)
     return format_type_with_typemod(type, typmod);
 }
 
-static const char *expression_sql(JsonbContainer *json)
+static const char *expression_sql(const struct sequences *sequences, JsonbContainer *json)
 {
     StringInfo out = makeStringInfo();
     const struct form *form;
@@ -180,9 +193,20 @@ static const char *expression_sql(JsonbContainer *json)
                                                     : "NULL",
                         type_sql(get_text(json, "type")));
     }
+    if (find(json, "sequence") != NULL) {
+        Oid handler = GetForeignDataWrapperByName("cairn_fdw", false)->fdwhandler;
+        const char *key = psprintf("%s%s", sequences->directory, get_text(json, "sequence"));
+
+        /* Exact argument types keep another function of that name from being chosen. */
+        return psprintf("%s.cairn_nextval(%s::pg_catalog.text, %s::integer, %s::pg_catalog.text)",
+                        quote_identifier(get_namespace_name(get_func_namespace(handler))),
+                        quote_literal_cstr(key),
+                        expression_sql(sequences, get_container(json, "cache")),
+                        quote_literal_cstr(sequences->server));
+    }
     args = get_list(json, "args");
     if (find(json, "cast") != NULL && list_length(args) == 1) {
-        return psprintf("CAST(%s AS %s)", expression_sql(linitial(args)),
+        return psprintf("CAST(%s AS %s)", expression_sql(sequences, linitial(args)),
                         type_sql(get_text(json, "cast")));
     }
     form = find_form(get_text(json, "form"));
@@ -192,16 +216,10 @@ static const char *expression_sql(JsonbContainer *json)
     if (strchr(form->between, '(') != NULL && list_length(args) != 2) { /* a binary operator */
         refuse("args");
     }
-    if (form->is_ours) {
-        Oid schema =
-            get_func_namespace(GetForeignDataWrapperByName("cairn_fdw", false)->fdwhandler);
-
-        appendStringInfo(out, "%s.", quote_identifier(get_namespace_name(schema)));
-    }
     appendStringInfoString(out, form->before);
     for (int i = 0; i < list_length(args); i++) {
         appendStringInfo(out, "%s%s", i > 0 ? form->between : "",
-                         expression_sql(list_nth(args, i)));
+                         expression_sql(sequences, list_nth(args, i)));
     }
     appendStringInfoString(out, form->after);
     return out->data;
@@ -226,7 +244,7 @@ static const char *options_sql(JsonbContainer *owner)
     return out->data;
 }
 
-static void append_column(StringInfo out, JsonbContainer *column)
+static void append_column(StringInfo out, const struct sequences *sequences, JsonbContainer *column)
 {
     const char *options = options_sql(column);
 
@@ -244,30 +262,33 @@ static void append_column(StringInfo out, JsonbContainer *column)
     }
     appendStringInfoString(out, get_flag(column, "not_null") ? " NOT NULL" : "");
     if (find(column, "default") != NULL) {
-        appendStringInfo(out, " DEFAULT (%s)", expression_sql(get_container(column, "default")));
+        appendStringInfo(out, " DEFAULT (%s)",
+                         expression_sql(sequences, get_container(column, "default")));
     }
     if (find(column, "generated") != NULL) {
         appendStringInfo(out, " GENERATED ALWAYS AS (%s) STORED",
-                         expression_sql(get_container(column, "generated")));
+                         expression_sql(sequences, get_container(column, "generated")));
     }
 }
 
 char *definition_command(const struct definition *definition, const char *server, const char *stamp)
 {
     StringInfo out = makeStringInfo();
+    struct sequences sequences = { definition_directory(definition->prefix, DEFINITION_SEQUENCES),
+                                   server };
     ListCell *cell;
 
     appendStringInfo(out, "CREATE FOREIGN TABLE %s (", quote_identifier(definition->name));
     foreach (cell, get_list(definition->json, "columns")) {
         appendStringInfoString(out, foreach_current_index(cell) > 0 ? ",\n    " : "\n    ");
-        append_column(out, lfirst(cell));
+        append_column(out, &sequences, lfirst(cell));
     }
     foreach (cell, get_list(definition->json, "checks")) {
         JsonbContainer *check = lfirst(cell);
 
         appendStringInfo(out, ",\n    CONSTRAINT %s CHECK (%s)%s",
                          quote_identifier(get_text(check, "name")),
-                         expression_sql(get_container(check, "condition")),
+                         expression_sql(&sequences, get_container(check, "condition")),
                          get_flag(check, "no_inherit") ? " NO INHERIT" : "");
     }
     appendStringInfo(out, "\n) SERVER %s OPTIONS (%s, published %s)", quote_identifier(server),

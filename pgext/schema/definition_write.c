@@ -106,6 +106,39 @@ static const char *find_form(Node *node, List **args)
     }
 }
 
+char *definition_sequence_directory(Oid relid)
+{
+    DefElem *prefix = catalog_find_option(GetForeignTable(relid)->options, "prefix");
+
+    return definition_directory(prefix != NULL ? defGetString(prefix) : "", DEFINITION_SEQUENCES);
+}
+
+/* Returns "" for NULL and for anything but a constant. */
+static const char *constant_text(Node *node)
+{
+    return IsA(node, Const) && !((Const *)node)->constisnull ? catalog_constant_text((Const *)node)
+                                                             : "";
+}
+
+/* `args` are those of cairn_nextval. Returns its key without the directory. */
+static const char *sequence_name(Oid relid, const List *args)
+{
+    const char *directory = definition_sequence_directory(relid);
+    const char *server = GetForeignServer(GetForeignTable(relid)->serverid)->servername;
+    const char *key = constant_text(linitial(args));
+
+    if (strncmp(key, directory, strlen(directory)) != 0 ||
+        strcmp(constant_text(lthird(args)), server) != 0) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot publish the sequence of foreign table \"%s\"", get_rel_name(relid)),
+                 errdetail("Its key must be a constant that begins with \"%s\", on server \"%s\".",
+                           directory, server),
+                 errhint("Use such a key, and continue the numbers with cairn_setval().")));
+    }
+    return key + strlen(directory);
+}
+
 /* Returns false if the format cannot express it. */
 static bool put_expression(StringInfo out, Oid relid, Node *expression)
 {
@@ -121,6 +154,13 @@ static bool put_expression(StringInfo out, Oid relid, Node *expression)
         }
     } else if (IsA(node, Var) && ((Var *)node)->varattno > 0) {
         put(out, "{\"column\": ", get_attname(relid, ((Var *)node)->varattno, false));
+    } else if (IsA(node, FuncExpr) &&
+               strcmp(function_name(((FuncExpr *)node)->funcid), "cairn_nextval") == 0) {
+        List *args = function_arguments((FuncExpr *)node);
+
+        put(out, "{\"sequence\": ", sequence_name(relid, args));
+        appendStringInfoString(out, ", \"cache\": ");
+        is_known = put_expression(out, relid, lsecond(args));
     } else {
         List *args = NIL;
         const char *form = find_form(node, &args);

@@ -46,12 +46,7 @@ static char *from_cluster(const char *bytes, size_t size)
 
 static char *key_of(const char *prefix, const char *name)
 {
-    int size = Max((int)strlen(prefix) - 1, 0);
-
-    while (size > 0 && prefix[size - 1] != '/') {
-        size--;
-    }
-    return psprintf("%s" DIRECTORY "%s", pnstrdup(prefix, size), to_cluster(name));
+    return psprintf("%s%s", definition_directory(prefix, DIRECTORY), to_cluster(name));
 }
 
 static uint32 hash_of(const void *value, size_t size)

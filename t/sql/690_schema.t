@@ -148,7 +148,7 @@ subtest 'estimates without ANALYZE' => sub {
 subtest 'published definitions' => sub {
     my ($import, $publish) = ('IMPORT FOREIGN SCHEMA shop FROM SERVER cairn INTO public', "SELECT cairn_publish('orders')");
     my $key = 'shop/.sql-tables/orders';
-    is(sql(table('orders', <<'END', 'shop/o/'), "ALTER TABLE orders ALTER id SET DEFAULT cairn_nextval('s/o', 1, 'cairn')", $publish), $key, 'publish');
+    is(sql(table('orders', <<'END', 'shop/o/'), "ALTER TABLE orders ALTER id SET DEFAULT cairn_nextval('shop/.sequences/o', 1, 'cairn')", $publish), $key, 'publish');
 "It's" varchar(9) COLLATE "C" DEFAULT 'a''b' CHECK ("It's" IN ('a''b', 'c') OR "It's" IS NULL),
 total numeric(8, 2) OPTIONS (field 'sum.total') NOT NULL DEFAULT 0 CHECK (total BETWEEN 0 AND 100),
 twice int GENERATED ALWAYS AS ((total * 2)::int) STORED, tags text[] DEFAULT '{}', code char(2) DEFAULT 'ab',
@@ -177,20 +177,26 @@ END
     like(sql("SELECT cairn_publish('kv')"), qr/0A000/, 'a table of all keys is refused');
     like(sql('BEGIN', 'ALTER TABLE orders ADD s serial', $publish), qr/0A000.*column "s"/, 'so is a local sequence');
     like(sql('GRANT SELECT ON orders TO ann', 'SET ROLE ann', $publish), qr/must be owner/, 'and another role');
+    for my $arguments ("'bank/ann'", "'shop/.sequences/' || 'o'", 'NULL', "'shop/.sequences/o', server => 'other'") {
+        like(sql('BEGIN', "ALTER TABLE orders ALTER id SET DEFAULT cairn_nextval($arguments)", $publish),
+            qr/0A000.*the sequence/, "and cairn_nextval($arguments)");
+    }
+    like(far_sql('BEGIN', 'ALTER SERVER cairn RENAME TO other', $import =~ s/cairn/other/r, '\d orders'),
+        qr{'shop/.sequences/o'::text, 1, 'other'}, "a sequence is on the importer's server");
 
     my $backup = tempdir(CLEANUP => 1) . '/backup';
     $cluster->cairn('backup', $backup);
     my $good = sql("SELECT value FROM kv WHERE key = '$key'");
     for (['"now"', '"version"', qr/42P16.*"form"/], ['"uuid"', '"uuid DEFAULT NULL"', qr/42601/],
         ['"format": "1"', '"format": "2"', qr/42P16.*"format"/], ['"columns": [', '"columns": [1, ', qr/42P16/],
-        ['shop/o/', 'elsewhere/', qr/WARNING.*does not match its key/])
+        ['"now"', '"cairn_nextval"', qr/42P16.*"form"/], ['shop/o/', 'elsewhere/', qr/WARNING.*does not match its key/])
     {
         my ($from, $to, $expected) = @$_;
         $cluster->cairn('put', $key, $good =~ s/\Q$from\E/$to/r);
         like((on_far { messages('BEGIN', $import) }), $expected, "a definition with $to is not imported");
     }
-    sql("DELETE FROM kv WHERE key IN ('$key', 's/o')");
-    $cluster->cairn('restore', '--merge', $backup, $_) for 'shop/', 's/';
+    sql("DELETE FROM kv WHERE key IN ('$key', 'shop/.sequences/o')");
+    $cluster->cairn('restore', '--merge', $backup, 'shop/');
     is(far_sql($import, 'INSERT INTO orders DEFAULT VALUES RETURNING id'), 2, 'a backup has the definition and the sequence');
 };
 
