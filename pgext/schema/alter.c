@@ -194,15 +194,59 @@ static bool add_column(Form_pg_attribute column, const ColumnDef *definition)
     return !value->constisnull;
 }
 
+static bool keeps_fields(Oid relid)
+{
+    DefElem *option = catalog_find_option(GetForeignTable(relid)->options, "keep_fields");
+
+    return option != NULL && defGetBoolean(option);
+}
+
+/* Returns true if another column of the table shows this member. */
+static bool is_member_taken(Form_pg_attribute column, const char *member)
+{
+    Relation relation = relation_open(column->attrelid, AccessShareLock);
+    bool is_taken = false;
+
+    for (int i = 0; i < RelationGetNumberOfAttributes(relation); i++) {
+        Form_pg_attribute other = TupleDescAttr(RelationGetDescr(relation), i);
+
+        if (!other->attisdropped && other->attnum != column->attnum && has_role(other, "field")) {
+            const char *field = column_option(other, "field");
+
+            is_taken |= strcmp(field != NULL ? field : NameStr(other->attname), member) == 0;
+        }
+    }
+    relation_close(relation, NoLock);
+    return is_taken;
+}
+
+/* A renamed column keeps its member, so a new column with the old name needs another one. */
+static void choose_member(Form_pg_attribute column)
+{
+    const char *name = NameStr(column->attname), *member = name;
+
+    if (!keeps_fields(column->attrelid) || !has_role(column, "field") ||
+        column_option(column, "field") != NULL) {
+        return;
+    }
+    for (int suffix = 2; is_member_taken(column, member); suffix++) {
+        member = psprintf("%s_%d", name, suffix);
+    }
+    if (member != name) {
+        catalog_set_option(column->attrelid, name, "field", member);
+        ereport(NOTICE, (errmsg("%s uses the JSON member \"%s\"", describe(column), member),
+                         errdetail("Another column uses the member \"%s\".", name)));
+    }
+}
+
 static void rename_column(Form_pg_attribute column, const char *old_name)
 {
-    DefElem *keeps = catalog_find_option(GetForeignTable(column->attrelid)->options, "keep_fields");
     const char *name = NameStr(column->attname);
 
     if (!has_role(column, "field") || column_option(column, "field") != NULL) {
         return;
     }
-    if (keeps != NULL && defGetBoolean(keeps)) {
+    if (keeps_fields(column->attrelid)) {
         catalog_set_option(column->attrelid, name, "field", old_name);
         return;
     }
@@ -223,6 +267,28 @@ static void report_dropped(Oid relid, const char *name)
                     name, get_rel_name(relid)),
              errhint("A new column with that name would show them, unless it has another \"field\" "
                      "option. To erase them, set the column to NULL before you drop it.")));
+    }
+}
+
+static void name_missing(void *description)
+{
+    errcontext("option \"missing\" of %s", (const char *)description);
+}
+
+/* A value that does not fit the column's new type would make every read of an old row fail. */
+static void validate_missing(Form_pg_attribute column)
+{
+    const char *missing = column_option(column, "missing");
+    ErrorContextCallback context = { .previous = error_context_stack,
+                                     .callback = name_missing,
+                                     .arg = pstrdup(describe(column)) };
+    Oid input, parameter;
+
+    if (missing != NULL) {
+        getTypeInputInfo(column->atttypid, &input, &parameter);
+        error_context_stack = &context;
+        OidInputFunctionCall(input, pstrdup(missing), parameter, column->atttypmod);
+        error_context_stack = context.previous;
     }
 }
 
@@ -334,6 +400,7 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
     Form_pg_attribute column = get_column(relid, definition->colname);
     bool is_merged = is_inherited && (column->attislocal || column->attinhcount > 1);
 
+    choose_member(column);
     if (!is_merged && has_role(column, "field") && !add_column(column, definition)) {
         checks->not_null = lappend(checks->not_null, column);
     }
@@ -355,6 +422,7 @@ static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct ch
     } else if (type == AT_DropColumn) {
         report_dropped(relid, command->name);
     } else if (type == AT_AlterColumnType && is_own) {
+        validate_missing(get_column(relid, command->name));
         report_new_type(get_column(relid, command->name));
     } else if (type == AT_DropNotNull && is_own) {
         report_nullable(get_column(relid, command->name));

@@ -73,6 +73,9 @@ SET datestyle = 'SQL, DMY'; @ ADD c date DEFAULT '02/03/2026'; RESET datestyle
 @ ADD IF NOT EXISTS v int DEFAULT 7
 @ ADD c int DEFAULT 7; @ ALTER c TYPE bigint; @ RENAME c TO d
 @ RENAME v TO w; @ RENAME w TO x
+@ RENAME v TO w; @ ADD v text; UPDATE t SET v = w + 1; @ DROP w
+@ ADD v_2 int DEFAULT 2; @ RENAME v TO w; @ ADD v int NOT NULL DEFAULT 9; UPDATE t SET v = 1 WHERE id = 1
+@ ADD c text DEFAULT 'long'; @ ALTER c TYPE varchar(2) -- 22001
 @ ADD c int NOT NULL -- 23502
 @ ALTER v SET NOT NULL -- 23502
 @ ALTER v SET DEFAULT 1; @ ALTER v SET NOT NULL -- 23502
@@ -107,6 +110,7 @@ subtest 'what ALTER TABLE cannot do' => sub {
     for (['ADD c uuid DEFAULT gen_random_uuid()', qr/NULL in existing rows.*SET c = DEFAULT/s],
         ["ADD c jsonb DEFAULT '{}'", qr/NULL in existing rows/],
         ['ADD c int GENERATED ALWAYS AS (v + 1) STORED', qr/NULL in existing rows/],
+        ['ADD c numeric DEFAULT 1.5; ALTER TABLE ours.t ALTER c TYPE int', qr/22P02.*option "missing" of column "c"/s],
         ['DROP v', qr/stay in the stored rows/], ['ALTER v TYPE text', qr/not converted/],
         ['OPTIONS (DROP keep_fields); ALTER TABLE ours.t RENAME v TO w', qr/WARNING.*ADD field 'v'/s])
     {
