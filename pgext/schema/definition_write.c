@@ -70,6 +70,9 @@ static const char *find_form(Node *node, List **args)
     case T_CoerceViaIO:
         *args = list_make1(((CoerceViaIO *)node)->arg);
         return NULL;
+    case T_ArrayCoerceExpr:
+        *args = list_make1(((ArrayCoerceExpr *)node)->arg);
+        return NULL;
     case T_CoerceToDomain:
         *args = list_make1(((CoerceToDomain *)node)->arg);
         return NULL;
@@ -84,7 +87,7 @@ static const char *find_form(Node *node, List **args)
     }
     case T_ArrayExpr:
         *args = ((ArrayExpr *)node)->elements;
-        return *args != NIL ? "array" : "";
+        return "array";
     case T_CoalesceExpr:
         *args = ((CoalesceExpr *)node)->args;
         return "coalesce";
@@ -152,6 +155,9 @@ static bool put_expression(StringInfo out, Oid relid, Node *expression)
         if (!((Const *)node)->constisnull) {
             put(out, ", \"value\": ", catalog_constant_text((Const *)node));
         }
+    } else if (IsA(node, ArrayExpr) && ((ArrayExpr *)node)->elements == NIL) {
+        put(out, "{\"type\": ", type); /* ARRAY[] alone has no type */
+        put(out, ", \"value\": ", "{}");
     } else if (IsA(node, Var) && ((Var *)node)->varattno > 0) {
         put(out, "{\"column\": ", get_attname(relid, ((Var *)node)->varattno, false));
     } else if (IsA(node, FuncExpr) &&

@@ -178,6 +178,9 @@ END
     is(far_sql('DROP FOREIGN TABLE orders, other', $import =~ s/shop/"shop\/o"/r, 'SELECT c FROM orders', 'DROP FOREIGN TABLE orders'), 7,
         "the table's own directory can be imported");
 
+    sql(table('arrays', "a int[] DEFAULT ARRAY[]::int[] CHECK (a::bigint[] <> '{1}')", 'lists/a/'), "SELECT cairn_publish('arrays')");
+    is(far_sql($import =~ s/shop/lists/r, 'INSERT INTO arrays VALUES (1) RETURNING a'), '{}', 'an empty ARRAY, and the cast of an array');
+
     like(sql("SELECT cairn_publish('kv')"), qr/0A000/, 'a table of all keys is refused');
     like(sql('BEGIN', 'ALTER TABLE orders ADD s serial', $publish), qr/0A000.*column "s"/, 'so is a local sequence');
     like(sql('GRANT SELECT ON orders TO ann', 'SET ROLE ann', $publish), qr/must be owner/, 'and another role');
