@@ -28,6 +28,7 @@ says('and a new limit on size', 4, qr/--force/, qw(history keep a/ --for 7d --by
 is(json(qw(history list))->[0]{keep_ms}, 7 * 86400_000, 'the rule is as it was');
 is(json(qw(history keep a/ --for 1d --force))->{keep_ms}, 86400_000, '--force shortens it');
 
+is(($cluster->cairn(qw(log a/ --since 1ms --until now)))[0], 0, 'a log can begin after the latest write');
 my $out = says('a log that is cut short fails', 7, qr/kept before 2\S+Z/, qw(-o json log a/ --since 1h));
 is(keys_of(decode_json($out)), 'a/k a/k', 'after the changes that are kept');
 says('an empty log says where it begins', 0, qr/no changes since .* at 2\S+Z/, qw(log a/none/));

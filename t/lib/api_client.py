@@ -294,6 +294,7 @@ def history_by_query(p, a, before):
     put(a, p + "z", "1")
     check("all pages of a listing have one time", [one["key"][len(p):] for one in page["entries"] + get(page["next"])["entries"]], list(before))
     check("GET of the log", get(f"/v1/history?key={p}c&limit=1")["changes"], a.call("history", key=p + "c")["changes"][:1])
+    check("a log from a moment ago until now", get(f"/v1/history?key={p}c&since=0ms&until=now")["changes"], [])
     check("of differences", [one["key"] for one in get(f"/v1/diff?prefix={p}&from=HTTP")["differences"]], [p + "c", p + "z"])
     check("of snapshots and rules", [len(get("/v1/snapshots")["snapshots"]), len(get("/v1/history/rules")["rules"])], [1, 1])
     for query in ("limit=x", "by=%ff", "key=a&prefix=b", "key=", "transaction=7", "other=1"):

@@ -115,7 +115,9 @@ static void listing_resolve_until(struct api_call *call)
     const Cairn__V1__ListChangesRequest *request = call->request;
     struct listing *listing = call->state;
 
-    api_resolve(call, request->until, &listing->options.until, listing_begin);
+    /* "now" is the default. Resolved, it is the latest write's time, which can precede `since`. */
+    api_resolve(call, strcmp(request->until, "now") == 0 ? "" : request->until,
+                &listing->options.until, listing_begin);
 }
 
 static bool parse_page(const char *text, struct listing *listing)

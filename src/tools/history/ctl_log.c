@@ -253,7 +253,10 @@ static int read_options(struct ctl *ctl, struct cairn_log_options *options)
         return CTL_USAGE_EXIT;
     }
     int exit_code = read_time(ctl, "since", &options->since);
-    return exit_code ? exit_code : read_time(ctl, "until", &options->until);
+    /* "now" is the default. Resolved, it is the latest write's time, which can precede --since. */
+    const char *until = ctl_option(ctl, "until");
+    bool is_until_now = until && strcmp(until, "now") == 0;
+    return exit_code || is_until_now ? exit_code : read_time(ctl, "until", &options->until);
 }
 
 /* Shows the changes in (after, options->until]. */
