@@ -7,10 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
-#include "base/file_id.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "client/files/record_move.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/op_request.h"
@@ -214,22 +215,29 @@ static uint32_t moved_flags(const struct tree_item *item)
                        : (origin & ~(uint32_t)CAIRN_FLAG_DIRECTORY) | CAIRN_FLAG_DIRECTORY << 1;
 }
 
-static struct cairn_attributes moved_attributes(const struct mount *mount,
-                                                const struct tree_item *item, bool replaces)
+static void adjust_attributes(struct cairn_attributes *attributes, const struct mount *mount,
+                              const struct tree_item *item, bool replaces)
 {
     /* A put keeps what it does not set, and the replaced record's owner must not stay. */
-    struct cairn_attributes attributes = item->meta.attributes;
     struct cairn_attributes defaults = {
-        .mask = replaces ? META_RIGHTS & ~attributes.mask : 0,
+        .mask = replaces ? META_RIGHTS & ~attributes->mask : 0,
         .mode = key_is_marker(&item->meta) ? mount->directory_mode : mount->file_mode,
         .uid = mount->uid,
         .gid = mount->gid,
     };
-    data_merge_attributes(&attributes, &defaults);
-    attributes.mask |= CAIRN_ATTR_FLAGS | CAIRN_ATTR_MTIME;
-    attributes.flags = moved_flags(item);
-    attributes.mtime_us = meta_mtime_us(&item->meta);
-    return attributes;
+    data_merge_attributes(attributes, &defaults);
+    attributes->mask |= CAIRN_ATTR_FLAGS;
+    attributes->flags = moved_flags(item);
+    attributes->mtime_us = meta_mtime_us(&item->meta); /* without the mark of op_ask_to_yield */
+}
+
+static struct cairn_entry record_of(const struct tree_item *item)
+{
+    return (struct cairn_entry){ .key = item->bytes,
+                                 .key_size = item->key_size,
+                                 .value = item->bytes + item->key_size,
+                                 .value_size = item->value_size,
+                                 .meta = item->meta };
 }
 
 static bool is_stored(const struct tree_item *item)
@@ -250,37 +258,22 @@ static struct cairn_request *plan_put(struct plan *plan, const struct tree *from
     size_t rest_size = item->key_size - from->base.key_size;
     uint8_t *key = plan->next_key;
     struct cairn_request *put = &plan->writes[plan->write_count++];
-    *put = (struct cairn_request){
-        .verb = CAIRN_PUT,
-        .key = key,
-        .key_size = to->base.key_size + rest_size,
-        .value = item->bytes + item->key_size,
-        .value_size = item->value_size,
-        .condition = is_stored(there) ? CAIRN_IF_VERSION : CAIRN_IF_ABSENT,
-        .version = there != NULL ? there->meta.version : 0,
-        .attributes = moved_attributes(plan->mount, item, is_stored(there)),
-        .id = cairn_file_id(item->bytes, item->key_size, &item->meta),
-        .ctime_us = rest_size > 1 ? meta_ctime_us(&item->meta) : 0,
-    };
+    struct cairn_entry record = record_of(item);
+    *put = record_move_put(&record, key, to->base.key_size + rest_size);
+    put->ctime_us = rest_size > 1 ? meta_ctime_us(&item->meta) : 0;
+    adjust_attributes(&put->attributes, plan->mount, item, is_stored(there));
+    if (is_stored(there)) {
+        put->condition = CAIRN_IF_VERSION;
+        put->version = there->meta.version;
+    }
     memcpy(key, to->base.key, to->base.key_size);
     memcpy(key + to->base.key_size, item->bytes + from->base.key_size, rest_size);
     plan->next_key += put->key_size;
 
-    /* Keys that end in a slash make a directory's note, so a file "%E" gets none. */
-    bool is_marker = key_is_marker(&item->meta);
-    bool has_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
-    if (has_note && is_stored(item) && is_marker == (item->bytes[item->key_size - 1] == '/') &&
-        is_marker == (key[put->key_size - 1] == '/')) {
-        /* The note of a hard link serves only history. Under the file's id, it would replace the
-         * note that leads to the linked inode. */
-        struct span old_key = span_of(item->bytes, item->key_size);
-        plan->moves[plan->move_count++] = (struct cairn_move){
-            .id = meta_is_name(&item->meta) ? file_id_derive(old_key, item->meta.version) : put->id,
-            .from = item->bytes,
-            .from_size = item->key_size,
-            .to = key,
-            .to_size = put->key_size,
-        };
+    bool needs_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
+    if (needs_note && is_stored(item) &&
+        record_move_has_note(&record, key, put->key_size, key_is_marker(&item->meta))) {
+        plan->moves[plan->move_count++] = record_move_note(&record, key, put->key_size);
     }
     return put;
 }
@@ -290,16 +283,8 @@ static void plan_move(struct plan *plan, const struct tree *from, const struct t
 {
     plan_put(plan, from, item, to, there);
     if (is_stored(item)) {
-        plan->writes[plan->write_count++] = (struct cairn_request){
-            .verb = CAIRN_DELETE,
-            .key = item->bytes,
-            .key_size = item->key_size,
-            .condition = CAIRN_IF_VERSION,
-            .version = item->meta.version,
-            .value = is_large(item) ? item->bytes + item->key_size : NULL,
-            .value_size = is_large(item) ? item->value_size : 0,
-            .attributes.form = is_large(item) ? CAIRN_LARGE : 0,
-        };
+        struct cairn_entry record = record_of(item);
+        plan->writes[plan->write_count++] = record_move_delete(&record);
     }
 }
 
@@ -312,9 +297,7 @@ static void plan_take_large(struct plan *plan, struct cairn_request *put,
         *replaced = (struct cairn_result){ .value = there->bytes + there->key_size,
                                            .value_size = there->value_size,
                                            .meta = there->meta };
-        put->condition = CAIRN_IF_VALUE;
-        put->version = 0;
-        put->replaced = replaced;
+        record_move_replace(put, replaced);
     }
 }
 

@@ -6,9 +6,7 @@
  * that read the rows cannot do this: it receives the file that a hard link refers to, and cannot
  * see that the key is a link.
  *
- *   a plain record   its attributes are sent with the put
- *   a large value    the reference to its chunks moves; the data would not fit in a transaction
- *   a hard link      the link's own record moves; the linked inode and its link count stay
+ * client/files/record_move.h builds the writes, and says how large values and hard links move.
  *
  * fdw_commit.c calls move_prepare before it sends anything, and move_complete for the request of
  * each key that is involved (commit.h). An origin that another client has changed is a conflict. A
@@ -21,6 +19,7 @@
  *     stored, or is inserted at a key that another row has left, its type and extended attributes
  *     are set explicitly. Otherwise two files would share them. */
 #include "pgext/txn/commit.h"
+#include "client/files/record_move.h"
 #include "pgext/connection.h"
 #include "pgext/row/segment.h"
 #include "pgext/write/write_buffer.h"
@@ -52,6 +51,16 @@ static bool is_arrival(const struct write_key *key)
 static bool is_hard_link(const struct write_key *key)
 {
     return key->move->stored.attributes.form == CAIRN_NAME;
+}
+
+/* The key's stored record. It has a value only after fetch_reference. */
+static struct cairn_entry record_of(const struct write_key *key)
+{
+    return (struct cairn_entry){ .key = key->bytes,
+                                 .key_size = key->size,
+                                 .value = key->move->reference,
+                                 .value_size = key->move->reference_size,
+                                 .meta = key->move->stored };
 }
 
 static void pg_attribute_noreturn() refuse(const struct write_key *key, const char *why)
@@ -172,19 +181,17 @@ static void take_large(struct connection *connection, struct write_key *key)
     key->move->attributes.form = CAIRN_LARGE;
 }
 
+/* The value and the expiry come from the row. A row that has no file id does not get one. */
 static void take_attributes(struct write_key *key)
 {
-    const struct cairn_meta *from = &key->newest->origin->move->stored;
+    struct cairn_entry from = record_of(key->newest->origin);
     struct cairn_attributes *to = &key->move->attributes;
 
-    key->move->id = from->id;
-    *to = from->attributes;
+    key->move->id = from.meta.id;
+    *to = record_move_put(&from, key->bytes, key->size).attributes;
     to->form = 0;
-    to->mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS;
-    if (key->newest->is_intact) {
-        to->mask |= CAIRN_ATTR_MTIME;
-        to->mtime_us = from->attributes.mask & CAIRN_ATTR_MTIME ? to->mtime_us : from->time_us;
-    }
+    to->mask &= CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS |
+                (key->newest->is_intact ? CAIRN_ATTR_MTIME : 0);
 }
 
 static void arrive(struct connection *connection, struct write_key *key, struct commit *commit)
@@ -260,6 +267,15 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
     const struct move *move = key->move;
     struct cairn_attributes end = request->attributes;
 
+    if (request->verb == CAIRN_DELETE && (move->is_left_by_large || move->is_left_by_link)) {
+        struct cairn_entry from = record_of(key); /* has a link's own version, not its file's */
+        struct cairn_request removal = record_move_delete(&from);
+
+        removal.condition = request->condition;
+        removal.timeout_ms = request->timeout_ms;
+        *request = removal;
+        return;
+    }
     if (request->verb == CAIRN_PUT) {
         request->id = move->id;
         request->attributes = move->attributes;
@@ -270,36 +286,17 @@ void move_complete(const struct write_key *key, struct cairn_request *request)
         request->value = move->reference;
         request->value_size = move->reference_size;
     }
-    if (move->is_left_by_large) {
-        request->attributes.form = CAIRN_LARGE;
-    }
-    if (move->is_left_by_link) {
-        request->version = move->stored.version; /* the version of the link, not of the file */
-    }
 }
 
-/* A hard link needs no note, because its inode stays where it is. */
 static bool leaves_note(const struct write_key *key)
 {
-    const struct write_key *origin;
+    struct cairn_entry from;
 
     if (key->move == NULL || key->move->id == 0) {
         return false;
     }
-    origin = key->newest->origin;
-    return origin != key && origin->bytes[origin->size - 1] != '/' &&
-           key->bytes[key->size - 1] != '/';
-}
-
-/* The note of a hard link serves only history. Under the file's id, it would replace the note that
- * leads to the linked inode. */
-static uint64_t note_id(const struct write_key *key)
-{
-    const struct write_key *origin = key->newest->origin;
-    struct cairn_meta without_id = { .version = origin->move->stored.version };
-
-    return is_hard_link(origin) ? cairn_file_id(origin->bytes, origin->size, &without_id)
-                                : key->move->id;
+    from = record_of(key->newest->origin);
+    return record_move_has_note(&from, key->bytes, key->size, false);
 }
 
 void move_list(struct connection *connection, struct cairn_transaction *transaction,
@@ -320,11 +317,9 @@ void move_list(struct connection *connection, struct cairn_transaction *transact
     transaction->move_count = count;
     for (struct write_key *key = first; key != NULL; key = key->next[0]) {
         if (leaves_note(key)) {
-            *moves++ = (struct cairn_move){ .id = note_id(key),
-                                            .from = key->newest->origin->bytes,
-                                            .from_size = key->newest->origin->size,
-                                            .to = key->bytes,
-                                            .to_size = key->size };
+            struct cairn_entry from = record_of(key->newest->origin);
+
+            *moves++ = record_move_note(&from, key->bytes, key->size);
         }
     }
 }

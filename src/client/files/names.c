@@ -38,6 +38,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
+#include "client/files/record_move.h"
 #include "client/files/side_records.h"
 
 enum {
@@ -765,42 +766,25 @@ static void link_file(struct linking *linking, const struct cairn_result *file)
     struct name_key content = name_key_of(number, "");
     const struct cairn_attributes *attributes = &file->meta.attributes;
     uint32_t mode = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode : 0;
-    bool is_large = attributes->form == CAIRN_LARGE;
     uint32_t type = (mode & NAME_MODE_MASK) >> NAME_TYPE_SHIFT;
-    uint64_t id = has_ids(linking->core) ? meta_file_id(linking->key, &file->meta) : 0;
-    struct cairn_move move = { .id = id,
-                               .from = linking->key.data,
-                               .from_size = linking->key.size,
-                               .to = content.text,
-                               .to_size = strlen(content.text) };
-    struct cairn_request name = put_name(linking->name, number, type, id);
+    struct cairn_entry record = { .key = linking->key.data,
+                                  .key_size = linking->key.size,
+                                  .value = file->value,
+                                  .value_size = file->value_size,
+                                  .meta = file->meta };
+    struct cairn_request inode = record_move_put(&record, content.text, strlen(content.text));
+    inode.id = has_ids(linking->core) ? inode.id : 0;
+    struct cairn_request name = put_name(linking->name, number, type, inode.id);
+    struct cairn_request old_name = put_name(linking->key, number, type, inode.id);
+    record_move_replace(&old_name, file);
     struct cairn_link_writes count;
     cairn_link_writes(&(struct cairn_meta){ .attributes = name.attributes }, 2, 0, &count);
-    struct cairn_request writes[] = {
-        name,
-        { .verb = CAIRN_PUT,
-          .key = content.text,
-          .key_size = strlen(content.text),
-          .value = file->value,
-          .value_size = file->value_size,
-          .condition = CAIRN_IF_ABSENT,
-          .attributes = *attributes,
-          .id = id },
-        put_name(linking->key, number, type, id),
-        count.writes[0],
-    };
-    if (!(attributes->mask & CAIRN_ATTR_MTIME) || attributes->mtime_us == 0) {
-        writes[1].attributes.mask |= CAIRN_ATTR_MTIME;
-        writes[1].attributes.mtime_us = file->meta.time_us;
-    }
-    writes[2].condition = is_large ? CAIRN_IF_VALUE : CAIRN_IF_VERSION;
-    writes[2].version = file->meta.version;
-    if (is_large) {
-        writes[2].replaced = file;
-    }
+    struct cairn_request writes[] = { name, inode, old_name, count.writes[0] };
+    struct cairn_move note = record_move_note(&record, inode.key, inode.key_size);
+    bool has_note =
+        inode.id != 0 && record_move_has_note(&record, inode.key, inode.key_size, false);
     linking->count = 2;
-    link_transact(linking, writes, sizeof writes / sizeof writes[0],
-                  id != 0 && !key_is_directory(linking->key) ? &move : NULL);
+    link_transact(linking, writes, sizeof writes / sizeof writes[0], has_note ? &note : NULL);
 }
 
 static void on_found(void *arg, struct cairn_result *result)

@@ -9,6 +9,7 @@
 
 #include "base/reference.h"
 #include "client/files/names.h"
+#include "client/files/record_move.h"
 #include "client/history/undo_private.h"
 
 enum {
@@ -210,13 +211,10 @@ static int add(struct undo *undo, const struct cairn_request *write)
 
 static int add_move(struct undo *undo, const struct undo_record *from, const struct undo_record *to)
 {
-    /* Under the file's id, the note of a link would replace the one that leads to its inode. */
-    uint64_t id = undo_is_link(&from->current) ? 0 : from->current.id;
-    struct cairn_move move = { .id = id ? id : file_id_derive(from->key, from->current.version),
-                               .from = from->key.data,
-                               .from_size = from->key.size,
-                               .to = to->key.data,
-                               .to_size = to->key.size };
+    struct cairn_entry record = { .key = from->key.data,
+                                  .key_size = from->key.size,
+                                  .meta = from->current };
+    struct cairn_move move = record_move_note(&record, to->key.data, to->key.size);
     return judge_added(undo, core_load_move(undo->txn, &move));
 }
 
@@ -236,12 +234,12 @@ static int add_release(struct undo *undo, const struct undo_copy *copy,
                        const struct cairn_request *put)
 {
     struct span key = upload_key(copy->upload);
-    struct cairn_request release = { .verb = CAIRN_DELETE,
-                                     .key = key.data,
-                                     .key_size = key.size,
-                                     .value = put->value,
-                                     .value_size = put->value_size,
-                                     .attributes.form = put->attributes.form };
+    struct cairn_entry record = { .key = key.data,
+                                  .key_size = key.size,
+                                  .value = put->value,
+                                  .value_size = put->value_size,
+                                  .meta.attributes.form = put->attributes.form };
+    struct cairn_request release = record_move_delete(&record);
     return add(undo, &release);
 }
 
