@@ -1,5 +1,5 @@
-/* Checks the library's value conditions on large values, and prints TAP. t/large/184_large_conditions.t
- * runs it.
+/* Checks the library's value conditions on large values, and that nodes refuse a staged move whose
+ * keys are written twice. Prints TAP. t/large/184_large_conditions.t runs it.
  *
  *   large_conditions ENDPOINTS
  *
@@ -8,7 +8,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/err.h"
 #include "client/cairn.h"
+#include "client/files/record_move.h"
 
 enum {
     MIB = 1 << 20,
@@ -186,6 +188,44 @@ static void check_hard_link(void)
     is(put_if("file", &same, 1), 0, "but only once");
 }
 
+/* Moves "from" to "to" in a staged load that also puts `extra`, and returns the commit's status.
+ * Unlike a transaction, a load does not check in the client that each key is written once. */
+static int move_staged(const char *extra, bool is_extra_first)
+{
+    struct cairn_result found = get("from", CAIRN_LARGE);
+    struct cairn_entry from = { .key = "from",
+                                .key_size = 4,
+                                .value = found.value,
+                                .value_size = found.value_size,
+                                .meta = found.meta };
+    struct cairn_request move[] = { record_move_put(&from, "to", 2), record_move_delete(&from) };
+    struct cairn_request put = put_of(extra, "extra");
+    struct cairn_load *load;
+    struct cairn_outcome outcome;
+    must(cairn_load_open(cairn, &load));
+    must(is_extra_first ? cairn_load_write(load, &put) : 0);
+    must(cairn_load_flush(load));
+    must(cairn_load_write(load, &move[0]));
+    must(cairn_load_write(load, &move[1]));
+    must(cairn_load_flush(load));
+    must(is_extra_first ? 0 : cairn_load_write(load, &put));
+    cairn_result_free(&found);
+    return cairn_load_commit(load, 0, &outcome);
+}
+
+static void check_staged_move(void)
+{
+    store_large("from", MIB + 1);
+    for (int is_first = 0; is_first <= 1; is_first++) {
+        printf("# another put %s a staged move\n", is_first ? "before" : "after");
+        is(move_staged("from", is_first), ERR_BAD_REQUEST, "the old key cannot be written twice");
+        is(move_staged("to", is_first), ERR_BAD_REQUEST, "the new key cannot be written twice");
+    }
+    is(move_staged("unrelated", false), 0, "the move commits with a put of another key");
+    struct cairn_check same = equals("to", text, MIB + 1);
+    is(put_if("plain", &same, 1), -1, "and the value is intact");
+}
+
 int main(int argc, char **argv)
 {
     struct cairn_options options = { .endpoints = argv[argc - 1], .timeout_ms = 60000 };
@@ -197,6 +237,7 @@ int main(int argc, char **argv)
     check_reference();
     check_replaced();
     check_hard_link();
+    check_staged_move();
     cairn_close(cairn);
     printf("1..%d\n", checks_run);
     return checks_failed > 0;
