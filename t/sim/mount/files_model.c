@@ -643,8 +643,8 @@ static bool store_orphan(struct place at, const struct model_descriptor *fd)
 {
     struct model_file *file = find_file(at.model, at.file->name);
     file = file ? file : create_file(at.model, at.file->name);
-    if (!file || is_open_anywhere(at.model, file) || at.file->was_renamed || !fd->has_changes ||
-        count_open(at, MODEL_ANY) > 1) {
+    if (!file || is_open_anywhere(at.model, file) || at.file->was_renamed ||
+        text_size(&fd->text) == 0 || count_open(at, MODEL_ANY) > 1) {
         return false;
     }
     file->stored = fd->text;
