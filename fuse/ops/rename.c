@@ -101,7 +101,8 @@ static void others_asked(struct op *op, const struct cairn_outcome *outcome)
     again(OP_STATE(struct rename, op));
 }
 
-/* Reading a directory takes longer than writing a file, so a busy writer would win every time. */
+/* Reading a directory takes longer than writing a file, so a busy writer would win every time.
+ * This asks other mounts to yield. The nodes delay all other writers (request/txn/reservations.h). */
 static void conflicted(struct rename *self)
 {
     uint64_t now_us = clock_now_us();
@@ -324,6 +325,7 @@ static void read_side(struct rename *self, struct side *side)
     struct cache *cache = self->op.mount->cache;
     self->reading = side;
     tree_reset(&side->tree, target);
+    side->tree.is_contended = self->attempts > 0;
     if (found->kind == RESOLVE_NONE || !found->has_value) {
         read_below(self, 0);
         return;

@@ -271,7 +271,8 @@ static struct cairn_request *plan_put(struct plan *plan, const struct tree *from
     plan->next_key += put->key_size;
 
     bool needs_note = rest_size <= 1 || (from->is_implicit && from->count <= IMPLICIT_NOTES_MAX);
-    if (needs_note && is_stored(item) &&
+    /* Nobody follows the note of a made-up marker, but nodes need it to delay other writers. */
+    if (needs_note && (is_stored(item) || from->is_contended) &&
         record_move_has_note(&record, key, put->key_size, key_is_marker(&item->meta))) {
         plan->moves[plan->move_count++] = record_move_note(&record, key, put->key_size);
     }

@@ -17,6 +17,7 @@ struct tree {
     struct tree_item **items;   /* in key order */
     size_t count, capacity, size;
     bool is_implicit;          /* a directory whose marker was made up */
+    bool is_contended;         /* set by the caller: an earlier attempt to move it has failed */
     struct cairn_range *range; /* of a directory: the condition that nothing below it changed */
     struct cairn_scan *scan;
 };

@@ -567,6 +567,13 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->watching);
 }
 
+bool request_yields(struct request *request, struct session_id session, struct span key)
+{
+    uint64_t now_us = env_now_us(request->host->env), waited_us = now_us - request->started_us;
+    return waited_us < RESERVATION_US && now_us + waited_us < request->deadline_us &&
+           reservations_delay(&request_owner(request)->reservations, session, key, now_us);
+}
+
 void requests_admit(struct requests *requests, int status, const char *text)
 {
     requests->refusal = status;

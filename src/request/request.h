@@ -22,6 +22,7 @@
 #include "proto/client.pb-c.h"
 #include "replica/groups.h"
 #include "request/access.h"
+#include "request/txn/reservations.h"
 
 /* The sender of requests. The owner of a connection embeds one. */
 struct request_origin {
@@ -136,6 +137,7 @@ struct requests {
      * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */
     int refusal;
     const char *refusal_text;
+    struct reservations reservations;
 };
 
 /* Copies `host`. Requests are refused until requests_admit is called. */

@@ -248,6 +248,9 @@ void request_answer_get(struct request *request, const struct get_answer *answer
 void request_park(struct request *request);
 /* The same in front of all others: it had its turn, and met a lock that was faster. */
 void request_park_first(struct request *request);
+/* Whether the request's write of `key` must wait for the rename of a directory (txn/reservations.h).
+ * It waits for at most half of its timeout, so that it can still succeed. */
+bool request_yields(struct request *request, struct session_id session, struct span key);
 
 /* --- verb_kv_answer.c */
 

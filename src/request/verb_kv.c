@@ -235,7 +235,16 @@ static void start_read(struct operation *operation, struct replica *replica,
     begin(replica, &operation->read);
 }
 
-/* Stays new when there is no memory, or a transaction or an overdue cache holds the key. */
+static bool yields_to_rename(const struct operation *operation)
+{
+    struct session_id session = { 0 };
+    struct span key;
+    command_peek(operation->command, &session, &key);
+    return operation->space == CAIRN__V1__SPACE__KEYS &&
+           request_yields(operation->request, session, operation->key);
+}
+
+/* Stays new when there is no memory, or a transaction, a rename or an overdue cache holds the key. */
 static void start_here(struct operation *operation, struct replica *replica)
 {
     if (kv_is_read(operation)) {
@@ -250,6 +259,9 @@ static void start_here(struct operation *operation, struct replica *replica)
     } else if (operation->request->host->cache_leases->overdue_count > 0 &&
                replica_would_stall(replica, operation->command)) {
         operation->text = "a client that caches the key has not answered the recall of its lease";
+    } else if (request_owner(operation->request)->reservations.count > 0 &&
+               yields_to_rename(operation)) {
+        operation->text = "a directory above the key is being renamed";
     } else if (own_command(operation)) {
         struct blob *refusal =
             operation->guards_xattrs

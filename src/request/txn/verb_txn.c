@@ -686,6 +686,49 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     return is_staged ? take_staged(request, message, &head) : make_parts(request, &head, &division);
 }
 
+static bool yields_to_rename(struct request *request)
+{
+    const struct txn *txn = request->txn;
+    for (uint32_t i = 0; i < txn->step_count && !txn->is_staged; i++) {
+        struct command command;
+        struct txn_part part;
+        struct batch_item item;
+        bool is_sound = command_unpack_blob(txn->prepares[i], &command, NULL) == 0 &&
+                        txn_part_unpack(command.value, &part);
+        while (is_sound && batch_next(&part.items, &item)) {
+            if (batch_writes(&item) && request_yields(request, txn->id.session, item.key)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Begins the first steps, or parks the transaction while it holds no locks (V2 in reservations.h). */
+static void begin(struct request *request)
+{
+    struct txn *txn = request->txn;
+    if (request_owner(request)->reservations.count > 0 && yields_to_rename(request)) {
+        txn->next = begin;
+        request_park(request);
+        return;
+    }
+    if (txn->step_count == 1 && !txn->is_staged) {
+        txn->phase = TXN_DECIDING;
+        txn->next = alone_done;
+        struct blob *command = txn->prepares[0];
+        txn->prepares[0] = NULL;
+        txn_step_begin(request, &txn->steps[0], command);
+        txn_go_on(request);
+        return;
+    }
+    txn->next = prepared;
+    if (!begin_early(request)) {
+        prepare_more(request);
+    }
+    txn_go_on(request);
+}
+
 static void txn_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(request)) {
@@ -721,22 +764,8 @@ static void txn_start(struct request *request, const struct frame *frame)
                                            : NULL);
         return;
     }
-    struct txn *txn = request->txn;
     request->host->counters->txns++;
-    if (txn->step_count == 1 && !txn->is_staged) {
-        txn->phase = TXN_DECIDING;
-        txn->next = alone_done;
-        struct blob *command = txn->prepares[0];
-        txn->prepares[0] = NULL;
-        txn_step_begin(request, &txn->steps[0], command);
-        txn_go_on(request);
-        return;
-    }
-    txn->next = prepared;
-    if (!begin_early(request)) {
-        prepare_more(request);
-    }
-    txn_go_on(request);
+    begin(request);
 }
 
 /* Without a route to its home partition this node cannot decide the transaction. The client repeats

@@ -30,6 +30,7 @@
  * request's memory, and txn_drop releases their commands. At the deadline, an unfinished step fails
  * with ERR_UNKNOWN_OUTCOME if it may have been applied, and otherwise with ERR_LOCKED or
  * ERR_UNAVAILABLE. */
+#include "base/batch_note.h"
 #include "base/check.h"
 #include "proto/peer.pb-c.h"
 #include "request/files/xattr_guard.h"
@@ -238,6 +239,15 @@ static void learn_commit(struct txn_step *step)
     }
 }
 
+static void end_reservations(const struct txn_step *step)
+{
+    struct requests *requests = request_owner(step->request);
+    if (requests->reservations.count > 0) {
+        struct command command = command_of(step);
+        requests->freed += reservations_note_applied(&requests->reservations, &command);
+    }
+}
+
 static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
@@ -247,6 +257,7 @@ static void on_write_done(struct replica_write *write, int status,
     }
     if (status == 0 && result->status == 0) {
         learn_commit(step);
+        end_reservations(step);
     }
     leave_replica(step);
     if (status == 0 && result->status == ERR_LOCKED && is_prepare(step)) {
@@ -334,6 +345,29 @@ static uint64_t cost_of(const struct txn_step *step, struct replica *replica)
     return cost < TXN_COST_SMALL ? 0 : cost;
 }
 
+static bool keep_outermost_note(void *ctx, const struct batch_item *item)
+{
+    struct batch_note *outermost = ctx, note;
+    if (item->kind == BATCH_DIRECTORY_NOTE && batch_note_unpack(item, &note) &&
+        (outermost->from.size == 0 || span_compare(note.from, outermost->from) < 0)) {
+        *outermost = note;
+    }
+    return false;
+}
+
+/* Counts the attempt if the part renames a directory (reservations.h). */
+static void note_rename(struct request *request, struct store_replica *store,
+                        const struct command *command)
+{
+    struct batch_note note = { 0 };
+    store_txn_find_item(store, command, keep_outermost_note, &note);
+    if (note.from.size > 0) {
+        reservations_note_attempt(&request_owner(request)->reservations,
+                                  &(struct txn_id){ command->session, command->number }, &note,
+                                  env_now_us(request->host->env));
+    }
+}
+
 enum admission { ADMIT_NOW, ADMIT_LATER, ADMIT_NEVER };
 
 /* Decides whether the step is proposed. It waits if its keys are locked, or have expired and are
@@ -354,6 +388,9 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
     struct txn_id id = { command.session, command.number };
     if (txn_table_find(store_replica_txns(store), &id)) {
         return ADMIT_NOW;
+    }
+    if (!step->is_blocked) {
+        note_rename(step->request, store, &command);
     }
     uint8_t stage = command.value.data[0];
     if (step->request->host->cache_leases->overdue_count > 0 &&
