@@ -18,7 +18,7 @@
  * COMMAND_TXN carries a part:
  *   offset size field
  *        0    1 stage (enum txn_stage)
- *        1    3 zero, except for the flag TXN_STAGED
+ *        1    3 zero, except for the flags TXN_STAGED and TXN_LOCKS_HELD
  *        4    4 number of groups
  *        8    … groups, 4 bytes each: home in a prepare, the prepared groups in a decision
  *        …      items (base/batch.h); with TXN_STAGED, these two fields instead:
@@ -62,7 +62,10 @@ enum txn_verdict {
     TXN_UNSTAGED,  /* drop unused pieces; the id has the number they were staged under */
 };
 
-enum { TXN_STAGED = 256 };
+enum {
+    TXN_STAGED = 256,
+    TXN_LOCKS_HELD = 512, /* the proposing primary found all BATCH_IF_LOCKED conditions true */
+};
 
 struct txn_id {
     struct session_id session;
