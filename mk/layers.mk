@@ -52,9 +52,10 @@ SIBLINGS_request/expiry   :=
 SIBLINGS_request/files    :=
 SIBLINGS_request/history  := files
 SIBLINGS_request/large    := txn
+SIBLINGS_request/lock     :=
 SIBLINGS_request/scan     := history/past_read.h
 SIBLINGS_request/snapshot :=
-SIBLINGS_request/txn      := files
+SIBLINGS_request/txn      := files lock
 
 SIBLINGS_node/membership  :=
 SIBLINGS_node/monitor     :=

@@ -100,7 +100,7 @@ static inline bool batch_names_group(const struct batch_item *item)
 /* Whether the item addresses a hard link's own record, and not its inode (base/name.h). */
 static inline bool batch_addresses_link(const struct batch_item *item)
 {
-    return item->condition != BATCH_IF_ID && (item->version & NAME_VERSION);
+    return item->condition < BATCH_IF_ID && (item->version & NAME_VERSION);
 }
 
 /* Whether the item can end its key's reference to a list of extended attributes. */

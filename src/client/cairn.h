@@ -317,6 +317,7 @@ enum cairn_condition {
     CAIRN_IF_PRESENT,
     CAIRN_IF_VALUE,
     CAIRN_IF_ID,
+    CAIRN_IF_LOCKED, /* only in a cairn_check; see "Row locks" */
 };
 
 /* The consistency of a read (docs/concepts/consistency.md):
@@ -1965,6 +1966,60 @@ void cairn_stats(const struct cairn *cairn, struct cairn_stats *out);
  * that is unknown. It is borrowed until the next call on the handle. Blocks if the topology has not
  * been fetched yet. */
 const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size);
+
+/* --- Row locks
+ *
+ * The locks of SQL transactions (docs/internals/row-locks.md). They exclude only clients that take
+ * them. For a lock that survives a failover, use cairn_lock_begin.
+ *
+ * A lock belongs to an *owner*, which numbers its requests. The grant has a token, and a transaction
+ * relies on the lock with a check whose condition is CAIRN_IF_LOCKED and whose version is the token.
+ * Token 0 checks that nobody has locked the key. If any such check of a partition fails, the
+ * transaction reports the first of them with CAIRN_CONDITION_FAILED. */
+
+enum { CAIRN_ROW_BLOCKERS_MAX = 256 };
+
+/* Asks for a lock or, without a key, reports waits to the deadlock detector. */
+struct cairn_row_request {
+    uint64_t owner;
+    const void *key;
+    size_t key_size;
+    uint32_t number;
+    uint32_t strength; /* 0 to 3: KEY SHARE, SHARE, NO KEY UPDATE, UPDATE */
+    /* How long to wait, or the time until the next report. Unless it is 0, a request that is not
+     * granted keeps its place in the queue: repeat it, or release its number. */
+    uint32_t wait_ms;
+    const uint64_t *edges; /* pairs of a waiter and its blocker */
+    size_t edge_count;
+    int is_patient; /* the owner is not to become a victim yet */
+};
+
+struct cairn_row_answer {
+    uint64_t token;   /* 0 if the lock was not granted */
+    uint64_t version; /* of the key at the grant, or 0 */
+    int is_deadlock;
+    size_t blocker_count;
+    uint64_t blockers[CAIRN_ROW_BLOCKERS_MAX];
+};
+
+struct cairn_row_call;
+
+/* Returns 0 if the cluster has row locks, CAIRN_UNSUPPORTED, or why it cannot be reached. */
+int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms);
+/* Starts a request, which is copied and is sent with the handle's next call. The cluster must have
+ * row locks. Returns 0 or CAIRN_NO_MEMORY. */
+int cairn_row_call_start(struct cairn *cairn, const struct cairn_row_request *request,
+                         struct cairn_row_call **out);
+/* Waits for the answer. After an error the lock may have been granted, so release it. */
+int cairn_row_call_wait(struct cairn *cairn, struct cairn_row_call *call,
+                        struct cairn_row_answer *answer);
+/* Call it before the handle is closed. NULL is allowed. */
+void cairn_row_call_free(struct cairn_row_call *call);
+/* Releases the owner's locks with numbers from `first` to `last`. It sends at once and does not
+ * wait. A handle serves one owner at a time, whose last release has `first` 0. */
+void cairn_row_release(struct cairn *cairn, uint64_t owner, uint32_t first, uint32_t last);
+/* Withdraws the owner's report in the same way. */
+void cairn_row_withdraw(struct cairn *cairn, uint64_t owner);
 
 #ifdef __cplusplus
 }

@@ -207,6 +207,7 @@ struct link {
     bool is_member;   /* of the topology */
     enum link_state state;
     uint64_t number; /* the transport's name of the present connection */
+    uint64_t row_locks_number; /* that of the first one that may hold row locks; 0: none */
     const char *waits_for; /* CONNECTING; NULL: the other side */
     uint32_t failures;
     uint64_t refused_us; /* when the last attempt to connect failed; 0: it succeeded, or none was made */

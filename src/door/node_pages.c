@@ -127,6 +127,7 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_lease_renew VERB_none
 #define VERB_lease_acquire VERB_none
 #define VERB_lookup VERB_none
+#define VERB_row_lock VERB_none
 #define VERB_journal VERB_none
 #define VERB_topology VERB_kv
 #define VERB_status VERB_kv

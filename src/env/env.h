@@ -136,6 +136,9 @@ struct env_ops {
     void (*conn_attach)(struct env_conn *conn, const struct env_conn_events *events, void *ctx);
     int (*conn_write)(struct env_conn *conn, const struct span *parts, size_t count);
     void (*conn_pause)(struct env_conn *conn, bool paused);
+    /* From now on, closes the connection about 10 seconds after the peer's machine has died, even
+     * if it is idle. NULL where connections cannot be probed. */
+    void (*conn_probe)(struct env_conn *conn);
     void (*conn_allow_half_close)(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx); /* may be NULL */
     const char *(*conn_peer)(struct env_conn *conn);
     void (*conn_close)(struct env_conn *conn);
@@ -313,6 +316,12 @@ static inline int env_conn_write(struct env *env, struct env_conn *conn, const s
     return env->ops->conn_write(conn, parts, count);
 }
 /* Stops or resumes on_data. */
+static inline void env_conn_probe(struct env *env, struct env_conn *conn)
+{
+    if (env->ops->conn_probe) {
+        env->ops->conn_probe(conn);
+    }
+}
 static inline void env_conn_pause(struct env *env, struct env_conn *conn, bool paused)
 {
     env->ops->conn_pause(conn, paused);

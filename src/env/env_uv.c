@@ -417,6 +417,7 @@ static const struct env_ops env_uv_ops = {
     .connect = env_uv_connect,
     .conn_attach = env_uv_conn_attach,
     .conn_write = env_uv_conn_write,
+    .conn_probe = env_uv_conn_probe,
     .conn_pause = env_uv_conn_pause,
     .conn_allow_half_close = env_uv_conn_allow_half_close,
     .conn_peer = env_uv_conn_peer,

@@ -441,6 +441,17 @@ void env_uv_conn_pause(struct env_conn *conn, bool paused)
     }
 }
 
+void env_uv_conn_probe(struct env_conn *conn)
+{
+    const int interval_s = 2, stall_ms = 10 * 1000;
+    int descriptor;
+    if (uv_fileno((uv_handle_t *)&conn->tcp, &descriptor) == 0) {
+        setsockopt(descriptor, IPPROTO_TCP, TCP_KEEPIDLE, &interval_s, sizeof interval_s);
+        setsockopt(descriptor, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof interval_s);
+        setsockopt(descriptor, IPPROTO_TCP, TCP_USER_TIMEOUT, &stall_ms, sizeof stall_ms);
+    }
+}
+
 void env_uv_conn_allow_half_close(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx)
 {
     conn->on_eof = on_eof;

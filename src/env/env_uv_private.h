@@ -208,6 +208,7 @@ int env_uv_connect(struct env *base, const char *address, const struct env_conn_
 void env_uv_conn_attach(struct env_conn *conn, const struct env_conn_events *events, void *ctx);
 int env_uv_conn_write(struct env_conn *conn, const struct span *parts, size_t count);
 void env_uv_conn_pause(struct env_conn *conn, bool paused);
+void env_uv_conn_probe(struct env_conn *conn);
 void env_uv_conn_allow_half_close(struct env_conn *conn, void (*on_eof)(void *ctx), void *ctx);
 const char *env_uv_conn_peer(struct env_conn *conn);
 void env_uv_conn_close(struct env_conn *conn);

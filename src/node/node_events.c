@@ -181,6 +181,7 @@ static void on_role_changed(void *ctx, struct replica *replica)
         alarms_primary(node);
     }
     node->leads[replica_group(replica)] = is_primary;
+    requests_follow_role(&node->requests, replica);
     if (leader != 0) {
         node->groups.leaders[replica_group(replica)] = leader;
     }

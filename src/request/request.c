@@ -9,6 +9,7 @@
  * for reuse. */
 #include "base/check.h"
 #include "base/hlc.h"
+#include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
 #include "wire/gets_page.h"
@@ -34,6 +35,7 @@ void request_origin_init(struct request_origin *origin,
     origin->principal = NULL;
     origin->level = 0;
     list_init(&origin->requests);
+    list_init(&origin->row_locks);
     origin->count = origin->bytes = 0;
     origin->respond = respond;
     origin->room = room;
@@ -89,7 +91,7 @@ static struct request *request_new(struct requests *requests)
     return request;
 }
 
-static void leave_origin(struct request *request)
+void request_leave_origin(struct request *request)
 {
     list_remove(&request->origin_link);
     request->origin->count--;
@@ -137,7 +139,7 @@ static void request_free(struct request *request)
     list_remove(&request->link);
     list_remove(&request->parked_link);
     if (request->origin) {
-        leave_origin(request);
+        request_leave_origin(request);
     }
     if (requests->free_count < FREE_REQUESTS_MAX) {
         arena_reset(&request->arena);
@@ -291,7 +293,7 @@ bool request_answer_and_stay(struct request *request, int status, const Protobuf
     count_failure(request->host, status);
     request->origin->respond(request->origin, &frame, NULL, 0);
     if (request->origin) { /* else that was its end */
-        leave_origin(request);
+        request_leave_origin(request);
     }
     measure(request_owner(request), request);
     request->verb = 0; /* what follows nobody waits for */
@@ -401,10 +403,13 @@ struct request *request_begin_own(struct requests *requests, const struct reques
     return request;
 }
 
-/* A starting node reports its status, and a stopping one takes its cache leases back. */
+/* A starting node reports its status, and a stopping one takes its cache leases back and passes
+ * on the releases of row locks. */
 static bool is_always_served(const struct requests *requests, uint16_t verb)
 {
     return (verb == VERB_STATUS && requests->refusal == ERR_UNAVAILABLE) ||
+           (verb == VERB_ROW_LOCK && requests->refusal == ERR_SHUTDOWN &&
+            requests->host.groups->topology) ||
            (verb == VERB_PROMISE && requests->host.cache_leases->is_handing_back);
 }
 
@@ -561,6 +566,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->free);
     list_init(&requests->patient);
     list_init(&requests->waiting);
+    requests->row_locks = row_locks_new(requests);
     requests->snapshots = snapshots_new(requests);
     requests->history = history_admin_new(requests);
     requests->count_memos = count_memos_new();
@@ -595,6 +601,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_fences VERB_NAME_none
 #define VERB_NAME_lease_renew VERB_NAME_none
 #define VERB_NAME_lease_acquire VERB_NAME_none
+#define VERB_NAME_row_lock VERB_NAME_none
 #define VERB_NAME_lookup VERB_NAME_none
 #define VERB_NAME_topology VERB_NAME_kv
 #define VERB_NAME_status VERB_NAME_kv
@@ -634,6 +641,7 @@ void requests_sweep(struct requests *requests, bool is_expiry)
     uint64_t now_us = env_now_us(requests->host.env);
     log_slow(requests, now_us);
     snapshots_expire(requests->snapshots, now_us);
+    row_locks_expire(requests->row_locks);
     request_leave_silent(requests, now_us);
     LIST_FOR_SAFE(at, &requests->all)
     {
@@ -665,6 +673,8 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    row_locks_free(requests->row_locks);
+    requests->row_locks = NULL;
     history_admin_free(requests->history);
     requests->history = NULL;
     snapshots_free(requests->snapshots);

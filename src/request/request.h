@@ -29,6 +29,7 @@ struct request_origin {
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
+    struct list row_locks; /* those that end with this connection (lock/row_locks.h) */
     size_t count, bytes; /* unanswered requests, and the memory that they took on arrival */
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */
@@ -124,6 +125,7 @@ struct requests {
         uint16_t verb;       /* its verb */
         uint32_t group;      /* its partition; 0 for none or several */
     } slow;
+    struct row_locks *row_locks;     /* lock/row_locks.h */
     struct snapshots *snapshots;     /* snapshot.h */
     struct history_admin *history;   /* verb_history_private.h */
     struct count_memos *count_memos; /* count_memo.h */
@@ -187,6 +189,9 @@ void requests_advance_watchers(struct requests *requests);
 /* Sends pending recalls to the holders of cache leases (verb_cache_lease.c). Call before outgoing
  * frames are sent, because writers wait for the holders' replies. */
 void requests_notify_holders(struct requests *requests);
+/* Passes row locks on to the next primary, or expects them from the last one. Call when a replica's
+ * role has changed. */
+void requests_follow_role(struct requests *requests, struct replica *replica);
 /* Frees the request structs that are kept for reuse. */
 void requests_trim(struct requests *requests);
 

@@ -124,6 +124,7 @@ struct request {
     struct renewal *renewal;
     struct acquisition *acquisition;
     struct lookup *lookup;
+    struct row_lock *row_lock;
     struct fence_listing *fence_listing;
     struct ordering *ordering;
     union { /* by handler; verb_history_private.h */
@@ -152,7 +153,7 @@ struct request_peer {
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
 };
 
-extern const struct request_verb verb_history, verb_history_step, verb_journal;
+extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
@@ -239,6 +240,8 @@ void request_answer_packed(struct request *request, int status, uint16_t flags, 
                            const struct conn_piece *pieces, size_t count);
 /* Sends the answer, and the request goes on without an asker. False: there is no memory, nothing was sent. */
 bool request_answer_and_stay(struct request *request, int status, const ProtobufCMessage *message);
+/* Detaches the request from its sender, which gets no answer. */
+void request_leave_origin(struct request *request);
 /* A request that nobody asked for. NULL: none can be begun now. */
 struct request *request_begin_own(struct requests *requests, const struct request_verb *handler, uint32_t timeout_ms);
 /* An answer that others will follow: the request stays. False: there is no memory, nothing was sent. */

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "request/lock/row_locks.h"
 #include "request/request.h"
 #include "proto/client.pb-c.h"
 #include "server/server.h"
@@ -36,7 +37,7 @@ struct client {
     struct conn *conn;
     struct request_origin origin;
     struct principal principal;
-    bool is_greeted, is_paused;
+    bool is_greeted, is_paused, is_probed;
     bool may_become_node; /* its certificate is for a host at which no member is known yet */
 };
 
@@ -83,6 +84,7 @@ static void client_abandon(struct request_origin *origin)
 
 static void client_free(struct client *client)
 {
+    row_locks_disconnect(node_requests(client->server->node)->row_locks, &client->origin);
     request_origin_gone(&client->origin);
     list_remove(&client->link);
     client->server->client_count--;
@@ -278,6 +280,10 @@ static void client_on_frame(void *ctx, struct conn *conn, const struct frame *fr
     } else {
         if (client->may_become_node) {
             promote_if_member(client);
+        }
+        if (frame->verb == VERB_ROW_LOCK && !client->is_probed) {
+            client->is_probed = true;
+            conn_probe(conn); /* an idle holder of row locks sends nothing */
         }
         request_start(node_requests(client->server->node), &client->origin, frame);
         consider_pause(client);

@@ -440,6 +440,13 @@ static void resume_run(struct env_task *task)
     }
 }
 
+void conn_probe(struct conn *conn)
+{
+    if (!conn->is_closing) {
+        env_conn_probe(conn->env, conn->raw);
+    }
+}
+
 void conn_pause(struct conn *conn, bool paused)
 {
     if (conn->is_closing || conn->is_paused == paused) {

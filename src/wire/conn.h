@@ -62,6 +62,8 @@ static inline size_t conn_room(const struct conn *conn)
 }
 /* Stops or resumes on_frame, at once: frames that were read already wait too. */
 void conn_pause(struct conn *conn, bool paused);
+/* See conn_probe in env/env.h. */
+void conn_probe(struct conn *conn);
 const char *conn_peer(const struct conn *conn);
 /* See env_conn_identity. */
 bool conn_identity(const struct conn *conn, struct env_identity *out);

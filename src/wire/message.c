@@ -57,6 +57,9 @@ static size_t repeated_size(const Field *field, size_t count, const void *array)
         }
         return size;
     }
+    if (field->type == PROTOBUF_C_TYPE_FIXED64) {
+        return bytes_size(field, count * sizeof(uint64_t));
+    }
     CHECK(field->type == PROTOBUF_C_TYPE_UINT32 && (field->flags & PROTOBUF_C_FIELD_FLAG_PACKED));
     for (size_t i = 0; i < count; i++) {
         size += varint_size(((const uint32_t *)array)[i]);
@@ -140,6 +143,9 @@ static uint8_t *put_repeated(uint8_t *out, const Field *field, size_t count, con
             out = put_message(out, field, ((ProtobufCMessage *const *)array)[i]);
         }
         return out;
+    }
+    if (field->type == PROTOBUF_C_TYPE_FIXED64) { /* hosts are little-endian */
+        return put_bytes(out, field, array, count * sizeof(uint64_t));
     }
     size_t size = 0;
     for (size_t i = 0; i < count; i++) {

@@ -505,6 +505,12 @@ static int connect_tls(struct env *shown, const char *address, const struct env_
     return 0;
 }
 
+static void probe_tls(struct env_conn *shown)
+{
+    struct tls_conn *conn = conn_of(shown);
+    env_conn_probe(conn->env->below, conn->below);
+}
+
 static void pause_tls(struct env_conn *shown, bool paused)
 {
     struct tls_conn *conn = conn_of(shown);
@@ -692,6 +698,7 @@ static const struct env_ops *make_ops(const struct env_ops *below)
     ops->connect = connect_tls;
     ops->conn_attach = attach_tls;
     ops->conn_write = write_tls;
+    ops->conn_probe = probe_tls;
     ops->conn_pause = pause_tls;
     ops->conn_allow_half_close = allow_half_close_tls;
     ops->conn_peer = peer_tls;

@@ -468,6 +468,9 @@ static int link_on_frame(struct core *core, struct link *link, const struct fram
         link->heard_us = core->now_us;
         return link_on_gets(core, link, frame);
     }
+    if (frame->verb == VERB_ROW_LOCK && frame->request_id == 0) {
+        return ERR_CLOSED; /* a release was refused; closing the connection has the same effect */
+    }
     struct flight *flight = slots_take(&link->flights, frame->request_id);
     if (!flight) {
         return ERR_PROTOCOL; /* no request of ours: a flight stays until its answer, also when

@@ -718,6 +718,9 @@ static int add_check(struct core_txn *txn, const struct cairn_check *check)
     if (check->condition == CAIRN_IF_ID) {
         item.version = check->id;
         is_right = check->id != 0;
+    } else if (check->condition == CAIRN_IF_LOCKED) {
+        item.version = check->version;
+        is_right = true;
     }
     return is_right ? add_item(txn, &item) : ERR_USAGE;
 }

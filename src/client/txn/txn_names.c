@@ -57,7 +57,7 @@ static struct batch_item check_name(const struct named_item *named, struct span 
 static bool is_followed(const struct named_item *named, const struct batch_item *item)
 {
     return named->name.attributes.form == CAIRN_NAME && item->condition != BATCH_IF_ABSENT &&
-           !batch_addresses_link(item);
+           item->condition != BATCH_IF_LOCKED && !batch_addresses_link(item);
 }
 
 /* Returns whether the item's condition requires more of the inode than that it exists. */

@@ -126,6 +126,11 @@ static int judge_note(struct request *request, const struct batch_item *item)
  * only checks, or that has a condition on the value, needs read permission. */
 static int judge_item(struct request *request, const struct batch_item *item)
 {
+    if (item->condition == BATCH_IF_LOCKED) {
+        /* It reveals nothing about the record. Its client has seen the level, so a node that has
+         * not will soon. */
+        return request->host->groups->topology->feature_level < LEVEL_0_3 ? ERR_UNAVAILABLE : 0;
+    }
     if (item->kind == BATCH_RANGE) {
         return judge_range(request, item);
     }

@@ -9,6 +9,7 @@
 #ifndef REQUEST_VERB_TXN_PRIVATE_H
 #define REQUEST_VERB_TXN_PRIVATE_H
 
+#include "request/lock/row_locks.h"
 #include "request/request_private.h"
 #include "store/txn/txn_table.h"
 
@@ -40,6 +41,7 @@ struct txn_step {
     struct blob *command; /* a reference owned by the step */
     struct replica *replica;
     struct replica_write write;
+    struct row_lock_use lock_use;
     /* Set when the step is done. If is_applied, `result` is the result of applying it. Otherwise
      * `result` says why it failed, and maybe_applied says whether it may have been applied
      * anyway. */

@@ -209,6 +209,8 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
 /* Called when the step is no longer being proposed to the local replica. */
 static void leave_replica(struct txn_step *step)
 {
+    row_locks_end_use(request_owner(step->request)->row_locks, step->group, &step->lock_use,
+                      step->write.index);
     step->replica = NULL;
     if (step->cost > 0) {
         request_owner(step->request)->proposed_cost -= step->cost;
@@ -348,6 +350,9 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
         return ADMIT_NOW;
     }
     uint64_t now_us = env_now_us(step->request->host->env);
+    if (row_locks_delay(request_owner(step->request)->row_locks, replica, &command)) {
+        return ADMIT_LATER;
+    }
     if (store_txn_is_due(store, command.value, now_us)) {
         return ADMIT_LATER;
     }
@@ -380,6 +385,12 @@ static enum admission admit(const struct txn_step *step, struct replica *replica
 
 static void propose(struct txn_step *step, struct replica *replica, uint64_t cost)
 {
+    struct blob *entry = row_locks_begin_use(request_owner(step->request)->row_locks, replica,
+                                             step->command, &step->lock_use);
+    if (!entry) {
+        request_park(step->request);
+        return;
+    }
     step->cost = cost;
     request_owner(step->request)->proposed_cost += cost;
     step->replica = replica;
@@ -392,8 +403,11 @@ static void propose(struct txn_step *step, struct replica *replica, uint64_t cos
                                ? xattr_guard_check(step->request, replica, step->command)
                                : NULL;
     step->is_refused = refusal != NULL;
-    step->write = (struct replica_write){ .payload = refusal ? refusal : blob_ref(step->command),
-                                          .done = on_write_done };
+    if (refusal) {
+        blob_unref(entry);
+        entry = refusal;
+    }
+    step->write = (struct replica_write){ .payload = entry, .done = on_write_done };
     replica_write(replica, &step->write);
 }
 

@@ -16,7 +16,7 @@ bool txn_part_unpack(struct span value, struct txn_part *out)
     uint32_t stage = reader_u32(&reader), count = reader_u32(&reader);
     struct span groups = reader_span(&reader, 4 * (size_t)count);
     bool is_staged = stage & TXN_STAGED;
-    stage &= ~(uint32_t)TXN_STAGED;
+    stage &= ~(uint32_t)(TXN_STAGED | TXN_LOCKS_HELD);
     bool is_right = stage == TXN_ALONE     ? count == 0 && !is_staged
                     : stage == TXN_PREPARE ? count == 1
                                            : stage == TXN_DECIDE && (count > 0 || is_staged);

@@ -218,6 +218,13 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
     size_t count = 0, at = 0;
     bool has_ranges = false, has_notes = false;
     for (struct span rest = items; batch_next(&rest, &item);) {
+        if (item.condition == BATCH_IF_LOCKED && !settles &&
+            !(get_u32(whole->value.data) & TXN_LOCKS_HELD)) {
+            *plan = (struct plan){ 0 };
+            result->status = ERR_CONDITION_FAILED;
+            result->version = count;
+            return 0;
+        }
         count++;
         has_ranges = has_ranges || batch_names_group(&item);
         has_notes = has_notes || batch_is_note(&item);
@@ -253,7 +260,8 @@ static int make_plan(struct store_replica *replica, uint64_t index, const struct
                 return rc;
             }
         }
-        if (result->status == 0 && !(settles && !batch_writes(&item))) {
+        if (result->status == 0 && item.condition != BATCH_IF_LOCKED &&
+            !(settles && !batch_writes(&item))) {
             struct command command = command_of(whole, &item, !settles);
             int rc =
                 store_plan(replica, index, &command, writes && batch_writes(&item), planned, err);

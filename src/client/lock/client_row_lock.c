@@ -1,0 +1,64 @@
+/* The blocking calls of cairn.h, "Row locks": wrappers of row_call.c. */
+
+#include "client/client_private.h"
+#include "client/lock/row_call.h"
+
+static void on_topology(void *arg, int status, const struct frame *frame)
+{
+    *(struct client_waiting *)arg = (struct client_waiting){ .is_done = true, .status = status };
+}
+
+int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms)
+{
+    if (!core_topology(cairn->core)) {
+        struct client_waiting waiting = { 0 };
+        uint64_t id;
+        int status = core_want_topology(cairn->core, on_topology, &waiting, timeout_ms,
+                                        sockets_now_us(), &id);
+        status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
+        if (status != 0 || waiting.status != 0) {
+            return status ? status : waiting.status;
+        }
+    }
+    return row_call_is_supported(cairn->core) ? 0 : CAIRN_UNSUPPORTED;
+}
+
+int cairn_row_call_start(struct cairn *cairn, const struct cairn_row_request *request,
+                         struct cairn_row_call **out)
+{
+    sockets_touch(cairn->sockets);
+    return row_call_start(cairn->core, request, NULL, NULL, sockets_now_us(), out);
+}
+
+int cairn_row_call_wait(struct cairn *cairn, struct cairn_row_call *call,
+                        struct cairn_row_answer *answer)
+{
+    const struct row_result *result = row_call_result(call);
+    while (!result->is_done) {
+        int status = client_turn(cairn, &result->is_done);
+        if (status != 0) {
+            return status;
+        }
+    }
+    *answer = result->answer;
+    return result->status;
+}
+
+static void flush(struct cairn *cairn)
+{
+    sockets_touch(cairn->sockets);
+    sockets_step(cairn->sockets);
+}
+
+void cairn_row_release(struct cairn *cairn, uint64_t owner, uint32_t first, uint32_t last)
+{
+    sockets_poll(cairn->sockets, 0); /* notices connections that closed while the program idled */
+    row_call_release(cairn->core, owner, first, last, first == 0);
+    flush(cairn);
+}
+
+void cairn_row_withdraw(struct cairn *cairn, uint64_t owner)
+{
+    row_call_withdraw(cairn->core, owner);
+    flush(cairn);
+}

@@ -1,0 +1,244 @@
+/* Moves row locks to the next primary, and ends those whose owners are gone.
+ *
+ * A primary that steps down does not know its successor yet, so it sends its locks to all nodes.
+ * There they are *orphans*: no connection says whether the owner lives. The old primary therefore
+ * keeps its copies, renews the orphans while the owner is connected, and passes on its releases.
+ *
+ *   connected ──handed over──▶ protected ──not renewed──▶ revocable ──wanted, or old──▶ removed
+ *       └──────────────the connection closes─────────────────▲
+ *
+ * A revocable lock blocks nobody, but its owner can still commit if nobody has taken it. Any
+ * message here may be lost: a lock then ends early, which its owner notices, or late. */
+#include "request/lock/row_locks_private.h"
+
+#include "wire/conn.h"
+
+enum {
+    ADOPT_US = 300 * 1000, /* how long a new primary waits for its predecessor's locks */
+    RENEW_US = 1000 * 1000,
+    PROTECTED_US = 12 * 1000 * 1000,
+    REVOCABLE_US = 15 * 60 * 1000 * 1000,
+    MESSAGE_LOCKS = 64,
+};
+
+static uint64_t now_us(const struct row_locks *locks)
+{
+    return env_now_us(locks->requests->host.env);
+}
+
+void lock_handover_broadcast(struct row_locks *locks, const Cairn__V1__RowLockRequest *message)
+{
+    const struct request_host *host = &locks->requests->host;
+    size_t size = message_size(&message->base);
+    uint8_t *packed = mem_try_alloc(env_gate(host->env, MEM_REQUEST), size);
+    if (!packed) {
+        return;
+    }
+    message_pack(&message->base, packed);
+    struct frame frame = { .type = FRAME_REQUEST,
+                           .verb = VERB_ROW_LOCK,
+                           .hops = 1,
+                           .epoch = host->groups->topology->epoch,
+                           .time = host->hlc->time,
+                           .message = span_of(packed, size) };
+    for (size_t i = 0; i < host->links->count; i++) {
+        struct peer_link *link = host->links->items[i];
+        if (peer_link_works(link)) {
+            conn_send(link->conn, &frame, NULL);
+        }
+    }
+    mem_free(packed);
+}
+
+static void make_orphan(struct row_locks *locks, struct row_lock *lock, bool is_protected)
+{
+    list_remove(&lock->origin_link);
+    list_append(&locks->orphans, &lock->origin_link);
+    lock->is_orphan = true;
+    lock->is_revocable = !is_protected;
+    lock->protected_until_us = now_us(locks) + (is_protected ? PROTECTED_US : 0);
+}
+
+/* --- Changes of the primary */
+
+static void hand_over(struct row_locks *locks, struct lock_group *group, uint32_t number)
+{
+    Cairn__V1__RowLock items[MESSAGE_LOCKS], *pointers[MESSAGE_LOCKS];
+    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
+    message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__HAND_OVER;
+    message.group = number;
+    message.term = group->term;
+    message.locks = pointers;
+    LIST_FOR_SAFE(link, &group->locks)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, group_link);
+        if (lock->token == 0) {
+            row_locks_remove(locks, lock); /* its owner asks the next primary */
+            continue;
+        }
+        if (lock->term != group->term) {
+            continue;
+        }
+        if (!list_is_linked(&lock->owner->moved_link)) {
+            list_append(&locks->moved, &lock->owner->moved_link);
+        }
+        Cairn__V1__RowLock *item = pointers[message.n_locks] = &items[message.n_locks];
+        cairn__v1__row_lock__init(item);
+        item->key = (ProtobufCBinaryData){ lock->row->key.size, (uint8_t *)lock->row->key.data };
+        item->owner = lock->owner->node.hash;
+        item->number = lock->number;
+        item->strength = lock->strength;
+        item->token = lock->token;
+        item->is_revocable = lock->is_revocable;
+        if (++message.n_locks == MESSAGE_LOCKS) {
+            lock_handover_broadcast(locks, &message);
+            message.n_locks = 0;
+        }
+    }
+    message.is_complete = true;
+    lock_handover_broadcast(locks, &message);
+}
+
+static void begin_term(struct row_locks *locks, struct lock_group *group, uint64_t term)
+{
+    group->term = term;
+    group->grants = group->used_index = 0;
+    group->adopt_until_us = now_us(locks) + ADOPT_US;
+    LIST_FOR(link, &group->locks)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, group_link);
+        if (lock->term + 1 == term) { /* R2 */
+            lock->term = term;
+            lock->index = 0;
+        }
+    }
+}
+
+void requests_follow_role(struct requests *requests, struct replica *replica)
+{
+    struct row_locks *locks = requests->row_locks;
+    if (!locks || replica_group(replica) == 0) {
+        return;
+    }
+    struct lock_group *group = row_locks_group(locks, replica_group(replica));
+    uint64_t term = replica_is_primary(replica) ? replica_raft(replica)->term : 0;
+    if (group->term != 0 && group->term != term) {
+        if (group->grants > 0 || !list_is_empty(&group->locks)) {
+            hand_over(locks, group, replica_group(replica));
+        }
+        group->received_term = group->term;
+        group->term = 0;
+    }
+    if (group->term != term) {
+        begin_term(locks, group, term);
+    }
+}
+
+void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequest *message)
+{
+    if (!groups_find(locks->requests->host.groups, message->group)) {
+        return;
+    }
+    struct lock_group *group = row_locks_group(locks, message->group);
+    bool may_adopt = group->term == message->term + 1 && group->adopt_until_us != 0; /* R2 */
+    if (group->term != 0 ? !may_adopt : message->term <= group->received_term) {
+        return;
+    }
+    uint64_t term = group->term != 0 ? group->term : message->term;
+    for (size_t i = 0; i < message->n_locks; i++) {
+        struct row_lock *lock;
+        if (row_locks_add(locks, message->group, term, message->locks[i], &lock) != 0) {
+            continue;
+        }
+        lock->token = message->locks[i]->token;
+        if (lock->is_orphan || !list_is_linked(&lock->origin_link)) {
+            make_orphan(locks, lock, !message->locks[i]->is_revocable);
+        }
+    }
+    if (message->is_complete) {
+        group->received_term = message->term;
+    }
+}
+
+/* --- Owners */
+
+void lock_handover_renew(struct row_locks *locks, uint64_t owner_id)
+{
+    struct lock_owner *owner = lock_queue_find_owner(&locks->table, owner_id);
+    if (!owner) {
+        return;
+    }
+    LIST_FOR(link, &owner->locks)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, owner_link);
+        if (lock->is_orphan && !lock->is_revocable) {
+            make_orphan(locks, lock, true);
+        }
+    }
+}
+
+void row_locks_disconnect(struct row_locks *locks, struct request_origin *origin)
+{
+    LIST_FOR_SAFE(link, &origin->row_locks)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, origin_link);
+        bool is_stopping = locks->requests->refusal != 0; /* the node has closed it */
+        lock->owner->is_gone = !is_stopping;
+        if (lock->token == 0) {
+            row_locks_remove(locks, lock);
+        } else {
+            make_orphan(locks, lock, is_stopping);
+        }
+    }
+}
+
+static bool is_connected(const struct lock_owner *owner)
+{
+    LIST_FOR(link, &owner->locks)
+    {
+        if (!container_of(link, struct row_lock, owner_link)->is_orphan) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Tells the other nodes whether the owner of locks that were handed over is still connected. */
+static void report_owner(struct row_locks *locks, struct lock_owner *owner, bool is_renewal_due)
+{
+    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
+    message.owner = owner->node.hash;
+    if (owner->is_gone) {
+        message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RELEASE;
+        message.last = UINT32_MAX;
+        lock_handover_broadcast(locks, &message);
+        list_remove(&owner->moved_link);
+    } else if (is_renewal_due && is_connected(owner)) {
+        message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
+        lock_handover_broadcast(locks, &message);
+    }
+}
+
+void row_locks_expire(struct row_locks *locks)
+{
+    uint64_t now = now_us(locks);
+    bool is_renewal_due = now >= locks->next_renewal_us;
+    deadlock_expire(&locks->detector, now);
+    LIST_FOR_SAFE(link, &locks->moved)
+    {
+        report_owner(locks, container_of(link, struct lock_owner, moved_link), is_renewal_due);
+    }
+    if (!is_renewal_due) {
+        return;
+    }
+    locks->next_renewal_us = now + RENEW_US;
+    bool is_crowded = locks->table.count > LOCK_QUEUE_LOCKS_MAX / 4;
+    LIST_FOR_SAFE(link, &locks->orphans)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, origin_link);
+        lock->is_revocable = now >= lock->protected_until_us;
+        if (now >= lock->protected_until_us + (is_crowded ? 0 : REVOCABLE_US)) {
+            row_locks_remove(locks, lock);
+        }
+    }
+}

@@ -1,0 +1,254 @@
+/* Grants row locks and checks them for transactions. row_locks.h has the invariants. */
+#include "request/lock/row_locks_private.h"
+
+#include "base/check.h"
+#include "store/txn/command_txn.h"
+
+enum { TOKEN_TERM_SHIFT = 40 }; /* a token is the term, followed by a count of its grants */
+
+struct row_locks *row_locks_new(struct requests *requests)
+{
+    struct row_locks *locks = MEM_NEW(struct row_locks);
+    locks->requests = requests;
+    list_init(&locks->orphans);
+    list_init(&locks->moved);
+    list_init(&locks->detector.reports);
+    return locks;
+}
+
+void row_locks_free(struct row_locks *locks)
+{
+    struct lock_group *group;
+    size_t position = 0;
+    uint64_t number;
+    if (!locks) {
+        return;
+    }
+    while ((group = hashtab_next(&locks->groups, &position, &number))) {
+        LIST_FOR_SAFE(link, &group->locks)
+        {
+            row_locks_remove(locks, container_of(link, struct row_lock, group_link));
+        }
+        mem_free(group);
+    }
+    hashtab_fini(&locks->groups);
+    lock_queue_fini(&locks->table);
+    deadlock_expire(&locks->detector, UINT64_MAX);
+    mem_free(locks);
+}
+
+struct lock_group *row_locks_group(struct row_locks *locks, uint32_t number)
+{
+    struct lock_group *group = hashtab_find(&locks->groups, number);
+    if (!group) {
+        group = MEM_NEW(struct lock_group);
+        list_init(&group->locks);
+        list_init(&group->uses);
+        hashtab_put(&locks->groups, number, group);
+    }
+    return group;
+}
+
+/* --- Granting and releasing */
+
+int row_locks_add(struct row_locks *locks, uint32_t group, uint64_t term,
+                  const Cairn__V1__RowLock *message, struct row_lock **out)
+{
+    struct span key = span_of(message->key.data, message->key.len);
+    if (key.size == 0 || key.size > LIMIT_KEY_BYTES || message->strength > LOCK_STRENGTH_MAX) {
+        return ERR_BAD_REQUEST;
+    }
+    int status = lock_queue_add(&locks->table, env_gate(locks->requests->host.env, MEM_REQUEST),
+                                key, message->owner, message->number, out);
+    if (status != 0) {
+        return status;
+    }
+    struct row_lock *lock = *out;
+    if (!list_is_linked(&lock->group_link)) {
+        list_append(&row_locks_group(locks, group)->locks, &lock->group_link);
+        lock->group = group;
+        lock->strength = message->strength;
+    }
+    if (lock->term != term) { /* R2: a grant of another term does not count */
+        lock->term = term;
+        lock->token = lock->index = 0;
+    }
+    return 0;
+}
+
+void row_locks_remove(struct row_locks *locks, struct row_lock *lock)
+{
+    if (lock->request) {
+        lock->request->row_lock = NULL;
+    }
+    lock_queue_remove(&locks->table, lock);
+}
+
+bool row_locks_release(struct row_locks *locks, struct lock_owner *owner, uint32_t first,
+                       uint32_t last)
+{
+    bool was_shared = false;
+    struct list *link = owner->locks.next;
+    for (bool is_last = false; !is_last;) { /* the owner is freed with its last lock */
+        struct row_lock *lock = container_of(link, struct row_lock, owner_link);
+        link = link->next;
+        is_last = link == &owner->locks;
+        if (lock->number >= first && lock->number <= last) {
+            was_shared = was_shared || lock->row_link.next != lock->row_link.prev;
+            row_locks_remove(locks, lock);
+        }
+    }
+    return was_shared;
+}
+
+bool row_locks_open(struct row_locks *locks, struct replica *replica)
+{
+    struct lock_group *group = row_locks_group(locks, replica_group(replica));
+    const struct raft *raft = replica_raft(replica);
+    if (!replica_is_primary(replica) || group->term != raft->term ||
+        !replica_is_readable(replica)) {
+        return false;
+    }
+    if (replica_applied(replica) < raft->noop_index) {
+        return false; /* R4: parts of earlier terms may still be applied */
+    }
+    if (group->received_term + 1 != group->term &&
+        env_now_us(locks->requests->host.env) < group->adopt_until_us) {
+        return false;
+    }
+    group->adopt_until_us = 0;
+    return true;
+}
+
+void row_locks_grant(struct row_locks *locks, struct row_lock *lock)
+{
+    struct lock_group *group = row_locks_group(locks, lock->group);
+    CHECK(lock->term == group->term && lock->token == 0);
+    LIST_FOR_SAFE(link, &lock->row->locks)
+    {
+        struct row_lock *other = container_of(link, struct row_lock, row_link);
+        if (other->is_revocable && lock_queue_conflict(lock, other)) {
+            row_locks_remove(locks, other); /* R1 */
+        }
+    }
+    lock->token = (group->term << TOKEN_TERM_SHIFT) + ++group->grants;
+    lock->sequence = locks->sequence;
+}
+
+static bool names_key(void *ctx, const struct batch_item *item)
+{
+    const struct lock_row *row = ctx;
+    return span_equal(item->key, row->key);
+}
+
+bool row_locks_is_settled(struct row_locks *locks, struct replica *replica, struct row_lock *lock)
+{
+    const struct lock_group *group = row_locks_group(locks, lock->group);
+    struct store_replica *store = replica_store(replica);
+    uint64_t applied = replica_applied(replica);
+    LIST_FOR(link, &group->uses)
+    {
+        const struct row_lock_use *use = container_of(link, struct row_lock_use, link);
+        if (use->sequence <= lock->sequence &&
+            store_txn_find_item(store, &use->command, names_key, lock->row)) {
+            return false;
+        }
+    }
+    if (lock->index == 0) {
+        lock->index = applied > group->used_index ? applied : group->used_index;
+    }
+    return applied >= lock->index && !store_is_locked(store, lock->row->key, true, lock->index);
+}
+
+/* --- Conditions of transactions */
+
+static bool is_lock_condition(void *ctx, const struct batch_item *item)
+{
+    return item->condition == BATCH_IF_LOCKED;
+}
+
+static bool has_conditions(struct replica *replica, const struct command *command)
+{
+    return command->type == COMMAND_TXN &&
+           store_txn_find_item(replica_store(replica), command, is_lock_condition, NULL);
+}
+
+bool row_locks_delay(struct row_locks *locks, struct replica *replica,
+                     const struct command *command)
+{
+    return has_conditions(replica, command) && !row_locks_open(locks, replica);
+}
+
+struct checking {
+    const struct lock_queues *table;
+    uint64_t term;
+};
+
+static bool fails(void *ctx, const struct batch_item *item)
+{
+    const struct checking *checking = ctx;
+    if (item->condition != BATCH_IF_LOCKED) {
+        return false;
+    }
+    const struct lock_row *row = lock_queue_find_row(checking->table, item->key);
+    bool wants_none = item->version == 0;
+    if (!row) {
+        return !wants_none;
+    }
+    LIST_FOR(link, &row->locks)
+    {
+        const struct row_lock *lock = container_of(link, struct row_lock, row_link);
+        if (lock->term == checking->term && (wants_none || lock->token == item->version)) {
+            return wants_none;
+        }
+    }
+    return !wants_none;
+}
+
+static struct blob *pack_as_held(struct command command, struct mem_gate *gate)
+{
+    struct buf value = { 0 };
+    if (!buf_try_reserve(&value, gate, command.value.size)) {
+        return NULL;
+    }
+    buf_append_span(&value, command.value);
+    put_u32(value.data, get_u32(value.data) | TXN_LOCKS_HELD);
+    command.value = buf_span(&value);
+    struct blob *packed = command_try_pack(&command, gate);
+    buf_fini(&value);
+    return packed;
+}
+
+struct blob *row_locks_begin_use(struct row_locks *locks, struct replica *replica,
+                                 struct blob *packed, struct row_lock_use *use)
+{
+    struct err err;
+    int status = command_unpack_blob(packed, &use->command, &err);
+    CHECK(status == 0 && !list_is_linked(&use->link));
+    if (!has_conditions(replica, &use->command)) {
+        return blob_ref(packed);
+    }
+    struct lock_group *group = row_locks_group(locks, replica_group(replica));
+    struct checking checking = { &locks->table, group->term };
+    if (store_txn_find_item(replica_store(replica), &use->command, fails, &checking)) {
+        return blob_ref(packed); /* R3 */
+    }
+    struct blob *held =
+        pack_as_held(use->command, env_gate(locks->requests->host.env, MEM_REQUEST));
+    if (held) {
+        use->sequence = ++locks->sequence;
+        list_append(&group->uses, &use->link);
+    }
+    return held;
+}
+
+void row_locks_end_use(struct row_locks *locks, uint32_t group, struct row_lock_use *use,
+                       uint64_t index)
+{
+    if (list_is_linked(&use->link)) {
+        struct lock_group *used = row_locks_group(locks, group);
+        list_remove(&use->link);
+        used->used_index = index > used->used_index ? index : used->used_index;
+        locks->requests->freed++;
+    }
+}

@@ -1,0 +1,44 @@
+/* Row locks, which order the transactions of several PostgreSQL servers. They live in the memory of
+ * the key's primary. docs/internals/row-locks.md describes the protocol.
+ *
+ * A grant has a *token* that is unique in its partition. A transaction names the token in a
+ * BATCH_IF_LOCKED condition, so a lock can be lost, but its holder then cannot commit.
+ *
+ *   R1  The granted locks of different owners on one key do not conflict.
+ *   R2  A partition's locks are valid for one term. The primary of the very next term may adopt
+ *       them, but only before it has granted any.
+ *   R3  The primary checks the conditions when it proposes a part. A failure goes through the log
+ *       too, so that the session table can answer with an earlier outcome.
+ *   R4  A grant is not reported while an earlier proposed or prepared part names the key. */
+#ifndef REQUEST_ROW_LOCKS_H
+#define REQUEST_ROW_LOCKS_H
+
+#include "request/request.h"
+#include "store/command.h"
+
+/* A part with lock conditions, while it is being proposed (R4). */
+struct row_lock_use {
+    struct list link;
+    uint64_t sequence;
+    struct command command; /* borrows the step's bytes */
+};
+
+struct row_locks *row_locks_new(struct requests *requests);
+void row_locks_free(struct row_locks *locks); /* NULL allowed */
+/* Removes expired locks and reports. Call periodically. */
+void row_locks_expire(struct row_locks *locks);
+/* Lets others take the locks of a connection that has closed. */
+void row_locks_disconnect(struct row_locks *locks, struct request_origin *origin);
+
+/* Whether the command has lock conditions that this new primary cannot check yet. */
+bool row_locks_delay(struct row_locks *locks, struct replica *replica,
+                     const struct command *command);
+/* Returns a reference to the entry to propose for `packed`, or NULL if out of memory. If the command
+ * has lock conditions and all hold, that is a copy with TXN_LOCKS_HELD, and `use` begins. */
+struct blob *row_locks_begin_use(struct row_locks *locks, struct replica *replica,
+                                 struct blob *packed, struct row_lock_use *use);
+/* Ends the use, if it has begun. `index` is the entry's log index, or 0 if it has none. */
+void row_locks_end_use(struct row_locks *locks, uint32_t group, struct row_lock_use *use,
+                       uint64_t index);
+
+#endif
