@@ -9,9 +9,10 @@ $(BUILD)/released/%/build/bin/cairnd: MAKEOVERRIDES =
 $(BUILD)/released/%/build/bin/cairnd:
 	@if git cat-file -e $*^{commit} 2>/dev/null; then \
 	  echo "  BUILD   $@"; \
-	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext | tar -x -C $(BUILD)/released/$* && \
+	  mkdir -p $(BUILD)/released/$* && git archive $* Makefile mk proto src fuse pgext sql | tar -x -C $(BUILD)/released/$* && \
 	  $(MAKE) --no-print-directory -C $(BUILD)/released/$* BUILD=build SAN= OPT='-O0 -w' MACHINE='$(INSTRUCTIONS)' \
-	    build/bin/cairnd build/bin/cairn $(if $(filter-out 98c23db,$*),build/bin/cairn-fuse) >/dev/null; \
+	    build/bin/cairnd build/bin/cairn $(if $(filter-out 98c23db,$*),build/bin/cairn-fuse) \
+	    $(if $(filter 030688dd,$*),pgext) >/dev/null; \
 	else echo "  (no history: $* isn't built)"; fi
 
 TEST_PROGRAMS += $(RELEASED_COMMITS:%=$(BUILD)/released/%/build/bin/cairnd)

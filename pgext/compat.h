@@ -313,4 +313,11 @@ static inline JsonLexContext *compat_json_lexer(const char *text, int size)
 #endif
 }
 
+/* The local transaction id of a PGPROC. */
+#if PG_VERSION_NUM >= 170000
+#define compat_local_xid(process) ((process)->vxid.lxid)
+#else
+#define compat_local_xid(process) ((process)->lxid)
+#endif
+
 #endif

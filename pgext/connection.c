@@ -25,6 +25,7 @@
 #include "pgstat.h"
 #include "storage/fd.h"
 #include "storage/latch.h"
+#include "storage/lock.h"
 #include "utils/builtins.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
@@ -339,6 +340,7 @@ void connection_claim(struct connection *connection)
 
 static void wait_once(struct connection *connection, int fd, int timeout_ms)
 {
+    uint32 kind = connection->is_row_awaited ? PG_WAIT_LOCK | LOCKTAG_TUPLE : PG_WAIT_EXTENSION;
     WaitEvent event;
 
     if (connection->waits == NULL) {
@@ -347,7 +349,7 @@ static void wait_once(struct connection *connection, int fd, int timeout_ms)
         AddWaitEventToSet(connection->waits, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
         AddWaitEventToSet(connection->waits, WL_SOCKET_READABLE, fd, NULL, NULL);
     }
-    if (WaitEventSetWait(connection->waits, timeout_ms, &event, 1, PG_WAIT_EXTENSION) == 1 &&
+    if (WaitEventSetWait(connection->waits, timeout_ms, &event, 1, kind) == 1 &&
         event.events == WL_LATCH_SET) {
         ResetLatch(MyLatch);
     }
@@ -615,6 +617,33 @@ void connection_load_abandon(struct connection *connection, struct cairn_load *l
     if (connection->depth == 0) {
         cairn_load_abandon(load);
     }
+}
+
+bool connection_has_row_locks(struct connection *connection, int timeout_ms)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_row_locks_probe(connection->handle, timeout_ms);
+    library_leave(connection);
+    connection->round_trips--;
+    if (status != 0 && status != CAIRN_UNSUPPORTED) {
+        connection_raise(connection, status, NULL);
+    }
+    return status == 0;
+}
+
+int connection_row_call_wait(struct connection *connection, struct cairn_row_call *call,
+                             struct cairn_row_answer *answer)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_row_call_wait(connection->handle, call, answer);
+    library_leave(connection);
+    connection->round_trips--;
+    connection_rethrow(connection, NULL);
+    return status;
 }
 
 int connection_range_read(struct connection *connection, const struct cairn_scan_options *options,

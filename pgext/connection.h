@@ -49,6 +49,7 @@ struct connection {
     ErrorData *pending;    /* the error that the wait hook caught, not yet thrown again */
     MemoryContext pending_context;
     TimestampTz wait_until;          /* the wait hook's deadline; 0 for none */
+    bool is_row_awaited;             /* pg_stat_activity shows the wait as one for a tuple lock */
     struct write_buffer *buffer;     /* NULL if this transaction has written nothing */
     struct cairn_snapshot *snapshot; /* the transaction's read snapshot, or NULL */
     struct serial_reads *reads;      /* what a SERIALIZABLE transaction has read, or NULL */
@@ -103,6 +104,11 @@ extern int connection_load_range(struct connection *connection, struct cairn_loa
 extern int connection_load_flush(struct connection *connection, struct cairn_load *load);
 extern int connection_load_commit(struct connection *connection, struct cairn_load *load,
                                   int timeout_ms, struct cairn_outcome *outcome);
+/* Returns whether all nodes support row locks. Raises an error if the cluster cannot be reached. */
+extern bool connection_has_row_locks(struct connection *connection, int timeout_ms);
+/* Returns the status, and raises only the errors of interrupts. It counts no round trip. */
+extern int connection_row_call_wait(struct connection *connection, struct cairn_row_call *call,
+                                    struct cairn_row_answer *answer);
 /* Like cairn_range_read. Returns the status and never raises an error. */
 extern int connection_range_read(struct connection *connection,
                                  const struct cairn_scan_options *options,

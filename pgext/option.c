@@ -49,6 +49,7 @@ static const struct option_name option_names[] = {
     { "timeout", ForeignServerRelationId },
     { "command_timeout", ForeignServerRelationId },
     { "commit_timeout", ForeignServerRelationId },
+    { "row_locks", ForeignServerRelationId },
     { "fetch_size", ForeignServerRelationId },
     { "updatable", ForeignServerRelationId },
     { "keep_connections", ForeignServerRelationId },
@@ -244,6 +245,12 @@ static void validate_value(DefElem *option)
     } else if (strcmp(name, "timeout") == 0 || strcmp(name, "command_timeout") == 0 ||
                strcmp(name, "commit_timeout") == 0) {
         parse_timeout(name, value);
+    } else if (strcmp(name, "row_locks") == 0) {
+        if (strcmp(value, "cluster") != 0 && strcmp(value, "local") != 0) {
+            ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                            errmsg("invalid value for option \"row_locks\": \"%s\"", value),
+                            errhint("Valid values are \"cluster\" and \"local\".")));
+        }
     } else if (strcmp(name, "fetch_size") == 0) {
         parse_bounded(name, value, FETCH_SIZE_MAX);
     } else if (strcmp(name, "write_bytes_max") == 0) {
@@ -467,6 +474,8 @@ void server_options_get(Oid server_id, struct server_options *out)
             out->timeout_ms = parse_timeout(name, defGetString(option));
         } else if (strcmp(name, "commit_timeout") == 0) {
             out->commit_timeout_ms = parse_timeout(name, defGetString(option));
+        } else if (strcmp(name, "row_locks") == 0) {
+            out->has_local_locks = strcmp(defGetString(option), "local") == 0;
         } else if (strcmp(name, "fetch_size") == 0) {
             out->fetch_size = parse_bounded(name, defGetString(option), FETCH_SIZE_MAX);
         } else if (strcmp(name, "updatable") == 0) {

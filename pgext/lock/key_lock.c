@@ -15,12 +15,15 @@
  * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
  * takes none, so that they remain for job queues and for transactions of many small statements.
  *
+ * The cluster's lock is kept beyond these limits too, except by a bulk write.
+ *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.
  * I2: A lock belongs to the resource owner of its subtransaction, which releases it at a rollback
  *     or, after Cairn's commit, at the end of the transaction. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/lock/key_lock.h"
+#include "pgext/lock/cluster_lock.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -216,7 +219,7 @@ static void reserve_held(void)
     }
 }
 
-enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
+static enum key_lock_result acquire_local(const struct key_lock *lock, LockWaitPolicy policy)
 {
     uint64 id = id_of(lock);
     struct held_lock *own = find_held(id);
@@ -231,13 +234,8 @@ enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolic
     reserve_held();
     was_free = manager_acquire(id, lock->strength, false);
     if (!was_free) {
-        if (policy == LockWaitSkip) {
+        if (policy != LockWaitBlock) {
             return KEY_LOCK_BUSY;
-        }
-        if (policy == LockWaitError) {
-            ereport(ERROR,
-                    (errcode(ERRCODE_LOCK_NOT_AVAILABLE),
-                     errmsg("could not obtain lock on row in relation \"%s\"", lock->table->name)));
         }
         key_lock_note_conflict(lock->key, lock->key_size);
         wait_for(lock, id);
@@ -255,7 +253,7 @@ enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolic
     return KEY_LOCK_KEPT;
 }
 
-void key_lock_release(const struct key_lock *lock)
+static void release_local(const struct key_lock *lock)
 {
     struct held_lock *own = find_held(id_of(lock));
 
@@ -270,12 +268,53 @@ void key_lock_release(const struct key_lock *lock)
     memmove(own, own + 1, sizeof *own * (held.locks + held.count - own));
 }
 
+static enum key_lock_result acquire_in_cluster(const struct key_lock *lock, LockWaitPolicy policy)
+{
+    ErrorContextCallback context = { .previous = error_context_stack,
+                                     .callback = describe_wait,
+                                     .arg = (void *)lock };
+    enum key_lock_result result;
+
+    error_context_stack = &context;
+    result = cluster_lock_acquire(lock, policy);
+    error_context_stack = context.previous;
+    return result;
+}
+
+enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
+{
+    enum key_lock_result result = acquire_local(lock, policy);
+    bool is_bulk = lock->rows_written >= (uint64)max_locks_per_xact;
+
+    if (result == KEY_LOCK_KEPT || (result != KEY_LOCK_BUSY && !is_bulk)) {
+        enum key_lock_result in_cluster = acquire_in_cluster(lock, policy);
+
+        if (in_cluster == KEY_LOCK_BUSY && result == KEY_LOCK_KEPT) {
+            release_local(lock);
+        }
+        result = in_cluster == KEY_LOCK_WAS_FREE ? result : in_cluster;
+    }
+    if (result == KEY_LOCK_BUSY && policy == LockWaitError) {
+        ereport(ERROR,
+                (errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+                 errmsg("could not obtain lock on row in relation \"%s\"", lock->table->name)));
+    }
+    return result;
+}
+
+void key_lock_release(const struct key_lock *lock)
+{
+    cluster_lock_release(lock);
+    release_local(lock);
+}
+
 /* --- Following the resource owners */
 
 void key_lock_subtransaction_end(bool is_commit)
 {
     int level = GetCurrentTransactionNestLevel();
 
+    cluster_lock_subtransaction_end(is_commit);
     for (int i = held.count - 1; i >= 0 && held.locks[i].level >= level; i--) {
         if (is_commit) {
             held.locks[i].level = level - 1;
@@ -288,5 +327,6 @@ void key_lock_subtransaction_end(bool is_commit)
 
 void key_lock_transaction_end(void)
 {
+    cluster_lock_release_all();
     held.count = held.key_count = held.permit_count = held.permit_next = 0;
 }

@@ -1,8 +1,8 @@
-/* key_lock.h: locks on keys, in PostgreSQL's lock manager.
+/* key_lock.h: locks on keys, first in PostgreSQL's lock manager and then in the cluster.
  *
- * These locks order the sessions of one PostgreSQL server, in all its databases. They are not what
- * keeps data correct: the version conditions at COMMIT do that, also against writers that take no
- * lock. A lock lasts until the transaction ends or its subtransaction is rolled back. */
+ * The local locks order the sessions of one PostgreSQL server, in all its databases, and those of
+ * cluster_lock.h order the servers. The version conditions at COMMIT protect against writers that
+ * take no lock. A lock lasts until the transaction ends or its subtransaction is rolled back. */
 #ifndef PGEXT_KEY_LOCK_H
 #define PGEXT_KEY_LOCK_H
 
@@ -12,13 +12,21 @@
 
 #include "nodes/lockoptions.h"
 
+/* When the cluster's lock is acquired. */
+enum key_lock_timing {
+    KEY_LOCK_AT_ONCE,
+    KEY_LOCK_PIPELINED, /* asked for with the next round trip; cluster_lock_finish must follow */
+    KEY_LOCK_AT_COMMIT, /* only if COMMIT finds the key locked; for writes that read nothing */
+};
+
 /* A lock to acquire. The strengths conflict as they do for rows of local tables. */
 struct key_lock {
-    const struct connection *connection;
+    struct connection *connection;
     const struct table *table; /* for messages */
     const char *key;
     int key_size;
     LockClauseStrength strength;
+    enum key_lock_timing timing;
     uint64 rows_written; /* by the statement so far; many make it a bulk write */
 };
 
@@ -39,7 +47,7 @@ extern void key_lock_release(const struct key_lock *lock);
 /* Records that another client has changed the key. This session will keep a lock on it even in a
  * transaction that has too many. */
 extern void key_lock_note_conflict(const char *key, int size);
-/* These only update the list of locks. PostgreSQL releases or passes on the locks themselves. */
+/* These release the cluster's locks. PostgreSQL releases or passes on the local ones itself. */
 extern void key_lock_subtransaction_end(bool is_commit);
 extern void key_lock_transaction_end(void);
 

@@ -10,6 +10,7 @@
  * Above READ COMMITTED the last two raise SQLSTATE 40001. A scan of one key avoids the second read
  * by locking the key first. It does not wait for that *early* lock, because PostgreSQL waits only
  * for rows that exist and satisfy the statement's conditions.
+ * The cluster's grant of a lock reports the row's version, which also saves the second read.
  *
  * I1: COMMIT checks the version of every row that was written or returned by a locking clause. A
  *     lock that was not kept, or an outdated second read, can therefore only cause a conflict.
@@ -17,6 +18,7 @@
  *     one, but only a linearizable read may report that the row is gone. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/lock/row_lock.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/scan/lookups.h"
 #include "pgext/scan/scan_state.h"
@@ -31,6 +33,8 @@
 enum { EAGER_VALUE_BYTES = 16 << 10 };
 /* After a changed row, so many of the next rows are read again even if their locks are not kept. */
 enum { REREADS_AFTER_CHANGE = 1024 };
+
+static void verify(struct read_row **rows, int count);
 
 static struct key_lock lock_of(const struct scan_state *scan, const char *key, int size)
 {
@@ -52,9 +56,26 @@ void row_lock_early(struct scan_state *scan, const struct key_item *item)
     if (scan->lock_strength == LCS_NONE) {
         return;
     }
+    lock.timing = KEY_LOCK_PIPELINED;
     result = key_lock_acquire(&lock, LockWaitSkip);
     scan->early.key = result != KEY_LOCK_BUSY ? item : NULL;
     scan->early.is_kept = result == KEY_LOCK_KEPT;
+}
+
+void row_lock_early_confirm(struct scan_state *scan, const struct cairn_result *read)
+{
+    struct key_lock lock;
+    uint64 version;
+
+    if (!scan->early.is_kept) {
+        return;
+    }
+    lock = lock_of(scan, scan->early.key->bytes, scan->early.key->size);
+    if (!cluster_lock_finish(&lock)) {
+        row_lock_early_end(scan);
+    } else if (cluster_lock_saw(&lock, &version)) {
+        scan->early.is_outdated = version != read->meta.version;
+    }
 }
 
 void row_lock_early_end(struct scan_state *scan)
@@ -69,16 +90,25 @@ void row_lock_early_end(struct scan_state *scan)
 
 /* --- Locking */
 
-static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy policy)
+static enum key_lock_result take_lock(struct read_row *row, LockWaitPolicy policy,
+                                      enum key_lock_timing timing)
 {
     struct key_lock lock = lock_of(row->scan, row->key, row->key_size);
-    enum key_lock_result result = key_lock_acquire(&lock, policy);
+    enum key_lock_result result;
+    const struct early_lock *early = &row->scan->early;
+    uint64 version;
+    bool is_current;
+
+    lock.timing = timing;
+    result = key_lock_acquire(&lock, policy);
+    is_current = result == KEY_LOCK_KEPT && cluster_lock_saw(&lock, &version)
+                     ? version == row->version
+                     : early->row == row && !early->is_outdated && result != KEY_LOCK_BECAME_FREE;
 
     row->is_locked = result != KEY_LOCK_BUSY;
     row->is_lock_kept = result == KEY_LOCK_KEPT;
     row->scan->rows_locked += row->is_locked;
-    if (row->is_locked && row->state == READ_UNVERIFIED &&
-        (row->version == 0 || (row->scan->early.row == row && result != KEY_LOCK_BECAME_FREE))) {
+    if (row->is_locked && row->state == READ_UNVERIFIED && (row->version == 0 || is_current)) {
         row->state = READ_CURRENT;
     }
     return result;
@@ -96,14 +126,18 @@ static void give_up_lock(struct read_row *row)
 
 bool row_lock_try(struct read_row *row)
 {
+    bool is_verified_later =
+        row->state == READ_UNVERIFIED && row->version != 0 && row->scan->early.row != row;
+
     return row->is_locked || row->state == READ_GONE ||
-           take_lock(row, LockWaitSkip) != KEY_LOCK_BUSY;
+           take_lock(row, LockWaitSkip,
+                     is_verified_later ? KEY_LOCK_PIPELINED : KEY_LOCK_AT_ONCE) != KEY_LOCK_BUSY;
 }
 
 bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
 {
     if (!row->is_locked && row->state != READ_GONE) {
-        enum key_lock_result result = take_lock(row, policy);
+        enum key_lock_result result = take_lock(row, policy, KEY_LOCK_AT_ONCE);
 
         if (result == KEY_LOCK_BUSY) {
             return false;
@@ -116,7 +150,7 @@ bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
         }
     }
     if (row->state == READ_UNVERIFIED) {
-        row_lock_verify(&row, 1);
+        verify(&row, 1);
     }
     CHECK(row->state != READ_UNVERIFIED);
     return row->state != READ_GONE;
@@ -181,7 +215,7 @@ static void settle(struct read_row *row, const struct lookups *lookups, int inde
     }
 }
 
-void row_lock_verify(struct read_row **rows, int count)
+static void verify(struct read_row **rows, int count)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw read again", ALLOCSET_DEFAULT_SIZES);
@@ -204,7 +238,7 @@ void row_lock_verify(struct read_row **rows, int count)
         }
         if (is_newer && !rows[i]->is_lock_kept) { /* a busy row: try to keep its lock after all */
             key_lock_note_conflict(rows[i]->key, rows[i]->key_size);
-            if (take_lock(rows[i], LockWaitSkip) == KEY_LOCK_BUSY && count > 1) {
+            if (take_lock(rows[i], LockWaitSkip, KEY_LOCK_AT_ONCE) == KEY_LOCK_BUSY && count > 1) {
                 continue; /* row_lock_acquire will wait for it */
             }
         }
@@ -218,6 +252,35 @@ void row_lock_verify(struct read_row **rows, int count)
     }
     MemoryContextSwitchTo(old);
     MemoryContextDelete(context);
+}
+
+/* The locks after a busy one are given up, so that rows are still locked in order. */
+void row_lock_verify(struct read_row **rows, int count)
+{
+    struct scan_state *scan = rows[0]->scan;
+    bool is_busy = false, has_asked = false;
+    int unverified = 0;
+
+    for (int i = 0; i < count; i++) {
+        struct key_lock lock = lock_of(scan, rows[i]->key, rows[i]->key_size);
+        uint64 version;
+
+        is_busy = is_busy || (rows[i]->is_lock_kept && !cluster_lock_finish(&lock));
+        if (is_busy) {
+            give_up_lock(rows[i]);
+            scan->rows_locked--;
+        } else if (cluster_lock_saw(&lock, &version) && version == rows[i]->version) {
+            rows[i]->state = READ_CURRENT;
+            has_asked = true;
+        } else {
+            rows[unverified++] = rows[i];
+        }
+    }
+    scan->round_trips += has_asked;
+    scan->connection->round_trips += has_asked;
+    if (unverified > 0) {
+        verify(rows, unverified);
+    }
 }
 
 /* --- SELECT … FOR UPDATE */

@@ -16,7 +16,8 @@ extern bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy);
 
 /* These two save row_lock_acquire its round trip. row_lock_try locks the row if that needs no wait,
  * and returns true then. row_lock_verify reads such rows again, together. They must be unverified
- * and come from one scan. */
+ * and come from one scan. It must follow for each such row, because it also collects the cluster's
+ * answers, and it may unlock rows again. */
 extern bool row_lock_try(struct read_row *row);
 extern void row_lock_verify(struct read_row **rows, int count);
 
@@ -24,6 +25,8 @@ extern void row_lock_verify(struct read_row **rows, int count);
  * so that the row need not be read again. The scan must call row_lock_early_end before it reads on,
  * and when it ends. The lock then stays only if the plan has acquired it for the row meanwhile. */
 extern void row_lock_early(struct scan_state *scan, const struct key_item *item);
+/* Call right after that read, which carried the request for the cluster's lock. */
+extern void row_lock_early_confirm(struct scan_state *scan, const struct cairn_result *read);
 extern void row_lock_early_end(struct scan_state *scan);
 
 /* Raises serialization_failure (40001) for a row that has changed since the snapshot. */

@@ -553,6 +553,7 @@ static void fetch_chunk(ForeignScanState *node)
     state->result_count = asked;
     if (asked == 1) {
         fetch_one(state);
+        row_lock_early_confirm(state, &state->results[0]);
     } else if (asked > 1) {
         connection_call_many(state->connection, state->requests, asked, state->results, false);
     }

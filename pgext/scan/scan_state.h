@@ -32,6 +32,7 @@ struct early_lock {
     const struct key_item *key; /* NULL if there is none */
     const struct read_row *row; /* what the scan read under the lock, or NULL */
     bool is_kept;
+    bool is_outdated; /* the read and the cluster's grant saw different versions */
 };
 
 struct scan_state {

@@ -89,6 +89,8 @@ extern bool commit_checks(const struct write_buffer *buffer, const struct row_lo
  * for all other failures. */
 extern int commit_transact(struct connection *connection, size_t count, size_t locks,
                            const struct range_conditions *ranges, struct commit *commit);
+/* Checks the cluster's row locks without writing, and sets commit->conflict if one was lost. */
+extern void commit_check_row_locks(struct connection *connection, struct commit *commit);
 /* Checks the ranges without writing anything, and sets commit->conflict if one has changed. */
 extern void commit_check_ranges(struct connection *connection,
                                 const struct range_conditions *ranges, struct commit *commit);

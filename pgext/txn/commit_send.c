@@ -163,6 +163,9 @@ void check_conditions(struct connection *connection, size_t locks, struct commit
         check_chunk(connection, chunk, commit);
     }
     MemoryContextDelete(context);
+    if (commit->applied == 0 && commit->conflict == NULL) {
+        commit_check_row_locks(connection, commit);
+    }
     if (locks > 0 && commit->conflict == NULL) {
         check_locks(connection, locks, commit);
     }

@@ -15,9 +15,12 @@
 #include "pgext/txn/commit.h"
 #include "pgext/txn/commit_order.h"
 #include "pgext/connection.h"
+#include "pgext/lock/cluster_lock.h"
+#include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
 #include "pgext/write/write_buffer.h"
 
+#include "access/xact.h"
 #include "utils/memutils.h"
 #include "utils/timestamp.h"
 
@@ -83,6 +86,23 @@ static int transact(struct connection *connection, struct cairn_transaction *tra
     }
 }
 
+/* Looks up the version for the message about a conflict. A statement in autocommit mode is repeated
+ * instead, so it saves the round trip. */
+static void find_actual(struct connection *connection, struct failure *failure)
+{
+    struct cairn_request request = { .verb = CAIRN_GET_META,
+                                     .key = failure->key->bytes,
+                                     .key_size = failure->key->size };
+    struct cairn_result result = { .status = CAIRN_FAILED };
+
+    connection_call_many(connection, &request, 1, &result, true);
+    if (result.status == 0 || result.status == CAIRN_NOT_FOUND) {
+        failure->actual = result.status == 0 ? result.meta.version : 0;
+    }
+    cairn_result_free(&result);
+    connection_rethrow(connection, NULL);
+}
+
 /* Handles a failed transaction: sets commit->conflict or raises an error. */
 static void report_failure(struct connection *connection, struct failure *failure, const char *id,
                            struct commit *commit)
@@ -94,6 +114,12 @@ static void report_failure(struct connection *connection, struct failure *failur
         detail = psprintf("The transaction was applied either completely or not at all. To find "
                           "out which, run \"cairn txn --outcome %s\" within ten minutes.",
                           id);
+    }
+    if (is_unknown && commit->total == 1 && write_buffer_count(connection->buffer) == 1) {
+        const struct write_key *key = write_buffer_top(connection->buffer)->key;
+
+        detail = psprintf("The write to key %s may have been applied. %s",
+                          key_quote(key->bytes, key->size), detail);
     }
     if (commit->applied > 0) { /* on another server */
         detail = psprintf("%zu of %zu writes were applied and cannot be rolled "
@@ -108,6 +134,9 @@ static void report_failure(struct connection *connection, struct failure *failur
         refuse_duplicate(failure->key);
     }
     if (failure->is_conflict) {
+        if (commit->total == 1 && failure->key != NULL && IsTransactionBlock()) {
+            find_actual(connection, failure);
+        }
         commit->conflict = describe_failure(failure);
         commit->changed = failure->key;
     } else if (failure->status == CAIRN_ABORTED) {
@@ -142,9 +171,12 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
                         size_t count, MemoryContext context)
 {
-    struct cairn_check *checks = MemoryContextAllocHuge(context, sizeof *checks * (count + 1));
+    size_t held = cluster_lock_checks(connection, NULL);
+    struct cairn_check *checks =
+        MemoryContextAllocHuge(context, sizeof *checks * (held + count + 1));
 
-    for (struct row_lock *lock = write_buffer_locks(connection->buffer); lock != NULL;
+    transaction->check_count = cluster_lock_checks(connection, checks);
+    for (struct row_lock *lock = write_buffer_locks(connection->buffer); lock != NULL && count > 0;
          lock = lock->below) {
         if (commit_checks(connection->buffer, lock)) {
             checks[transaction->check_count++] =
@@ -186,22 +218,46 @@ static void find_failed(struct write_buffer *buffer, const struct cairn_transact
     failure_classify(failure);
 }
 
-int commit_transact(struct connection *connection, size_t count, size_t locks,
-                    const struct range_conditions *ranges, struct commit *commit)
+/* A lone write that has not read its row (fdw_direct.c) must learn whether the row existed. Returns
+ * true for such a write, after making it fail with CAIRN_NOT_FOUND if not. */
+static bool require_row(struct cairn_transaction *transaction)
+{
+    struct cairn_request *write = (struct cairn_request *)transaction->writes;
+
+    if (transaction->write_count != 1) {
+        return false;
+    }
+    if (write->verb == CAIRN_DELETE && write->condition == CAIRN_ALWAYS) {
+        write->condition = CAIRN_IF_PRESENT;
+    }
+    return write->condition == CAIRN_IF_PRESENT;
+}
+
+/* Like commit_transact. Sets *lacks_lock instead of a conflict if a row lock's check has failed. */
+static int transact_locked(struct connection *connection, size_t count, size_t locks,
+                           const struct range_conditions *ranges, struct commit *commit,
+                           bool *lacks_lock)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw commit", ALLOCSET_DEFAULT_SIZES);
     struct cairn_transaction transaction = { 0 };
     struct failure failure = { .actual = VERSION_UNKNOWN };
     struct cairn_outcome outcome;
+    bool is_blind;
 
-    if (locks > 0) {
+    *lacks_lock = false;
+    if (commit->applied == 0) {
         list_checks(connection, &transaction, locks, context);
     }
     if (!load_is_used(connection->buffer)) {
         list_writes(connection, &transaction, count, context);
     }
+    is_blind = locks + ranges->count == 0 && require_row(&transaction);
     failure.status = transact(connection, &transaction, ranges, &outcome);
+    if (is_blind && failure.status == CAIRN_NOT_FOUND) {
+        commit->missed++;
+        failure.status = 0;
+    }
     if (failure.status == CAIRN_LINKED && transaction.writes == NULL &&
         !load_is_used(connection->buffer)) { /* a single request can resolve hard links */
         list_writes(connection, &transaction, count, context);
@@ -219,13 +275,60 @@ int commit_transact(struct connection *connection, size_t count, size_t locks,
             failure.status == CAIRN_NOT_FOUND) {
             find_failed(connection->buffer, &transaction, outcome.failed, &failure);
         }
-        report_failure(connection, &failure, outcome.id, commit);
+        *lacks_lock = failure.lock != NULL && failure.lock->condition == CAIRN_IF_LOCKED &&
+                      connection->pending == NULL;
+        if (!*lacks_lock) {
+            report_failure(connection, &failure, outcome.id, commit);
+        }
         failure.status = 0;
     } else if (ranges->count > 0) {
         serial_refuse_ranges(connection, failure.status);
     }
     MemoryContextDelete(context);
     return failure.status;
+}
+
+/* Returns true if the commit may be sent again. Otherwise it sets commit->conflict. */
+static bool recover_locks(struct connection *connection, struct commit *commit)
+{
+    if (cluster_lock_recover(connection)) {
+        return true;
+    }
+    commit->conflict = "A row lock was lost, because a node or the connection to it failed.";
+    return false;
+}
+
+int commit_transact(struct connection *connection, size_t count, size_t locks,
+                    const struct range_conditions *ranges, struct commit *commit)
+{
+    bool lacks_lock;
+    int status;
+
+    do {
+        status = transact_locked(connection, count, locks, ranges, commit, &lacks_lock);
+    } while (lacks_lock && recover_locks(connection, commit));
+    return status;
+}
+
+void commit_check_row_locks(struct connection *connection, struct commit *commit)
+{
+    struct cairn_transaction transaction = { .timeout_ms = connection->options.commit_timeout_ms };
+    struct cairn_outcome outcome;
+    int status;
+
+    do {
+        list_checks(connection, &transaction, 0, CurrentMemoryContext);
+        if (transaction.check_count == 0) {
+            return;
+        }
+        status = connection_transact(connection, &transaction, &(struct range_conditions){ 0 },
+                                     &outcome);
+        connection_rethrow(connection, NULL);
+    } while (status == CAIRN_CONDITION_FAILED && recover_locks(connection, commit));
+    if (status != 0 && status != CAIRN_CONDITION_FAILED) {
+        connection_raise(connection, status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status,
+                         NULL);
+    }
 }
 
 void commit_check_ranges(struct connection *connection, const struct range_conditions *ranges,

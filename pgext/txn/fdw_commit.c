@@ -22,6 +22,7 @@
 #include "pgext/txn/commit_order.h"
 #include "pgext/connection.h"
 #include "pgext/row/dump_loss.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/option.h"
 #include "pgext/txn/recompute.h"
@@ -242,7 +243,8 @@ static void commit_server(struct connection *connection, void *arg)
     if (count == 0 || commit->conflict != NULL) {
         return;
     }
-    if (count > 1 || locks + ranges.count > 0) {
+    if (count > 1 || locks + ranges.count > 0 ||
+        (is_first && cluster_lock_checks(connection, NULL) > 0)) {
         int status = commit_transact(connection, count, locks, &ranges, commit);
 
         is_sent = status == 0;
@@ -311,7 +313,7 @@ void commit_writes(void)
 
     connection_each(serial_collect, NULL);
     while (!commit_attempt(&attempts)) {
-        if (!recompute_writes(attempts.changed)) {
+        if (cluster_lock_is_lost() || !recompute_writes(attempts.changed)) {
             refuse_conflict(&attempts);
         }
     }

@@ -25,6 +25,7 @@
 #include "pgext/txn/repeat.h"
 #include "pgext/txn/attempt_view.h"
 #include "pgext/connection.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/txn/fdw_commit.h"
 #include "pgext/write/read_set.h"
 #include "pgext/txn/recompute.h"
@@ -217,7 +218,10 @@ static bool commit(struct repeat *repeat)
     check_encoding(repeat);
     do {
         is_committed = commit_attempt(&repeat->commits);
-    } while (!is_committed && recompute_writes(repeat->commits.changed));
+    } while (!is_committed && !cluster_lock_is_lost() && recompute_writes(repeat->commits.changed));
+    if (is_committed || cluster_lock_is_lost()) {
+        cluster_lock_release_all();
+    }
     recompute_forget();
     connection_each(write_buffer_forget, NULL);
     return is_committed;

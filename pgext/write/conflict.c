@@ -21,6 +21,7 @@
 #include "pgext/scan/lookups.h"
 #include "pgext/txn/reading.h"
 #include "pgext/row/row.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
@@ -78,6 +79,25 @@ static struct lookups *look_up_visible(struct modify_state *state, const struct 
     return visible;
 }
 
+/* Returns how many keys precede the first that is busy in the cluster, and unlocks the others. */
+static int count_granted(const struct modify_state *state, const struct lookups *keys,
+                         const bool *is_lock_kept)
+{
+    int granted = 0;
+
+    for (int i = 0; i < keys->count; i++) {
+        struct key_lock lock = modify_lock_of(state, keys->requests[i].key,
+                                              (int)keys->requests[i].key_size, LCS_FORNOKEYUPDATE);
+
+        if (granted == i && (!is_lock_kept[i] || cluster_lock_finish(&lock))) {
+            granted++;
+        } else if (is_lock_kept[i]) {
+            key_lock_release(&lock);
+        }
+    }
+    return granted;
+}
+
 /* Locks and looks up the first key, and as many of the next as need no wait (I2). */
 static struct existing *look_up(struct modify_state *state, const StringInfoData *keys, int count)
 {
@@ -93,6 +113,7 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
         enum key_lock_result result;
 
         lock.rows_written += i;
+        lock.timing = i == 0 ? KEY_LOCK_AT_ONCE : KEY_LOCK_PIPELINED;
         result = key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
         if (result == KEY_LOCK_BUSY) {
             break;
@@ -103,6 +124,7 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
                                     .key = keys[i].data,
                                     .key_size = keys[i].len };
     }
+    latest->count = count_granted(state, latest, existing->is_lock_kept);
     lookups_run(latest, state->connection);
     existing->latest = latest;
     existing->visible = snapshot != NULL ? look_up_visible(state, latest, snapshot) : NULL;

@@ -162,7 +162,8 @@ static bool write_blindly(ForeignScanState *node, struct write_request *request)
                               .table = state->table,
                               .key = item->bytes,
                               .key_size = item->size,
-                              .strength = state->lock_strength };
+                              .strength = state->lock_strength,
+                              .timing = KEY_LOCK_AT_COMMIT };
     if (key_lock_acquire(&lock, LockWaitSkip) == KEY_LOCK_BUSY) {
         return false;
     }

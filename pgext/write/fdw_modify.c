@@ -28,6 +28,7 @@
 #include "pgext/txn/reading.h"
 #include "pgext/txn/repeat.h"
 #include "pgext/row/row.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
@@ -48,6 +49,7 @@
 #include "optimizer/pathnode.h"
 #include "parser/parsetree.h"
 #include "utils/datum.h"
+#include "utils/fmgroids.h"
 #include "utils/memutils.h"
 
 enum { PENDING_MAX = 1024 };
@@ -214,6 +216,27 @@ static Oid user_of(EState *estate, ResultRelInfo *target)
     return OidIsValid(user_id) ? user_id : GetUserId();
 }
 
+/* Returns true if gen_random_uuid() makes a key column of every inserted row. */
+static bool has_random_key(const struct modify_state *state, const ResultRelInfo *target,
+                           const Plan *subplan)
+{
+    ListCell *cell;
+
+    if (target->ri_TrigDesc != NULL && target->ri_TrigDesc->trig_insert_before_row) {
+        return false;
+    }
+    foreach (cell, subplan->targetlist) {
+        const TargetEntry *entry = lfirst(cell);
+
+        if (!entry->resjunk && IsA(entry->expr, FuncExpr) &&
+            ((const FuncExpr *)entry->expr)->funcid == F_GEN_RANDOM_UUID &&
+            table_column(state->table, entry->resno)->role == ROLE_KEY) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List *private,
                          int subplan_index, int eflags)
 {
@@ -226,7 +249,9 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
     }
     state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
     if (private == NIL) {
-        return; /* a plain INSERT */
+        /* A plain INSERT. A random key needs no early lookup; COMMIT still checks it. */
+        state->checks_at_once = state->checks_at_once && !has_random_key(state, target, subplan);
+        return;
     }
     state->effects = linitial_int(private);
     state->updated = ExecGetUpdatedCols(target, estate);
@@ -298,11 +323,43 @@ static void refuse_phantom(struct modify_state *state, struct cairn_request requ
     }
 }
 
+static struct key_lock pending_lock(const struct modify_state *state, int index)
+{
+    struct key_lock lock = modify_lock_of(state, state->pending[index].key,
+                                          (int)state->pending[index].key_size, LCS_FORNOKEYUPDATE);
+
+    lock.rows_written = index;
+    return lock;
+}
+
+/* Collects the cluster's locks on the inserted keys. From the first busy key on, they are acquired
+ * again one by one, so that statements which insert in the same order do not deadlock. */
+static void await_pending_locks(const struct modify_state *state)
+{
+    int granted = 0;
+
+    for (int i = 0; i < state->pending_count; i++) {
+        struct key_lock lock = pending_lock(state, i);
+
+        if (granted == i && cluster_lock_finish(&lock)) {
+            granted++;
+        } else {
+            key_lock_release(&lock);
+        }
+    }
+    for (int i = granted; i < state->pending_count; i++) {
+        struct key_lock lock = pending_lock(state, i);
+
+        key_lock_acquire(&lock, LockWaitBlock);
+    }
+}
+
 /* Looks the inserted keys up: 23505 for one that is there. */
 static void check_pending(struct modify_state *state)
 {
     int asked = 0;
 
+    await_pending_locks(state);
     for (int i = 0; i < state->pending_count; i++) {
         struct write_key *key = write_buffer_find(state->connection->buffer, state->pending[i].key,
                                                   state->pending[i].key_size);
@@ -436,6 +493,14 @@ static void lock_key(const struct modify_state *state, const char *key, int size
     key_lock_acquire(&lock, LockWaitBlock);
 }
 
+static void lock_new_key(const struct modify_state *state, const char *key, int size)
+{
+    struct key_lock lock = modify_lock_of(state, key, size, LCS_FORNOKEYUPDATE);
+
+    lock.timing = state->checks_at_once ? KEY_LOCK_PIPELINED : KEY_LOCK_AT_COMMIT;
+    key_lock_acquire(&lock, LockWaitBlock);
+}
+
 /* A row under a key that must have none. left, keeps_value: as in struct write_request. */
 static void add_insert(struct modify_state *state, const char *key, int key_size, const char *value,
                        int value_size, uint64_t expires_at_us, const struct write *left,
@@ -471,7 +536,7 @@ static void add_insert(struct modify_state *state, const char *key, int key_size
         write_buffer_add(state->connection, &request);
         return;
     }
-    lock_key(state, key, key_size, LCS_FORNOKEYUPDATE);
+    lock_new_key(state, key, key_size);
     write_buffer_add(state->connection, &request);
     add_pending(state, key, key_size);
 }

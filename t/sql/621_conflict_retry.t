@@ -166,7 +166,7 @@ subtest 'the only write of a block is computed again' => sub {
 
 subtest 'of many rows, only the changed ones are computed again' => sub {
     is($postgres->value(sprintf <<'SQL', $cluster->endpoints, $cluster->endpoints), '', 'a table, and a way to write it without locks');
-CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%s');
+CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%s', row_locks 'local');
 CREATE FOREIGN TABLE many (id int OPTIONS (key '1') NOT NULL, v int CHECK (v < 1000)) SERVER cairn OPTIONS (prefix 'many/', format 'json');
 CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'many/', format 'json');
 SQL

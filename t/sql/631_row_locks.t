@@ -128,7 +128,7 @@ subtest 'a large UPDATE beside a busy row of a client without locks' => sub {
     my $rows = $ENV{BUSY_ROWS} // 20_000;
     my $endpoints = join ',', reverse split /,/, $cluster->endpoints;
     is($postgres->value(<<"SQL"), '', "$rows rows");
-CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$endpoints', timeout '60s', commit_timeout '60s');
+CREATE SERVER unlocked FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$endpoints', timeout '60s', commit_timeout '60s', row_locks 'local');
 CREATE FOREIGN TABLE big (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'big/', format 'json');
 CREATE FOREIGN TABLE beside (id int OPTIONS (key '1') NOT NULL, v int) SERVER unlocked OPTIONS (prefix 'big/', format 'json');
 INSERT INTO big SELECT g, 0 FROM generate_series(1, $rows) g;

@@ -30,7 +30,7 @@ is($postgres->value(<<"SQL"), '', 'tables');
 CREATE EXTENSION postgres_fdw;
 CREATE SERVER loop FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '$ENV{PGHOST}', dbname 'postgres');
 CREATE USER MAPPING FOR PUBLIC SERVER loop OPTIONS (user 'postgres', password_required 'false');
-CREATE SERVER outside FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$alias');
+CREATE SERVER outside FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$alias', row_locks 'local');
 CREATE FOREIGN TABLE account (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'account/', format 'json');
 CREATE FOREIGN TABLE outside (id int OPTIONS (key '1') NOT NULL, v int) SERVER outside OPTIONS (prefix 'account/', format 'json');
 CREATE FOREIGN TABLE journal (id int OPTIONS (key '1') NOT NULL) SERVER cairn OPTIONS (prefix 'journal/', format 'json');

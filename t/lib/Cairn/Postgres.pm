@@ -26,8 +26,8 @@ sub new {
     push @started, $self;
     my ($exit, $out, $err) = run_command(['t/lib/private-pg', $self->{folder}, 'start', "$build/pgext"], timeout => 120);
     croak "private-pg: $out$err" if $exit ne '0';
-    my %environment = $out =~ /(PG\w+)=(\S+)/g;
-    @ENV{ keys %environment } = values %environment;
+    $self->{environment} = { $out =~ /(PG\w+)=(\S+)/g };
+    $self->select;
     my $more = $options{options} ? ", $options{options}" : '';
     ($exit, $out, $err) = $self->run(<<SQL);
 CREATE EXTENSION cairn_fdw;
@@ -36,6 +36,13 @@ CREATE FOREIGN TABLE kv (key text COLLATE "C" NOT NULL, value text, version bigi
 CREATE FOREIGN TABLE kvb (key bytea NOT NULL, value bytea) SERVER cairn;
 SQL
     croak "tables: $err" if $exit ne '0';
+    return $self;
+}
+
+# Makes this the server that all methods and PostgreSQL's programs connect to, and returns it.
+sub select {
+    my ($self) = @_;
+    @ENV{ keys %{ $self->{environment} } } = values %{ $self->{environment} };
     return $self;
 }
 

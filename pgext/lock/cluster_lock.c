@@ -1,0 +1,453 @@
+/* cluster_lock.c: see cluster_lock.h.
+ *
+ * I1: A lock is listed before it is requested. So the rollback that follows any error releases it,
+ *     or its place in the queue.
+ * I2: Numbers grow towards the end of the list, and levels never decrease. The locks of a
+ *     subtransaction are therefore one range of numbers.
+ * I3: A granted lock is never requested again. A new token would hide that the old one was lost. */
+#include "pgext/lock/cluster_lock.h"
+#include "pgext/lock/wait_graph.h"
+
+#include "access/xact.h"
+#include "common/hashfn.h"
+#include "lib/ilist.h"
+#include "storage/proc.h"
+#include "utils/hsearch.h"
+#include "utils/memutils.h"
+#include "utils/timestamp.h"
+
+enum {
+    FIRST_WAIT_MS = 10,   /* after this, a wait shows in pg_stat_activity */
+    PERIOD_MS_MAX = 1000, /* others need this transaction's edges, whatever its deadlock_timeout */
+};
+
+struct held_lock {
+    dlist_node node;
+    struct slot *slot;
+    struct held_lock *older; /* in the same slot */
+    struct connection *connection;
+    LockClauseStrength strength;
+    int level; /* subtransaction nesting level */
+    uint32 number;
+    struct cairn_row_call *call; /* the request in progress, or NULL */
+    uint64 token;                /* 0 until it is granted */
+    uint64 uses;                 /* acquisitions that have not been released */
+    bool is_deferred;            /* KEY_LOCK_AT_COMMIT, and not requested so far */
+    int key_size;
+    char key[FLEXIBLE_ARRAY_MEMBER];
+};
+
+/* The locks whose keys have one hash. */
+struct slot {
+    uint64 hash;
+    struct held_lock *newest;
+};
+
+static struct held_locks {
+    HTAB *slots; /* NULL until the first lock; all memory is in TopTransactionContext */
+    dlist_head locks;
+    List *connections; /* those that have sent requests; they are kept open */
+    uint64 owner;
+    uint32 last_number;
+    const struct held_lock *granted; /* for cluster_lock_saw */
+    uint64 granted_version;
+    struct connection *reported; /* whose detector has this transaction's edges, or NULL */
+    bool is_lost;
+} held;
+
+/* --- The list */
+
+static uint64 hash_key(const char *key, int size)
+{
+    return hash_bytes_extended((const unsigned char *)key, size, 0);
+}
+
+/* Returns the newest lock on the key, which is the strongest of those that are granted. */
+static struct held_lock *find(const struct connection *connection, const char *key, int size)
+{
+    uint64 hash = hash_key(key, size);
+    struct slot *slot = held.slots != NULL ? hash_search(held.slots, &hash, HASH_FIND, NULL) : NULL;
+    struct held_lock *own = slot != NULL ? slot->newest : NULL;
+
+    while (own != NULL && (own->connection != connection || own->key_size != size ||
+                           memcmp(own->key, key, size) != 0)) {
+        own = own->older;
+    }
+    return own;
+}
+
+static struct held_lock *add(const struct key_lock *lock)
+{
+    uint64 hash = hash_key(lock->key, lock->key_size);
+    struct held_lock *own = MemoryContextAlloc(TopTransactionContext, sizeof *own + lock->key_size);
+    struct slot *slot;
+    bool is_found;
+
+    if (held.slots == NULL) {
+        HASHCTL control = { .keysize = sizeof hash,
+                            .entrysize = sizeof *slot,
+                            .hcxt = TopTransactionContext };
+
+        held.slots =
+            hash_create("cairn_fdw row locks", 8, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+        if (held.owner != wait_graph_owner()) { /* else a statement is being repeated */
+            held.owner = wait_graph_owner();
+            held.last_number = 0;
+        }
+    }
+    slot = hash_search(held.slots, &hash, HASH_ENTER, &is_found);
+    *own = (struct held_lock){ .slot = slot,
+                               .older = is_found ? slot->newest : NULL,
+                               .connection = lock->connection,
+                               .strength = lock->strength,
+                               .level = GetCurrentTransactionNestLevel(),
+                               .number = ++held.last_number,
+                               .uses = 1,
+                               .key_size = lock->key_size };
+    memcpy(own->key, lock->key, lock->key_size);
+    slot->newest = own;
+    dlist_push_tail(&held.locks, &own->node);
+    return own;
+}
+
+/* Like all that follows a rollback, this avoids a handle inside which the process is exiting. */
+static void end_call(struct held_lock *own)
+{
+    if (own->call != NULL && own->connection->depth == 0) {
+        own->connection->is_row_awaited = false;
+        cairn_row_call_free(own->call);
+    }
+    own->call = NULL;
+}
+
+static void forget(struct held_lock *own)
+{
+    struct held_lock **place = &own->slot->newest;
+
+    while (*place != own) {
+        place = &(*place)->older;
+    }
+    *place = own->older;
+    end_call(own);
+    dlist_delete(&own->node);
+    held.granted = NULL;
+    pfree(own);
+}
+
+/* --- Requests */
+
+static bool is_enabled(struct connection *connection, int timeout_ms)
+{
+    return !connection->options.has_local_locks && connection_has_row_locks(connection, timeout_ms);
+}
+
+static void start_call(struct held_lock *own, const struct cairn_row_request *request)
+{
+    struct connection *connection = own->connection;
+    int status;
+
+    CHECK(own->call == NULL);
+    if (!list_member_ptr(held.connections, connection)) {
+        MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+        held.connections = lappend(held.connections, connection);
+        connection->scans++;
+        MemoryContextSwitchTo(old);
+    }
+    status = cairn_row_call_start(connection->handle, request, &own->call);
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+}
+
+static void start_request(struct held_lock *own, int wait_ms)
+{
+    CHECK(own->token == 0); /* I3 */
+    own->is_deferred = false;
+    start_call(own, &(struct cairn_row_request){ .owner = held.owner,
+                                                 .key = own->key,
+                                                 .key_size = own->key_size,
+                                                 .number = own->number,
+                                                 .strength = own->strength - LCS_FORKEYSHARE,
+                                                 .wait_ms = wait_ms });
+}
+
+static bool finish_request(struct held_lock *own, struct cairn_row_answer *answer)
+{
+    int status = connection_row_call_wait(own->connection, own->call, answer);
+
+    end_call(own);
+    if (status != 0) {
+        connection_raise(own->connection, status, NULL);
+    }
+    own->token = answer->token;
+    held.granted = own->token != 0 ? own : NULL;
+    held.granted_version = answer->version;
+    return own->token != 0;
+}
+
+static bool request(struct held_lock *own, int wait_ms, struct cairn_row_answer *answer)
+{
+    start_request(own, wait_ms);
+    own->connection->round_trips++;
+    return finish_request(own, answer);
+}
+
+/* --- Waiting */
+
+/* A detector that cannot be reached is asked again after the next period. */
+static void check_deadlock(struct held_lock *own, const struct cairn_row_answer *blocked,
+                           int period_ms, bool is_patient)
+{
+    MemoryContext context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw waits", ALLOCSET_DEFAULT_SIZES);
+    MemoryContext old = MemoryContextSwitchTo(context);
+    struct cairn_row_request report = { .owner = held.owner,
+                                        .wait_ms = period_ms,
+                                        .is_patient = is_patient };
+    struct cairn_row_answer answer;
+    int status;
+
+    report.edges = wait_graph_edges(blocked->blockers, blocked->blocker_count, &report.edge_count);
+    start_call(own, &report);
+    MemoryContextSwitchTo(old);
+    MemoryContextDelete(context);
+    held.reported = own->connection;
+    status = connection_row_call_wait(own->connection, own->call, &answer);
+    end_call(own);
+    if (status == 0 && answer.is_deadlock) {
+        ereport(ERROR, (errcode(ERRCODE_T_R_DEADLOCK_DETECTED), errmsg("deadlock detected"),
+                        errdetail("The transaction waits for a row of server \"%s\" whose holder, "
+                                  "possibly on another PostgreSQL server, waits for it in turn.",
+                                  own->connection->server_name)));
+    }
+}
+
+static void withdraw_report(void)
+{
+    if (held.reported != NULL && held.reported->depth == 0) {
+        cairn_row_withdraw(held.reported->handle, held.owner);
+    }
+    held.reported = NULL;
+}
+
+static void wait_for(struct held_lock *own)
+{
+    TimestampTz start = GetCurrentTimestamp();
+    int period_ms = Min(DeadlockTimeout, PERIOD_MS_MAX), wait_ms = FIRST_WAIT_MS;
+    struct cairn_row_answer answer;
+
+    while (!request(own, wait_ms, &answer)) {
+        long waited_ms = TimestampDifferenceMilliseconds(start, GetCurrentTimestamp());
+
+        if (LockTimeout > 0 && waited_ms >= LockTimeout) {
+            ereport(ERROR, (errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+                            errmsg("canceling statement due to lock timeout")));
+        }
+        if (waited_ms >= period_ms) {
+            check_deadlock(own, &answer, period_ms, waited_ms < DeadlockTimeout);
+        }
+        wait_ms = LockTimeout > 0 ? (int)Min(LockTimeout - waited_ms, period_ms) : period_ms;
+        own->connection->is_row_awaited = true; /* until end_call */
+    }
+    withdraw_report();
+}
+
+/* --- Acquiring and releasing */
+
+/* Releases are not acknowledged, so one may still be on its way when its COMMIT has returned. NOWAIT
+ * therefore asks twice before it fails. */
+static bool try_lock(struct held_lock *own, LockWaitPolicy policy)
+{
+    struct cairn_row_answer answer;
+
+    return request(own, 0, &answer) || (policy == LockWaitError && request(own, 0, &answer));
+}
+
+/* Like find, and waits for the answer to a request in progress. */
+static struct held_lock *find_answered(const struct key_lock *lock)
+{
+    struct held_lock *own = find(lock->connection, lock->key, lock->key_size);
+    struct cairn_row_answer answer;
+
+    held.granted = NULL;
+    if (own != NULL && own->call != NULL) {
+        finish_request(own, &answer);
+    }
+    return own;
+}
+
+static bool covers(const struct held_lock *own, const struct key_lock *lock)
+{
+    return own->token != 0 && own->strength >= lock->strength;
+}
+
+enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
+{
+    struct connection *connection = lock->connection;
+    struct held_lock *own = find_answered(lock);
+
+    if (own != NULL && covers(own, lock)) {
+        own->uses++;
+        return KEY_LOCK_KEPT;
+    }
+    if (own == NULL && lock->timing == KEY_LOCK_AT_COMMIT && !connection->options.has_local_locks) {
+        add(lock)->is_deferred = true;
+        return KEY_LOCK_KEPT;
+    }
+    if (!is_enabled(connection, connection->options.timeout_ms)) {
+        return KEY_LOCK_WAS_FREE;
+    }
+    own = add(lock); /* I1 */
+    if (lock->timing == KEY_LOCK_PIPELINED) {
+        start_request(own, 0);
+    } else if (policy == LockWaitBlock) {
+        wait_for(own);
+    } else if (!try_lock(own, policy)) {
+        forget(own);
+        return KEY_LOCK_BUSY;
+    }
+    return KEY_LOCK_KEPT;
+}
+
+bool cluster_lock_finish(const struct key_lock *lock)
+{
+    const struct held_lock *own = find_answered(lock);
+
+    return own == NULL || covers(own, lock);
+}
+
+bool cluster_lock_saw(const struct key_lock *lock, uint64 *version)
+{
+    *version = held.granted_version;
+    return held.granted != NULL &&
+           held.granted == find(lock->connection, lock->key, lock->key_size);
+}
+
+void cluster_lock_release(const struct key_lock *lock)
+{
+    struct held_lock *own = find(lock->connection, lock->key, lock->key_size);
+
+    if (own == NULL || own->strength != lock->strength ||
+        own->level != GetCurrentTransactionNestLevel() || --own->uses > 0) {
+        return;
+    }
+    if (own->token != 0 || own->call != NULL) {
+        end_call(own);
+        cairn_row_release(own->connection->handle, held.owner, own->number, own->number);
+    }
+    forget(own);
+}
+
+/* --- Committing */
+
+/* A deferred lock's check would fail on the transaction's own later lock. */
+static bool is_checked(const struct held_lock *own, const struct connection *connection)
+{
+    return own->connection == connection &&
+           (own->token != 0 ||
+            (own->is_deferred && own == find(connection, own->key, own->key_size)));
+}
+
+size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks)
+{
+    size_t count = 0;
+    dlist_iter walk;
+
+    dlist_foreach(walk, &held.locks)
+    {
+        const struct held_lock *own = dlist_container(struct held_lock, node, walk.cur);
+
+        if (!is_checked(own, connection)) {
+            continue;
+        }
+        if (count == 0 && !is_enabled(connection, connection->options.commit_timeout_ms)) {
+            return 0;
+        }
+        if (checks != NULL) {
+            checks[count] = (struct cairn_check){ .key = own->key,
+                                                  .key_size = own->key_size,
+                                                  .condition = CAIRN_IF_LOCKED,
+                                                  .version = own->token };
+        }
+        count++;
+    }
+    return count;
+}
+
+bool cluster_lock_recover(struct connection *connection)
+{
+    bool has_acquired = false;
+    dlist_iter walk;
+
+    dlist_foreach(walk, &held.locks)
+    {
+        struct held_lock *own = dlist_container(struct held_lock, node, walk.cur);
+
+        if (own->is_deferred && is_checked(own, connection)) {
+            wait_for(own);
+            has_acquired = true;
+        }
+    }
+    held.is_lost = !has_acquired;
+    return has_acquired;
+}
+
+bool cluster_lock_is_lost(void)
+{
+    return held.is_lost;
+}
+
+/* --- The end of a transaction */
+
+static void release_from(uint32 first)
+{
+    ListCell *cell;
+
+    withdraw_report();
+    foreach (cell, held.connections) {
+        struct connection *connection = lfirst(cell);
+
+        if (connection->depth == 0) {
+            cairn_row_release(connection->handle, held.owner, first, held.last_number);
+        }
+    }
+}
+
+void cluster_lock_subtransaction_end(bool is_commit)
+{
+    int level = GetCurrentTransactionNestLevel();
+    dlist_node *node = dlist_is_empty(&held.locks) ? NULL : dlist_tail_node(&held.locks);
+    uint32 first = 0;
+
+    while (node != NULL && dlist_container(struct held_lock, node, node)->level >= level) { /* I2 */
+        struct held_lock *own = dlist_container(struct held_lock, node, node);
+
+        node = dlist_has_prev(&held.locks, node) ? node->prev : NULL;
+        if (is_commit) {
+            own->level = level - 1;
+        } else {
+            first = own->number;
+            forget(own);
+        }
+    }
+    if (first != 0) {
+        release_from(first);
+    }
+}
+
+void cluster_lock_release_all(void)
+{
+    ListCell *cell;
+    dlist_iter walk;
+
+    dlist_foreach(walk, &held.locks)
+    {
+        end_call(dlist_container(struct held_lock, node, walk.cur));
+    }
+    release_from(0);
+    foreach (cell, held.connections) {
+        ((struct connection *)lfirst(cell))->scans--;
+    }
+    held = (struct held_locks){ .owner = held.owner, .last_number = held.last_number };
+}

@@ -1,0 +1,32 @@
+/* cluster_lock.h: the transaction's row locks in the cluster, which exclude other PostgreSQL
+ * servers. key_lock.c acquires them after the local locks, and commit_txn.c proves that they are
+ * still held. With row_locks 'local', or nodes older than 0.3.0, there are none. */
+#ifndef PGEXT_CLUSTER_LOCK_H
+#define PGEXT_CLUSTER_LOCK_H
+
+#include "pgext/lock/key_lock.h"
+
+/* Returns KEY_LOCK_KEPT, KEY_LOCK_BUSY unless the policy is LockWaitBlock, or KEY_LOCK_WAS_FREE if
+ * the server has no such locks. Raises 55P03 at lock_timeout and 40P01 for a deadlock. */
+extern enum key_lock_result cluster_lock_acquire(const struct key_lock *lock,
+                                                 LockWaitPolicy policy);
+/* Completes a KEY_LOCK_PIPELINED request. Returns false if the lock is busy; release it then. */
+extern bool cluster_lock_finish(const struct key_lock *lock);
+/* Returns true if the last request was granted for this key, and sets *version to the key's version
+ * at the grant. Any other acquisition since then makes it return false. */
+extern bool cluster_lock_saw(const struct key_lock *lock, uint64 *version);
+/* Like key_lock_release. */
+extern void cluster_lock_release(const struct key_lock *lock);
+
+/* Returns the number of checks that COMMIT needs, and stores them unless `checks` is NULL. */
+extern size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks);
+/* Call when one of those checks has failed. Acquires the KEY_LOCK_AT_COMMIT locks and returns true
+ * if there were any. Otherwise a lock was lost, and the transaction's work is void. */
+extern bool cluster_lock_recover(struct connection *connection);
+extern bool cluster_lock_is_lost(void);
+
+extern void cluster_lock_subtransaction_end(bool is_commit);
+/* Releases all locks. It does not wait, and raises no error. */
+extern void cluster_lock_release_all(void);
+
+#endif

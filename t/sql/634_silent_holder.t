@@ -1,0 +1,37 @@
+#!/usr/bin/perl
+# Shows that a node tells an idle holder of row locks from one whose machine is dead. The test drops
+# the packets of one backend, in a network namespace of its own. CAIRN_IDLE_SECONDS makes the other
+# holder idle for longer.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(run_command);
+use Cairn::Network;
+use Cairn::Postgres;
+use Test::More;
+
+Cairn::Network->unshare_or_skip;
+my $network = Cairn::Network->new(3);
+my $cluster = Cairn::Cluster->new(nodes => 3, network => $network, args => [qw(--insecure --partitions 16)]);
+my ($near, $far) = map { Cairn::Postgres->new(endpoints => $cluster->endpoints) } 1, 2;
+my ($idle, $dead, $other) = map { $_->select->session } $near, $near, $far;
+
+sub lock_row { return "SELECT key FROM kv WHERE key = '$_[0]' FOR UPDATE" }
+
+$cluster->wait_settled;
+$other->ask("INSERT INTO kv VALUES ('idle', ''), ('dead', '')");
+$idle->ask('BEGIN; ' . lock_row('idle'));
+my ($pid) = $dead->ask('BEGIN; SELECT pg_backend_pid(); ' . lock_row('dead')) =~ /^(\d+)/;
+my @ports = (run_command([qw(ss -Htnp)]))[1] =~ /^.*?:(\d+) .*pid=$pid,/mg;
+Cairn::Network::ip(qw(rule add sport), $_, 'blackhole') for @ports;
+Cairn::Network::ip(qw(route flush cache));
+
+like($other->ask(lock_row('dead') . ' NOWAIT'), qr/55P03/, 'a silent holder has its lock at first');
+is($other->ask("SET lock_timeout = '15s'; " . lock_row('dead')), "dead\n", 'and loses it within 15 seconds');
+Cairn::Network::ip(qw(rule del sport), $_, 'blackhole') for @ports;
+like($dead->ask('COMMIT'), qr/40001/, 'if it returns, it cannot commit');
+
+sleep($ENV{CAIRN_IDLE_SECONDS} // 0);
+like($other->ask(lock_row('idle') . ' NOWAIT'), qr/55P03/, 'an idle holder keeps its lock');
+is($idle->ask('COMMIT'), '', 'and commits');
+done_testing;
