@@ -54,6 +54,7 @@ static const struct workload_module *const modules[WORKLOAD_COUNT] = {
     [WORKLOAD_RANGES] = &workload_ranges,
     [WORKLOAD_RENAMES] = &workload_renames,
     [WORKLOAD_HISTORY] = &workload_history,
+    [WORKLOAD_ROW_LOCKS] = &workload_row_locks,
 };
 
 const char *workload_name(enum workload_kind kind)
@@ -176,7 +177,8 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
     const struct workload *workload = session->part->workload;
     enum workload_kind kind = session->part->kind;
     bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES ||
-                         kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY;
+                         kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY ||
+                         kind == WORKLOAD_ROW_LOCKS;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
 }
@@ -996,10 +998,11 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
     enum workload_kind kind;
     bool has_drawn = workload->config.mix & ((1u << WORKLOAD_DRAWN) - 1);
     /* Later workloads are left out where possible, so that recorded seeds keep their traces. */
-    uint32_t bound = has_drawn                           ? WORKLOAD_DRAWN
-                     : workload->parts[WORKLOAD_HISTORY] ? WORKLOAD_COUNT
-                     : workload->parts[WORKLOAD_RANGES]  ? WORKLOAD_HISTORY
-                                                         : WORKLOAD_RANGES;
+    uint32_t bound = has_drawn                             ? WORKLOAD_DRAWN
+                     : workload->parts[WORKLOAD_ROW_LOCKS] ? WORKLOAD_COUNT
+                     : workload->parts[WORKLOAD_HISTORY]   ? WORKLOAD_ROW_LOCKS
+                     : workload->parts[WORKLOAD_RANGES]    ? WORKLOAD_HISTORY
+                                                           : WORKLOAD_RANGES;
     do {
         kind = (enum workload_kind)random_below(&workload->random, bound);
     } while (!workload->parts[kind]);

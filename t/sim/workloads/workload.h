@@ -34,6 +34,7 @@ enum workload_kind {
     WORKLOAD_RANGES, /* transactions with range conditions, amid other writers of the ranges */
     WORKLOAD_RENAMES, /* creates amid renames of their directories; runs beside WORKLOAD_RANGES */
     WORKLOAD_HISTORY, /* reads of the past, named snapshots and undo */
+    WORKLOAD_ROW_LOCKS, /* transactions under row locks */
     WORKLOAD_COUNT
 };
 const char *workload_name(enum workload_kind kind);

@@ -70,6 +70,7 @@ enum world_bias {
     BIAS_REJOINS, /* by option only: one node misses the guest's removal, and is down until it joins again */
     BIAS_RANGES, /* by option, and in some runs beside others: range conditions, with the faults of any run */
     BIAS_HISTORY, /* by option, and in some runs beside others: history, with the faults of any run */
+    BIAS_ROW_LOCKS, /* by option only: nothing but row locks, with the faults of any run */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };

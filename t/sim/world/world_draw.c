@@ -24,6 +24,7 @@ enum {
     RANGES_PERCENT = 10,   /* ... WORKLOAD_RANGES, from RANGES_SEED on */
     RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
     HISTORY_PERCENT = 15,  /* ... WORKLOAD_HISTORY, from RANGES_SEED on */
+    ROW_LOCKS_RATE = 300,  /* with BIAS_ROW_LOCKS, whose runs are to be cheap */
     HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
     HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
@@ -278,6 +279,13 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_LOOKS:
         world->mix = 1u << WORKLOAD_LOOK;
         return;
+    case BIAS_ROW_LOCKS:
+        world->mix = 1u << WORKLOAD_ROW_LOCKS;
+        world->fault_interval_us = (uint32_t)random_between(draw, 100000, SECOND_US);
+        if (!world->options->fault_seconds) {
+            world->trouble_us = random_between(draw, 3, 6) * SECOND_US;
+        }
+        return;
     case BIAS_RANGES:
         world->mix = random_percent(draw, 70) ? 0 : 1u << random_below(draw, WORKLOAD_DRAWN);
         world->mix &= ~(1u << WORKLOAD_LARGE); /* the log's segments may be too small for it */
@@ -390,6 +398,9 @@ static uint32_t draw_rate(struct world *world)
     uint64_t rate = random_between(draw, fills_logs ? most / 2 : RATE_LEAST, most);
     if (world->bias == BIAS_HISTORY) {
         return HISTORY_RATE;
+    }
+    if (world->bias == BIAS_ROW_LOCKS) {
+        return ROW_LOCKS_RATE;
     }
     return (uint32_t)(world->scans_large ? rate / SCANS_LARGE_FACTOR : rate);
 }
