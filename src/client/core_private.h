@@ -412,7 +412,7 @@ struct core_question {
     bool is_stale_read;
     struct span key, value;
     const char *claim; /* with CORE_TXN */
-    uint32_t group;    /* with CORE_LOG */
+    uint32_t group;    /* if not 0, the partition to send it to */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);

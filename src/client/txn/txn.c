@@ -59,7 +59,7 @@ struct core_txn {
     void *arg;
     struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
     struct buf validation; /* packed checks of the versions that were read */
-    struct span home;     /* the first key, by which requests are routed */
+    struct span home;     /* the first key, which routes requests until the topology is known */
     uint64_t deadline_us, timeout_us, request;
     uint32_t attempts;
     bool uses_ids;      /* some item needs file identity */
@@ -230,22 +230,29 @@ static bool is_refusal(int status)
 
 /* --- Attempts */
 
-/* Sets outcome.id to identify the attempt that has just ended or is being abandoned. */
-static void note_id(struct core_txn *txn)
+/* Returns the group that decides the transaction. The core must have a topology. */
+static uint32_t home_group(const struct core_txn *txn)
 {
     const struct core *core = txn->core;
-    struct session_mark mark = call_mark(txn->core, txn->request);
     size_t home = SIZE_MAX;
     struct batch_item item;
-    if (!core->topology || mark.client_time == 0) {
-        return; /* never sent */
-    }
     for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
         /* a range condition involves all partitions */
         size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
         home = partition < home ? partition : home;
     }
-    uint32_t group = txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
+    return txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
+}
+
+/* Sets outcome.id to identify the attempt that has just ended or is being abandoned. */
+static void note_id(struct core_txn *txn)
+{
+    const struct core *core = txn->core;
+    struct session_mark mark = call_mark(txn->core, txn->request);
+    if (!core->topology || mark.client_time == 0) {
+        return; /* never sent */
+    }
+    uint32_t group = home_group(txn);
     snprintf(txn->outcome.id, sizeof txn->outcome.id, "%016lx%016lx-%lx-%lx-%x",
              core->session.id_high, core->session.id_low, mark.number, mark.client_time, group);
 }
@@ -481,6 +488,7 @@ static int submit_attempt(struct core_txn *txn)
         .key = txn->home,
         .value = txn->stage ? buf_span(&txn->named) : sent_batch(txn),
         .claim = txn->claim,
+        .group = txn->core->topology ? home_group(txn) : 0,
         .timeout_ms = left_ms(txn),
     };
     struct buf joined = { 0 };
