@@ -31,6 +31,8 @@
  *
  * lock/, tested by t/sql/630_isolation.t and t/sql/631_row_locks.t
  *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
+ *   cluster_lock.c      the same locks in the cluster, which exclude other servers
+ *   wait_graph.c        local waits, for the detector of deadlocks between servers
  *   row_lock.c          locks rows and reads them again; SELECT … FOR UPDATE
  *   lock_step.c         locks and rechecks the rows of UPDATE and DELETE
  *
