@@ -60,6 +60,9 @@ enum batch_condition {
     BATCH_IF_PRESENT,
     BATCH_IF_VALUE,
     BATCH_IF_ID,
+    /* From LEVEL_0_3, for BATCH_CHECK: the row lock whose token is `version` is still held. With
+     * token 0, nobody holds a row lock on the key. See request/lock/row_locks.h. */
+    BATCH_IF_LOCKED,
 };
 
 struct batch_item {
@@ -97,7 +100,7 @@ static inline bool batch_names_group(const struct batch_item *item)
 /* Whether the item addresses a hard link's own record, and not its inode (base/name.h). */
 static inline bool batch_addresses_link(const struct batch_item *item)
 {
-    return item->condition != BATCH_IF_ID && (item->version & NAME_VERSION);
+    return item->condition < BATCH_IF_ID && (item->version & NAME_VERSION);
 }
 
 /* Whether the item can end its key's reference to a list of extended attributes. */

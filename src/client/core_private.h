@@ -207,6 +207,7 @@ struct link {
     bool is_member;   /* of the topology */
     enum link_state state;
     uint64_t number; /* the transport's name of the present connection */
+    uint64_t row_locks_number; /* that of the first one that may hold row locks; 0: none */
     const char *waits_for; /* CONNECTING; NULL: the other side */
     uint32_t failures;
     uint64_t refused_us; /* when the last attempt to connect failed; 0: it succeeded, or none was made */
@@ -411,7 +412,7 @@ struct core_question {
     bool is_stale_read;
     struct span key, value;
     const char *claim; /* with CORE_TXN */
-    uint32_t group;    /* with CORE_LOG */
+    uint32_t group;    /* if not 0, the partition to send it to */
     uint32_t timeout_ms;
 };
 int call_submit_question(struct core *core, const struct core_question *question, cairn_done done, void *arg, uint64_t *id);
