@@ -504,6 +504,7 @@ static int check_condition(struct store *store, const struct cairn_request *requ
         return item != NULL && cairn_file_id(item->key, item->key_size, &item->meta) == request->id
                    ? 0
                    : CAIRN_CONDITION_FAILED;
+    case CAIRN_IF_LOCKED:
     case CAIRN_IF_VALUE: /* in transactions only */
         break;
     }
