@@ -61,12 +61,22 @@ static bool unpack_answer(struct core *core, const struct frame *frame,
     return true;
 }
 
+/* No other node can serve the call, so it does not sit out the pause of a link that failed. */
+static void reconnect_to_primary(struct core *core, const struct cairn_row_call *call)
+{
+    struct link *link = core->node_links[route_preferred(core, call->partition)];
+    if (link && link->state == LINK_BACKOFF) {
+        timer_set(core, &link->timer, core->now_us);
+    }
+}
+
 static int on_answer(struct core *core, struct question *question, const struct frame *frame)
 {
     struct cairn_row_call *call = container_of(question, struct cairn_row_call, question);
     uint64_t pause_us = 0;
     if (frame && frame->status != 0) {
         exchange_error_info(core, NULL, frame);
+        reconnect_to_primary(core, call);
     } else if (frame && !unpack_answer(core, frame, &call->result.answer)) {
         return ERR_PROTOCOL;
     }
