@@ -11,7 +11,8 @@ use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
 
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --value-bytes 50MiB)]);
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "commit_timeout '60s'");
+# The commits must outlast the failure of a node, which locks in the cluster do not.
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "commit_timeout '60s', row_locks 'local'");
 my $folder   = $cluster->folder;
 
 sub as { my $user = shift; return $cluster->cairn('--token-file', "$folder/$user", qw(--timeout 30s), @_) }

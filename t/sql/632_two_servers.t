@@ -82,7 +82,7 @@ subtest 'a job queue' => sub {
     open my $script, '>', $file or die "$file: $!";
     print $script <<'SQL';
 BEGIN;
-SELECT id FROM jobs ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED \gset
+SELECT id FROM jobs LIMIT 1 FOR UPDATE SKIP LOCKED \gset
 INSERT INTO ran VALUES (:id);
 DELETE FROM jobs WHERE id = :id;
 COMMIT;
