@@ -341,6 +341,10 @@ static bool has_durable(const struct checker *checker, uint32_t node, uint32_t n
     if (checker->is_old[node] && checker->groups[number].kept[node].durable >= index) {
         return true; /* its promises outlive what the disk has lost */
     }
+    const struct checker_kept *kept = &checker->groups[number].kept[node];
+    if (kept->lost >= index && kept->lost_term == term) {
+        return true; /* its acknowledgement may have been in flight when the disk was damaged */
+    }
     struct replica *partition =
         checker->nodes[node] ? node_find_replica(checker->nodes[node], number) : NULL;
     if (!partition) {
@@ -503,6 +507,10 @@ static void check_raft(struct checker *checker, uint32_t node, uint32_t number,
     }
     if (!checker->is_old[node]) {
         struct checker_kept *kept = &group->kept[node];
+        if (checker->is_damaged[node] && !is_seen(seen) && raft->durable_index < kept->durable) {
+            kept->lost = kept->durable;
+            kept->lost_term = kept->durable_term;
+        }
         keep(kept, raft);
         kept->has_left_unrepaired &= raft->is_suspect;
         if (!kept->has_left_unrepaired) {

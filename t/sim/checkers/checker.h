@@ -66,6 +66,7 @@ struct checker_seen {
 struct checker_kept {
     uint64_t self;
     uint64_t durable, durable_term;
+    uint64_t lost, lost_term; /* those two, before a start from a damaged disk reduced them */
     uint64_t led; /* newest term in which it led, so that its vote for itself was durable */
     /* The replica left the group before it was repaired from an old disk. If a power loss undoes its
      * removal, it is suspect again (C23) and lacks its votes (C12). Both checks allow that until it is
