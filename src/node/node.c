@@ -604,6 +604,9 @@ static void node_tick(struct env_timer *timer)
     if (node->ticks % NODE_SWEEP_TICKS == 0 || !list_is_empty(&node->requests.parked)) {
         requests_sweep(&node->requests, node->ticks % NODE_SWEEP_TICKS == 0);
     }
+    if (node->log && store_has_lent(node->store)) {
+        node_wake(node); /* whoever read outside a turn, an idle node must still end it */
+    }
     trust_tick(node->trust);
     alarms_tick(node);
     if (node->is_stopping) {

@@ -1049,6 +1049,11 @@ void store_turn_end(struct store *store)
     CHECK_TURN(store, store_check(store));
 }
 
+bool store_has_lent(const struct store *store)
+{
+    return store->has_lent;
+}
+
 const struct changes *store_replica_changes(const struct store_replica *replica)
 {
     return replica->store->changes;

@@ -300,6 +300,8 @@ void store_cursor_close(struct store_cursor *cursor);
 /* Ends the turn: borrowed spans go, the read transaction is renewed. Called by the node from its deferred work, in every turn that read
  * something. CHECKs that no cursor is open. on_flushed may be called from here. */
 void store_turn_end(struct store *store);
+/* Whether something was read since store_turn_end. A flush cannot end before the next call. */
+bool store_has_lent(const struct store *store);
 /* CHECKs the store's invariants at the end of a turn; and those of one replica. */
 void store_check(const struct store *store);
 void store_check_replica(const struct store_replica *replica);

@@ -12,4 +12,7 @@ my ($exit, $out, $err) = run_command([$sim, qw(--bias rowlocks --first 1 --seeds
 is($exit, 0, 'seeds run without a violation') or diag $out, $err;
 like($out, qr/^determinism: [1-9]/m, 'one of them twice, with the same trace');
 
+($exit, $out, $err) = run_command([$sim, qw(--bias rowlocks --seed 8001810)], timeout => 600);
+is($exit, 0, 'an idle node ends its flush after a lock request has read the store') or diag $out, $err;
+
 done_testing;
