@@ -59,6 +59,7 @@ struct log_group_start {
     uint32_t group;
     uint64_t replica;
     struct span members;            /* as log_set_members was told last; empty: it wasn't, or that is lost */
+    bool are_members_lost;          /* their record is damaged */
     bool is_over;                   /* log_group_end */
     struct raft_start raft;         /* runs belong to the log: copy them (raft_init does) before anything is appended or cut;
                                        is_suspect: durable */

@@ -209,6 +209,7 @@ void recovery_tell_starts(struct log *log)
                                       .replica = group->replica,
                                       .members = group->members ? blob_span(group->members)
                                                                 : (struct span){ 0 },
+                                      .are_members_lost = group->are_members_lost,
                                       .is_over = group->is_over,
                                       .raft = { .term = group->term,
                                                 .vote = group->vote,

@@ -234,12 +234,12 @@ static int check_start(const struct replica *replica, const struct raft_start *s
     return 0;
 }
 
-/* Requests a replica snapshot if the members were lost with other log records before the store had
+/* Requests a replica snapshot if the members were lost from the log before the store had
  * them. No later entry may ever name them again, but a snapshot does. */
-static void check_members(const struct replica *replica, const struct raft_start *start,
+static void check_members(const struct replica *replica, bool has_lost_records,
                           const struct raft_members *newest)
 {
-    if (start->is_suspect && newest->count == 0 && newest->index == 0) {
+    if (has_lost_records && newest->count == 0 && newest->index == 0) {
         store_replica_mark_damaged(replica->store, "the record of the group's members was lost");
     }
 }
@@ -369,7 +369,8 @@ int replica_open(const struct replica_host *host, const struct topology_partitio
     }
     if (status == 0) {
         status = check_start(replica, &raft_start, err);
-        check_members(replica, &raft_start, &members[member_count - 1]);
+        check_members(replica, raft_start.is_suspect || (start && start->are_members_lost),
+                      &members[member_count - 1]);
     }
     status = status == 0 ? hear_newest_time(replica, &raft_start, err) : status;
     if (status == 0) {

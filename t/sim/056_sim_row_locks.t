@@ -15,4 +15,7 @@ like($out, qr/^determinism: [1-9]/m, 'one of them twice, with the same trace');
 ($exit, $out, $err) = run_command([$sim, qw(--bias rowlocks --seed 8001810)], timeout => 600);
 is($exit, 0, 'an idle node ends its flush after a lock request has read the store') or diag $out, $err;
 
+($exit, $out, $err) = run_command([$sim, qw(--bias rowlocks --seed 8000681)], timeout => 600);
+is($exit, 0, 'a replica that lost only the record of its members can lead again') or diag $out, $err;
+
 done_testing;
