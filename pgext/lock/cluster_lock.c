@@ -178,7 +178,12 @@ static bool finish_request(struct held_lock *own, struct cairn_row_answer *answe
 
     end_call(own);
     if (status != 0) {
-        connection_raise(own->connection, status, NULL);
+        connection_raise(own->connection, status,
+                         status != CAIRN_UNAVAILABLE
+                             ? NULL
+                             : "The row's primary did not answer the request for its lock. This "
+                               "server must reach every node, unless the server option "
+                               "\"row_locks\" is 'local'.");
     }
     own->token = answer->token;
     held.granted = own->token != 0 ? own : NULL;
