@@ -21,7 +21,6 @@ struct description {
     bool is_blind;               /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
     bool was_flushed;            /* some descriptor of it has been closed */
-    bool has_seen_end;           /* its last read returned nothing */
     bool is_stale;               /* its changes were dropped */
     bool is_superseded;          /* its inode has passed to the file that took the name */
     struct opener opener;

@@ -14,8 +14,7 @@
 #include "open_files.h"
 
 enum {
-    OPEN_COVERS_US =
-        10 * 1000, /* so soon after the open, the end of the file is not checked again */
+    OPEN_COVERS_US = 10 * 1000, /* so soon after the open, only a read at the end checks it */
     RESIZE_SETTLES_US = 100 * 1000,
     ZEROS_BYTES = 64 << 10,
 };
@@ -80,11 +79,10 @@ static struct io *io_start(fuse_req_t request, struct description *description)
 
 /* --- Read */
 
-static void reply_small(fuse_req_t request, struct description *description,
-                        const struct buffer *buffer, uint64_t offset, size_t size)
+static void reply_small(fuse_req_t request, const struct buffer *buffer, uint64_t offset,
+                        size_t size)
 {
     uint64_t available = offset < buffer->size ? buffer->size - offset : 0;
-    description->has_seen_end = available == 0;
     fuse_reply_buf(request, available > 0 ? (const char *)buffer->bytes + offset : "",
                    size < available ? size : (size_t)available);
 }
@@ -135,7 +133,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0 && data->buffer.content == NULL) {
-        reply_small(op->request, self->description, &data->buffer, self->offset, self->size);
+        reply_small(op->request, &data->buffer, self->offset, self->size);
         op_free(op);
         return;
     }
@@ -148,19 +146,18 @@ static void read_loaded(struct op *op, int error)
     } else if (error != 0) {
         op_fail(op, error);
     } else {
-        self->description->has_seen_end = self->done == 0;
         fuse_reply_buf(op->request, (const char *)self->bytes, self->done);
         op_free(op);
     }
 }
 
 /* A program that reads to the end wants to know whether another host has appended. */
-static bool may_have_grown(const struct description *description, uint64_t end)
+static bool may_have_grown(const struct description *description, uint64_t offset, uint64_t end)
 {
     struct data *data = description->data;
     return end > data_size(data) && !description->has_pages && !data_is_changed(data) &&
            !data_is_current(data) &&
-           (description->has_seen_end || clock_now_us() >= description->opened_us + OPEN_COVERS_US);
+           (offset >= data_size(data) || clock_now_us() >= description->opened_us + OPEN_COVERS_US);
 }
 
 void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
@@ -173,10 +170,10 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         return;
     }
     uint64_t end = (uint64_t)offset + size;
-    bool must_ask = may_have_grown(description, end) || !data_is_ready(data);
+    bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end)) {
-        reply_small(request, description, &data->buffer, (uint64_t)offset, size);
+        reply_small(request, &data->buffer, (uint64_t)offset, size);
         return;
     }
     struct io *self = io_start(request, description);
