@@ -137,10 +137,11 @@ void description_begin_change(struct description *description)
 {
     struct data *data = description->data;
     /* A file that was created with O_TRUNC may have been stored while it was blank. Its first write
-     * still replaces what other hosts have stored since. */
+     * still replaces what other hosts have stored since. With -o inplace there is no draft for that,
+     * and what is in the working copy stays, as on a disk. */
     if (description->has_truncated && !description->is_used &&
         (!description->is_append || data->role == DATA_DRAFT)) {
-        if (!data->is_new) {
+        if (!data->is_new && !data->mount->is_inplace) {
             description_truncate(description, false);
         } else if (data_size(data) == 0) {
             data_replace(data);
