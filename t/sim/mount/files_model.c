@@ -330,6 +330,7 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
     FOR_OPEN(at)
     {
         is_log |= each->flags & O_APPEND;
+        each->has_changes &= each->view != VIEW_REFUSED; /* perhaps discarded before the conflict */
         /* An empty draft is dropped, and begins again at its first write. */
         at.file->is_unknown |= each->view == VIEW_DRAFT && text_size(&each->text) == 0;
     }
