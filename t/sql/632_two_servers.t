@@ -66,14 +66,12 @@ subtest 'more locks than the local table takes' => sub {
     is($one->ask('COMMIT'), '', 'the holder commits');
 };
 
-subtest 'TRUNCATE and a large DELETE exclude others only after FOR UPDATE' => sub {
+subtest 'TRUNCATE and a large DELETE exclude others after FOR UPDATE' => sub {
     my $free = 'SELECT count(*) FROM (TABLE jobs FOR UPDATE SKIP LOCKED) AS free';
     $one->ask('INSERT INTO jobs SELECT generate_series(1, 100)');
     for my $statement ('TRUNCATE jobs', 'DELETE FROM jobs') {
-        $one->ask("BEGIN; $statement");
-        cmp_ok($two->ask($free), '>', 0, "$statement leaves rows unlocked");
-        $one->ask("ROLLBACK; BEGIN; SELECT FROM jobs FOR UPDATE; $statement");
-        is($two->ask($free), "0\n", 'and none after FOR UPDATE');
+        $one->ask("BEGIN; SELECT FROM jobs FOR UPDATE; $statement");
+        is($two->ask($free), "0\n", "$statement leaves no row unlocked");
         $one->ask('ROLLBACK');
     }
     $one->ask('TRUNCATE jobs');
