@@ -63,7 +63,7 @@ struct inode {
     uint64_t modified_us;
     struct dir_time *dir_time; /* names/dir_time.c */
     char *target;              /* of a symbolic link, as read by the last lookup; or NULL */
-    uint64_t target_version;
+    uint64_t target_version, target_time_us;
     /* While the file is open (file/data.h). These are no references. */
     struct data *data;      /* the working copy */
     struct data *copies;    /* drafts and old versions, newest first */
@@ -163,5 +163,12 @@ void inode_move(struct inode_table *table, struct inode *inode, struct inode *di
                 const char *name);
 void inode_displace(struct inode_table *table, struct inode *inode);
 void inode_detach(struct inode_table *table, struct inode *inode);
+
+/* The time tells apart equal versions of two keys, as after the rename of a directory. */
+static inline bool inode_has_current_target(const struct inode *inode)
+{
+    return inode->target != NULL && inode->target_version == inode->meta.version &&
+           inode->target_time_us == inode->meta.time_us;
+}
 
 #endif

@@ -295,6 +295,7 @@ static void lookup_loaded(struct op *op, int error)
         free(inode->target);
         inode->target = strndup((const char *)data->buffer.bytes, data_size(data));
         inode->target_version = inode->meta.version;
+        inode->target_time_us = inode->meta.time_us;
     }
     choose(self, inode);
 }
@@ -304,8 +305,7 @@ static void lookup_loaded(struct op *op, int error)
 static bool needs_value(const struct lookup *self, const struct inode *inode)
 {
     if (S_ISLNK(inode->type)) {
-        return inode->meta.size < PATH_MAX &&
-               (inode->target == NULL || inode->target_version != inode->meta.version);
+        return inode->meta.size < PATH_MAX && !inode_has_current_target(inode);
     }
     return self->is_protected || (data_is_held(inode->data) && inode->data->is_outdated);
 }

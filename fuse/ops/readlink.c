@@ -101,7 +101,7 @@ void ops_readlink(fuse_req_t request, fuse_ino_t number)
     self->knode = knode;
     self->refresh.inode = inode;
     /* A change of the link waits for its name to expire, so the last lookup is still valid. */
-    if (inode->target != NULL && inode->target_version == inode->meta.version) {
+    if (inode_has_current_target(inode)) {
         readlink_reply(&self->op, inode->target, strlen(inode->target));
     } else {
         readlink_read(&self->op, 0);
