@@ -20,7 +20,7 @@ struct description {
     bool has_edits, has_appends; /* that are not stored yet */
     bool is_blind;               /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
-    bool was_flushed;            /* some descriptor of it has been closed */
+    bool was_flushed;            /* some descriptor of it was closed after its last write */
     bool is_stale;               /* its changes were dropped */
     bool is_superseded;          /* its inode has passed to the file that took the name */
     struct opener opener;

@@ -204,7 +204,7 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     }
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;
-        description->is_closed = false;
+        description->is_closed = description->was_flushed = false;
         file_drop_privileges(request, data);
     }
     return error;
