@@ -141,7 +141,8 @@ bool vfs_has_requests(const struct vfs *vfs);
 
 /* What /proc tells. */
 const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
-/* `flags` has the access mode and O_APPEND. */
-unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags);
+/* `flags` has the access mode and O_APPEND. Without O_APPEND, one must be at `position`. */
+unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags,
+                               off_t position);
 
 #endif

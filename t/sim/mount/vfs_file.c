@@ -92,17 +92,21 @@ int vfs_close(struct vfs_file *file)
     return end_call(file, NULL, error);
 }
 
-unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags)
+unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags,
+                               off_t position)
 {
     unsigned count = 0;
+    bool has_position = flags & O_APPEND;
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         const struct vfs_file *file = process->files[i];
         if (file && file->inode->attr.st_ino == st_ino &&
             (file->flags & (O_ACCMODE | O_APPEND)) == flags) {
             count += file->descriptors;
+            has_position |= file->descriptors > 0 &&
+                            (file->position == position || file->pwrite_end == position);
         }
     }
-    return count;
+    return has_position ? count : 0;
 }
 
 /* --- Reading */
@@ -367,7 +371,9 @@ off_t vfs_position(const struct vfs_file *file)
 
 int vfs_pwrite(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
 {
-    return write_at(file, bytes, size, &offset);
+    int done = write_at(file, bytes, size, &offset);
+    file->pwrite_end = done > 0 ? offset : file->pwrite_end;
+    return done;
 }
 
 int vfs_write(struct vfs_file *file, const void *bytes, size_t size)

@@ -67,6 +67,7 @@ struct vfs_file {
     int flags;
     unsigned descriptors;
     off_t position;
+    off_t pwrite_end; /* the position, had the program used lseek and write */
     uint64_t flock_owner;
     bool has_flock;
 };
