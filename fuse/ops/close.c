@@ -81,6 +81,15 @@ static unsigned count_lookalikes(const struct description *description)
     return count;
 }
 
+static unsigned count_writers(const struct inode *inode)
+{
+    unsigned count = 0;
+    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
+        count += data->writers;
+    }
+    return count;
+}
+
 static bool may_have_copies(const struct description *description, pid_t closing)
 {
     const struct data *data = description->data;
@@ -97,6 +106,7 @@ static bool may_have_copies(const struct description *description, pid_t closing
         .is_append = description->is_append,
         .can_read = description->can_read,
         .position = description->position,
+        .is_only_writer = data->changes.kind == DATA_REPLACED && count_writers(data->inode) == 1,
         .lookalikes = count_lookalikes(description),
     };
     return holders_remain(&description->holders, closing, &file);

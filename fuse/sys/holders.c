@@ -73,7 +73,7 @@ static bool is_writer(pid_t process, const char *fdinfo, const struct held_file 
 static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
 {
     unsigned writers = 0;
-    bool has_position = false;
+    bool has_position = file->is_only_writer && file->device != 0;
     char path[300], fdinfo[512];
     bool is_found = false;
     snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)process);

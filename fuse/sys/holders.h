@@ -12,6 +12,7 @@ struct held_file {
     uint64_t shown_number; /* st_ino */
     bool is_append, can_read;
     uint64_t position;
+    bool is_only_writer; /* on its mount, so the position need not tell it from others */
     unsigned lookalikes; /* other descriptions with these flags that the opener certainly has */
 };
 
