@@ -170,16 +170,20 @@ subtest 'a paused cluster' => sub {
     $start = time;
     like($session->receive, qr/57014.*user request/, 'a cancel ends a get');
     timing_ok(time - $start, '<', 2, 'at once');
-    $session->send("UPDATE kv SET value = '5' WHERE false; INSERT INTO kv VALUES ('cancelled', 'x')");
+    # Connections that are silent for three seconds are closed, and a write would then never be sent.
+    my $pause_afresh = sub {
+        $cluster->resume($_) for $cluster->nodes;
+        $cluster->wait_settled;
+        $session->ask('SELECT count(*) FROM kv');
+        $cluster->pause($_) for $cluster->nodes;
+    };
+    $pause_afresh->();
+    $session->ask("UPDATE kv SET value = '5' WHERE false");
+    $session->send("INSERT INTO kv VALUES ('cancelled', 'x')");
     $postgres->wait_blocked($pid);
     run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
     like($session->receive, qr/57014.*user request.*\n(?s:.*)may have been applied/, 'a cancelled commit says that it may have been applied');
-    # Asking for that outcome took a second. After three, the silent connections would be closed,
-    # and the next write would never be sent.
-    $cluster->resume($_) for $cluster->nodes;
-    $cluster->wait_settled;
-    $session->ask('SELECT count(*) FROM kv');
-    $cluster->pause($_) for $cluster->nodes;
+    $pause_afresh->();
     $start = time;
     like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)write to key "late" may have been applied/,
          'statement_timeout holds for the commit of a statement');
