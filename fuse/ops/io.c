@@ -14,7 +14,7 @@
 #include "open_files.h"
 
 enum {
-    OPEN_COVERS_US = 10 * 1000, /* so soon after the open, only a read at the end checks it */
+    OPEN_COVERS_US = 10 * 1000, /* for this long after open, only reads at EOF check the size */
     RESIZE_SETTLES_US = 100 * 1000,
     ZEROS_BYTES = 64 << 10,
 };

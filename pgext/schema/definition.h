@@ -7,7 +7,7 @@
  *   expression  {"column"}, {"type", "value"}, {"type"} for NULL, {"cast": type, "args"},
  *               {"form", "args"}, or {"sequence": name, "cache": expression} for cairn_nextval
  *
- * Whoever can write the key controls this text, and a superuser may import it. So none of it
+ * Any writer of the key controls this text, and a superuser may import it. So none of it
  * reaches SQL as it is: names and values are quoted, types are looked up, and operators and
  * functions come from a fixed list of *forms*. A default runs with the rights of the role that
  * inserts, so a sequence is only a name: the importer adds the directory and the foreign server.

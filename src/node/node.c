@@ -605,7 +605,7 @@ static void node_tick(struct env_timer *timer)
         requests_sweep(&node->requests, node->ticks % NODE_SWEEP_TICKS == 0);
     }
     if (node->log && store_has_lent(node->store)) {
-        node_wake(node); /* whoever read outside a turn, an idle node must still end it */
+        node_wake(node); /* only the end of a turn releases what was read */
     }
     trust_tick(node->trust);
     alarms_tick(node);

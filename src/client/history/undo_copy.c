@@ -1,6 +1,7 @@
 /* Large values in an undo. A chunk has one owner, so an old large value cannot simply be referred
- * to again. It is uploaded anew (large/upload.h) before the load begins, whose pieces would expire
- * meanwhile. A later plan reuses the uploads, and the last step discards those that remain. */
+ * to again. A copy is uploaded (large/upload.h) before the load begins, because the load's pieces
+ * could expire during the upload. A later plan reuses the uploads, and the last step discards those
+ * that remain. */
 #include "base/hash.h"
 #include "client/history/undo_private.h"
 
