@@ -377,7 +377,7 @@ static void on_close(void *ctx, struct conn *conn, int status, const char *reaso
     link->is_refused = false;
 }
 
-static const struct conn_events link_events = { on_open, on_frame, on_close };
+static const struct conn_events link_events = { on_open, on_frame, on_close, NULL };
 
 /* Returns the address for the next connection attempt. The known addresses take turns. */
 static const char *next_address(struct peer_link *link)
@@ -562,7 +562,7 @@ static void no_close(void *ctx, struct conn *conn, int status, const char *reaso
 {
 }
 
-static const struct conn_events no_events = { NULL, no_frame, no_close };
+static const struct conn_events no_events = { NULL, no_frame, no_close, NULL };
 
 void peer_link_end(struct peer_link *link)
 {

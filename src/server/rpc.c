@@ -305,7 +305,16 @@ static void client_on_close(void *ctx, struct conn *conn, int status, const char
     client_free(client);
 }
 
-static const struct conn_events client_events = { NULL, client_on_frame, client_on_close };
+static void client_on_written(void *ctx, struct conn *conn)
+{
+    struct client *client = ctx;
+    if (client->is_paused) {
+        consider_pause(client);
+    }
+}
+
+static const struct conn_events client_events = { NULL, client_on_frame, client_on_close,
+                                                  client_on_written };
 
 static void on_accept(void *ctx, struct env_conn *raw)
 {
@@ -370,7 +379,7 @@ static void no_close(void *ctx, struct conn *conn, int status, const char *reaso
 {
 }
 
-static const struct conn_events no_events = { NULL, no_frame, no_close };
+static const struct conn_events no_events = { NULL, no_frame, no_close, NULL };
 
 void server_abandon(struct server *server)
 {

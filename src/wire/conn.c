@@ -165,6 +165,9 @@ static void raw_written(void *ctx, struct env_conn *raw)
     if (conn->gathering.size) {
         env_defer(conn->env, &conn->flush);
     }
+    if (conn->events->on_written && !conn->is_closing) {
+        conn->events->on_written(conn->ctx, conn);
+    }
 }
 
 static bool is_referred(const struct conn_piece *piece)

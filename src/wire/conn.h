@@ -20,6 +20,8 @@ struct conn_events {
     void (*on_frame)(void *ctx, struct conn *conn, const struct frame *frame);
     /* status: 0, or ERR_PROTOCOL and the like when the peer sent rubbish, or ERR_CLOSED, ERR_CONNECT. */
     void (*on_close)(void *ctx, struct conn *conn, int status, const char *reason);
+    /* The operating system has taken a write, so conn_out_bytes has fallen. */
+    void (*on_written)(void *ctx, struct conn *conn);
 };
 
 /* NULL: there is no memory for it, and raw is still the caller's. */

@@ -67,7 +67,7 @@ static void on_close(void *ctx, struct conn *conn, int status, const char *reaso
 int join_probe_poll(struct join_probe *probe, struct env *env, uint64_t node_id,
                     const char *address, struct err *err)
 {
-    static const struct conn_events events = { on_open, on_frame, on_close };
+    static const struct conn_events events = { on_open, on_frame, on_close, NULL };
     uint64_t now_us = env_now_us(env);
     if (probe->conn && now_us - probe->dialed_us >= TIMEOUT_S * 1000000ULL) {
         snprintf(probe->cause, sizeof probe->cause, "no answer within %d s", TIMEOUT_S);

@@ -652,6 +652,7 @@ struct greedy {
     struct env *env;
     struct env_conn *conn; /* NULL: closed */
     struct buf sending;
+    size_t received_bytes;
 };
 
 static void greedy_open(void *ctx, struct env_conn *conn)
@@ -664,6 +665,7 @@ static void greedy_open(void *ctx, struct env_conn *conn)
 
 static void greedy_data(void *ctx, struct env_conn *conn, struct span data)
 {
+    ((struct greedy *)ctx)->received_bytes += data.size;
 }
 
 static void greedy_written(void *ctx, struct env_conn *conn)
@@ -744,6 +746,31 @@ static bool bounds_answers(struct cluster *cluster)
     return greedy_run(cluster, &greedy) < GREEDY_MIB;
 }
 
+/* The node stops reading a connection whose answers pile up. It must continue when they have left,
+ * although no request of that connection is in progress then. */
+static bool resumes_reading(struct cluster *cluster)
+{
+    enum { GETS = LIMIT_CONN_OUT_BYTES / 2 / LARGE_BYTES };
+    struct greedy greedy;
+    struct err err;
+    Cairn__V1__GetRequest get = CAIRN__V1__GET_REQUEST__INIT;
+    get.key = (ProtobufCBinaryData){ 11, (uint8_t *)"large fixed" };
+    get.consistency = CAIRN__V1__CONSISTENCY__STALE; /* answered at once */
+    greedy_begin(cluster, &greedy);
+    for (int i = 0; i < GETS; i++) {
+        greedy_add(&greedy, FRAME_REQUEST, VERB_GET, &get.base, (struct span){ 0 });
+    }
+    CHECK(env_connect(greedy.env, cluster->base.nodes[0].address, &greedy_events, &greedy,
+                      &greedy.conn, &err) == 0);
+    small_cluster_run(&cluster->base, SECOND_US);
+    env_conn_pause(greedy.env, greedy.conn, false);
+    small_cluster_run(&cluster->base, 10 * SECOND_US);
+    env_conn_close(greedy.env, greedy.conn);
+    small_cluster_run(&cluster->base, SECOND_US);
+    buf_fini(&greedy.sending);
+    return greedy.received_bytes > (size_t)GETS * LARGE_BYTES;
+}
+
 static bool bounds_scans(struct cluster *cluster)
 {
     enum { SCANS = 2000 };
@@ -800,6 +827,7 @@ void memory_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx
        "memory: then all is there, and no node has stopped");
     ok(ctx, bounds_answers(cluster),
        "memory: who asks for values and does not read them costs little");
+    ok(ctx, resumes_reading(cluster), "memory: a client that reads late gets all its answers");
     ok(ctx, bounds_scans(cluster), "memory: nor who scans");
     ok(ctx, ask_scan(cluster) == 0 && cluster->entries == KEYS && nobody_stopped(cluster),
        "memory: and all is still there");

@@ -80,7 +80,7 @@ static void server_close(void *ctx, struct conn *conn, int status, const char *r
     stop_when_closed(fixture);
 }
 
-static const struct conn_events server_events = { NULL, server_frame, server_close };
+static const struct conn_events server_events = { NULL, server_frame, server_close, NULL };
 
 static void server_accept(void *ctx, struct env_conn *raw)
 {
@@ -106,7 +106,7 @@ static void client_close(void *ctx, struct conn *conn, int status, const char *r
     stop_when_closed(fixture);
 }
 
-static const struct conn_events client_events = { NULL, client_frame, client_close };
+static const struct conn_events client_events = { NULL, client_frame, client_close, NULL };
 
 static struct tls_paths files; /* for those that are encrypted */
 
@@ -536,8 +536,9 @@ static void second_owner_frame(void *ctx, struct conn *conn, const struct frame 
     assert_true(frame->request_id >= 5);
 }
 
-static const struct conn_events second_owner_events = { NULL, second_owner_frame, server_close };
-static const struct conn_events nobody_events = { NULL, NULL, NULL };
+static const struct conn_events second_owner_events = { NULL, second_owner_frame, server_close,
+                                                        NULL };
+static const struct conn_events nobody_events = { NULL, NULL, NULL, NULL };
 
 static void handing_frame(struct fixture *fixture, const struct frame *frame)
 {
