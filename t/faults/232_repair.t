@@ -7,6 +7,7 @@ use strict;
 use warnings;
 use Test::More;
 use JSON::PP qw(decode_json);
+use List::Util qw(first);
 use POSIX qw(WNOHANG);
 use Cairn::Cluster qw(run_command wait_until bin);
 
@@ -85,15 +86,27 @@ is($differed, 0, 'no replica differs from its primary');
 cmp_ok($compared, '>', 0, 'and they were compared');
 
 # --- One record that a snapshot needs: only that node had the moment, so another snapshot has to be taken
-my ($led) = grep { ($cluster->cairn('locate', $_))[1] eq "n3\n" } map { "snapshot$_" } 1 .. 200;
-my $seen = 'a value that a snapshot reads when it is rotten';
-$cluster->cairn('put', $led, $seen);
-wait_until('the value to be flushed', sub { index(slurp($store), $seen) >= 0 });
-is($cluster->stop(3), 0, 'n3 stops');
-cmp_ok(damage_text($store, $seen), '>=', 1, 'one more record rots');
-$cluster->start(3);
-$cluster->wait_settled;
-my ($lost, undef, $why) = $cluster->cairn('mget', '--snapshot', $led);
+# A busy machine can move the primary away from n3. The read then meets no damage and must be right,
+# and the situation is set up again.
+my ($led, $seen, $lost, $why);
+for my $attempt (1 .. 5) {
+    $cluster->wait_settled;
+    $led = first { ($cluster->cairn('locate', $_))[1] eq "n3\n" } map { "snapshot$attempt-$_" } 1 .. 200;
+    $seen = "value $attempt that a snapshot reads when it is rotten";
+    $cluster->cairn('put', $led, $seen);
+    wait_until('the value to be flushed', sub { index(slurp($store), $seen) >= 0 });
+    is($cluster->stop(3), 0, 'n3 stops');
+    cmp_ok(damage_text($store, $seen), '>=', 1, 'one more record rots');
+    $cluster->start(3);
+    $cluster->wait_settled;
+    ($lost, my $read, $why) = $cluster->cairn('mget', '--snapshot', $led);
+    last if $lost ne '0';
+    is($read, "$led\t$seen\n", 'an intact replica has answered');
+    wait_until('n3 to be repaired', sub {
+        $cluster->cairn('mget', '--snapshot', $led);
+        return counter($cluster, 3, 'replicas_repaired') >= 1;
+    });
+}
 is($lost, 5, 'the snapshot is lost, not the data');
 like($why, qr/a node lost its part of it/, 'and that is said');
 wait_until('the next snapshot to have it', sub { ($cluster->cairn('mget', '--snapshot', $led))[1] eq "$led\t$seen\n" });
