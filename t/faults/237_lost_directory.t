@@ -5,12 +5,19 @@ use strict;
 use warnings;
 use File::Path qw(remove_tree);
 use HTTP::Tiny;
+use JSON::PP qw(decode_json);
 use Test::More;
 use Cairn::Cluster qw(free_ports run_command wait_until);
 
 sub losses { my ($cluster, $n) = @_; return scalar(() = $cluster->log_text($n) =~ /event=data_directory_lost/g); }
 sub puts { my ($cluster, @key) = @_; return ($cluster->cairn('--timeout', '2s', 'put', @key))[0] eq '0'; }
 sub fill { my ($cluster, $prefix) = @_; return $cluster->cairn('mput', { input => join '', map {"$prefix$_\tv$_\n"} 1 .. 50 }); }
+
+sub leads_nothing {
+    my ($cluster, $n) = @_;
+    my ($exit, $out) = $cluster->cairn('--timeout', '2s', 'partition', 'list', '-o', 'json');
+    return $exit eq '0' && !grep { ($_->{primary} // "n$n") eq "n$n" } @{ decode_json($out) };
+}
 
 # Restores a backup of the cluster into $target, and returns the keys that arrived.
 sub keys_in_backup {
@@ -74,7 +81,7 @@ subtest 'one node of three, then a second' => sub {
     my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
     $cluster->wait_settled;
     remove_tree($cluster->folder(1));
-    wait_until('n1 to lead nothing', sub { losses($cluster, 1) && $cluster->log_text(1) =~ /event=primaries now=0/ });
+    wait_until('n1 to lead nothing', sub { losses($cluster, 1) && leads_nothing($cluster, 1) });
     is((fill($cluster, 'k/'))[0], 0, 'the others take writes');
     my ($exit, $out) = $cluster->cairn('health');
     like("$exit $out", qr/^1 .*n1.*data directory lost/s, 'the cluster is degraded');
