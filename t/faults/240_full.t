@@ -48,6 +48,18 @@ sub lost {
     return scalar grep { !$there{$_} } @$acknowledged;
 }
 
+# Admission overestimates what is not flushed yet, and a refused batch leaves room for single values.
+# This adds values until one is refused although everything has been flushed.
+sub top_up {
+    my ($cluster) = @_;
+    my $count = 0;
+    my $is_taken = sub { ($cluster->cairn('put', 'top/' . ++$count, 'x' x 20000))[0] eq '0' };
+    do {
+        1 while $count < 1000 && $is_taken->();
+        wait_until('a flush', sub { ($cluster->cairn('-o', 'json', 'status', 'n1'))[1] =~ /"store_overlay_bytes":\s*0\b/ });
+    } while ($count < 1000 && $is_taken->());
+}
+
 sub put_works { my ($cluster) = @_; return ($cluster->cairn('--timeout', '1s', 'put', 'probe', 'x' x 20000))[0] eq '0'; }
 
 # --- The store's size
@@ -60,6 +72,7 @@ is($exit, 5, 'then writes are refused: exit 5, nothing was applied');
 like($err, qr/ERR_STORE_FULL/, 'as a full store');
 like($err, qr/the store has reached its configured size/, 'in words');
 is(lost($small, 'a', $keys, 10000), 0, 'all that was acknowledged is read');
+top_up($small);
 ($exit, undef, $err) = $small->cairn('put', 'one', 'x' x 20000);
 like("$exit $err", qr/^5 .*ERR_STORE_FULL/, 'still full');
 like(($small->cairn('status'))[1], qr/^n1 .* store full$/m, 'and cairn status says so');
