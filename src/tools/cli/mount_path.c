@@ -1,0 +1,379 @@
+/* Paths on Cairn mounts.
+ *
+ * A path is first made canonical, one component at a time, because realpath(3) fails for a deleted
+ * file. The mount table then gives its mount and its path within that file system, and
+ * fsformat/mapping.h gives the key.
+ *
+ * A line of mountinfo is "ID PARENT MAJOR:MINOR ROOT MOUNTPOINT OPTIONS [TAG…] - TYPE SOURCE
+ * OPTIONS". Spaces, tabs, newlines and backslashes in its fields are written as "\ooo". */
+#include "tools/cli/mount_path.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "fsformat/mapping.h"
+
+enum { LINKS_MAX = 40 }; /* as in Linux */
+
+/* --- The mount table */
+
+static void cut_suffix(char *text, const char *suffix)
+{
+    size_t size = strlen(text), suffix_size = strlen(suffix);
+    if (size >= suffix_size && strcmp(text + size - suffix_size, suffix) == 0) {
+        text[size - suffix_size] = '\0';
+    }
+}
+
+/* Cuts the next field off the line and removes its escapes. Returns NULL at the end. */
+static char *take_field(char **line)
+{
+    char *field = strsep(line, " \n"), *to = field;
+    for (const char *from = field; from && *from; to++) {
+        if (from[0] == '\\' && strspn(from + 1, "01234567") >= 3) {
+            *to = (char)((from[1] - '0') * 64 + (from[2] - '0') * 8 + (from[3] - '0'));
+            from += 4;
+        } else {
+            *to = *from++;
+        }
+    }
+    if (to) {
+        *to = '\0';
+    }
+    return field;
+}
+
+static bool parse_line(char *line, struct mount_path_entry *out)
+{
+    enum { ID, PARENT, DEVICE, ROOT, MOUNTPOINT, FIELDS };
+    char *fields[FIELDS], *minor;
+    *out = (struct mount_path_entry){ .line = line };
+    for (int i = 0; i < FIELDS; i++) {
+        fields[i] = take_field(&line);
+    }
+    const char *field;
+    do {
+        field = take_field(&line);
+    } while (field && strcmp(field, "-") != 0);
+    out->type = take_field(&line);
+    out->source = take_field(&line);
+    const char *options = take_field(&line);
+    if (!options) {
+        return false;
+    }
+    out->id = strtoul(fields[ID], NULL, 10);
+    out->parent_id = strtoul(fields[PARENT], NULL, 10);
+    unsigned major = (unsigned)strtoul(fields[DEVICE], &minor, 10);
+    out->device = makedev(major, (unsigned)strtoul(minor + (*minor == ':'), NULL, 10));
+    cut_suffix(fields[ROOT], "//deleted");
+    out->root = fields[ROOT];
+    out->mountpoint = fields[MOUNTPOINT];
+    const char *owner = strstr(options, ",user_id=");
+    out->owner = owner ? (uid_t)strtoul(owner + strlen(",user_id="), NULL, 10) : 0;
+    return true;
+}
+
+/* Returns the rest of the path after `directory`, which is empty or begins with a slash. Returns
+ * NULL if the path is not in that directory. */
+static const char *path_below(const char *directory, const char *path)
+{
+    size_t size = strcmp(directory, "/") == 0 ? 0 : strlen(directory);
+    bool is_below = strncmp(path, directory, size) == 0 && (!path[size] || path[size] == '/');
+    return is_below ? path + size : NULL;
+}
+
+/* With `parent` NULL, whether the entry's parent is outside the table, as the root's is. */
+static bool is_child(const struct mount_path_table *table, const struct mount_path_entry *entry,
+                     const struct mount_path_entry *parent)
+{
+    if (parent) {
+        return entry != parent && entry->parent_id == parent->id;
+    }
+    for (size_t i = 0; i < table->count; i++) {
+        if (&table->entries[i] != entry && table->entries[i].id == entry->parent_id) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Descends from mount to mount as the kernel does. The longest matching mountpoint would be wrong,
+ * because a later mount on a shorter path hides it. */
+static const struct mount_path_entry *find_mount(const struct mount_path_table *table,
+                                                 const char *path)
+{
+    const struct mount_path_entry *found = NULL;
+    for (size_t depth = 0; depth < table->count; depth++) {
+        const struct mount_path_entry *next = NULL;
+        for (size_t i = 0; i < table->count; i++) {
+            const struct mount_path_entry *entry = &table->entries[i];
+            if (path_below(entry->mountpoint, path) && is_child(table, entry, found) &&
+                (!next || strlen(entry->mountpoint) <= strlen(next->mountpoint))) {
+                next = entry;
+            }
+        }
+        if (!next) {
+            break;
+        }
+        found = next;
+    }
+    return found;
+}
+
+void mount_path_table_init_from(struct mount_path_table *table, FILE *mountinfo)
+{
+    *table = (struct mount_path_table){ 0 };
+    char *line = NULL;
+    size_t capacity = 0;
+    struct mount_path_entry entry;
+    while (mountinfo && getline(&line, &capacity, mountinfo) > 0) {
+        if (parse_line(line, &entry)) {
+            table->entries = reallocarray(table->entries, table->count + 1, sizeof entry);
+            CHECK(table->entries);
+            table->entries[table->count++] = entry;
+            line = NULL;
+            capacity = 0;
+        }
+    }
+    free(line);
+    for (size_t i = 0; i < table->count; i++) {
+        struct mount_path_entry *mount = &table->entries[i];
+        mount->is_cairn =
+            strcmp(mount->type, "fuse.cairn") == 0 && find_mount(table, mount->mountpoint) == mount;
+    }
+}
+
+void mount_path_table_init(struct mount_path_table *table)
+{
+    FILE *file = fopen("/proc/self/mountinfo", "re");
+    mount_path_table_init_from(table, file);
+    if (file) {
+        fclose(file);
+    }
+}
+
+void mount_path_table_fini(struct mount_path_table *table)
+{
+    for (size_t i = 0; i < table->count; i++) {
+        free(table->entries[i].line);
+    }
+    free(table->entries);
+    *table = (struct mount_path_table){ 0 };
+}
+
+/* --- A mount's source */
+
+/* Whether the text begins with "HOST:PORT", as a SOURCE does and a name from `-o fsname` does not. */
+static bool is_source(const char *text)
+{
+    size_t size = strcspn(text, ",/");
+    const char *colon = memrchr(text, ':', size);
+    size_t digits = colon ? strspn(colon + 1, "0123456789") : 0;
+    return digits > 0 && colon > text && colon + 1 + digits == text + size;
+}
+
+/* A mount with `-o subtype` is recognized only by its answer. */
+static enum mount_path_status read_source(const struct mount_path_entry *mount,
+                                          char source[MOUNT_SOURCE_BYTES_MAX])
+{
+    if (!mount || strncmp(mount->type, "fuse.", strlen("fuse.")) != 0) {
+        return MOUNT_PATH_ELSEWHERE;
+    }
+    ssize_t size =
+        getxattr(mount->mountpoint, MOUNT_SOURCE_XATTR, source, MOUNT_SOURCE_BYTES_MAX - 1);
+    source[size > 0 ? size : 0] = '\0';
+    if (is_source(source)) {
+        return MOUNT_PATH_OK;
+    }
+    if (!mount->is_cairn) {
+        return MOUNT_PATH_ELSEWHERE;
+    }
+    bool is_default = strcmp(mount->source, "cairn") == 0; /* no SOURCE, and so no prefix */
+    snprintf(source, MOUNT_SOURCE_BYTES_MAX, "%s", is_default ? "" : mount->source);
+    return is_default || is_source(source) ? MOUNT_PATH_OK : MOUNT_PATH_UNKNOWN_PREFIX;
+}
+
+/* Moves the prefix from the source into the mapping, which leaves the endpoints. */
+static bool take_prefix(char *source, struct mapping *mapping)
+{
+    char *prefix = source + strcspn(source, "/");
+    if (*prefix) {
+        *prefix++ = '\0';
+    }
+    size_t size = strlen(prefix);
+    if (size >= sizeof mapping->prefix) {
+        return false;
+    }
+    memcpy(mapping->prefix, prefix, size);
+    if (size > 0 && prefix[size - 1] != '/') {
+        mapping->prefix[size++] = '/';
+    }
+    mapping->prefix_size = size;
+    return true;
+}
+
+/* --- Canonical paths */
+
+struct walk {
+    char done[PATH_MAX]; /* canonical; empty for the root directory */
+    char rest[PATH_MAX];
+    enum mount_path_kind kind; /* of `done` */
+    int links;
+};
+
+static int walk_start(struct walk *walk, const char *path)
+{
+    *walk = (struct walk){ .kind = MOUNT_PATH_DIRECTORY };
+    if (path[0] != '/' && !getcwd(walk->done, sizeof walk->done)) {
+        /* The kernel still knows the path of a working directory that was deleted. */
+        memset(walk->done, 0, sizeof walk->done);
+        if (readlink("/proc/self/cwd", walk->done, sizeof walk->done - 1) < 0) {
+            return errno;
+        }
+        cut_suffix(walk->done, " (deleted)");
+    }
+    cut_suffix(walk->done, "/");
+    return snprintf(walk->rest, PATH_MAX, "%s", path) < PATH_MAX ? 0 : ENAMETOOLONG;
+}
+
+static void walk_up(struct walk *walk)
+{
+    char *slash = strrchr(walk->done, '/');
+    *(slash ? slash : walk->done) = '\0';
+}
+
+/* Replaces the symbolic link at the end of `done` by its target at the start of `rest`. */
+static int walk_link(struct walk *walk)
+{
+    char target[PATH_MAX] = "";
+    if (++walk->links > LINKS_MAX) {
+        return ELOOP;
+    }
+    if (readlink(walk->done, target, sizeof target - 1) < 0) {
+        return errno;
+    }
+    size_t size = strlen(target), rest_size = strlen(walk->rest);
+    if (size + rest_size >= sizeof target) {
+        return ENAMETOOLONG;
+    }
+    memcpy(target + size, walk->rest, rest_size + 1);
+    memcpy(walk->rest, target, sizeof target);
+    walk_up(walk);
+    if (target[0] == '/') {
+        walk->done[0] = '\0';
+    }
+    return 0;
+}
+
+/* Moves one component from `rest` to `done`. Returns 0 or an errno. */
+static int walk_step(const struct mount_path_table *table, struct walk *walk)
+{
+    const char *name = walk->rest + strspn(walk->rest, "/");
+    size_t size = strcspn(name, "/"), done_size = strlen(walk->done);
+    bool is_dots = size <= 2 && strspn(name, ".") == size; /* or empty, after a last slash */
+    if (done_size + 1 + size >= sizeof walk->done) {
+        return ENAMETOOLONG;
+    }
+    if (!is_dots) {
+        snprintf(walk->done + done_size, size + 2, "/%.*s", (int)size, name);
+    } else if (size == 2) {
+        walk_up(walk);
+    }
+    memmove(walk->rest, name + size, strlen(name + size) + 1);
+    walk->kind = MOUNT_PATH_DIRECTORY;
+    struct stat found;
+    if (is_dots) {
+        return 0;
+    }
+    if (lstat(walk->done, &found) != 0) {
+        walk->kind = MOUNT_PATH_ABSENT;
+        return errno == ENOENT || errno == ENOTDIR ? 0 : errno;
+    }
+    char source[MOUNT_SOURCE_BYTES_MAX];
+    if (S_ISLNK(found.st_mode) && (walk->rest[0] || read_source(find_mount(table, walk->done),
+                                                                source) == MOUNT_PATH_ELSEWHERE)) {
+        return walk_link(walk);
+    }
+    walk->kind = S_ISDIR(found.st_mode) ? MOUNT_PATH_DIRECTORY : MOUNT_PATH_FILE;
+    return 0;
+}
+
+/* --- Keys */
+
+static bool has_reserved_name(const char *path)
+{
+    while (*path) {
+        size_t size = strcspn(path, "/");
+        if (mapping_is_reserved(path, size)) {
+            return true;
+        }
+        path += size + (path[size] == '/');
+    }
+    return false;
+}
+
+static enum mount_path_status find_key(const struct walk *walk, struct mount_path *out)
+{
+    struct mapping mapping;
+    struct mapping_target target;
+    char whole[2 * PATH_MAX];
+    snprintf(whole, sizeof whole, "%s%s", out->mount->root,
+             path_below(out->mount->mountpoint, walk->done));
+    const char *path = whole + strspn(whole, "/");
+    if (has_reserved_name(path)) {
+        return MOUNT_PATH_IN_PAST;
+    }
+    if (!take_prefix(out->endpoints, &mapping) ||
+        mapping_path_to_key(&mapping, path, strlen(path), &target) != 0) {
+        return MOUNT_PATH_NO_KEY;
+    }
+    out->kind = target.kind == MAPPING_PLAIN   ? walk->kind
+                : target.kind == MAPPING_VALUE ? MOUNT_PATH_FILE
+                                               : MOUNT_PATH_DIRECTORY;
+    if (target.key_size == 0) { /* "%E" in the mountpoint: the keys that begin with a slash */
+        out->kind = MOUNT_PATH_DIRECTORY;
+    }
+    out->key_size =
+        out->kind == MOUNT_PATH_DIRECTORY ? mapping_directory_prefix(&target) : target.key_size;
+    memcpy(out->key, target.key, out->key_size);
+    out->key[out->key_size] = '\0';
+    return out->key_size <= CAIRN_KEY_BYTES_MAX ? MOUNT_PATH_OK : MOUNT_PATH_NO_KEY;
+}
+
+enum mount_path_status mount_path_find(const struct mount_path_table *table, const char *path,
+                                       struct mount_path *out)
+{
+    struct walk walk;
+    int error = walk_start(&walk, path);
+    while (error == 0 && walk.rest[0]) {
+        error = walk_step(table, &walk);
+    }
+    out->mount = find_mount(table, walk.done);
+    enum mount_path_status status = read_source(out->mount, out->endpoints);
+    if (status != MOUNT_PATH_OK) {
+        return status;
+    }
+    errno = error;
+    return error ? MOUNT_PATH_UNREADABLE : find_key(&walk, out);
+}
+
+const char *mount_path_status_text(enum mount_path_status status)
+{
+    static const char *const texts[] = {
+        [MOUNT_PATH_OK] = "it is on a Cairn mount",
+        [MOUNT_PATH_ELSEWHERE] = "it is not on a Cairn mount",
+        [MOUNT_PATH_UNKNOWN_PREFIX] = "the mount does not say which prefix it shows; upgrade "
+                                      "cairn-fuse, or mount without -o fsname",
+        [MOUNT_PATH_IN_PAST] = "it is inside " MAPPING_SNAPSHOTS " or " MAPPING_HISTORY
+                               "; use the path that the file has, or had, outside them",
+        [MOUNT_PATH_NO_KEY] = "no key has this path",
+    };
+    return status == MOUNT_PATH_UNREADABLE ? strerror(errno) : texts[status];
+}

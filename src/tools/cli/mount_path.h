@@ -1,0 +1,75 @@
+/* This host's Cairn mounts, and the translation of a path on one of them to a key. Nothing here
+ * prints, or connects to a cluster. */
+#ifndef TOOLS_MOUNT_PATH_H
+#define TOOLS_MOUNT_PATH_H
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <sys/types.h>
+
+#include "fsformat/mount_source.h"
+#include "client/cairn.h"
+
+/* One line of the mount table, without its escapes. */
+struct mount_path_entry {
+    const char *mountpoint; /* absolute */
+    const char *root;       /* what the mountpoint shows: "/", or "/a/b" for a bind mount */
+    const char *type;       /* "fuse.cairn", "ext4" */
+    const char *source;     /* as `df` shows it */
+    dev_t device;           /* st_dev; the bind mounts of one mount share it */
+    uid_t owner;            /* the user who mounted it; 0 unless it is a FUSE mount */
+    bool is_cairn;          /* its type is "fuse.cairn", and no other mount hides its mountpoint */
+    unsigned long id, parent_id;
+    char *line; /* owns the strings */
+};
+
+/* All mounts that this process sees, also those of other file systems. */
+struct mount_path_table {
+    struct mount_path_entry *entries;
+    size_t count;
+};
+
+/* Reads /proc/self/mountinfo, and touches no mount. Without /proc, the table is empty. */
+void mount_path_table_init(struct mount_path_table *table);
+/* The same from an open file in that format. */
+void mount_path_table_init_from(struct mount_path_table *table, FILE *mountinfo);
+void mount_path_table_fini(struct mount_path_table *table);
+
+enum mount_path_kind {
+    MOUNT_PATH_FILE,      /* anything but a directory */
+    MOUNT_PATH_DIRECTORY, /* also an absent one, if the path ends in "/", "." or ".." */
+    MOUNT_PATH_ABSENT,    /* only history can tell whether it was a file or a directory */
+};
+
+struct mount_path {
+    const struct mount_path_entry *mount; /* borrowed from the table */
+    /* The mount's endpoints. Empty for a mount of 0.2.0 that was started without SOURCE. They are
+     * the word of mount->owner: send no credentials there unless that is root or the caller. */
+    char endpoints[MOUNT_SOURCE_BYTES_MAX];
+    enum mount_path_kind kind;
+    /* The key. For a directory it is the prefix of its keys, which is empty for the whole cluster.
+     * A NUL follows it, but it can also contain one. There is room to append a slash. */
+    char key[CAIRN_KEY_BYTES_MAX + 2];
+    size_t key_size;
+};
+
+enum mount_path_status {
+    MOUNT_PATH_OK,
+    MOUNT_PATH_ELSEWHERE, /* the path is not on a Cairn mount */
+    /* In these cases it is on one, and only `mount` is set: */
+    MOUNT_PATH_UNREADABLE,     /* a directory on the way cannot be read; errno says why */
+    MOUNT_PATH_UNKNOWN_PREFIX, /* a mount of 0.2.0 with `-o fsname` */
+    MOUNT_PATH_IN_PAST,        /* it is inside .cairn-snap or .cairn-history */
+    MOUNT_PATH_NO_KEY,         /* no key has this path; it may be too long */
+};
+
+/* Translates an absolute path, or one relative to the working directory. Neither has to exist.
+ * Symbolic links are followed, except for a last component on a Cairn mount, which is a key itself.
+ * Blocks while a file system on the way does not answer. */
+enum mount_path_status mount_path_find(const struct mount_path_table *table, const char *path,
+                                       struct mount_path *out);
+
+/* The reason for a status other than MOUNT_PATH_OK, for messages. Call it before errno changes. */
+const char *mount_path_status_text(enum mount_path_status status);
+
+#endif
