@@ -200,6 +200,9 @@ struct folding {
 
 static bool judge_next_change(void *ctx, const struct history_change *change)
 {
+    if (internal_content_of(&change->old_attributes).kind != INTERNAL_NONE) {
+        return false; /* a hard link's own record is empty, but its file is not */
+    }
     struct folding *folding = ctx;
     const Cairn__V1__JournalEntry *created = folding->created;
     folding->is_folded = change->kind == HISTORY_UPDATE &&
