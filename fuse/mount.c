@@ -243,7 +243,10 @@ static bool find_mountpoint(struct daemon *daemon)
 static int open_past(struct daemon *daemon)
 {
     const char *point = daemon->options.at;
-    past_init(&daemon->mount, daemon->options.is_shared);
+    past_init(&daemon->mount, (struct past_settings){ .endpoints = endpoints_of(&daemon->options),
+                                                      .is_shared = daemon->options.is_shared,
+                                                      .is_hidden = daemon->options.hides_past,
+                                                      .owner = getuid() });
     int status = point[0] != 0 ? past_mount_at(&daemon->mount, point) : 0;
     if (status != 0) {
         const char *detail = cairn_last_error(daemon->mount.cairn);

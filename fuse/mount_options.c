@@ -45,6 +45,7 @@ const char mount_options_usage[] =
     "                   lookup of a directory then lists it\n"
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
     "                   age such as 10m\n"
+    "  -o nohistory     hide the directories .cairn-snap and .cairn-history\n"
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
     "  -h, -V           print this help, or the version\n"
     "\n"
@@ -332,6 +333,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         snprintf(out->at, sizeof out->at, "%s", option + 3);
         out->is_read_only = true;
         return hand_on("ro", out, error);
+    }
+    if (strcmp(option, "nohistory") == 0) {
+        out->hides_past = true;
+        return true;
     }
     if (strcmp(option, "inplace") == 0) {
         out->is_inplace = true;

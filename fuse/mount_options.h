@@ -26,6 +26,7 @@ struct mount_options {
     bool reads_stale;  /* during an outage */
     bool is_shared;    /* other local users have access */
     char at[128];      /* the point in the past to show; "" for the present */
+    bool hides_past;
     bool counts_links; /* of folders */
     bool is_inplace;
     enum mount_caching caching;

@@ -8,8 +8,15 @@
 /* Handlers for fuse_session_new. They pass requests about the present on to mount_operations. */
 extern const struct fuse_lowlevel_ops past_operations;
 
-/* Call this after mount_init. `is_shared`: more than one local user can access the mount. */
-void past_init(struct mount *mount, bool is_shared);
+struct past_settings {
+    const char *endpoints; /* borrowed; NULL for the default */
+    bool is_shared;        /* more than one local user can access the mount */
+    bool is_hidden;        /* `.cairn-snap` and `.cairn-history` do not exist */
+    uid_t owner;           /* the user who mounts */
+};
+
+/* Call this after mount_init. */
+void past_init(struct mount *mount, struct past_settings settings);
 
 /* Blocking. Makes the whole mount show a point in the past (cairn.h, "History"). Returns 0 or an
  * error of the client library. */

@@ -7,13 +7,14 @@
 
 #include "base/hashtab.h"
 #include "fuse/op/op.h"
+#include "past.h"
 
 enum { PAST_ATTR_TIMEOUT_S = 3600 }; /* attributes at a commit time never change */
 
 enum past_kind {
     PAST_SNAPSHOTS, /* DIR/.cairn-snap */
     PAST_FILES,     /* DIR/.cairn-history */
-    PAST_VERSIONS,  /* DIR/.cairn-history/FILE */
+    PAST_VERSIONS,  /* DIR/.cairn-history/NAME, for a file or a subdirectory */
     PAST_DIRECTORY, /* a directory at a commit time */
     PAST_FILE,      /* any other file at a commit time */
 };
@@ -43,6 +44,7 @@ struct past_inode {
 };
 
 struct past {
+    struct past_settings settings;
     struct hashtab inodes; /* by number */
     uint64_t seed;         /* keeps users from choosing names whose numbers collide */
     bool is_whole;         /* the root is in the past */

@@ -428,8 +428,8 @@ static void find_reserved(struct op *op, fuse_ino_t parent)
     const struct knode *knode = knode_find(op->mount, parent);
     const struct inode *directory = knode != NULL ? knode->inode : NULL;
     int error = directory != NULL ? inode_path_error(directory) : ESTALE;
-    if (error != 0) {
-        op_fail(op, error);
+    if (error != 0 || op->mount->past->settings.is_hidden) {
+        op_fail(op, error != 0 ? error : ENOENT);
         return;
     }
     struct mapping_path path = path_of(directory->path, directory->path_size);

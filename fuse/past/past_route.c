@@ -4,15 +4,18 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 
 #include "base/check.h"
+#include "client/file_access.h"
+#include "fsformat/mount_source.h"
 #include "fuse/ops/tick.h"
 #include "past.h"
 
-void past_init(struct mount *mount, bool is_shared)
+void past_init(struct mount *mount, struct past_settings settings)
 {
     /* A handler that is added to the present needs a route here. */
     enum { HANDLERS = sizeof past_operations / sizeof(void (*)(void)) };
@@ -26,7 +29,8 @@ void past_init(struct mount *mount, bool is_shared)
     CHECK(mount->past != NULL);
     list_init(&mount->past->pins);
     mount->past->seed = host_random();
-    mount->past->entry_timeout_s = is_shared ? 0 : 1; /* see past_op.c */
+    mount->past->settings = settings;
+    mount->past->entry_timeout_s = settings.is_shared ? 0 : 1; /* see past_op.c */
 }
 
 static bool is_past(fuse_req_t request, fuse_ino_t number)
@@ -74,6 +78,37 @@ static void route_forget(fuse_req_t request, fuse_ino_t number, uint64_t lookups
     route_forget_multi(request, 1, &(struct fuse_forget_data){ number, lookups });
 }
 
+static void reply_text(fuse_req_t request, const char *text, size_t room)
+{
+    if (room == 0) {
+        fuse_reply_xattr(request, strlen(text));
+    } else if (room < strlen(text)) {
+        fuse_reply_err(request, ERANGE);
+    } else {
+        fuse_reply_buf(request, text, strlen(text));
+    }
+}
+
+/* The attributes that describe the mount are the same in the past and the present. */
+static void route_getxattr(fuse_req_t request, fuse_ino_t number, const char *name, size_t size)
+{
+    const struct mount *mount = mount_of(request);
+    const char *endpoints = mount->past->settings.endpoints;
+    char text[MOUNT_SOURCE_BYTES_MAX];
+    if (strcmp(name, MOUNT_SOURCE_XATTR) == 0) {
+        snprintf(text, sizeof text, "%s/%.*s", endpoints != NULL ? endpoints : "127.0.0.1:7400",
+                 (int)mount->mapping.prefix_size, (const char *)mount->mapping.prefix);
+        reply_text(request, text, size);
+    } else if (strcmp(name, MOUNT_CLUSTER_XATTR) == 0) {
+        file_access_cluster(mount->cairn, text);
+        reply_text(request, text, size);
+    } else if (is_past(request, number)) {
+        past_xattr(request, number, name, size);
+    } else {
+        mount_operations.getxattr(request, number, name, size);
+    }
+}
+
 /* Nothing can write, so a shared lock excludes nobody and needs no record. */
 static void reply_unlocked(fuse_req_t request, struct flock *lock)
 {
@@ -102,8 +137,6 @@ ROUTE(getattr, BY_INODE, past_getattr(request, number, file),
       (fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file), number, file)
 ROUTE(readlink, BY_INODE, past_readlink(request, number),
       (fuse_req_t request, fuse_ino_t number), number)
-ROUTE(getxattr, BY_INODE, past_xattr(request, number, name, size),
-      (fuse_req_t request, fuse_ino_t number, const char *name, size_t size), number, name, size)
 ROUTE(listxattr, BY_INODE, past_xattr(request, number, NULL, size),
       (fuse_req_t request, fuse_ino_t number, size_t size), number, size)
 ROUTE(opendir, BY_INODE, past_opendir(request, number, file),

@@ -5,6 +5,8 @@
  * and those of file_access.h. Requests go to any node (core_ask_any), which decides whether the
  * user may make them. The functions return the node's error, or ERR_PROTOCOL for a response that
  * cannot be unpacked. Results are appended to buffers that the caller owns. */
+#include <stdio.h>
+
 #include "client/client_private.h"
 #include "client/file_access.h"
 #include "client/core_private.h"
@@ -76,6 +78,16 @@ void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, cons
     if (number != 0) {
         sockets_touch(cairn->sockets);
         side_records_remove(cairn->core, &number, 1, claim, NULL, NULL, sockets_now_us());
+    }
+}
+
+void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES])
+{
+    const struct core *core = cairn->core;
+    _Static_assert(FILE_ACCESS_CLUSTER_BYTES == 2 * sizeof core->cluster_id + 1, "it fits");
+    out[0] = '\0';
+    for (size_t i = 0; core->has_cluster && i < sizeof core->cluster_id; i++) {
+        snprintf(out + 2 * i, 3, "%02x", core->cluster_id[i]);
     }
 }
 

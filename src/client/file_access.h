@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. The last three functions are no hints.
+ * base/internal_key.h defines the terms. The last four functions are no hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -35,5 +35,9 @@ void file_access_keep_names(struct cairn_keep *keep,
 /* Removes the extended attributes and dead locks of a file that has no name and is no longer open
  * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */
 void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim);
+
+/* Writes the id of the handle's cluster in hexadecimal, or "" if no node has answered yet. */
+enum { FILE_ACCESS_CLUSTER_BYTES = 33 };
+void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES]);
 
 #endif
