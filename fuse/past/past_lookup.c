@@ -17,6 +17,7 @@
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
+#include "fuse/op/claim.h"
 #include "fuse/op/errors.h"
 #include "past.h"
 #include "past_handlers.h"
@@ -504,7 +505,9 @@ void past_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *
     }
 }
 
-/* The kernel has checked the caller's write permission, by the mode of `.cairn-snap`. */
+/* The kernel has checked the caller's write permission, by the mode of `.cairn-snap`. The cluster
+ * records the claim of a creator, and refuses a remover who has another. Root and the user who
+ * mounted remove without a claim, because they can use the mount's credentials anyway. */
 static void change_snapshot(struct op *op, enum cairn_history_verb verb, op_step step)
 {
     struct past_op *base = OP_STATE(struct past_op, op);
@@ -514,7 +517,13 @@ static void change_snapshot(struct op *op, enum cairn_history_verb verb, op_step
                                             .prefix = prefix.key,
                                             .prefix_size = prefix.key_size,
                                             .name = lookup_of(op)->name };
+    struct mount *mount = op->mount;
+    bool has_claim = verb == CAIRN_HISTORY_SNAPSHOT_CREATE ||
+                     (op->uid != 0 && op->uid != mount->past->settings.owner);
+    struct claim claim = claim_of(op->uid);
+    cairn_claim(mount->cairn, has_claim ? claim.text : NULL); /* the request has no such field */
     past_op_history(base, change, step);
+    cairn_claim(mount->cairn, NULL);
 }
 
 static void snapshot_created(struct op *op, int status)
@@ -550,7 +559,7 @@ void past_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 static void snapshot_removed(struct op *op, int status)
 {
     op->mount->past->changed_us = clock_now_us();
-    op_fail(op, data_errno(status));
+    op_fail(op, status == CAIRN_CONDITION_FAILED ? EPERM : data_errno(status));
 }
 
 /* Write permission on a directory must not remove a snapshot of a directory above it. */

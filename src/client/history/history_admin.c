@@ -9,7 +9,7 @@
 #include "client/core_private.h"
 #include "proto/history.pb-c.h"
 
-enum { MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + 64 };
+enum { MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + 64 };
 
 struct history_call {
     struct core *core;
@@ -134,6 +134,7 @@ int core_history_submit(struct core *core, const struct cairn_history_request *r
     message.max_bytes = request->max_bytes;
     message.is_forced = request->is_forced;
     message.token = core_random(core) | 1;
+    message.claim = core->claim;
     CHECK(message_size(&message.base) <= sizeof packed);
     struct history_call call = { core, done, arg };
     struct ask_control asked = {

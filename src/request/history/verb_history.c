@@ -381,6 +381,9 @@ static int validate(const HistoryRequest *asked, struct err *err)
     if ((unsigned)asked->action > HISTORY_ACTION(SNAPSHOT_REMOVE) || asked->token == 0) {
         return err_set(err, ERR_BAD_REQUEST, "malformed history request");
     }
+    if (!author_claim_is_valid(span_of_string(asked->claim))) {
+        return err_set(err, ERR_USAGE, AUTHOR_CLAIM_TEXT);
+    }
     if (asked->prefix.len > LIMIT_KEY_BYTES) {
         return err_set(err, ERR_KEY_TOO_LONG, "the limit is %d bytes", LIMIT_KEY_BYTES);
     }
@@ -453,6 +456,9 @@ static void history_start(struct request *request, const struct frame *frame)
         (!request->origin->is_node && authorize(request, asked, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;
+    }
+    if (request->host->groups->topology->feature_level < LEVEL_0_3) {
+        asked->claim = (char *)(uintptr_t)protobuf_c_empty_string;
     }
     *history = (struct history_request){ .request = request, .asked = asked, .purging = purging };
     request->history = history;

@@ -191,6 +191,12 @@ static int judge_remove(const struct catalog *catalog, const HistoryRequest *ask
                        "only its creator or an administrator may remove the snapshot %s",
                        asked->name);
     }
+    /* All local users of a mount share its Cairn user, which may be an administrator. */
+    if (span_has_prefix(span_of_string(asked->claim), span_of_string("uid:")) &&
+        (strcmp(snapshot->claim, asked->claim) != 0 || strcmp(snapshot->user, asked->user) != 0)) {
+        return err_set(err, ERR_CONDITION_FAILED, "the snapshot %s was not created by %s",
+                       asked->name, asked->claim);
+    }
     return CATALOG_APPLIES;
 }
 
@@ -280,6 +286,7 @@ static bool add_pending(struct catalog *catalog, const HistoryRequest *asked)
     snapshot->id = next_generation(catalog);
     snapshot->name = asked->name;
     snapshot->user = asked->user;
+    snapshot->claim = asked->claim;
     snapshot->prefix = asked->prefix;
     snapshot->token = asked->token;
     return insert(catalog, (void *)&all->snapshots, &all->n_snapshots, all->n_snapshots,
