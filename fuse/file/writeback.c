@@ -101,6 +101,15 @@ void writeback_start(struct data *data)
     data_request(data_ref(data), DATA_COMMIT, committed, data);
 }
 
+/* Edits under a lock are left to the unlock, because the lock says that they are not complete. */
+bool writeback_is_due_for_snapshot(const struct data *data)
+{
+    bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
+                     !description_has_locking_writer(data);
+    return (data_can_be_stored(data) || data->is_writing_back) &&
+           (may_be_partial(data) || is_pid_file(data) || is_edited);
+}
+
 struct check {
     struct locate locate;
     struct data *data;

@@ -10,6 +10,8 @@ void writeback_note_open(struct mount *mount);
 void writeback_note_change(struct data *data);
 /* Commits now, and logs a failure. */
 void writeback_start(struct data *data);
+/* Whether a named snapshot should wait for a commit of this file. */
+bool writeback_is_due_for_snapshot(const struct data *data);
 /* Does what is due, and asks for the next tick. */
 void writeback_tick(struct mount *mount, uint64_t now_us);
 /* Before the mount ends: commits all changes. Returns true while commits are under way. */

@@ -20,6 +20,7 @@
 #include "fuse/op/claim.h"
 #include "fuse/op/errors.h"
 #include "past.h"
+#include "past_flush.h"
 #include "past_handlers.h"
 #include "past_names.h"
 #include "past_pin.h"
@@ -29,6 +30,7 @@ struct past_lookup {
     struct past_inode *child; /* not in the table */
     bool is_named;            /* the point is the name of a snapshot */
     bool checks_date;         /* the name of the version must have the record's date */
+    struct past_flush flush;  /* MKDIR */
     char name[MAPPING_NAME_MAX + 1];
 };
 
@@ -41,6 +43,7 @@ static void lookup_finish(struct op *op)
 {
     past_loading_fini(&lookup_of(op)->loading);
     past_inode_free(lookup_of(op)->child);
+    past_flush_fini(&lookup_of(op)->flush);
 }
 
 /* Returns NULL after a reply. */
@@ -548,11 +551,22 @@ static void create_snapshot(struct op *op, int error)
     }
 }
 
+/* ESTALE means that another host's change has won, so those writes are no longer in the file. */
+static void store_files(struct op *op, int error)
+{
+    if (error != 0 && error != ESTALE) {
+        op_fail(op, error);
+    } else if (!past_flush_next(&lookup_of(op)->flush, op, store_files)) {
+        create_snapshot(op, 0);
+    }
+}
+
 void past_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct op *op = lookup_start(request, parent, name);
     if (op != NULL) {
-        create_snapshot(op, 0);
+        past_flush_init(&lookup_of(op)->flush, op->mount, OP_STATE(struct past_op, op)->inode);
+        store_files(op, 0);
     }
 }
 
