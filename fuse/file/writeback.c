@@ -105,7 +105,7 @@ void writeback_start(struct data *data)
 bool writeback_is_due_for_snapshot(const struct data *data)
 {
     bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
-                     !description_has_locking_writer(data);
+                     !description_has_locking_writer(data) && !description_has_lost_lock(data);
     return (data_can_be_stored(data) || data->is_writing_back) &&
            (may_be_partial(data) || is_pid_file(data) || is_edited);
 }

@@ -296,6 +296,22 @@ static void cancel_probe(struct op *op)
     probe_cancel(op->awaited);
 }
 
+/* The child is the directory, or with PAST_VERSIONS the subdirectory, at a commit time. */
+static void find_top(struct op *op, uint64_t time)
+{
+    struct past_lookup *self = lookup_of(op);
+    struct past_op *base = &self->loading.base;
+    struct mapping_path path = path_of(base->inode->path, base->inode->path_size);
+    struct mapping_target prefix;
+    if (make_child(op, PAST_DIRECTORY, time, &path)) {
+        struct probe *probe = &base->found.probe;
+        past_inode_key(op->mount, self->child, &prefix);
+        probe->snapshot = self->child->snapshot;
+        op_wait(op, top_probed, OP_UNTIL_KILLED, cancel_probe, probe);
+        probe_start(probe, op->mount->cairn, prefix.key, prefix.key_size, 1, op_wake, op);
+    }
+}
+
 static void point_resolved(struct op *op, int status)
 {
     struct past_lookup *self = lookup_of(op);
@@ -313,16 +329,11 @@ static void point_resolved(struct op *op, int status)
         return;
     }
     struct mapping_path path = path_of(base->inode->path, base->inode->path_size);
-    struct mapping_target prefix;
     self->is_named = base->report->snapshot_count > 0;
-    if (is_version(self)) {
+    if (self->checks_date) {
         find_child(op, base->report->time, &path);
-    } else if (make_child(op, PAST_DIRECTORY, base->report->time, &path)) {
-        struct probe *probe = &base->found.probe;
-        past_inode_key(op->mount, self->child, &prefix);
-        probe->snapshot = self->child->snapshot;
-        op_wait(op, top_probed, OP_UNTIL_KILLED, cancel_probe, probe);
-        probe_start(probe, op->mount->cairn, prefix.key, prefix.key_size, 1, op_wake, op);
+    } else {
+        find_top(op, base->report->time);
     }
 }
 
@@ -351,7 +362,7 @@ static void find_point(struct op *op)
     }
 }
 
-/* --- .cairn-history/FILE and its versions */
+/* --- .cairn-history/NAME and its versions */
 
 static void versions_loaded(struct op *op, int error)
 {
@@ -386,14 +397,32 @@ static void find_versions(struct op *op)
     }
 }
 
+/* Returns what follows the word in a version of a subdirectory, or NULL for another name. */
+static const char *directory_point(const struct past_lookup *self, const char *word)
+{
+    const char *point = past_version_point(self->name);
+    struct mapping_target target;
+    past_inode_key(self->loading.base.op.mount, self->loading.base.inode, &target);
+    bool can_have_keys = target.kind == MAPPING_PLAIN && target.key_size < CAIRN_KEY_BYTES_MAX;
+    return point != NULL && can_have_keys && strncmp(point, word, strlen(word)) == 0
+               ? point + strlen(word)
+               : NULL;
+}
+
 static void find_version(struct op *op)
 {
     struct past_lookup *self = lookup_of(op);
     const struct past_inode *parent = self->loading.base.inode;
     const char *point = past_version_point(self->name);
+    const char *before = directory_point(self, PAST_BEFORE);
+    const char *snapshot = directory_point(self, PAST_SNAPSHOT);
     struct cairn_commit commit;
     if (point == NULL) {
         op_fail(op, ENOENT);
+    } else if (before != NULL && cairn_commit_parse(before, &commit) && commit.time > 1) {
+        find_top(op, commit.time - 1);
+    } else if (snapshot != NULL && point_is_name(snapshot)) {
+        resolve_point(op, snapshot, point_resolved);
     } else if (cairn_commit_parse(point, &commit) && commit.time != 0) {
         struct mapping_path path = path_of(parent->path, parent->path_size);
         find_child(op, commit.time, &path);
