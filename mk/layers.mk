@@ -78,7 +78,7 @@ SIBLINGS_door/api         := http
 SIBLINGS_door/grpc        := api http
 SIBLINGS_door/rest        := api http
 
-SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h
+SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h history/ctl_path.h
 SIBLINGS_tools/backup     := cli history transfer watch
 SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/cluster    := cli dev/dev_process.h

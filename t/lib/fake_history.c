@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "client/cairn.h"
+#include "client/file_access.h"
 
 void cairn_snapshot_close(struct cairn_snapshot *snapshot)
 {
@@ -107,4 +108,14 @@ int cairn_undo_submit(struct cairn *cairn, const struct cairn_undo_options *opti
                       cairn_undo_done done, void *arg)
 {
     return CAIRN_UNSUPPORTED;
+}
+
+int cairn_claim(struct cairn *cairn, const char *claim)
+{
+    return 0;
+}
+
+void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES])
+{
+    out[0] = '\0';
 }

@@ -6,9 +6,11 @@
 
 #include "base/err.h"
 #include "base/internal_key.h"
+#include "base/mem.h"
 #include "base/units.h"
 #include "base/version.h"
 #include "tools/history/ctl_past.h"
+#include "tools/history/ctl_path.h"
 #include "tools/cli/ctl_warnings.h"
 
 #include <limits.h>
@@ -574,6 +576,10 @@ static int run(struct ctl *ctl, const struct parse *parse)
         ctl_warn_of_variables();
     }
     ctl_find_cluster(ctl, options);
+    exit_code = path_translate(ctl);
+    if (exit_code) {
+        return exit_code;
+    }
     warnings_check_arguments(ctl);
     exit_code = ctl->command->run(ctl);
     if (ctl->lacks_history) {
@@ -602,6 +608,7 @@ int main(int argc, char **argv)
         cairn_close(ctl.cairn);
     }
     ctl_free_cluster(&ctl);
+    mem_free(ctl.path_key);
     free(arguments);
     free(ctl.given);
     return ctl_finish_output(exit_code);

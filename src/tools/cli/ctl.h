@@ -53,6 +53,11 @@ struct ctl {
     char **argv; /* the command's arguments */
     int literal_from; /* number of the first argument that stood behind --; INT_MAX: none */
 
+    /* If an argument was a path on a mount: that path, and the key that replaces it (owned). */
+    const char *path;
+    char *path_key;
+
+    bool has_endpoints;    /* they are configured, and not the default */
     const char *endpoints; /* as resolved; owned */
     struct cairn_tls tls;  /* the same; ca NULL: plain text */
     struct cairn_identity identity; /* the same: who asks */
@@ -75,6 +80,8 @@ extern const struct ctl_command ctl_commands[];
 extern const struct ctl_option ctl_globals[];
 /* The row of this name, NULL: unknown. */
 const struct ctl_command *ctl_find_command(const char *name);
+/* Whether help shows the argument at this index with this placeholder, such as "PREFIX". */
+bool ctl_has_placeholder(const struct ctl_command *command, int index, const char *placeholder);
 void ctl_print_help(const struct ctl_command *command);
 void ctl_print_overview(void);
 

@@ -121,6 +121,7 @@ void ctl_find_cluster(struct ctl *ctl, const char *const options[CTL_CLUSTER_OPT
             found[i] = !is_file(i) ? strdup(given) : given[0] ? absolute(given) : NULL;
         }
     }
+    ctl->has_endpoints = found[CTL_ENDPOINTS] != NULL;
     ctl->endpoints = found[CTL_ENDPOINTS] ? found[CTL_ENDPOINTS] : strdup("127.0.0.1:7400");
     ctl->tls = (struct cairn_tls){ found[CTL_TLS_CA], found[CTL_TLS_CERT], found[CTL_TLS_KEY] };
     if (options[CTL_TOKEN_FILE]) { /* what is said here counts more than any variable */

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "tools/cli/ctl.h"
+#include "tools/history/ctl_path.h"
 
 enum { LINE_COLUMNS = 80, OPTION_COLUMNS = 28 };
 
@@ -72,6 +73,16 @@ static void print_options(const struct ctl_option *options, size_t count)
     }
 }
 
+bool ctl_has_placeholder(const struct ctl_command *command, int index, const char *placeholder)
+{
+    const char *word = command->arguments;
+    for (; index > 0 && *word; index--) {
+        word += strcspn(word, " ");
+        word += strspn(word, " ");
+    }
+    return memmem(word, strcspn(word, " "), placeholder, strlen(placeholder)) != NULL;
+}
+
 void ctl_print_help(const struct ctl_command *command)
 {
     bool has_options = command->options[0].name;
@@ -81,6 +92,12 @@ void ctl_print_help(const struct ctl_command *command)
     if (command->details) {
         putchar('\n');
         print_paragraphs(command->details);
+    }
+    if (path_argument_of(command) >= 0) {
+        putchar('\n');
+        print_paragraphs("Instead of a key or prefix, you can give a path on a Cairn mount, even a "
+                         "deleted one: /mnt/cairn/src, ./src, ../src or a single dot. An argument "
+                         "stays a key if such a key exists, or if it follows --.");
     }
     if (has_options) {
         printf("\nOptions:\n");

@@ -43,27 +43,16 @@ static const char *find_value(const struct ctl *ctl, const char *name)
     return last;
 }
 
-/* Whether help shows the argument at this index with this placeholder. */
-static bool has_placeholder(const struct ctl *ctl, int index, const char *placeholder)
-{
-    const char *word = ctl->command->arguments;
-    for (; index > 0 && *word; index--) {
-        word += strcspn(word, " ");
-        word += strspn(word, " ");
-    }
-    return memmem(word, strcspn(word, " "), placeholder, strlen(placeholder)) != NULL;
-}
-
 static void check_argument(struct ctl *ctl, int index)
 {
     struct cairn_selection selection = { .text = ctl->argv[index],
                                          .by = find_value(ctl, "by"),
                                          .is_past = find_value(ctl, "at") != NULL };
     struct cairn_commit commit;
-    if (has_placeholder(ctl, index, "TRANSACTION") && cairn_commit_parse(selection.text, &commit)) {
+    if (ctl_has_placeholder(ctl->command, index, "TRANSACTION") && cairn_commit_parse(selection.text, &commit)) {
         return;
     }
-    if (has_placeholder(ctl, index, "KEY|PREFIX")) {
+    if (ctl_has_placeholder(ctl->command, index, "KEY|PREFIX")) {
         selection.is_key = past_scope_of(ctl, selection.text).key.size > 0;
         selection.is_past = true;
     }
@@ -76,7 +65,7 @@ void warnings_check_arguments(struct ctl *ctl)
         return;
     }
     for (int i = 0; i < ctl->argc; i++) {
-        if (has_placeholder(ctl, i, "PREFIX")) {
+        if (ctl_has_placeholder(ctl->command, i, "PREFIX")) {
             check_argument(ctl, i);
         }
     }

@@ -319,9 +319,9 @@ static bool has_reserved_name(const char *path)
     return false;
 }
 
-static enum mount_path_status find_key(const struct walk *walk, struct mount_path *out)
+static enum mount_path_status find_key(const struct walk *walk, const struct mapping *mapping,
+                                       struct mount_path *out)
 {
-    struct mapping mapping;
     struct mapping_target target;
     char whole[2 * PATH_MAX];
     snprintf(whole, sizeof whole, "%s%s", out->mount->root,
@@ -330,8 +330,7 @@ static enum mount_path_status find_key(const struct walk *walk, struct mount_pat
     if (has_reserved_name(path)) {
         return MOUNT_PATH_IN_PAST;
     }
-    if (!take_prefix(out->endpoints, &mapping) ||
-        mapping_path_to_key(&mapping, path, strlen(path), &target) != 0) {
+    if (mapping_path_to_key(mapping, path, strlen(path), &target) != 0) {
         return MOUNT_PATH_NO_KEY;
     }
     out->kind = target.kind == MAPPING_PLAIN   ? walk->kind
@@ -357,11 +356,31 @@ enum mount_path_status mount_path_find(const struct mount_path_table *table, con
     }
     out->mount = find_mount(table, walk.done);
     enum mount_path_status status = read_source(out->mount, out->endpoints);
+    struct mapping mapping;
     if (status != MOUNT_PATH_OK) {
+        out->endpoints[0] = '\0';
         return status;
     }
+    if (!take_prefix(out->endpoints, &mapping)) {
+        return MOUNT_PATH_NO_KEY;
+    }
     errno = error;
-    return error ? MOUNT_PATH_UNREADABLE : find_key(&walk, out);
+    return error ? MOUNT_PATH_UNREADABLE : find_key(&walk, &mapping, out);
+}
+
+bool mount_path_has_working_directory(const struct mount_path_table *table)
+{
+    struct walk walk;
+    const struct mount_path_entry *mount =
+        walk_start(&walk, ".") == 0 ? find_mount(table, walk.done) : NULL;
+    return mount && mount->is_cairn;
+}
+
+bool mount_path_cluster(const struct mount_path_entry *mount, char *out, size_t room)
+{
+    ssize_t size = getxattr(mount->mountpoint, MOUNT_CLUSTER_XATTR, out, room - 1);
+    out[size > 0 ? size : 0] = '\0';
+    return size > 0;
 }
 
 const char *mount_path_status_text(enum mount_path_status status)

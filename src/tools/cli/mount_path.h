@@ -56,7 +56,7 @@ struct mount_path {
 enum mount_path_status {
     MOUNT_PATH_OK,
     MOUNT_PATH_ELSEWHERE, /* the path is not on a Cairn mount */
-    /* In these cases it is on one, and only `mount` is set: */
+    /* In these cases it is on one, and only `mount` and `endpoints` are set: */
     MOUNT_PATH_UNREADABLE,     /* a directory on the way cannot be read; errno says why */
     MOUNT_PATH_UNKNOWN_PREFIX, /* a mount of 0.2.0 with `-o fsname` */
     MOUNT_PATH_IN_PAST,        /* it is inside .cairn-snap or .cairn-history */
@@ -68,6 +68,12 @@ enum mount_path_status {
  * Blocks while a file system on the way does not answer. */
 enum mount_path_status mount_path_find(const struct mount_path_table *table, const char *path,
                                        struct mount_path *out);
+
+/* Whether the working directory is on a mount with `is_cairn`. Touches no mount. */
+bool mount_path_has_working_directory(const struct mount_path_table *table);
+
+/* Asks a mount for its cluster's id, in hexadecimal. Returns false for a mount of 0.2.0. */
+bool mount_path_cluster(const struct mount_path_entry *mount, char *out, size_t room);
 
 /* The reason for a status other than MOUNT_PATH_OK, for messages. Call it before errno changes. */
 const char *mount_path_status_text(enum mount_path_status status);

@@ -77,7 +77,7 @@ int past_fail(struct ctl *ctl, int status, const struct past_scope *scope)
     bool is_key_wrong =
         scope->key.size > 0 &&
         (status == CAIRN_DENIED || (status == CAIRN_NO_HISTORY && !past_is_kept(ctl, scope->key)));
-    if (!is_key_wrong) {
+    if (!is_key_wrong || ctl->path) {
         return exit_code;
     }
     ctl_escape(scope->key.data, scope->key.size, shown, sizeof shown);
@@ -112,17 +112,25 @@ bool past_is_kept(struct ctl *ctl, struct span keys)
     return is_kept;
 }
 
+bool past_is_named(const struct ctl *ctl, const char *snapshot)
+{
+    bool is_named = false;
+    for (size_t i = 0; i < ctl->given_count; i++) {
+        const char *value = ctl->given[i].value;
+        is_named = is_named || (value && strcmp(value, snapshot) == 0);
+    }
+    for (int i = 0; i < ctl->argc; i++) {
+        is_named = is_named || strcmp(ctl->argv[i], snapshot) == 0;
+    }
+    return is_named;
+}
+
 static void explain_snapshot(const struct ctl *ctl, const struct cairn_named_snapshot *snapshot)
 {
     struct span prefix = span_of(snapshot->prefix, snapshot->prefix_size);
-    bool is_named = false, is_inside = prefix.size == 0;
+    bool is_named = past_is_named(ctl, snapshot->name), is_inside = prefix.size == 0;
     char shown[PAST_KEY_TEXT_BYTES];
-    for (size_t i = 0; i < ctl->given_count; i++) {
-        const char *value = ctl->given[i].value;
-        is_named = is_named || (value && strcmp(value, snapshot->name) == 0);
-    }
     for (int i = 0; i < ctl->argc; i++) {
-        is_named = is_named || strcmp(ctl->argv[i], snapshot->name) == 0;
         is_inside = is_inside || span_has_prefix(span_of_string(ctl->argv[i]), prefix);
     }
     if (is_named && !is_inside) {

@@ -38,6 +38,8 @@ struct past_scope past_scope_of(const struct ctl *ctl, const char *argument);
 bool past_scope_has(const struct past_scope *scope, struct span key);
 /* Reports the handle's last error, with advice that fits the scope. */
 int past_fail(struct ctl *ctl, int status, const struct past_scope *scope);
+/* Whether an argument or an option's value is this snapshot's name. */
+bool past_is_named(const struct ctl *ctl, const char *snapshot);
 /* After ERR_NO_HISTORY, prints what is kept of the keys and snapshots that the command names. */
 void past_explain(struct ctl *ctl);
 /* Returns the rules and snapshots, to be freed with free(3), or NULL if they cannot be read. */

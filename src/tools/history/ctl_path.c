@@ -1,0 +1,401 @@
+/* Paths as arguments; see ctl_path.h.
+ *
+ * Any text is a valid key, so the spelling alone cannot decide. An argument is a path only if all
+ * of these hold:
+ *
+ * 1. It is "." or "..", or begins with "/", "./" or "../", and it does not follow "--".
+ * 2. It leads to a Cairn mount.
+ * 3. As a key, it names nothing in the cluster, now or in the history. If the cluster cannot tell,
+ *    the command fails, because a guess could undo the wrong keys.
+ *
+ * The command never connects to a mount's endpoints to compare clusters, because that would send
+ * the credentials of one cluster to another. */
+#include "tools/history/ctl_path.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "client/file_access.h"
+#include "tools/cli/mount_path.h"
+#include "tools/history/ctl_past.h"
+
+enum { HINT_MS = 2000 }; /* a hint is not worth a long wait during an outage */
+
+static const uint64_t present = UINT64_MAX; /* later than any commit time */
+
+struct translation {
+    struct ctl *ctl;
+    int index;
+    const char *typed;
+    char shown[PAST_KEY_TEXT_BYTES]; /* `typed`, escaped */
+    bool takes_key, takes_prefix;
+    uint32_t timeout_ms;
+    int status; /* of the first request that could not tell; no more are sent then */
+    struct cairn_history_report *catalog; /* NULL until it is needed */
+    struct mount_path path;
+};
+
+int path_argument_of(const struct ctl_command *command)
+{
+    if (command->group != ctl_find_command("log")->group || command->is_raw) {
+        return -1;
+    }
+    for (int i = 0; i < 2; i++) {
+        if (ctl_has_placeholder(command, i, "KEY") || ctl_has_placeholder(command, i, "PREFIX")) {
+            return i;
+        }
+    }
+    return -1;
+}
+
+/* --- What the cluster knows of a key or prefix */
+
+static void note_status(struct translation *self, int status)
+{
+    bool is_answer = status >= 0 || status == CAIRN_NOT_FOUND || status == CAIRN_NO_HISTORY ||
+                     status == CAIRN_DENIED;
+    self->status = self->status != 0 || is_answer ? self->status : status;
+}
+
+static const struct cairn_history_report *catalog_of(struct translation *self)
+{
+    static const struct cairn_history_report empty;
+    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST,
+                                          .timeout_ms = self->timeout_ms };
+    if (!self->catalog && self->status == 0) {
+        note_status(self, cairn_history_call(ctl_open(self->ctl), &list, &self->catalog));
+    }
+    return self->catalog ? self->catalog : &empty;
+}
+
+/* `snapshot` is NULL for the present. */
+static bool exists(struct translation *self, struct span keys, bool is_prefix,
+                   const struct cairn_snapshot *snapshot)
+{
+    enum cairn_consistency consistency = snapshot ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE;
+    struct cairn *cairn = ctl_open(self->ctl);
+    int status;
+    if (self->status != 0) {
+        return false;
+    }
+    if (is_prefix) {
+        struct cairn_scan_options options = { .prefix = keys.data,
+                                              .prefix_size = keys.size,
+                                              .limit = 1,
+                                              .keys_only = true,
+                                              .consistency = consistency,
+                                              .snapshot = snapshot,
+                                              .timeout_ms = self->timeout_ms };
+        struct cairn_scan *scan;
+        struct cairn_entry entry;
+        if ((status = cairn_scan_open(cairn, &options, &scan)) == 0) {
+            status = cairn_scan_next(scan, &entry);
+            cairn_scan_close(scan);
+        }
+    } else {
+        struct cairn_request get = { .verb = CAIRN_GET_META,
+                                     .key = keys.data,
+                                     .key_size = keys.size,
+                                     .consistency = consistency,
+                                     .snapshot = snapshot,
+                                     .timeout_ms = self->timeout_ms };
+        struct cairn_result result = { 0 };
+        status = cairn_call(cairn, &get, &result);
+        status = status == 0 ? 1 : status;
+        cairn_result_free(&result);
+    }
+    status = status == CAIRN_PURGED ? 1 : status;
+    note_status(self, status);
+    return status == 1;
+}
+
+static uint64_t last_change(struct translation *self, struct span keys, bool is_prefix)
+{
+    struct cairn_log_options options = { .prefix = is_prefix ? keys.data : NULL,
+                                         .prefix_size = is_prefix ? keys.size : 0,
+                                         .key = is_prefix ? NULL : keys.data,
+                                         .key_size = is_prefix ? 0 : keys.size,
+                                         .newest_first = true,
+                                         .limit = 1,
+                                         .timeout_ms = self->timeout_ms };
+    struct cairn_log *log;
+    struct cairn_log_entry entry = { 0 };
+    int status = self->status ? self->status : cairn_log_open(ctl_open(self->ctl), &options, &log);
+    if (status == 0) {
+        status = cairn_log_next(log, &entry);
+        cairn_log_close(log);
+    }
+    note_status(self, status);
+    return status == 1 ? entry.commit.time : 0;
+}
+
+/* A cluster can have thousands of snapshots, so only those on the command line are searched. */
+static uint64_t last_snapshot(struct translation *self, struct span keys, bool is_prefix)
+{
+    const struct cairn_history_report *catalog = catalog_of(self);
+    uint64_t last = 0;
+    for (size_t i = 0; i < catalog->snapshot_count; i++) {
+        const struct cairn_named_snapshot *named = &catalog->snapshots[i];
+        struct cairn_snapshot *snapshot;
+        if (named->time > last && past_is_named(self->ctl, named->name)) {
+            int status = cairn_snapshot_at(ctl_open(self->ctl), named->time, &snapshot);
+            note_status(self, status);
+            if (status == 0) {
+                last = exists(self, keys, is_prefix, snapshot) ? named->time : last;
+                cairn_snapshot_close(snapshot);
+            }
+        }
+    }
+    return last;
+}
+
+/* Returns the last commit time at which the key, or a key with the prefix, is known; or 0. */
+static uint64_t last_seen(struct translation *self, struct span keys, bool is_prefix)
+{
+    if (keys.size > CAIRN_KEY_BYTES_MAX) {
+        return 0;
+    }
+    if (exists(self, keys, is_prefix, NULL)) {
+        return present;
+    }
+    uint64_t time = last_change(self, keys, is_prefix);
+    return time != 0 ? time : last_snapshot(self, keys, is_prefix);
+}
+
+/* Whether a rule has this prefix, or with `or_below` a rule or a snapshot has a longer one. */
+static bool is_in_catalog(struct translation *self, struct span prefix, bool or_below)
+{
+    const struct cairn_history_report *catalog = catalog_of(self);
+    bool is_found = false;
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        struct span kept = span_of(catalog->rules[i].prefix, catalog->rules[i].prefix_size);
+        is_found |= or_below ? span_has_prefix(kept, prefix) : span_equal(kept, prefix);
+    }
+    for (size_t i = 0; or_below && i < catalog->snapshot_count; i++) {
+        const struct cairn_named_snapshot *snapshot = &catalog->snapshots[i];
+        is_found |= span_has_prefix(span_of(snapshot->prefix, snapshot->prefix_size), prefix);
+    }
+    return is_found;
+}
+
+/* Rule 3. As a prefix, "." would match every hidden file at the top, so it counts as "./". */
+static bool names_keys(struct translation *self)
+{
+    struct span typed = span_of_string(self->typed);
+    if (!self->takes_key && is_in_catalog(self, typed, false)) {
+        return true;
+    }
+    bool is_dots = strcmp(self->typed, ".") == 0 || strcmp(self->typed, "..") == 0;
+    bool is_prefix = !self->takes_key ||
+                     (self->takes_prefix && past_scope_of(self->ctl, self->typed).key.size == 0);
+    if (is_prefix && !is_dots) {
+        return last_seen(self, typed, true) != 0;
+    }
+    char *directory = mem_printf("%s/", self->typed);
+    bool is_found =
+        last_seen(self, typed, false) != 0 || last_seen(self, span_of_string(directory), true) != 0;
+    mem_free(directory);
+    return is_found;
+}
+
+/* A path that does not exist is what it was last. If it never existed, it is a directory only for a
+ * command that takes no key. */
+static bool was_directory(struct translation *self)
+{
+    struct span key = span_of(self->path.key, self->path.key_size);
+    char *text = mem_printf("%s/", self->path.key);
+    struct span prefix = span_of_string(text);
+    uint64_t file_time = last_seen(self, key, false), directory_time = last_seen(self, prefix, true);
+    bool is_directory = directory_time > file_time;
+    if (file_time == 0 && directory_time == 0) {
+        is_directory = self->takes_key ? is_in_catalog(self, prefix, true)
+                                       : !is_in_catalog(self, key, false);
+    }
+    mem_free(text);
+    return is_directory && key.size < CAIRN_KEY_BYTES_MAX;
+}
+
+/* --- The cluster */
+
+static bool has_endpoint(const char *list, const char *endpoint, size_t size)
+{
+    for (const char *at = list; *at; at += strspn(at, ",")) {
+        size_t listed = strcspn(at, ",");
+        if (listed == size && strncmp(at, endpoint, size) == 0) {
+            return true;
+        }
+        at += listed;
+    }
+    return false;
+}
+
+static bool share_endpoint(const char *left, const char *right)
+{
+    for (const char *at = left; *at; at += strspn(at, ",")) {
+        size_t size = strcspn(at, ",");
+        if (has_endpoint(right, at, size)) {
+            return true;
+        }
+        at += size;
+    }
+    return false;
+}
+
+/* As with .cairn/env, another user must not be able to lead the caller's token to their nodes. */
+static int use_mount_endpoints(struct translation *self)
+{
+    struct ctl *ctl = self->ctl;
+    const struct mount_path *path = &self->path;
+    char shown[PAST_KEY_TEXT_BYTES];
+    if (ctl->has_endpoints || !path->endpoints[0] ||
+        share_endpoint(path->endpoints, ctl->endpoints)) {
+        return 0;
+    }
+    ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown);
+    if (path->mount->owner != 0 && path->mount->owner != geteuid()) {
+        return ctl_usage("%s is on another user's mount of %s; if you trust these endpoints, pass "
+                         "them with --endpoints",
+                         self->shown, shown);
+    }
+    char *endpoints = strdup(path->endpoints);
+    if (!endpoints) {
+        return ctl_fail(CAIRN_NO_MEMORY, "out of memory");
+    }
+    free((void *)(uintptr_t)ctl->endpoints);
+    ctl->endpoints = endpoints;
+    fprintf(stderr, "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",
+            shown);
+    return 0;
+}
+
+/* A node must have answered before. A mount of 0.2.0 does not report its cluster's id. */
+static int check_cluster(struct translation *self)
+{
+    const struct mount_path *path = &self->path;
+    char ours[FILE_ACCESS_CLUSTER_BYTES], its[FILE_ACCESS_CLUSTER_BYTES];
+    char shown[PAST_KEY_TEXT_BYTES], key[PAST_KEY_TEXT_BYTES];
+    file_access_cluster(ctl_open(self->ctl), ours);
+    bool has_id = mount_path_cluster(path->mount, its, sizeof its);
+    if (has_id ? strcmp(ours, its) == 0 : share_endpoint(path->endpoints, self->ctl->endpoints)) {
+        return 0;
+    }
+    if (!path->endpoints[0]) {
+        return ctl_usage("the mount of %s does not say which cluster it shows; if that is %s, pass "
+                         "the key \"%s\" instead of the path",
+                         self->shown, self->ctl->endpoints,
+                         ctl_escape(path->key, path->key_size, key, sizeof key));
+    }
+    return ctl_usage("%s is on a mount of %s cluster than %s; pass --endpoints %s", self->shown,
+                     has_id ? "another" : "what may be another", self->ctl->endpoints,
+                     ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown));
+}
+
+/* --- The argument */
+
+static int replace_argument(struct translation *self)
+{
+    struct mount_path *path = &self->path;
+    bool is_directory = path->kind == MOUNT_PATH_DIRECTORY;
+    if (strlen(path->key) != path->key_size ||
+        (!is_directory && path->key[path->key_size - 1] == '/')) {
+        return ctl_usage("cannot use the path %s: its key has a NUL byte or ends in a slash; pass "
+                         "its directory",
+                         self->shown);
+    }
+    bool adds_slash = path->kind == MOUNT_PATH_ABSENT && was_directory(self);
+    if (self->status != 0) {
+        return ctl_fail_last(self->ctl, self->status);
+    }
+    if ((is_directory || adds_slash) && !self->takes_prefix) {
+        return ctl_usage("%s is a directory, and `cairn %s` takes one file", self->shown,
+                         self->ctl->command->name);
+    }
+    self->ctl->path_key = mem_printf("%s%s", path->key, adds_slash ? "/" : "");
+    self->ctl->path = self->typed;
+    self->ctl->argv[self->index] = self->ctl->path_key;
+    return 0;
+}
+
+static int translate(struct translation *self, const struct mount_path_table *table)
+{
+    enum mount_path_status found = mount_path_find(table, self->typed, &self->path);
+    if (found == MOUNT_PATH_ELSEWHERE) {
+        return 0;
+    }
+    const char *reason = mount_path_status_text(found);
+    int exit_code = use_mount_endpoints(self);
+    if (exit_code) {
+        return exit_code;
+    }
+    if (names_keys(self)) {
+        ctl_warn("\"%s\" is taken as a key, not as a path on the mount, because the cluster has "
+                 "such a key or rule",
+                 self->shown);
+        return 0;
+    }
+    if (self->status != 0) {
+        return ctl_fail_last(self->ctl, self->status);
+    }
+    if (found != MOUNT_PATH_OK) {
+        return ctl_usage("cannot use the path %s: %s", self->shown, reason);
+    }
+    exit_code = check_cluster(self);
+    return exit_code ? exit_code : replace_argument(self);
+}
+
+/* For "f" in a directory of a mount, which stays a key. The cluster is asked first, so that a
+ * command with a valid key does not depend on the mount. */
+static void hint_at_path(struct translation *self, const struct mount_path_table *table,
+                         bool looks_like_path)
+{
+    struct cairn_commit commit;
+    self->timeout_ms = self->timeout_ms < HINT_MS ? self->timeout_ms : HINT_MS;
+    if (!self->typed[0] || cairn_commit_parse(self->typed, &commit) ||
+        !mount_path_has_working_directory(table) || names_keys(self) ||
+        mount_path_find(table, self->typed, &self->path) != MOUNT_PATH_OK) {
+        return;
+    }
+    struct span key = span_of(self->path.key, self->path.key_size);
+    if (span_has_prefix(key, span_of_string(self->typed)) && key.size <= strlen(self->typed) + 1) {
+        return; /* at the top of a mount of all keys, it makes no difference */
+    }
+    if (self->path.kind != MOUNT_PATH_ABSENT || last_seen(self, key, false) != 0 ||
+        was_directory(self)) {
+        ctl_warn("\"%s\" is taken as a key; for the path on the mount, write %s%s%s", self->shown,
+                 looks_like_path ? "" : "./", self->shown,
+                 self->index >= self->ctl->literal_from ? " without --" : "");
+    }
+}
+
+static bool is_spelled_as_path(const char *text)
+{
+    size_t dots = strspn(text, ".");
+    return dots <= 2 && (text[dots] == '/' || (dots > 0 && text[dots] == '\0'));
+}
+
+int path_translate(struct ctl *ctl)
+{
+    int index = path_argument_of(ctl->command);
+    if (index < 0 || index >= ctl->argc) {
+        return 0;
+    }
+    struct translation self = { .ctl = ctl,
+                                .index = index,
+                                .typed = ctl->argv[index],
+                                .takes_key = ctl_has_placeholder(ctl->command, index, "KEY"),
+                                .takes_prefix = ctl_has_placeholder(ctl->command, index, "PREFIX"),
+                                .timeout_ms = ctl->timeout_ms };
+    struct mount_path_table table;
+    int exit_code = 0;
+    ctl_escape(self.typed, strlen(self.typed), self.shown, sizeof self.shown);
+    mount_path_table_init(&table);
+    if (is_spelled_as_path(self.typed) && index < ctl->literal_from) {
+        exit_code = translate(&self, &table);
+    } else {
+        hint_at_path(&self, &table, is_spelled_as_path(self.typed));
+    }
+    mount_path_table_fini(&table);
+    free(self.catalog);
+    return exit_code;
+}
