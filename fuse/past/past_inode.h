@@ -35,7 +35,7 @@ struct past_inode {
     uint64_t parent_ino;
     struct stat stat;
     struct cairn_meta meta; /* zero for an implicit directory, and for the first three kinds */
-    bool was_absent; /* of a point: the directory did not exist at `time` */
+    bool was_absent;        /* of a point: the directory did not exist at `time` */
     /* Of a point or a version: the directories above it as they were at `time`. */
     struct past_rights *above;
     size_t above_count;

@@ -170,8 +170,7 @@ static void snapshots_listed(struct op *op, int status)
     struct span prefix = prefix_of(self, &room);
     for (size_t i = 0; status == 0 && i < report->snapshot_count; i++) {
         const struct cairn_named_snapshot *snapshot = &report->snapshots[i];
-        if (span_has_prefix(prefix,
-                            span_of(snapshot->prefix, snapshot->prefix_size))) {
+        if (span_has_prefix(prefix, span_of(snapshot->prefix, snapshot->prefix_size))) {
             add(self, snapshot->name);
         }
     }

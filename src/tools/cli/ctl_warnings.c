@@ -49,7 +49,8 @@ static void check_argument(struct ctl *ctl, int index)
                                          .by = find_value(ctl, "by"),
                                          .is_past = find_value(ctl, "at") != NULL };
     struct cairn_commit commit;
-    if (ctl_has_placeholder(ctl->command, index, "TRANSACTION") && cairn_commit_parse(selection.text, &commit)) {
+    if (ctl_has_placeholder(ctl->command, index, "TRANSACTION") &&
+        cairn_commit_parse(selection.text, &commit)) {
         return;
     }
     if (ctl_has_placeholder(ctl->command, index, "KEY|PREFIX")) {

@@ -12,6 +12,7 @@
  * the credentials of one cluster to another. */
 #include "tools/history/ctl_path.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -206,11 +207,12 @@ static bool was_directory(struct translation *self)
     struct span key = span_of(self->path.key, self->path.key_size);
     char *text = mem_printf("%s/", self->path.key);
     struct span prefix = span_of_string(text);
-    uint64_t file_time = last_seen(self, key, false), directory_time = last_seen(self, prefix, true);
+    uint64_t file_time = last_seen(self, key, false),
+             directory_time = last_seen(self, prefix, true);
     bool is_directory = directory_time > file_time;
     if (file_time == 0 && directory_time == 0) {
-        is_directory = self->takes_key ? is_in_catalog(self, prefix, true)
-                                       : !is_in_catalog(self, key, false);
+        is_directory =
+            self->takes_key ? is_in_catalog(self, prefix, true) : !is_in_catalog(self, key, false);
     }
     mem_free(text);
     return is_directory && key.size < CAIRN_KEY_BYTES_MAX;
@@ -264,7 +266,8 @@ static int use_mount_endpoints(struct translation *self)
     }
     free((void *)(uintptr_t)ctl->endpoints);
     ctl->endpoints = endpoints;
-    fprintf(stderr, "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",
+    fprintf(stderr,
+            "cairn: using the mount's cluster; commands without a path need --endpoints %s\n",
             shown);
     return 0;
 }
@@ -360,8 +363,10 @@ static void hint_at_path(struct translation *self, const struct mount_path_table
     if (span_has_prefix(key, span_of_string(self->typed)) && key.size <= strlen(self->typed) + 1) {
         return; /* at the top of a mount of all keys, it makes no difference */
     }
-    if (self->path.kind != MOUNT_PATH_ABSENT || last_seen(self, key, false) != 0 ||
-        was_directory(self)) {
+    bool is_absent = self->path.kind == MOUNT_PATH_ABSENT;
+    if (faccessat(AT_FDCWD, self->typed, F_OK, AT_SYMLINK_NOFOLLOW) == 0 ||
+        last_seen(self, key, !is_absent) != 0 ||
+        (is_absent && self->takes_key && was_directory(self))) {
         ctl_warn("\"%s\" is taken as a key; for the path on the mount, write %s%s%s", self->shown,
                  looks_like_path ? "" : "./", self->shown,
                  self->index >= self->ctl->literal_from ? " without --" : "");
