@@ -119,7 +119,13 @@ void ctl_print_overview(void)
            "  cairn put config/color blue         store a value\n"
            "  cairn get config/color              read it\n"
            "  cairn watch config/                 follow changes under a prefix\n"
-           "  cairn --endpoints db1:7400 health   check another cluster\n");
+           "  cairn --endpoints db1:7400 health   check another cluster\n\n"
+           "In a directory of a mount:\n"
+           "  cairn history keep . --for 30d      keep its history from now on\n"
+           "  cairn log -p ./notes.txt            find who changed a line\n"
+           "  cairn log ./src                     see who deleted src, and how to undo that\n"
+           "  cairn undo ./src --to 10m           restore src as it was ten minutes ago\n"
+           "  cairn run -- ./script.sh            run it, and print the command to undo it\n");
     const char *group = NULL;
     for (const struct ctl_command *row = ctl_commands; row->name; row++) {
         if (row->group != group) {

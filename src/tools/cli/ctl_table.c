@@ -524,7 +524,7 @@ const struct ctl_command ctl_commands[] = {
         .name = "log",
         .group = group_history,
         .summary = "show who changed what, newest first",
-        .arguments = "[KEY|PREFIX]",
+        .arguments = "[KEY|PREFIX|PATH]",
         .arguments_max = 1,
         .run = ctl_log,
         .options = {
@@ -532,6 +532,10 @@ const struct ctl_command ctl_commands[] = {
             { "since", 0, "WHEN", "only changes after this point (default: all that are kept)" },
             { "until", 0, "WHEN", "only changes up to this point (default: now)" },
             { "limit", 'n', "N", "read at most N changes (default: no limit)" },
+            { "patch", 'p', NULL,
+              "also show the lines that each change added and removed, in text values of up to "
+              "8 MiB; needs diff(1)" },
+            { "follow", 0, NULL, "for one file, also show the changes under its earlier names" },
             { "all", 'a', NULL, "do not abridge long series of changes" },
             { "transaction", 0, "ID", "show this transaction instead of a key or prefix" },
             AS_PREFIX,
@@ -541,31 +545,48 @@ const struct ctl_command ctl_commands[] = {
             "its date, the id that `cairn undo` takes, and the authenticated user. A claim in "
             "parentheses is the client's own, unverified statement: a login name, a uid or an SQL "
             "role. JSON output is never abridged.\n\n"
+            "To find who changed a line, use -p: the author is in the heading above the line. To "
+            "recover a deleted directory, give its path, and run the `cairn undo` command that is "
+            "printed below the deletions.\n\n"
             "If the history begins after --since, the command shows what is kept and exits with 7.",
-        .examples = { "cairn log config/", "cairn log --by alice --since 2h config/db" },
+        .examples = {
+            "cairn log ./deleted-directory",
+            "cairn log -p --follow ./src/main.c",
+            "cairn log --by alice --since 2h config/db",
+        },
     },
     {
         .name = "diff",
         .group = group_history,
         .summary = "list the keys that differ between two points in time",
-        .arguments = "KEY|PREFIX WHEN [WHEN]",
+        .arguments = "KEY|PREFIX|PATH WHEN [WHEN]",
         .arguments_min = 2,
         .arguments_max = 3,
         .run = ctl_diff,
         .options = {
             { "unified", 'u', NULL,
               "also show the changed lines of text values of up to 8 MiB; needs diff(1)" },
+            { "renames", 'M', NULL,
+              "show a renamed file as one rename, not as a delete and a create (default: only on "
+              "a terminal)" },
+            { "exit-code", 0, NULL,
+              "exit with 1 if there are differences; failures then exit with 2 or more" },
             AS_PREFIX,
         },
         .details =
             "Compares the first point with the second (default: now). The argument is a prefix if "
-            "it is empty or ends in /. Prints create, delete, update or attributes before each "
-            "key.\n\n"
+            "it is empty or ends in /. Prints create, delete, update, attributes or rename before "
+            "each key. It shows what `cairn undo --to WHEN` would take back; `cairn log` shows who "
+            "made the changes.\n\n"
             "WHEN is a snapshot's name, a date (2026-03-01T12:00:00Z; UTC without an offset), a "
             "local time (14:30, 'yesterday 14:30'), the output of date(1), @SECONDS, an age (10m, "
             "1h30m, yesterday), a transaction id (just after it), or the id and ~ (just before "
             "it).",
-        .examples = { "cairn diff config/ before-upgrade", "cairn diff -u config/db 2h 1h" },
+        .examples = {
+            "cairn diff -u . 10m",
+            "cairn diff config/db 2h 1h",
+            "cairn diff --exit-code config/ before-upgrade",
+        },
     },
     {
         .name = "undo",

@@ -1,127 +1,58 @@
 /* `cairn diff`: lists the keys that differ between two points, and with --unified also the lines.
- * The lines are compared by diff(1), which reads the two values from memory files. */
-#include <errno.h>
+ *
+ * A rename is a deleted key and a created key that have the same file id. To find those pairs, all
+ * differences are collected first. Without renames, each is printed as it arrives. */
 #include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/hashtab.h"
+#include "base/mem.h"
 #include "client/history/undo.h"
 #include "tools/history/ctl_past.h"
+#include "tools/history/ctl_patch.h"
 
-enum { TEXT_BYTES_MAX = 8 << 20 };
+enum { EXIT_DIFFERENT = 1, EXIT_TROUBLE = 2 }; /* with --exit-code, as those of diff(1) */
+
+struct difference {
+    struct cairn_diff_entry entry;
+    struct difference *next; /* in key order */
+    /* Of a deletion: the next one with this file id. Hard links share their id. */
+    struct difference *next_link;
+    const struct difference *origin; /* of a creation that is a rename: the deletion */
+    bool is_origin;
+};
 
 struct comparison {
     struct ctl *ctl;
-    struct cairn_snapshot *sides[2]; /* NULL stands for the present */
-    uint64_t count;
+    uint64_t times[2]; /* 0 stands for the present */
+    uint64_t count;    /* of the differences that were printed */
+    /* With renames. */
+    struct arena arena;
+    struct difference *first, **end;
+    struct hashtab deletions; /* by file id */
 };
 
-/* Copies the key's value on one side to a memory file. An absent key gives an empty file. If the value
- * cannot be shown, sets *omitted to the reason. Returns 0 or an exit code. */
-static int fetch_side(struct comparison *comparison, const struct cairn_diff_entry *entry, int side,
-                      int fd, const char **omitted)
+static struct span key_of(const struct cairn_diff_entry *entry)
 {
-    const struct cairn_snapshot *snapshot = comparison->sides[side];
-    struct cairn_request get = { .verb = CAIRN_GET,
-                                 .key = entry->key,
-                                 .key_size = entry->key_size,
-                                 .consistency = snapshot ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
-                                 .snapshot = snapshot };
-    struct cairn_result result;
-    int exit_code = 0, status = cairn_call(comparison->ctl->cairn, &get, &result);
-    if (status == CAIRN_PURGED) {
-        *omitted = "purged";
-    } else if (status != 0 && status != CAIRN_NOT_FOUND) {
-        exit_code = ctl_fail_key(comparison->ctl, status, entry->key, entry->key_size);
-    } else if (status == 0 && memchr(result.value, 0, result.value_size)) {
-        *omitted = "binary";
-    } else if (status == 0 &&
-               write(fd, result.value, result.value_size) != (ssize_t)result.value_size) {
-        exit_code = ctl_fail(CAIRN_FAILED, "cannot buffer a value: %s", strerror(errno));
-    }
-    cairn_result_free(&result);
-    return exit_code;
+    return span_of(entry->key, entry->key_size);
 }
 
-/* Appends the output of diff(1), without its two lines of file names. */
-static int run_diff(const int fds[2], struct buf *hunks)
+/* --- Output */
+
+static bool have_same_rights(const struct cairn_meta *from, const struct cairn_meta *to)
 {
-    char command[80], *line = NULL;
-    size_t room = 0;
-    snprintf(command, sizeof command, "LC_ALL=C diff -u /dev/fd/%d /dev/fd/%d", fds[0], fds[1]);
-    FILE *output = popen(command, "r"); /* NOLINT(cert-env33-c): the command has only numbers */
-    ssize_t size;
-    for (int number = 0; output && (size = getline(&line, &room, output)) > 0; number++) {
-        if (number >= 2) {
-            buf_append(hunks, line, (size_t)size);
-        }
-    }
-    free(line);
-    int status = output ? pclose(output) : -1;
-    if (status < 0 || !WIFEXITED(status) || WEXITSTATUS(status) > 1) {
-        return ctl_fail(CAIRN_FAILED,
-                        "cannot run diff(1), which --unified needs; install diffutils");
-    }
-    return 0;
+    return from->attributes.mode == to->attributes.mode &&
+           from->attributes.uid == to->attributes.uid && from->attributes.gid == to->attributes.gid;
 }
 
-static int compare_lines(struct comparison *comparison, const struct cairn_diff_entry *entry,
-                         struct buf *hunks, const char **omitted)
+/* What else has happened to a renamed file: "update", "attributes", or NULL. */
+static const char *change_of(const struct cairn_meta *from, const struct cairn_meta *to,
+                             const struct patch *patch)
 {
-    if (entry->from.size > TEXT_BYTES_MAX || entry->to.size > TEXT_BYTES_MAX) {
-        *omitted = "above 8 MiB";
-        return 0;
+    if (patch->is_different || from->size != to->size) {
+        return cairn_log_kind_name(CAIRN_LOG_UPDATE);
     }
-    int fds[2] = { memfd_create("from", 0), memfd_create("to", 0) };
-    int exit_code = fds[0] < 0 || fds[1] < 0
-                        ? ctl_fail(CAIRN_FAILED, "cannot buffer a value: %s", strerror(errno))
-                        : 0;
-    for (int side = 0; side < 2 && exit_code == 0 && !*omitted; side++) {
-        exit_code = fetch_side(comparison, entry, side, fds[side], omitted);
-    }
-    if (exit_code == 0 && !*omitted) {
-        exit_code = run_diff(fds, hunks);
-    }
-    for (int side = 0; side < 2; side++) {
-        if (fds[side] >= 0) {
-            close(fds[side]);
-        }
-    }
-    return exit_code;
-}
-
-/* A terminal gets control characters escaped. Other output stays exact, for patch(1). */
-static void print_hunks(struct span hunks)
-{
-    if (!isatty(STDOUT_FILENO)) {
-        ctl_write(hunks.data, hunks.size);
-        return;
-    }
-    for (size_t at = 0, begin = 0; at < hunks.size; at++) {
-        if (strchr("\t\n\\", hunks.data[at])) {
-            ctl_print_escaped(hunks.data + begin, at - begin);
-            putchar(hunks.data[at]);
-            begin = at + 1;
-        }
-    }
-}
-
-static void print_text(const struct cairn_diff_entry *entry, struct span hunks, const char *omitted)
-{
-    char key[PAST_KEY_TEXT_BYTES];
-    ctl_escape(entry->key, entry->key_size, key, sizeof key);
-    printf("%-10s  %s", cairn_log_kind_name(entry->kind), key);
-    if (omitted) {
-        printf("  (%s)", omitted);
-    }
-    putchar('\n');
-    if (hunks.size > 0) {
-        bool is_new = entry->kind == CAIRN_LOG_CREATE, is_gone = entry->kind == CAIRN_LOG_DELETE;
-        printf("--- %s%s\n", is_new ? "/dev/null" : "a/", is_new ? "" : key);
-        printf("+++ %s%s\n", is_gone ? "/dev/null" : "b/", is_gone ? "" : key);
-        print_hunks(hunks);
-    }
+    return have_same_rights(from, to) ? NULL : cairn_log_kind_name(CAIRN_LOG_ATTRIBUTES);
 }
 
 static json_t *side_json(const struct cairn_meta *meta)
@@ -134,43 +65,129 @@ static json_t *side_json(const struct cairn_meta *meta)
     return object;
 }
 
-static int show(struct comparison *comparison, const struct cairn_diff_entry *entry)
+static json_t *entry_json(const struct cairn_diff_entry *entry,
+                          const struct cairn_diff_entry *origin, const struct patch *patch)
+{
+    json_t *object =
+        json_pack("{s:s}", "kind", origin ? "rename" : cairn_log_kind_name(entry->kind));
+    ctl_json_bytes(object, "key", entry->key, entry->key_size);
+    if (origin) {
+        const char *change = change_of(&origin->from, &entry->to, patch);
+        ctl_json_bytes(object, "renamed_from", origin->key, origin->key_size);
+        json_object_set_new(object, "change", change ? json_string(change) : json_null());
+    }
+    json_object_set_new(object, "from", side_json(origin ? &origin->from : &entry->from));
+    json_object_set_new(object, "to", side_json(&entry->to));
+    patch_add_json(patch, object);
+    return object;
+}
+
+static void print_text(const struct cairn_diff_entry *entry, const struct cairn_diff_entry *origin,
+                       const struct patch *patch)
+{
+    const char *change = origin ? change_of(&origin->from, &entry->to, patch) : NULL;
+    printf("%-10s  ", origin ? "rename" : cairn_log_kind_name(entry->kind));
+    if (origin) {
+        ctl_print_escaped(origin->key, origin->key_size);
+        fputs(" -> ", stdout);
+    }
+    ctl_print_escaped(entry->key, entry->key_size);
+    if (change) {
+        printf("  (%s)", change);
+    }
+    if (patch->omitted) {
+        printf("  (%s)", patch->omitted);
+    }
+    putchar('\n');
+    patch_print(patch);
+}
+
+/* `origin` is NULL unless the entry is the new key of a rename. */
+static int show(struct comparison *comparison, const struct cairn_diff_entry *entry,
+                const struct cairn_diff_entry *origin)
 {
     struct ctl *ctl = comparison->ctl;
-    struct buf hunks = { 0 };
-    const char *omitted = NULL;
-    bool has_lines = ctl_flag(ctl, "unified") && entry->kind != CAIRN_LOG_ATTRIBUTES &&
-                     (entry->from.size > 0 || entry->to.size > 0);
-    int exit_code = has_lines ? compare_lines(comparison, entry, &hunks, &omitted) : 0;
+    const struct cairn_diff_entry *old = origin ? origin : entry;
+    struct span none = { 0 };
+    struct patch patch = {
+        .sides = { { old->kind == CAIRN_LOG_CREATE ? none : key_of(old), comparison->times[0] },
+                   { entry->kind == CAIRN_LOG_DELETE ? none : key_of(entry),
+                     comparison->times[1] } },
+        .wants_lines = ctl_flag(ctl, "unified"),
+    };
+    bool needs_values = entry->kind != CAIRN_LOG_ATTRIBUTES &&
+                        (old->from.size > 0 || entry->to.size > 0) &&
+                        (patch.wants_lines || (origin && old->from.size == entry->to.size));
+    int exit_code = needs_values ? patch_compare(ctl, &patch) : 0;
     if (exit_code == 0 && ctl_is_json(ctl)) {
-        json_t *object = json_pack("{s:s}", "kind", cairn_log_kind_name(entry->kind));
-        ctl_json_bytes(object, "key", entry->key, entry->key_size);
-        json_object_set_new(object, "from", side_json(&entry->from));
-        json_object_set_new(object, "to", side_json(&entry->to));
-        if (hunks.size > 0) {
-            ctl_json_bytes(object, "diff", hunks.data, hunks.size);
-        }
-        if (omitted) {
-            json_object_set_new(object, "diff_omitted", json_string(omitted));
-        }
-        past_json_add(ctl, object, &comparison->count);
+        past_json_add(ctl, entry_json(entry, origin, &patch), &comparison->count);
     } else if (exit_code == 0) {
-        print_text(entry, buf_span(&hunks), omitted);
+        print_text(entry, origin, &patch);
+        comparison->count++;
     }
-    buf_fini(&hunks);
+    patch_fini(&patch);
     return exit_code;
 }
 
-static int compare(struct comparison *comparison, const struct past_scope *scope,
-                   const uint64_t times[2])
+/* --- Renames */
+
+static void collect(struct comparison *comparison, const struct cairn_diff_entry *entry)
+{
+    struct difference *kept = arena_alloc(&comparison->arena, sizeof *kept + entry->key_size);
+    *kept = (struct difference){ .entry = *entry };
+    kept->entry.key = memcpy(kept + 1, entry->key, entry->key_size);
+    *comparison->end = kept;
+    comparison->end = &kept->next;
+    if (entry->kind == CAIRN_LOG_DELETE) {
+        uint64_t id = cairn_file_id(entry->key, entry->key_size, &entry->from);
+        kept->next_link = hashtab_put(&comparison->deletions, id, kept);
+    }
+}
+
+static void find_origin(struct comparison *comparison, struct difference *created)
+{
+    const struct cairn_diff_entry *entry = &created->entry;
+    uint64_t id = cairn_file_id(entry->key, entry->key_size, &entry->to);
+    struct difference *deleted = hashtab_take(&comparison->deletions, id);
+    if (!deleted) {
+        return;
+    }
+    if (deleted->next_link) {
+        hashtab_put(&comparison->deletions, id, deleted->next_link);
+    }
+    deleted->is_origin = true;
+    created->origin = deleted;
+}
+
+static int show_collected(struct comparison *comparison)
+{
+    int exit_code = 0;
+    for (struct difference *at = comparison->first; at; at = at->next) {
+        if (at->entry.kind == CAIRN_LOG_CREATE) {
+            find_origin(comparison, at);
+        }
+    }
+    for (struct difference *at = comparison->first; at && exit_code == 0; at = at->next) {
+        if (!at->is_origin) {
+            exit_code = show(comparison, &at->entry, at->origin ? &at->origin->entry : NULL);
+        }
+    }
+    return exit_code;
+}
+
+/* --- The command */
+
+static int compare(struct comparison *comparison, const struct past_scope *scope)
 {
     struct ctl *ctl = comparison->ctl;
+    /* Scripts rely on the four kinds of 0.2.0, so only a terminal gets renames unasked. */
+    bool finds_renames = ctl_flag(ctl, "renames") || (!ctl_is_json(ctl) && isatty(STDOUT_FILENO));
     struct cairn_diff_options options = { .prefix = scope->prefix.data,
                                           .prefix_size = scope->prefix.size,
                                           .key = scope->key.data,
                                           .key_size = scope->key.size,
-                                          .from = times[0],
-                                          .to = times[1] };
+                                          .from = comparison->times[0],
+                                          .to = comparison->times[1] };
     struct cairn_diff *diff;
     struct cairn_diff_entry entry;
     int exit_code = 0, status = cairn_diff_open(ctl->cairn, &options, &diff);
@@ -178,12 +195,20 @@ static int compare(struct comparison *comparison, const struct past_scope *scope
         return past_fail(ctl, status, scope);
     }
     while (exit_code == 0 && (status = cairn_diff_next(diff, &entry)) == 1) {
-        if (!undo_key_is_copy(span_of(entry.key, entry.key_size))) {
-            exit_code = show(comparison, &entry);
+        if (undo_key_is_copy(key_of(&entry))) {
+            continue;
+        }
+        if (finds_renames) {
+            collect(comparison, &entry);
+        } else {
+            exit_code = show(comparison, &entry, NULL);
         }
     }
     cairn_diff_close(diff);
-    if (status == 0 || comparison->count > 0) {
+    if (status == 0 && finds_renames) {
+        exit_code = show_collected(comparison);
+    }
+    if ((status == 0 && exit_code == 0) || comparison->count > 0) {
         past_json_end(ctl, comparison->count);
     }
     return status < 0 ? past_fail(ctl, status, scope) : exit_code;
@@ -191,22 +216,24 @@ static int compare(struct comparison *comparison, const struct past_scope *scope
 
 int ctl_diff(struct ctl *ctl)
 {
-    struct comparison comparison = { .ctl = ctl };
+    struct comparison comparison = { .ctl = ctl, .end = &comparison.first };
     struct past_scope scope = past_scope_of(ctl, ctl->argv[0]);
     /* The present needs no history, so a second point "now" is not resolved. */
     int points = ctl->argc == 3 && strcmp(ctl->argv[2], "now") != 0 ? 2 : 1;
-    uint64_t times[2] = { 0 };
     int exit_code = 0;
     for (int side = 0; side < points && exit_code == 0; side++) {
         struct past_point point;
         exit_code = past_resolve(ctl, ctl->argv[1 + side], &point);
-        times[side] = point.time;
-        int status =
-            exit_code ? 0 : cairn_snapshot_at(ctl->cairn, point.time, &comparison.sides[side]);
-        exit_code = status ? ctl_fail_last(ctl, status) : exit_code;
+        comparison.times[side] = point.time;
     }
-    exit_code = exit_code ? exit_code : compare(&comparison, &scope, times);
-    cairn_snapshot_close(comparison.sides[0]);
-    cairn_snapshot_close(comparison.sides[1]);
-    return exit_code;
+    exit_code = exit_code ? exit_code : compare(&comparison, &scope);
+    hashtab_fini(&comparison.deletions);
+    arena_fini(&comparison.arena);
+    if (!ctl_flag(ctl, "exit-code")) {
+        return exit_code;
+    }
+    if (exit_code != 0) {
+        return exit_code == EXIT_DIFFERENT ? EXIT_TROUBLE : exit_code;
+    }
+    return comparison.count > 0 ? EXIT_DIFFERENT : 0;
 }

@@ -10,6 +10,7 @@
 #include "base/hlc.h"
 #include "client/history/undo.h"
 #include "tools/history/ctl_past.h"
+#include "tools/history/ctl_patch.h"
 
 enum {
     BURST_WHOLE_MAX = 20, /* a burst with more changes is abridged */
@@ -39,6 +40,7 @@ struct listing {
     struct ctl *ctl;
     struct past_scope scope;
     bool shows_all;
+    int exit_code; /* of an error that has been printed */
     uint64_t count;
     uint64_t since;             /* the commit time at which the listed period begins */
     struct cairn_commit headed; /* the transaction whose heading was printed last */
@@ -121,7 +123,7 @@ static void print_undo_command(const struct listing *listing)
     cairn_commit_format(burst->oldest, id);
     printf("    to undo these and %s later changes: cairn undo %s",
            burst->by[0] ? "this author's" : "all", needs_flag ? "--prefix " : "");
-    past_print_word(scope->text);
+    past_print_word(listing->ctl->path ? listing->ctl->path : scope->text);
     printf(" --to %s~", id);
     if (burst->by[0]) {
         fputs(" --by ", stdout);
@@ -153,9 +155,6 @@ static void print_abridged(struct listing *listing)
         }
     }
     puts("); --all lists them");
-    if (burst->transactions > 1) {
-        print_undo_command(listing);
-    }
 }
 
 static void end_burst(struct listing *listing)
@@ -167,6 +166,11 @@ static void end_burst(struct listing *listing)
         for (size_t i = 0; i < burst->changes; i++) {
             print_line(listing, &burst->lines[i], burst->author);
         }
+    }
+    /* For a key, a short burst stays as scripts know it from 0.2.0. */
+    if ((burst->changes > BURST_WHOLE_MAX && burst->transactions > 1) ||
+        (burst->changes > 0 && burst->deletes == 1 && listing->ctl->path)) {
+        print_undo_command(listing);
     }
     burst->changes = burst->transactions = 0;
     memset(burst->kinds, 0, sizeof burst->kinds);
@@ -200,7 +204,29 @@ static void add_to_burst(struct listing *listing, const struct cairn_log_entry *
     burst->oldest_us = entry->time_us;
 }
 
-static void show(struct listing *listing, const struct cairn_log_entry *entry)
+/* A file that has replaced another is compared with that one, because editors save by a rename. A
+ * file that was only renamed is compared with itself, unless it came from outside the listing. */
+static int compare_versions(struct listing *listing, const struct cairn_log_entry *entry,
+                            struct patch *patch)
+{
+    struct span key = span_of(entry->key, entry->key_size), none = { 0 };
+    struct span other = span_of(entry->other_key, entry->other_key_size);
+    bool is_gone = entry->kind == CAIRN_LOG_DELETE || entry->kind == CAIRN_LOG_EXPIRE;
+    bool is_moved = other.size > 0 &&
+                    (ctl_flag(listing->ctl, "follow") || past_scope_has(&listing->scope, other));
+    if (entry->kind == CAIRN_LOG_ATTRIBUTES || (is_gone && other.size > 0)) {
+        return 0;
+    }
+    struct span before = entry->kind != CAIRN_LOG_CREATE ? key : is_moved ? other : none;
+    *patch = (struct patch){ .sides = { { before, entry->commit.time - 1 },
+                                        { is_gone ? none : key, entry->commit.time } },
+                             .wants_lines = true,
+                             .allows_gaps = true };
+    return patch_compare(listing->ctl, patch);
+}
+
+static void show_change(struct listing *listing, const struct cairn_log_entry *entry,
+                        const struct patch *patch)
 {
     struct span other = span_of(entry->other_key, entry->other_key_size);
     char author[PAST_AUTHOR_BYTES];
@@ -208,7 +234,9 @@ static void show(struct listing *listing, const struct cairn_log_entry *entry)
         return;
     }
     if (ctl_is_json(listing->ctl)) {
-        past_json_add(listing->ctl, entry_json(entry), &listing->count);
+        json_t *object = entry_json(entry);
+        patch_add_json(patch, object);
+        past_json_add(listing->ctl, object, &listing->count);
         return;
     }
     /* A rename is one line, which the entry of its new key prints. A transaction's listing has no
@@ -223,9 +251,25 @@ static void show(struct listing *listing, const struct cairn_log_entry *entry)
         struct line line;
         format_line(entry, &line);
         print_line(listing, &line, author);
+        if (patch->omitted) {
+            printf("    (lines not shown: %s)\n", patch->omitted);
+        }
+        patch_print(patch);
     } else {
         add_to_burst(listing, entry, author);
     }
+}
+
+static void show(struct listing *listing, const struct cairn_log_entry *entry)
+{
+    struct patch patch = { 0 };
+    if (ctl_flag(listing->ctl, "patch")) {
+        listing->exit_code = compare_versions(listing, entry, &patch);
+    }
+    if (listing->exit_code == 0) {
+        show_change(listing, entry, &patch);
+    }
+    patch_fini(&patch);
 }
 
 static int read_time(struct ctl *ctl, const char *option, uint64_t *time)
@@ -248,6 +292,9 @@ static int read_options(struct ctl *ctl, struct cairn_log_options *options)
     }
     if (!id && ctl->argc == 0) {
         return ctl_usage("name a key or a prefix; `cairn history list` shows what is kept");
+    }
+    if (ctl_flag(ctl, "follow") && options->key_size == 0) {
+        return ctl_usage("--follow needs one file or key, not a directory or a transaction");
     }
     if (limit && !ctl_parse_u64("--limit", limit, &options->limit)) {
         return CTL_USAGE_EXIT;
@@ -273,10 +320,87 @@ static int read_log(struct listing *listing, const struct cairn_log_options *opt
         if (entry.commit.time > after) {
             show(listing, &entry);
         }
+        if (listing->exit_code != 0) {
+            status = CAIRN_CANCELLED;
+            break;
+        }
     }
     listing->since = cairn_log_since(log);
     cairn_log_close(log);
     return status;
+}
+
+/* --- --follow */
+
+struct rename {
+    uint64_t time; /* 0: there is none */
+    size_t from_size;
+    char from[CAIRN_KEY_BYTES_MAX];
+};
+
+/* Finds the last rename in the period that created the key, whoever made it. A rename over an
+ * existing file does not count, because editors save that way. */
+static int find_rename(struct ctl *ctl, struct cairn_log_options options, struct rename *out)
+{
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    options.by = NULL;
+    options.limit = 0;
+    out->time = 0;
+    int status = cairn_log_open(ctl_open(ctl), &options, &log);
+    if (status != 0) {
+        return status;
+    }
+    while (out->time == 0 && (status = cairn_log_next(log, &entry)) == 1) {
+        if (entry.kind == CAIRN_LOG_CREATE && entry.other_key_size > 0 &&
+            entry.other_key_size <= sizeof out->from) {
+            out->time = entry.commit.time;
+            out->from_size = entry.other_key_size;
+            memcpy(out->from, entry.other_key, entry.other_key_size);
+        }
+    }
+    cairn_log_close(log);
+    return status < 0 ? status : 0;
+}
+
+/* Like read_log, but before each rename it goes on with the file's earlier name. */
+static int follow_log(struct listing *listing, const struct cairn_log_options *options,
+                      uint64_t after)
+{
+    struct cairn_log_options part = *options;
+    struct rename rename, followed = { 0 };
+    int status;
+    while ((status = find_rename(listing->ctl, part, &rename)) == 0) {
+        part.since = rename.time != 0 ? rename.time - 1 : options->since;
+        part.limit = options->limit != 0 ? options->limit - listing->count : 0;
+        status = read_log(listing, &part, after);
+        uint64_t floor = options->since > after ? options->since : after;
+        if (status != 0 || rename.time == 0 || rename.time - 1 <= floor ||
+            (options->limit != 0 && listing->count >= options->limit)) {
+            return status;
+        }
+        followed = rename;
+        part.key = followed.from;
+        part.key_size = followed.from_size;
+        part.since = options->since;
+        part.until = followed.time - 1;
+    }
+    if (followed.time != 0 && (status == CAIRN_NO_HISTORY || status == CAIRN_DENIED)) {
+        char key[PAST_KEY_TEXT_BYTES];
+        fflush(stdout);
+        ctl_warn("cannot read the history of the file's earlier name %s",
+                 ctl_escape(followed.from, followed.from_size, key, sizeof key));
+        return options->since == 0 ? 0 : status; /* all that is kept has been shown */
+    }
+    return status;
+}
+
+/* --- The command */
+
+static int read_changes(struct listing *listing, const struct cairn_log_options *options,
+                        uint64_t after)
+{
+    return (ctl_flag(listing->ctl, "follow") ? follow_log : read_log)(listing, options, after);
 }
 
 static void explain_nothing(const struct listing *listing, const struct cairn_log_options *options)
@@ -295,12 +419,12 @@ static void explain_nothing(const struct listing *listing, const struct cairn_lo
 static int list(struct listing *listing, const struct cairn_log_options *options)
 {
     struct ctl *ctl = listing->ctl;
-    int status = read_log(listing, options, 0);
+    int status = read_changes(listing, options, 0);
     bool is_short = status == CAIRN_NO_HISTORY && options->since != 0 && listing->count == 0;
     if (is_short) {
         struct cairn_log_options kept = *options;
         kept.since = 0;
-        status = read_log(listing, &kept, options->since);
+        status = read_changes(listing, &kept, options->since);
     }
     end_burst(listing);
     if ((status == 0 && !is_short) || listing->count > 0) {
@@ -308,7 +432,7 @@ static int list(struct listing *listing, const struct cairn_log_options *options
     }
     fflush(stdout);
     if (status != 0) {
-        return past_fail(ctl, status, &listing->scope);
+        return listing->exit_code ? listing->exit_code : past_fail(ctl, status, &listing->scope);
     }
     if (is_short) {
         char date[PAST_DATE_BYTES];
@@ -343,7 +467,7 @@ int ctl_log(struct ctl *ctl)
     }
     listing->ctl = ctl;
     listing->scope = scope;
-    listing->shows_all = shows_all;
+    listing->shows_all = shows_all || ctl_flag(ctl, "patch") || ctl_flag(ctl, "follow");
     exit_code = list(listing, &options);
     free(listing);
     return exit_code;
