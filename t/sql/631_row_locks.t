@@ -159,13 +159,8 @@ subtest 'Django and SQLAlchemy' => sub {
     like($_, qr/^\w+ 60 \[\]$/, 'no failure and no lost update: ' . (split)[0]) for @lines;
 };
 
-# A sequence records every time that a job is handed out, also if the transaction then fails.
-subtest 'a job queue while a node is killed' => sub {
-    my $jobs = 240;
-    is($postgres->value(<<"SQL" . <<'SQL'), '', 'jobs');
-INSERT INTO jobs SELECT g, 0 FROM generate_series(1, $jobs) g;
-SQL
-CREATE SEQUENCE handed_out;
+is($postgres->value(<<'SQL'), '', 'a job queue');
+CREATE SEQUENCE handed_out;    -- counts a job also if its transaction fails
 CREATE TABLE done (id int, worker int);
 CREATE FUNCTION work() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
@@ -176,7 +171,7 @@ BEGIN
         UPDATE jobs SET runs = runs + 1 WHERE id = job;
         INSERT INTO done VALUES (job, pg_backend_pid());
         PERFORM nextval('handed_out');
-        PERFORM pg_advisory_xact_lock_shared(1) WHERE job > 160;    -- until the node is dead
+        PERFORM pg_advisory_xact_lock_shared(1) WHERE job > 80;    -- until the node is dead
     END IF;
     RETURN job IS NOT NULL;
 END $$;
@@ -184,30 +179,52 @@ CREATE PROCEDURE worker() LANGUAGE plpgsql AS $$ BEGIN
     WHILE work() LOOP COMMIT; END LOOP;
 END $$;
 SQL
-    my $victim = $cluster->primary_of('jobs/161');
+
+# Each worker holds a job when the node dies. That loses the node's locks, but no local ones.
+sub kill_node_under_queue {
+    my ($are_locks_lost) = @_;
+    my $jobs = 120;
+    is($postgres->value("TRUNCATE jobs, done; ALTER SEQUENCE handed_out RESTART; INSERT INTO jobs SELECT g, 0 FROM generate_series(1, $jobs) g"),
+       '', 'jobs');
     $one->ask('SELECT pg_advisory_lock(1)');
     my @workers = map { $postgres->session->send('CALL worker()') } 1 .. 8;
-    wait_until('a third of the jobs', sub { $one->ask('SELECT count(*) FROM done') >= $jobs / 3 });
+    wait_until('all workers to hold a job', sub { $one->ask('SELECT count(*) FROM pg_locks WHERE objsubid = 1 AND NOT granted') == @workers });
+    my $victim = $cluster->primary_of('jobs/81');
     $cluster->kill9($victim);
-    cmp_ok($one->ask('SELECT count(*) FROM done'), '<', $jobs, 'jobs remain when the node dies');
     $one->ask('SELECT pg_advisory_unlock(1)');
 
     # A statement whose snapshot was on that node fails before it has a job. A write to it can have an unknown outcome.
     my @errors;
     for my $worker (@workers) {
         for (my $text = $worker->receive; $text ne ''; $text = $worker->ask('CALL worker()')) {
-            push @errors, $text =~ /ERROR:  (\w+)/ ? $1 : $text;
+            push @errors, $text;
             die "the workers keep failing: $text" if @errors > 100;
         }
         $worker->close;
     }
-    note "errors: @errors";
-    my $unknown = grep { $_ eq '08007' } @errors;
-    is(join(' ', grep { !/^(72000|08007)$/ } @errors), '', 'no worker meets a conflict');
+    my $unknown = grep { /ERROR:  08007/ } @errors;
+    my $lost    = grep { /ERROR:  40001.*A row lock was lost/s } @errors;
+    is(join('', grep { !/ERROR:  (72000|08007|40001.*A row lock was lost)/s } @errors), '', 'no worker meets a changed row');
+    if ($are_locks_lost) {
+        ok($lost + $unknown >= 1 && $lost <= @workers, "a lost lock fails only the transaction that held it: $lost");
+    } else {
+        is($lost, 0, 'no lock is lost');
+    }
     is($one->ask('SELECT runs, count(*) FROM jobs GROUP BY runs'), "1|$jobs\n", 'each job has run once');
     is($one->ask('SELECT count(*) - count(DISTINCT id), count(DISTINCT worker) > 1 FROM done'), "0|t\n", 'by one of several workers');
     cmp_ok($one->ask('SELECT count(*) FROM done'), '>=', $jobs - $unknown, 'which knows that it has');
-    cmp_ok($one->ask('SELECT last_value FROM handed_out'), '<=', $jobs + $unknown, 'and no other worker received it');
+    cmp_ok($one->ask('SELECT last_value FROM handed_out'), '<=', $jobs + $unknown + $lost, 'and only a failed job is handed out again');
+    return $victim;
+}
+
+subtest 'a job queue while a node is killed' => sub {
+    $cluster->start(kill_node_under_queue(1));
+    $cluster->wait_settled;
+};
+
+subtest "the same with row_locks 'local'" => sub {
+    $postgres->value("ALTER SERVER cairn OPTIONS (row_locks 'local')");
+    kill_node_under_queue(0);
 };
 $_->close for $one, $two;
 done_testing;

@@ -7,7 +7,9 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 use Test::More;
+use Time::HiRes qw(time);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my @servers = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 1, 2;
@@ -139,6 +141,8 @@ subtest 'a failover loses locks, and COMMIT notices' => sub {
 subtest 'a killed backend' => sub {
     my ($pid) = $one->ask('BEGIN; SELECT pg_backend_pid(); ' . lock_row(101)) =~ /^(\d+)/;
     kill 'KILL', $pid;
-    is($two->ask("SET lock_timeout = '1s'; " . lock_row(101)), "101\n", 'frees its locks within a second');
+    my $start = time;
+    is($two->ask(lock_row(101)), "101\n", 'frees its locks');
+    timing_ok(time - $start, '<', 1, 'within a second');
 };
 done_testing;

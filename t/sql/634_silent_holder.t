@@ -8,7 +8,9 @@ use lib 't/lib';
 use Cairn::Cluster qw(run_command);
 use Cairn::Network;
 use Cairn::Postgres;
+use Cairn::Timing qw(timing_ok);
 use Test::More;
+use Time::HiRes qw(time);
 
 Cairn::Network->unshare_or_skip;
 my $network = Cairn::Network->new(3);
@@ -25,9 +27,11 @@ my ($pid) = $dead->ask('BEGIN; SELECT pg_backend_pid(); ' . lock_row('dead')) =~
 my @ports = (run_command([qw(ss -Htnp)]))[1] =~ /^.*?:(\d+) .*pid=$pid,/mg;
 Cairn::Network::ip(qw(rule add sport), $_, 'blackhole') for @ports;
 Cairn::Network::ip(qw(route flush cache));
+my $start = time;
 
 like($other->ask(lock_row('dead') . ' NOWAIT'), qr/55P03/, 'a silent holder has its lock at first');
-is($other->ask("SET lock_timeout = '15s'; " . lock_row('dead')), "dead\n", 'and loses it within 15 seconds');
+is($other->ask(lock_row('dead')), "dead\n", 'and loses it');
+timing_ok(time - $start, '<', 15, 'within 15 seconds');
 Cairn::Network::ip(qw(rule del sport), $_, 'blackhole') for @ports;
 like($dead->ask('COMMIT'), qr/40001/, 'if it returns, it cannot commit');
 
