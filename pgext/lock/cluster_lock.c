@@ -4,13 +4,17 @@
  *     or its place in the queue.
  * I2: Numbers grow towards the end of the list, and levels never decrease. The locks of a
  *     subtransaction are therefore one range of numbers.
- * I3: A granted lock is never requested again. A new token would hide that the old one was lost. */
+ * I3: A granted lock is never requested again. A new token would hide that the old one was lost.
+ * I4: No write commits over another transaction's lock. Each partition that COMMIT writes gets at
+ *     least one check, which covers all its writes (cairn.h). */
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/wait_graph.h"
+#include "pgext/txn/commit.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
 #include "lib/ilist.h"
+#include "miscadmin.h"
 #include "storage/proc.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
@@ -19,6 +23,8 @@
 enum {
     FIRST_WAIT_MS = 10,   /* after this, a wait shows in pg_stat_activity */
     PERIOD_MS_MAX = 1000, /* others need this transaction's edges, whatever its deadlock_timeout */
+    BATCH_MIN = 16,       /* deferred locks that are requested together */
+    BATCH_MAX = 1024,
 };
 
 struct held_lock {
@@ -32,7 +38,7 @@ struct held_lock {
     struct cairn_row_call *call; /* the request in progress, or NULL */
     uint64 token;                /* 0 until it is granted */
     uint64 uses;                 /* acquisitions that have not been released */
-    bool is_deferred;            /* KEY_LOCK_AT_COMMIT, and not requested so far */
+    bool is_deferred;            /* left to cluster_lock_acquire_deferred */
     int key_size;
     char key[FLEXIBLE_ARRAY_MEMBER];
 };
@@ -46,12 +52,15 @@ struct slot {
 static struct held_locks {
     HTAB *slots; /* NULL until the first lock; all memory is in TopTransactionContext */
     dlist_head locks;
-    List *connections; /* those that have sent requests; they are kept open */
+    List *connections; /* those that have had locks; they are kept open */
     uint64 owner;
     uint32 last_number;
     const struct held_lock *granted; /* for cluster_lock_saw */
     uint64 granted_version;
     struct connection *reported; /* whose detector has this transaction's edges, or NULL */
+    size_t deferred_count;
+    struct held_lock *first_deferred; /* or an earlier lock; NULL for the head of the list */
+    List *batch;                      /* the deferred locks that have been requested */
     bool is_lost;
 } held;
 
@@ -62,18 +71,29 @@ static uint64 hash_key(const char *key, int size)
     return hash_bytes_extended((const unsigned char *)key, size, 0);
 }
 
-/* Returns the newest lock on the key, which is the strongest of those that are granted. */
+/* Returns the newest lock on the key that is not deferred. It is the strongest that is granted. */
 static struct held_lock *find(const struct connection *connection, const char *key, int size)
 {
     uint64 hash = hash_key(key, size);
     struct slot *slot = held.slots != NULL ? hash_search(held.slots, &hash, HASH_FIND, NULL) : NULL;
     struct held_lock *own = slot != NULL ? slot->newest : NULL;
 
-    while (own != NULL && (own->connection != connection || own->key_size != size ||
-                           memcmp(own->key, key, size) != 0)) {
+    while (own != NULL && (own->is_deferred || own->connection != connection ||
+                           own->key_size != size || memcmp(own->key, key, size) != 0)) {
         own = own->older;
     }
     return own;
+}
+
+static void keep_open(struct connection *connection)
+{
+    if (!list_member_ptr(held.connections, connection)) {
+        MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+        held.connections = lappend(held.connections, connection);
+        connection->scans++;
+        MemoryContextSwitchTo(old);
+    }
 }
 
 static struct held_lock *add(const struct key_lock *lock)
@@ -95,6 +115,7 @@ static struct held_lock *add(const struct key_lock *lock)
             held.last_number = 0;
         }
     }
+    keep_open(lock->connection);
     slot = hash_search(held.slots, &hash, HASH_ENTER, &is_found);
     *own = (struct held_lock){ .slot = slot,
                                .older = is_found ? slot->newest : NULL,
@@ -131,6 +152,8 @@ static void forget(struct held_lock *own)
     end_call(own);
     dlist_delete(&own->node);
     held.granted = NULL;
+    held.deferred_count -= own->is_deferred;
+    held.first_deferred = held.first_deferred != own ? held.first_deferred : NULL;
     pfree(own);
 }
 
@@ -147,13 +170,6 @@ static void start_call(struct held_lock *own, const struct cairn_row_request *re
     int status;
 
     CHECK(own->call == NULL);
-    if (!list_member_ptr(held.connections, connection)) {
-        MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
-
-        held.connections = lappend(held.connections, connection);
-        connection->scans++;
-        MemoryContextSwitchTo(old);
-    }
     status = cairn_row_call_start(connection->handle, request, &own->call);
     if (status != 0) {
         connection_raise(connection, status, NULL);
@@ -163,7 +179,6 @@ static void start_call(struct held_lock *own, const struct cairn_row_request *re
 static void start_request(struct held_lock *own, int wait_ms)
 {
     CHECK(own->token == 0); /* I3 */
-    own->is_deferred = false;
     start_call(own, &(struct cairn_row_request){ .owner = held.owner,
                                                  .key = own->key,
                                                  .key_size = own->key_size,
@@ -287,17 +302,30 @@ static bool covers(const struct held_lock *own, const struct key_lock *lock)
     return own->token != 0 && own->strength >= lock->strength;
 }
 
+static void defer(const struct key_lock *lock)
+{
+    struct held_lock *own = add(lock);
+
+    own->is_deferred = true;
+    if (held.deferred_count++ == 0) {
+        held.first_deferred = own;
+    }
+}
+
 enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
 {
     struct connection *connection = lock->connection;
     struct held_lock *own = find_answered(lock);
+    bool is_held = own != NULL && covers(own, lock);
 
-    if (own != NULL && covers(own, lock)) {
-        own->uses++;
-        return KEY_LOCK_KEPT;
+    if (lock->timing == KEY_LOCK_DEFERRED && !is_held && !connection->options.has_local_locks) {
+        defer(lock);
     }
-    if (own == NULL && lock->timing == KEY_LOCK_AT_COMMIT && !connection->options.has_local_locks) {
-        add(lock)->is_deferred = true;
+    if (lock->timing == KEY_LOCK_DEFERRED || lock->timing == KEY_LOCK_AT_COMMIT) {
+        return KEY_LOCK_WAS_FREE;
+    }
+    if (is_held) {
+        own->uses++;
         return KEY_LOCK_KEPT;
     }
     if (!is_enabled(connection, connection->options.timeout_ms)) {
@@ -344,58 +372,203 @@ void cluster_lock_release(const struct key_lock *lock)
     forget(own);
 }
 
-/* --- Committing */
+/* --- Deferred locks */
 
-/* A deferred lock's check would fail on the transaction's own later lock. */
-static bool is_checked(const struct held_lock *own, const struct connection *connection)
+static struct held_lock *next_lock(struct held_lock *own)
 {
-    return own->connection == connection &&
-           (own->token != 0 ||
-            (own->is_deferred && own == find(connection, own->key, own->key_size)));
+    return dlist_has_next(&held.locks, &own->node)
+               ? dlist_container(struct held_lock, node, own->node.next)
+               : NULL;
 }
 
-size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks)
+/* Returns the first deferred lock. There must be one. */
+static struct held_lock *find_deferred(void)
 {
-    size_t count = 0;
+    struct held_lock *own = held.first_deferred != NULL
+                                ? held.first_deferred
+                                : dlist_head_element(struct held_lock, node, &held.locks);
+
+    while (!own->is_deferred) {
+        own = next_lock(own);
+        CHECK(own != NULL);
+    }
+    return held.first_deferred = own;
+}
+
+static void end_deferral(struct held_lock *own)
+{
+    own->is_deferred = false;
+    held.deferred_count--;
+}
+
+/* Gives up those locks of the batch that are still deferred. They are a range of numbers. */
+static void end_batch(void)
+{
+    const struct held_lock *first = NULL;
+    ListCell *cell;
+
+    foreach (cell, held.batch) {
+        struct held_lock *own = lfirst(cell);
+
+        if (own->is_deferred) {
+            end_call(own);
+            own->token = 0;
+            first = first != NULL ? first : own;
+        }
+    }
+    if (first != NULL && first->connection->depth == 0) {
+        cairn_row_release(first->connection->handle, held.owner, first->number,
+                          ((const struct held_lock *)llast(held.batch))->number);
+    }
+    list_free(held.batch);
+    held.batch = NIL;
+}
+
+static void add_to_batch(struct held_lock *own)
+{
+    MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+    held.batch = lappend(held.batch, own);
+    MemoryContextSwitchTo(old);
+}
+
+/* Requests up to `size` consecutive deferred locks at once, and returns the first that is busy, or
+ * NULL. Those after it are given up, so that the rows are locked in the order of their writes. */
+static struct held_lock *try_batch(struct held_lock *own, int size)
+{
+    struct connection *connection = own->connection;
+    struct held_lock *busy = NULL;
+    struct cairn_row_answer answer;
+    ListCell *cell;
+
+    for (; own != NULL && own->is_deferred && own->connection == connection && size-- > 0;
+         own = next_lock(own)) {
+        add_to_batch(own);
+        start_request(own, 0);
+    }
+    connection->round_trips++;
+    foreach (cell, held.batch) {
+        own = lfirst(cell);
+        if (!finish_request(own, &answer) && busy == NULL) {
+            busy = own;
+        } else if (busy == NULL) {
+            end_deferral(own);
+        }
+    }
+    end_batch();
+    return busy;
+}
+
+void cluster_lock_acquire_deferred(void)
+{
+    int size = BATCH_MIN;
+
+    while (held.deferred_count > 0) {
+        struct held_lock *own = find_deferred();
+
+        CHECK_FOR_INTERRUPTS();
+        if (!is_enabled(own->connection, own->connection->options.timeout_ms)) {
+            end_deferral(own);
+            continue;
+        }
+        own = try_batch(own, size);
+        size = own == NULL ? Min(size * 2, BATCH_MAX) : BATCH_MIN;
+        if (own != NULL) {
+            add_to_batch(own); /* a rollback to a later savepoint must give up its place too */
+            wait_for(own);
+            end_deferral(own);
+            end_batch();
+        }
+    }
+    held.granted = NULL;
+}
+
+/* --- Committing */
+
+/* The checks of a commit, and the partitions that have one. */
+struct check_list {
+    struct connection *connection;
+    struct cairn_check *checks;
+    size_t count;
+    Bitmapset *partitions;
+    size_t unchecked; /* the number of the other partitions, once there is a check */
+};
+
+/* A check without a token is added only if it is the first of its partition. */
+static void add_check(struct check_list *list, const char *key, int size, uint64 token)
+{
+    size_t limit;
+    int partition = (int)cairn_row_partition(list->connection->handle, key, size, &limit);
+    bool is_first = !bms_is_member(partition, list->partitions);
+
+    if (is_first) {
+        list->partitions = bms_add_member(list->partitions, partition);
+        list->unchecked = limit - 1 - bms_num_members(list->partitions); /* 0 holds no keys */
+    }
+    if (list->checks != NULL && (is_first || token != 0)) {
+        list->checks[list->count] = (struct cairn_check){
+            .key = key, .key_size = size, .condition = CAIRN_IF_LOCKED, .version = token
+        };
+    }
+    list->count += is_first || token != 0;
+}
+
+size_t cluster_lock_checks(struct connection *connection, bool has_writes,
+                           struct cairn_check *checks)
+{
+    struct check_list list = { .connection = connection, .checks = checks, .unchecked = SIZE_MAX };
     dlist_iter walk;
 
     dlist_foreach(walk, &held.locks)
     {
         const struct held_lock *own = dlist_container(struct held_lock, node, walk.cur);
 
-        if (!is_checked(own, connection)) {
-            continue;
+        if (own->connection == connection && own->token != 0) {
+            add_check(&list, own->key, own->key_size, own->token);
         }
-        if (count == 0 && !is_enabled(connection, connection->options.commit_timeout_ms)) {
-            return 0;
-        }
-        if (checks != NULL) {
-            checks[count] = (struct cairn_check){ .key = own->key,
-                                                  .key_size = own->key_size,
-                                                  .condition = CAIRN_IF_LOCKED,
-                                                  .version = own->token };
-        }
-        count++;
     }
-    return count;
+    if (has_writes && is_enabled(connection, connection->options.commit_timeout_ms)) { /* I4 */
+        for (const struct write_key *key = write_buffer_first(connection->buffer);
+             key != NULL && list.unchecked > 0; key = key->next[0]) {
+            if (commit_sends(key)) {
+                add_check(&list, key->bytes, key->size, 0);
+            }
+        }
+    }
+    bms_free(list.partitions);
+    return list.count;
 }
 
-bool cluster_lock_recover(struct connection *connection)
+bool cluster_lock_writes(struct connection *connection, bool includes_new_keys)
 {
-    bool has_acquired = false;
-    dlist_iter walk;
+    bool has_acquired = held.deferred_count > 0;
 
-    dlist_foreach(walk, &held.locks)
-    {
-        struct held_lock *own = dlist_container(struct held_lock, node, walk.cur);
+    if (!is_enabled(connection, connection->options.commit_timeout_ms)) {
+        return false;
+    }
+    cluster_lock_acquire_deferred();
+    for (const struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
+         key = key->next[0]) {
+        if (commit_sends(key) && (includes_new_keys || !commit_wants_absence(key))) {
+            bool is_delete = key->newest->kind == WRITE_DELETE;
 
-        if (own->is_deferred && is_checked(own, connection)) {
-            wait_for(own);
-            has_acquired = true;
+            cluster_lock_acquire(
+                &(struct key_lock){ .connection = connection,
+                                    .key = key->bytes,
+                                    .key_size = key->size,
+                                    .strength = is_delete ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE,
+                                    .timing = KEY_LOCK_DEFERRED },
+                LockWaitBlock);
         }
     }
-    held.is_lost = !has_acquired;
+    has_acquired = has_acquired || held.deferred_count > 0;
+    cluster_lock_acquire_deferred();
     return has_acquired;
+}
+
+void cluster_lock_note_lost(void)
+{
+    held.is_lost = true;
 }
 
 bool cluster_lock_is_lost(void)
@@ -425,6 +598,10 @@ void cluster_lock_subtransaction_end(bool is_commit)
     dlist_node *node = dlist_is_empty(&held.locks) ? NULL : dlist_tail_node(&held.locks);
     uint32 first = 0;
 
+    if (held.batch != NIL) {
+        end_batch();
+        withdraw_report();
+    }
     while (node != NULL && dlist_container(struct held_lock, node, node)->level >= level) { /* I2 */
         struct held_lock *own = dlist_container(struct held_lock, node, node);
 

@@ -7,7 +7,8 @@
 #include "pgext/lock/key_lock.h"
 
 /* Returns KEY_LOCK_KEPT, KEY_LOCK_BUSY unless the policy is LockWaitBlock, or KEY_LOCK_WAS_FREE if
- * the server has no such locks. Raises 55P03 at lock_timeout and 40P01 for a deadlock. */
+ * the server has no such locks or the timing postpones the request. Raises 55P03 at lock_timeout
+ * and 40P01 for a deadlock. */
 extern enum key_lock_result cluster_lock_acquire(const struct key_lock *lock,
                                                  LockWaitPolicy policy);
 /* Completes a KEY_LOCK_PIPELINED request. Returns false if the lock is busy; release it then. */
@@ -17,12 +18,18 @@ extern bool cluster_lock_finish(const struct key_lock *lock);
 extern bool cluster_lock_saw(const struct key_lock *lock, uint64 *version);
 /* Like key_lock_release. */
 extern void cluster_lock_release(const struct key_lock *lock);
+/* Waits for all KEY_LOCK_DEFERRED locks. Call it before a scan takes its snapshot, which must show
+ * what the holders of those locks have written. */
+extern void cluster_lock_acquire_deferred(void);
 
-/* Returns the number of checks that COMMIT needs, and stores them unless `checks` is NULL. */
-extern size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks);
-/* Call when one of those checks has failed. Acquires the KEY_LOCK_AT_COMMIT locks and returns true
- * if there were any. Otherwise a lock was lost, and the transaction's work is void. */
-extern bool cluster_lock_recover(struct connection *connection);
+/* Returns the number of checks that COMMIT needs, and stores them unless `checks` is NULL. They
+ * prove the transaction's locks and, if `has_writes`, that its writes meet no others. */
+extern size_t cluster_lock_checks(struct connection *connection, bool has_writes,
+                                  struct cairn_check *checks);
+/* Waits for the locks that the buffered writes lack. Returns false if there were none. */
+extern bool cluster_lock_writes(struct connection *connection, bool includes_new_keys);
+/* Records that a lock was lost, which makes the transaction's work void. */
+extern void cluster_lock_note_lost(void);
 extern bool cluster_lock_is_lost(void);
 
 extern void cluster_lock_subtransaction_end(bool is_commit);

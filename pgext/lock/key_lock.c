@@ -15,7 +15,8 @@
  * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
  * takes none, so that they remain for job queues and for transactions of many small statements.
  *
- * The cluster's lock is kept beyond these limits too, except by a bulk write.
+ * The cluster's lock is kept beyond these limits too. A bulk write postpones it, so that it pays no
+ * request for each row.
  *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.
@@ -284,11 +285,15 @@ static enum key_lock_result acquire_in_cluster(const struct key_lock *lock, Lock
 enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
 {
     enum key_lock_result result = acquire_local(lock, policy);
-    bool is_bulk = lock->rows_written >= (uint64)max_locks_per_xact;
 
-    if (result == KEY_LOCK_KEPT || (result != KEY_LOCK_BUSY && !is_bulk)) {
-        enum key_lock_result in_cluster = acquire_in_cluster(lock, policy);
+    if (result != KEY_LOCK_BUSY) {
+        struct key_lock wanted = *lock;
+        enum key_lock_result in_cluster;
 
+        if (result != KEY_LOCK_KEPT && lock->rows_written >= (uint64)max_locks_per_xact) {
+            wanted.timing = lock->is_new_key ? KEY_LOCK_AT_COMMIT : KEY_LOCK_DEFERRED;
+        }
+        in_cluster = acquire_in_cluster(&wanted, policy);
         if (in_cluster == KEY_LOCK_BUSY && result == KEY_LOCK_KEPT) {
             release_local(lock);
         }

@@ -16,7 +16,8 @@
 enum key_lock_timing {
     KEY_LOCK_AT_ONCE,
     KEY_LOCK_PIPELINED, /* asked for with the next round trip; cluster_lock_finish must follow */
-    KEY_LOCK_AT_COMMIT, /* only if COMMIT finds the key locked; for writes that read nothing */
+    KEY_LOCK_DEFERRED,  /* before the transaction's next scan, or else like KEY_LOCK_AT_COMMIT */
+    KEY_LOCK_AT_COMMIT, /* only if COMMIT finds a written key locked */
 };
 
 /* A lock to acquire. The strengths conflict as they do for rows of local tables. */
@@ -28,6 +29,7 @@ struct key_lock {
     LockClauseStrength strength;
     enum key_lock_timing timing;
     uint64 rows_written; /* by the statement so far; many make it a bulk write */
+    bool is_new_key;     /* of a plain INSERT, whose row no other transaction can see */
 };
 
 enum key_lock_result {

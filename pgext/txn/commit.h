@@ -26,6 +26,7 @@ struct commit {
     const struct write_key *changed; /* the written key that has the conflict, if it is known */
     int servers;                    /* number of servers written to */
     bool has_locks;
+    int64 waited_us; /* for row locks, which commit_timeout does not limit */
 };
 
 /* Returns true if the key has a write to send. It has none if the transaction both inserted and
@@ -89,6 +90,9 @@ extern bool commit_checks(const struct write_buffer *buffer, const struct row_lo
  * for all other failures. */
 extern int commit_transact(struct connection *connection, size_t count, size_t locks,
                            const struct range_conditions *ranges, struct commit *commit);
+/* Like cluster_lock_writes, and records the time that it took. */
+extern bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
+                               struct commit *commit);
 /* Checks the cluster's row locks without writing, and sets commit->conflict if one was lost. */
 extern void commit_check_row_locks(struct connection *connection, struct commit *commit);
 /* Checks the ranges without writing anything, and sets commit->conflict if one has changed. */
@@ -127,8 +131,8 @@ extern void move_refuse_piecemeal(const struct connection *connection);
 
 /* --- commit_send.c */
 
-/* Checks the conditions of the writes and row locks without writing anything. Raises an error for a
- * duplicate key, and sets commit->conflict for a changed row. */
+/* Locks the written rows, and checks the conditions of the writes and row locks without writing
+ * anything. Raises an error for a duplicate key, and sets commit->conflict for a changed row. */
 extern void check_conditions(struct connection *connection, size_t locks, struct commit *commit);
 /* Raises unique_violation (23505) if a row that was inserted without a lookup, and deleted again,
  * had the key of a stored row. No write is sent for such a key, so nothing else would notice. It is

@@ -149,6 +149,9 @@ void check_conditions(struct connection *connection, size_t locks, struct commit
     MemoryContext context;
     struct chunk *chunk;
 
+    /* Individual writes ignore locks. A bulk load may have more new keys than a node has room for
+     * locks. Only another INSERT can hold one of them, and one of the two gets a duplicate. */
+    commit_lock_writes(connection, !load_is_used(connection->buffer), commit);
     chunk = chunk_new(commit->total, &context);
     for (struct write_key *key = write_buffer_first(connection->buffer);
          key != NULL && commit->conflict == NULL; key = key->next[0]) {

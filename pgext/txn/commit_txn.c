@@ -169,13 +169,13 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
 }
 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
-                        size_t count, MemoryContext context)
+                        bool has_writes, size_t count, MemoryContext context)
 {
-    size_t held = cluster_lock_checks(connection, NULL);
+    size_t held = cluster_lock_checks(connection, has_writes, NULL);
     struct cairn_check *checks =
         MemoryContextAllocHuge(context, sizeof *checks * (held + count + 1));
 
-    transaction->check_count = cluster_lock_checks(connection, checks);
+    transaction->check_count = cluster_lock_checks(connection, has_writes, checks);
     for (struct row_lock *lock = write_buffer_locks(connection->buffer); lock != NULL && count > 0;
          lock = lock->below) {
         if (commit_checks(connection->buffer, lock)) {
@@ -247,7 +247,7 @@ static int transact_locked(struct connection *connection, size_t count, size_t l
 
     *lacks_lock = false;
     if (commit->applied == 0) {
-        list_checks(connection, &transaction, locks, context);
+        list_checks(connection, &transaction, count > 0, locks, context);
     }
     if (!load_is_used(connection->buffer)) {
         list_writes(connection, &transaction, count, context);
@@ -288,25 +288,36 @@ static int transact_locked(struct connection *connection, size_t count, size_t l
     return failure.status;
 }
 
-/* Returns true if the commit may be sent again. Otherwise it sets commit->conflict. */
-static bool recover_locks(struct connection *connection, struct commit *commit)
+static void note_lost_lock(struct commit *commit)
 {
-    if (cluster_lock_recover(connection)) {
-        return true;
-    }
+    cluster_lock_note_lost();
     commit->conflict = "A row lock was lost, because a node or the connection to it failed.";
-    return false;
 }
 
+bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
+                        struct commit *commit)
+{
+    TimestampTz start = GetCurrentTimestamp();
+    bool has_acquired = cluster_lock_writes(connection, includes_new_keys);
+
+    commit->waited_us += GetCurrentTimestamp() - start;
+    return has_acquired;
+}
+
+/* A failed check does not say which write has met a lock. Taking all locks also keeps a large
+ * commit from meeting another one in every attempt. */
 int commit_transact(struct connection *connection, size_t count, size_t locks,
                     const struct range_conditions *ranges, struct commit *commit)
 {
     bool lacks_lock;
-    int status;
+    int status = transact_locked(connection, count, locks, ranges, commit, &lacks_lock);
 
-    do {
+    if (lacks_lock && count > 0 && commit_lock_writes(connection, true, commit)) {
         status = transact_locked(connection, count, locks, ranges, commit, &lacks_lock);
-    } while (lacks_lock && recover_locks(connection, commit));
+    }
+    if (lacks_lock) {
+        note_lost_lock(commit);
+    }
     return status;
 }
 
@@ -316,16 +327,16 @@ void commit_check_row_locks(struct connection *connection, struct commit *commit
     struct cairn_outcome outcome;
     int status;
 
-    do {
-        list_checks(connection, &transaction, 0, CurrentMemoryContext);
-        if (transaction.check_count == 0) {
-            return;
-        }
-        status = connection_transact(connection, &transaction, &(struct range_conditions){ 0 },
-                                     &outcome);
-        connection_rethrow(connection, NULL);
-    } while (status == CAIRN_CONDITION_FAILED && recover_locks(connection, commit));
-    if (status != 0 && status != CAIRN_CONDITION_FAILED) {
+    list_checks(connection, &transaction, false, 0, CurrentMemoryContext);
+    if (transaction.check_count == 0) {
+        return;
+    }
+    status =
+        connection_transact(connection, &transaction, &(struct range_conditions){ 0 }, &outcome);
+    connection_rethrow(connection, NULL);
+    if (status == CAIRN_CONDITION_FAILED) {
+        note_lost_lock(commit);
+    } else if (status != 0) {
         connection_raise(connection, status == CAIRN_UNKNOWN_OUTCOME ? CAIRN_TIMEOUT : status,
                          NULL);
     }

@@ -244,7 +244,7 @@ static void commit_server(struct connection *connection, void *arg)
         return;
     }
     if (count > 1 || locks + ranges.count > 0 ||
-        (is_first && cluster_lock_checks(connection, NULL) > 0)) {
+        (is_first && cluster_lock_checks(connection, true, NULL) > 0)) {
         int status = commit_transact(connection, count, locks, &ranges, commit);
 
         is_sent = status == 0;
@@ -298,6 +298,7 @@ bool commit_attempt(struct commit_attempts *attempts)
         commit_order_finish();
         return true;
     }
+    attempts->deadline += commit.waited_us;
     attempts->conflict = commit.conflict;
     attempts->changed = commit.changed;
     CHECK_FOR_INTERRUPTS();

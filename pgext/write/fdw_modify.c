@@ -331,6 +331,7 @@ static struct key_lock pending_lock(const struct modify_state *state, int index)
                                           (int)state->pending[index].key_size, LCS_FORNOKEYUPDATE);
 
     lock.rows_written = index;
+    lock.is_new_key = true;
     return lock;
 }
 
@@ -500,6 +501,7 @@ static void lock_new_key(const struct modify_state *state, const char *key, int 
     struct key_lock lock = modify_lock_of(state, key, size, LCS_FORNOKEYUPDATE);
 
     lock.timing = state->checks_at_once ? KEY_LOCK_PIPELINED : KEY_LOCK_AT_COMMIT;
+    lock.is_new_key = true;
     key_lock_acquire(&lock, LockWaitBlock);
 }
 

@@ -10,6 +10,7 @@
  * write_bytes_max. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/write/fdw_modify.h"
 #include "pgext/scan/key_set.h"
 #include "pgext/option.h"
@@ -48,6 +49,13 @@ static void delete_row(struct truncation *truncation, struct stored_row row,
     }
     if (row_store(table, &row, truncation->wanted, &no_filter, truncation->slot,
                   &truncation->oddities)) {
+        /* The table's lock excludes the sessions of this server. */
+        cluster_lock_acquire(&(struct key_lock){ .connection = truncation->connection,
+                                                 .key = row.key,
+                                                 .key_size = row.key_size,
+                                                 .strength = LCS_FORUPDATE,
+                                                 .timing = KEY_LOCK_DEFERRED },
+                             LockWaitBlock);
         truncation->request.key = row.key;
         truncation->request.key_size = row.key_size;
         write_buffer_add(truncation->connection, &truncation->request);
@@ -136,6 +144,7 @@ static void truncate_table(Relation relation)
     if (table->on_invalid == INVALID_IS_ERROR) { /* an invalid key stays, and stops nothing */
         table->on_invalid = INVALID_DEFAULT;
     }
+    cluster_lock_acquire_deferred();
     key_set_make(table, NULL, 0, &set);
     delete_own(&truncation, &set.ranges[0]);
     delete_stored(&truncation, &set.ranges[0]);

@@ -60,8 +60,8 @@ enum batch_condition {
     BATCH_IF_PRESENT,
     BATCH_IF_VALUE,
     BATCH_IF_ID,
-    /* From LEVEL_0_3, for BATCH_CHECK: the row lock whose token is `version` is still held. With
-     * token 0, nobody holds a row lock on the key. See request/lock/row_locks.h. */
+    /* From LEVEL_0_3, for BATCH_CHECK: the row lock whose token is `version` is still held, unless
+     * that is 0, and the part's writes meet no other owner's lock (request/lock/row_locks.h). */
     BATCH_IF_LOCKED,
 };
 

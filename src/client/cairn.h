@@ -1974,8 +1974,10 @@ const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size);
  *
  * A lock belongs to an *owner*, which numbers its requests. The grant has a token, and a transaction
  * relies on the lock with a check whose condition is CAIRN_IF_LOCKED and whose version is the token.
- * Token 0 checks that nobody has locked the key. If any such check of a partition fails, the
- * transaction reports the first of them with CAIRN_CONDITION_FAILED. */
+ * Such a check also requires that no other owner's lock conflicts with a write of the transaction
+ * to the same partition. A delete conflicts like UPDATE, and other writes like NO KEY UPDATE. A
+ * check with token 0 requires only that, and counts its own key as written. If a check of a
+ * partition fails, the transaction reports the first of them with CAIRN_CONDITION_FAILED. */
 
 enum { CAIRN_ROW_BLOCKERS_MAX = 256 };
 
@@ -2006,6 +2008,9 @@ struct cairn_row_call;
 
 /* Returns 0 if the cluster has row locks, CAIRN_UNSUPPORTED, or why it cannot be reached. */
 int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms);
+/* Returns the index of the key's partition, which is below *limit. The cluster must have row locks. */
+size_t cairn_row_partition(const struct cairn *cairn, const void *key, size_t key_size,
+                           size_t *limit);
 /* Starts a request, which is copied and is sent with the handle's next call. The cluster must have
  * row locks. Returns 0 or CAIRN_NO_MEMORY. */
 int cairn_row_call_start(struct cairn *cairn, const struct cairn_row_request *request,

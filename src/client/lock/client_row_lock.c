@@ -23,6 +23,14 @@ int cairn_row_locks_probe(struct cairn *cairn, uint32_t timeout_ms)
     return row_call_is_supported(cairn->core) ? 0 : CAIRN_UNSUPPORTED;
 }
 
+size_t cairn_row_partition(const struct cairn *cairn, const void *key, size_t key_size,
+                           size_t *limit)
+{
+    const struct topology *topology = core_topology(cairn->core);
+    *limit = topology->partition_count;
+    return topology_locate(topology, span_of(key, key_size));
+}
+
 int cairn_row_call_start(struct cairn *cairn, const struct cairn_row_request *request,
                          struct cairn_row_call **out)
 {

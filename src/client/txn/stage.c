@@ -249,7 +249,8 @@ static int add(struct stage *stage, const struct batch_item *item)
     batch_item_pack(buf_extend(&part->items, size), item);
     CHECK(part->count == 0 || part->numbers[part->count - 1] <= stage->count); /* S1 */
     part->numbers[part->count++] = stage->count;
-    part->is_early = stage->is_flushed;
+    /* Every written partition gets a lock condition at the end, which says nothing of its keys. */
+    part->is_early = part->is_early || (stage->is_flushed && item->condition != BATCH_IF_LOCKED);
     /* The items of a range, one for each partition, share an index. */
     stage->count += !is_range || index == stage->part_count - 1;
     stage->bytes += size;

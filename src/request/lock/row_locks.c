@@ -182,27 +182,51 @@ bool row_locks_delay(struct row_locks *locks, struct replica *replica,
 struct checking {
     const struct lock_queues *table;
     uint64_t term;
+    struct lock_owner *owner; /* of the part's tokens; NULL if it has none */
 };
 
-static bool fails(void *ctx, const struct batch_item *item)
+static bool lacks_lock(void *ctx, const struct batch_item *item)
 {
-    const struct checking *checking = ctx;
-    if (item->condition != BATCH_IF_LOCKED) {
+    struct checking *checking = ctx;
+    if (item->condition != BATCH_IF_LOCKED || item->version == 0) {
         return false;
     }
     const struct lock_row *row = lock_queue_find_row(checking->table, item->key);
-    bool wants_none = item->version == 0;
     if (!row) {
-        return !wants_none;
+        return true;
     }
     LIST_FOR(link, &row->locks)
     {
         const struct row_lock *lock = container_of(link, struct row_lock, row_link);
-        if (lock->term == checking->term && (wants_none || lock->token == item->version)) {
-            return wants_none;
+        if (lock->term == checking->term && lock->token == item->version) {
+            checking->owner = lock->owner;
+            return false;
         }
     }
-    return !wants_none;
+    return true;
+}
+
+/* R5. A revocable lock counts, because its owner can commit until a grant removes it. */
+static bool meets_lock(void *ctx, const struct batch_item *item)
+{
+    const struct checking *checking = ctx;
+    bool is_write =
+        batch_writes(item) || (item->condition == BATCH_IF_LOCKED && item->version == 0);
+    const struct lock_row *row = is_write ? lock_queue_find_row(checking->table, item->key) : NULL;
+    if (!row) {
+        return false;
+    }
+    struct row_lock write = { .owner = checking->owner,
+                              .term = checking->term,
+                              .strength = LOCK_STRENGTH_MAX - (item->kind != BATCH_DELETE) };
+    LIST_FOR(link, &row->locks)
+    {
+        const struct row_lock *lock = container_of(link, struct row_lock, row_link);
+        if (lock->token != 0 && lock_queue_conflict(&write, lock)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static struct blob *pack_as_held(struct command command, struct mem_gate *gate)
@@ -229,8 +253,10 @@ struct blob *row_locks_begin_use(struct row_locks *locks, struct replica *replic
         return blob_ref(packed);
     }
     struct lock_group *group = row_locks_group(locks, replica_group(replica));
-    struct checking checking = { &locks->table, group->term };
-    if (store_txn_find_item(replica_store(replica), &use->command, fails, &checking)) {
+    struct store_replica *store = replica_store(replica);
+    struct checking checking = { .table = &locks->table, .term = group->term };
+    if (store_txn_find_item(store, &use->command, lacks_lock, &checking) ||
+        store_txn_find_item(store, &use->command, meets_lock, &checking)) {
         return blob_ref(packed); /* R3 */
     }
     struct blob *held =

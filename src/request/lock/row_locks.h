@@ -9,7 +9,8 @@
  *       them, but only before it has granted any.
  *   R3  The primary checks the conditions when it proposes a part. A failure goes through the log
  *       too, so that the session table can answer with an earlier outcome.
- *   R4  A grant is not reported while an earlier proposed or prepared part names the key. */
+ *   R4  A grant is not reported while an earlier proposed or prepared part names the key.
+ *   R5  A part with lock conditions writes no key on which another owner has a conflicting lock. */
 #ifndef REQUEST_ROW_LOCKS_H
 #define REQUEST_ROW_LOCKS_H
 

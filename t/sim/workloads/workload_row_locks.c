@@ -1,15 +1,17 @@
 /* The workload for row locks. Each session runs transactions as the PostgreSQL wrapper does: it
- * locks a few rows, idles, commits with the locks' tokens, and releases. Some transactions write one
- * row without a lock, on the condition that nobody has it. Some release while their commit is in
+ * locks a few rows, idles, commits with the locks' tokens, and releases. Some transactions also
+ * write rows that they have not locked, as a bulk write does. Some release while their commit is in
  * flight, as a killed backend does.
  *
  *   K1  Two transactions that held conflicting locks at the same time do not both commit.
  *   K2  A row does not change under a lock that is still held, unless that is KEY SHARE.
- *   K3  A refused commit has applied nothing. Each commit writes a marker to show that. */
+ *   K3  A refused commit has applied nothing. Each commit writes a marker to show that.
+ *   K4  A write without a lock does not commit while a transaction that commits later holds a
+ *       conflicting one. */
 #include "client/lock/row_call.h"
 #include "sim/workloads/workload_module.h"
 
-enum { ROWS_MAX = 24, LOCKS_MAX = 3, NAME_BYTES = 32, WAIT_MS = 20 };
+enum { ROWS_MAX = 24, LOCKS_MAX = 3, UNLOCKED_MAX = 3, NAME_BYTES = 32, WAIT_MS = 20 };
 enum { KEY_SHARE, SHARE, NO_KEY_UPDATE, UPDATE, STRENGTHS };
 
 /* From the PostgreSQL manual, "Conflicting Row-Level Locks". */
@@ -20,6 +22,8 @@ static const bool conflicts[STRENGTHS][STRENGTHS] = {
     [UPDATE] = { true, true, true, true },
 };
 
+/* A write without a lock has token 0. Its `to` comes before its `from`, which is the commit's
+ * response, so it overlaps only the holds that span its whole commit. */
 struct hold {
     uint32_t row, strength;
     uint64_t owner, token, version;
@@ -37,6 +41,9 @@ struct locks_session {
     uint32_t transactions, wanted, granted;
     uint32_t idle_calls; /* left before the commit */
     struct hold holds[LOCKS_MAX];
+    struct hold unlocked[UNLOCKED_MAX];
+    uint32_t unlocked_count;
+    size_t lock_checks; /* they come first in the commit */
     struct cairn_row_call *call;
     struct env_timer kill;
     struct session *session;
@@ -70,7 +77,7 @@ static void begin_transaction(struct session *session)
     own->session = session;
     own->kill.fire = on_kill;
     own->owner = (uint64_t)session->writer << 32 | ++own->transactions;
-    own->wanted = (uint32_t)random_between(random, 1, LOCKS_MAX);
+    own->wanted = random_percent(random, 10) ? 0 : (uint32_t)random_between(random, 1, LOCKS_MAX);
     own->granted = 0;
     own->idle_calls =
         random_percent(random, part->idle_percent) ? (uint32_t)random_below(random, 40) : 0;
@@ -78,10 +85,6 @@ static void begin_transaction(struct session *session)
         own->holds[i] = (struct hold){ .row = (uint32_t)random_below(random, part->row_count),
                                        .strength = (uint32_t)random_below(random, STRENGTHS),
                                        .owner = own->owner };
-    }
-    if (random_percent(random, 10)) { /* token 0 */
-        own->wanted = own->granted = 1;
-        own->holds[0].strength = UPDATE;
     }
 }
 
@@ -139,8 +142,9 @@ static void record_hold(struct part *part, const struct hold *hold)
         memcpy(&other, committed->data + at, sizeof other);
         if (other.owner != hold->owner && conflicts[other.strength][hold->strength] &&
             other.from < hold->to && hold->from < other.to) {
-            part_fail(part, "K1: %lx and %lx held rows/%u at once, and both committed", other.owner,
-                      hold->owner, hold->row);
+            part_fail(part, "%s: %lx and %lx held rows/%u at once, and both committed",
+                      other.token != 0 && hold->token != 0 ? "K1" : "K4", other.owner, hold->owner,
+                      hold->row);
         }
     }
     buf_append(committed, hold, sizeof *hold);
@@ -150,11 +154,13 @@ static void hear_commit(struct session *session, const struct cairn_outcome *out
 {
     struct locks_session *own = session->own;
     for (uint32_t i = 0; outcome->status == 0 && i < own->granted; i++) {
-        if (own->holds[i].token != 0) {
-            record_hold(session->part, &own->holds[i]);
-        }
+        record_hold(session->part, &own->holds[i]);
     }
-    if (outcome->status == CAIRN_CONDITION_FAILED && outcome->failed >= own->granted) {
+    for (uint32_t i = 0; outcome->status == 0 && i < own->unlocked_count; i++) {
+        own->unlocked[i].from = session_place(session);
+        record_hold(session->part, &own->unlocked[i]);
+    }
+    if (outcome->status == CAIRN_CONDITION_FAILED && outcome->failed >= own->lock_checks) {
         part_fail(session->part, "K2: a row changed while %lx held its lock", own->owner);
     }
     if (outcome->status == CAIRN_CONDITION_FAILED || outcome->status == CAIRN_ABORTED) {
@@ -172,43 +178,98 @@ static struct cairn_request put_of(const char *name, const uint64_t *owner)
                                    .value_size = sizeof *owner };
 }
 
+struct commit {
+    char names[ROWS_MAX][NAME_BYTES], marker[NAME_BYTES];
+    struct cairn_check checks[2 * LOCKS_MAX + UNLOCKED_MAX];
+    struct cairn_request writes[LOCKS_MAX + UNLOCKED_MAX + 1];
+    bool is_written[ROWS_MAX];
+    struct cairn_transaction txn;
+};
+
+static void add_check(struct commit *commit, const char *name, enum cairn_condition condition,
+                      uint64_t version)
+{
+    commit->checks[commit->txn.check_count++] = (struct cairn_check){
+        .key = name, .key_size = strlen(name), .condition = condition, .version = version
+    };
+}
+
+static void add_write(struct commit *commit, const struct hold *hold)
+{
+    const char *name = commit->names[hold->row];
+    struct cairn_request removal = { .verb = CAIRN_DELETE, .key = name, .key_size = strlen(name) };
+    commit->is_written[hold->row] = true;
+    commit->writes[commit->txn.write_count++] =
+        hold->token == 0 && hold->strength == UPDATE ? removal : put_of(name, &hold->owner);
+}
+
+/* One check covers all writes to its partition. */
+static void cover_partition(struct commit *commit, const struct topology *topology,
+                            const char *name)
+{
+    for (size_t i = 0; i < commit->txn.check_count; i++) {
+        if (topology_locate(topology, span_of_string(commit->checks[i].key)) ==
+            topology_locate(topology, span_of_string(name))) {
+            return;
+        }
+    }
+    add_check(commit, name, CAIRN_IF_LOCKED, 0);
+}
+
+static void add_unlocked_writes(struct session *session, struct commit *commit)
+{
+    const struct locks_part *part = session->part->own;
+    struct locks_session *own = session->own;
+    struct random *random = &session->part->random;
+    uint64_t count = own->granted == 0 || random_percent(random, 20)
+                         ? random_between(random, 1, UNLOCKED_MAX)
+                         : 0;
+    for (own->unlocked_count = 0; count > 0; count--) {
+        uint32_t row = (uint32_t)random_below(random, part->row_count);
+        if (commit->is_written[row]) {
+            continue;
+        }
+        struct hold *write = &own->unlocked[own->unlocked_count++];
+        *write = (struct hold){ .row = row,
+                                .strength = random_percent(random, 30) ? UPDATE : NO_KEY_UPDATE,
+                                .owner = own->owner,
+                                .to = session_place(session) };
+        add_write(commit, write);
+        cover_partition(commit, core_topology(session->caller->core), commit->names[row]);
+    }
+}
+
 static void ask_commit(struct session *session)
 {
     struct locks_session *own = session->own;
     struct random *random = &session->part->random;
-    char names[LOCKS_MAX][NAME_BYTES], marker[NAME_BYTES];
-    struct cairn_check checks[2 * LOCKS_MAX];
-    struct cairn_request writes[LOCKS_MAX + 1];
-    struct cairn_transaction txn = { .checks = checks,
-                                     .check_count = own->granted,
-                                     .writes = writes };
-    bool is_written[ROWS_MAX] = { false };
+    struct commit commit = { .txn = { .checks = commit.checks, .writes = commit.writes } };
+    for (uint32_t row = 0; row < ROWS_MAX; row++) {
+        name_numbered(commit.names[row], NAME_BYTES, "rows", row);
+    }
     for (uint32_t i = 0; i < own->granted; i++) {
         struct hold *hold = &own->holds[i];
         hold->to = session_place(session);
-        name_numbered(names[i], NAME_BYTES, "rows", hold->row);
-        struct cairn_check check = { .key = names[i],
-                                     .key_size = strlen(names[i]),
-                                     .condition = CAIRN_IF_LOCKED,
-                                     .version = hold->token };
-        checks[i] = check;
-        if (hold->strength != KEY_SHARE && hold->version != 0) {
-            check.condition = CAIRN_IF_VERSION;
-            check.version = hold->version;
-            checks[txn.check_count++] = check;
-        }
-        if (hold->strength >= NO_KEY_UPDATE && !is_written[hold->row] &&
+        add_check(&commit, commit.names[hold->row], CAIRN_IF_LOCKED, hold->token);
+        if (hold->strength >= NO_KEY_UPDATE && !commit.is_written[hold->row] &&
             random_percent(random, 70)) {
-            is_written[hold->row] = true;
-            writes[txn.write_count++] = put_of(names[i], &own->owner);
+            add_write(&commit, hold);
         }
     }
-    name_numbered(marker, sizeof marker, "markers", session->writer);
-    writes[txn.write_count++] = put_of(marker, &own->owner);
+    add_unlocked_writes(session, &commit);
+    own->lock_checks = commit.txn.check_count;
+    for (uint32_t i = 0; i < own->granted; i++) {
+        const struct hold *hold = &own->holds[i];
+        if (hold->strength != KEY_SHARE && hold->version != 0) {
+            add_check(&commit, commit.names[hold->row], CAIRN_IF_VERSION, hold->version);
+        }
+    }
+    name_numbered(commit.marker, sizeof commit.marker, "markers", session->writer);
+    commit.writes[commit.txn.write_count++] = put_of(commit.marker, &own->owner);
     if (random_percent(random, 20)) {
         env_timer_start(&session->caller->env->env, &own->kill, random_below(random, 5000));
     }
-    session_transact(session, &txn, hear_commit);
+    session_transact(session, &commit.txn, hear_commit);
 }
 
 static void hear_marker(struct session *session, const struct cairn_result *result, size_t count)
