@@ -357,6 +357,13 @@ bool cluster_lock_saw(const struct key_lock *lock, uint64 *version)
            held.granted == find(lock->connection, lock->key, lock->key_size);
 }
 
+LockClauseStrength cluster_lock_strength(const struct key_lock *lock)
+{
+    const struct held_lock *own = find_answered(lock);
+
+    return own != NULL && own->token != 0 ? own->strength : LCS_NONE;
+}
+
 void cluster_lock_release(const struct key_lock *lock)
 {
     struct held_lock *own = find(lock->connection, lock->key, lock->key_size);

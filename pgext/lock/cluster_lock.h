@@ -16,6 +16,8 @@ extern bool cluster_lock_finish(const struct key_lock *lock);
 /* Returns true if the last request was granted for this key, and sets *version to the key's version
  * at the grant. Any other acquisition since then makes it return false. */
 extern bool cluster_lock_saw(const struct key_lock *lock, uint64 *version);
+/* Returns the strength with which the transaction holds the key, or LCS_NONE. */
+extern LockClauseStrength cluster_lock_strength(const struct key_lock *lock);
 /* Like key_lock_release. */
 extern void cluster_lock_release(const struct key_lock *lock);
 /* Waits for all KEY_LOCK_DEFERRED locks. Call it before a scan takes its snapshot, which must show

@@ -18,6 +18,10 @@
  * The cluster's lock is kept beyond these limits too. A bulk write postpones it, so that it pays no
  * request for each row.
  *
+ * Where a busy local lock may be misleading, the cluster's lock decides alone. The lock manager puts
+ * a request behind waiters, and a session keeps its local lock while it waits in the cluster. A row
+ * of a local table makes a request wait only if it conflicts with a holder.
+ *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.
  * I2: A lock belongs to the resource owner of its subtransaction, which releases it at a rollback
@@ -220,11 +224,11 @@ static void reserve_held(void)
     }
 }
 
-static enum key_lock_result acquire_local(const struct key_lock *lock, LockWaitPolicy policy)
+static enum key_lock_result acquire_local(const struct key_lock *lock, bool waits)
 {
     uint64 id = id_of(lock);
     struct held_lock *own = find_held(id);
-    bool is_upgrade = own != NULL, was_free;
+    bool is_upgrade = own != NULL;
 
     CHECK(held.count == 0 ||
           held.locks[held.count - 1].level <= GetCurrentTransactionNestLevel()); /* I1 */
@@ -233,17 +237,14 @@ static enum key_lock_result acquire_local(const struct key_lock *lock, LockWaitP
         return KEY_LOCK_KEPT;
     }
     reserve_held();
-    was_free = manager_acquire(id, lock->strength, false);
-    if (!was_free) {
-        if (policy != LockWaitBlock) {
-            return KEY_LOCK_BUSY;
-        }
-        key_lock_note_conflict(lock->key, lock->key_size);
+    if (waits) {
         wait_for(lock, id);
+    } else if (!manager_acquire(id, lock->strength, false)) {
+        return KEY_LOCK_BUSY;
     }
     if (!is_upgrade && !make_room(lock, id)) {
         manager_release(id, lock->strength);
-        return was_free ? KEY_LOCK_WAS_FREE : KEY_LOCK_BECAME_FREE;
+        return waits ? KEY_LOCK_BECAME_FREE : KEY_LOCK_WAS_FREE;
     }
     held.locks[held.count++] = (struct held_lock){ .id = id,
                                                    .uses = 1,
@@ -282,23 +283,65 @@ static enum key_lock_result acquire_in_cluster(const struct key_lock *lock, Lock
     return result;
 }
 
+/* Adds the cluster's lock to the local one, whose acquisition has returned `local`. */
+static enum key_lock_result complete(const struct key_lock *lock, LockWaitPolicy policy,
+                                     enum key_lock_result local)
+{
+    struct key_lock wanted = *lock;
+    enum key_lock_result result;
+
+    if (local != KEY_LOCK_KEPT && lock->rows_written >= (uint64)max_locks_per_xact) {
+        wanted.timing = lock->is_new_key ? KEY_LOCK_AT_COMMIT : KEY_LOCK_DEFERRED;
+    }
+    result = acquire_in_cluster(&wanted, policy);
+    if (result == KEY_LOCK_BUSY && local == KEY_LOCK_KEPT) {
+        release_local(lock);
+    }
+    return result == KEY_LOCK_WAS_FREE ? local : result;
+}
+
+/* For a key that the transaction does not hold, and whose local lock is busy: returns true if that
+ * may be due only to waiters. This spares the writers of a busy row a request. */
+static bool may_pass(const struct key_lock *lock)
+{
+    uint64 id = id_of(lock);
+
+    if (lock->strength != LCS_FORNOKEYUPDATE) {
+        return lock->strength != LCS_FORUPDATE;
+    }
+    /* Its holders could have only KEY SHARE, and their waiter would want UPDATE. */
+    if (!manager_acquire(id, LCS_FORKEYSHARE, false)) {
+        return true;
+    }
+    manager_release(id, LCS_FORKEYSHARE);
+    return false;
+}
+
+static enum key_lock_result acquire_busy(const struct key_lock *lock, LockWaitPolicy policy)
+{
+    const struct held_lock *own = find_held(id_of(lock));
+
+    /* The session that has the local lock may be waiting in the cluster for this one. */
+    if (cluster_lock_strength(lock) > (own != NULL ? own->strength : LCS_NONE)) {
+        return acquire_in_cluster(lock, policy);
+    }
+    if (lock->timing == KEY_LOCK_AT_ONCE && (own != NULL || may_pass(lock)) &&
+        acquire_in_cluster(lock, policy == LockWaitBlock ? LockWaitSkip : policy) ==
+            KEY_LOCK_KEPT) {
+        return KEY_LOCK_KEPT;
+    }
+    if (policy != LockWaitBlock) {
+        return KEY_LOCK_BUSY;
+    }
+    key_lock_note_conflict(lock->key, lock->key_size);
+    return complete(lock, policy, acquire_local(lock, true));
+}
+
 enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
 {
-    enum key_lock_result result = acquire_local(lock, policy);
+    enum key_lock_result result = acquire_local(lock, false);
 
-    if (result != KEY_LOCK_BUSY) {
-        struct key_lock wanted = *lock;
-        enum key_lock_result in_cluster;
-
-        if (result != KEY_LOCK_KEPT && lock->rows_written >= (uint64)max_locks_per_xact) {
-            wanted.timing = lock->is_new_key ? KEY_LOCK_AT_COMMIT : KEY_LOCK_DEFERRED;
-        }
-        in_cluster = acquire_in_cluster(&wanted, policy);
-        if (in_cluster == KEY_LOCK_BUSY && result == KEY_LOCK_KEPT) {
-            release_local(lock);
-        }
-        result = in_cluster == KEY_LOCK_WAS_FREE ? result : in_cluster;
-    }
+    result = result != KEY_LOCK_BUSY ? complete(lock, policy, result) : acquire_busy(lock, policy);
     if (result == KEY_LOCK_BUSY && policy == LockWaitError) {
         ereport(ERROR,
                 (errcode(ERRCODE_LOCK_NOT_AVAILABLE),

@@ -107,29 +107,34 @@ bool lock_queue_conflict(const struct row_lock *a, const struct row_lock *b)
            a->strength + b->strength >= LOCK_STRENGTH_MAX;
 }
 
-static bool is_upgrade(const struct row_lock *lock)
+static size_t list_holders(const struct row_lock *lock, uint64_t *owners, size_t capacity)
 {
-    LIST_FOR(link, &lock->row->locks)
-    {
-        const struct row_lock *other = container_of(link, struct row_lock, row_link);
-        if (other->owner == lock->owner && other->token != 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-size_t lock_queue_blockers(const struct row_lock *lock, uint64_t *owners, size_t capacity)
-{
-    /* An upgrade passes the queue, whose members may be waiting for its owner. */
-    bool is_behind = !is_upgrade(lock);
     size_t count = 0;
     LIST_FOR(link, &lock->row->locks)
     {
         const struct row_lock *other = container_of(link, struct row_lock, row_link);
-        is_behind = is_behind && other != lock;
-        if (count < capacity && (other->token != 0 || is_behind) && !other->is_revocable &&
-            lock_queue_conflict(lock, other)) {
+        if (other->token != 0 && !other->is_revocable && lock_queue_conflict(lock, other)) {
+            owners[count++] = other->owner->node.hash;
+        }
+        if (count == capacity) {
+            break;
+        }
+    }
+    return count;
+}
+
+/* As in PostgreSQL, a request that conflicts with no holder passes the waiters. It yields only to
+ * an earlier one whose turn has come. */
+size_t lock_queue_blockers(const struct row_lock *lock, uint64_t *owners, size_t capacity)
+{
+    CHECK(capacity > 0);
+    size_t count = list_holders(lock, owners, capacity);
+    for (const struct list *link = lock->row->locks.next; count == 0 && link != &lock->row_link;
+         link = link->next) {
+        const struct row_lock *other = container_of(link, struct row_lock, row_link);
+        uint64_t holder;
+        if (other->token == 0 && lock_queue_conflict(lock, other) &&
+            list_holders(other, &holder, 1) == 0) {
             owners[count++] = other->owner->node.hash;
         }
     }
