@@ -646,6 +646,15 @@ int connection_row_call_wait(struct connection *connection, struct cairn_row_cal
     return status;
 }
 
+void connection_row_vouch(struct connection *connection, uint64 owner)
+{
+    library_enter(connection);
+    cairn_row_vouch(connection->handle, owner); /* it fails only with a pending error */
+    library_leave(connection);
+    connection->round_trips--;
+    connection_rethrow(connection, NULL);
+}
+
 int connection_range_read(struct connection *connection, const struct cairn_scan_options *options,
                           struct cairn_range **out)
 {

@@ -109,6 +109,8 @@ extern bool connection_has_row_locks(struct connection *connection, int timeout_
 /* Returns the status, and raises only the errors of interrupts. It counts no round trip. */
 extern int connection_row_call_wait(struct connection *connection, struct cairn_row_call *call,
                                     struct cairn_row_answer *answer);
+/* Like cairn_row_vouch. It too raises only the errors of interrupts. */
+extern void connection_row_vouch(struct connection *connection, uint64 owner);
 /* Like cairn_range_read. Returns the status and never raises an error. */
 extern int connection_range_read(struct connection *connection,
                                  const struct cairn_scan_options *options,

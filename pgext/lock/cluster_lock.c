@@ -53,6 +53,7 @@ static struct held_locks {
     HTAB *slots; /* NULL until the first lock; all memory is in TopTransactionContext */
     dlist_head locks;
     List *connections; /* those that have had locks; they are kept open */
+    List *vouched;     /* those that have a second node to vouch for the owner */
     uint64 owner;
     uint32 last_number;
     const struct held_lock *granted; /* for cluster_lock_saw */
@@ -187,6 +188,18 @@ static void start_request(struct held_lock *own, int wait_ms)
                                                  .wait_ms = wait_ms });
 }
 
+/* Only a transaction block can become idle, and then cannot reconnect after a node's restart. */
+static void vouch(struct connection *connection)
+{
+    if (IsTransactionBlock() && !list_member_ptr(held.vouched, connection)) {
+        MemoryContext old = MemoryContextSwitchTo(TopTransactionContext);
+
+        held.vouched = lappend(held.vouched, connection);
+        MemoryContextSwitchTo(old);
+        connection_row_vouch(connection, held.owner);
+    }
+}
+
 static bool finish_request(struct held_lock *own, struct cairn_row_answer *answer)
 {
     int status = connection_row_call_wait(own->connection, own->call, answer);
@@ -203,6 +216,7 @@ static bool finish_request(struct held_lock *own, struct cairn_row_answer *answe
     own->token = answer->token;
     held.granted = own->token != 0 ? own : NULL;
     held.granted_version = answer->version;
+    vouch(own->connection);
     return own->token != 0;
 }
 

@@ -2020,6 +2020,10 @@ int cairn_row_call_wait(struct cairn *cairn, struct cairn_row_call *call,
                         struct cairn_row_answer *answer);
 /* Call it before the handle is closed. NULL is allowed. */
 void cairn_row_call_free(struct cairn_row_call *call);
+/* Ties the owner's locks to a second node's connection, so that they outlast the restart of one
+ * node while the program is idle. Call it after a request. It waits only if it has to connect.
+ * Returns 0, also if no second node can be reached, or the status of the wait hook. */
+int cairn_row_vouch(struct cairn *cairn, uint64_t owner);
 /* Releases the owner's locks with numbers from `first` to `last`. It sends at once and does not
  * wait. A handle serves one owner at a time, whose last release has `first` 0. */
 void cairn_row_release(struct cairn *cairn, uint64_t owner, uint32_t first, uint32_t last);

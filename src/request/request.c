@@ -36,6 +36,7 @@ void request_origin_init(struct request_origin *origin,
     origin->level = 0;
     list_init(&origin->requests);
     list_init(&origin->row_locks);
+    origin->voucher = (struct row_lock_voucher){ 0 };
     origin->count = origin->bytes = 0;
     origin->respond = respond;
     origin->room = room;

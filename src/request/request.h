@@ -25,12 +25,19 @@
 #include "request/txn/reservations.h"
 
 /* The sender of requests. The owner of a connection embeds one. */
+/* An open connection vouches that its owner of row locks is alive (lock/lock_handover.c). */
+struct row_lock_voucher {
+    struct list link; /* in row_locks->vouchers while it has an owner */
+    uint64_t owner;
+};
+
 struct request_origin {
     bool is_node;   /* another node of the cluster */
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
     struct list row_locks; /* those that end with this connection (lock/row_locks.h) */
+    struct row_lock_voucher voucher;
     size_t count, bytes; /* unanswered requests, and the memory that they took on arrival */
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */

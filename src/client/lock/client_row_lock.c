@@ -58,6 +58,22 @@ static void flush(struct cairn *cairn)
     sockets_step(cairn->sockets);
 }
 
+int cairn_row_vouch(struct cairn *cairn, uint64_t owner)
+{
+    enum { TURN_MS = 50 }; /* no timer fires when a connection becomes late */
+    const bool is_done = false;
+    sockets_touch(cairn->sockets);
+    while (!row_call_vouch(cairn->core, owner)) {
+        int status = client_turn_for(cairn, &is_done, TURN_MS);
+        if (status != 0) {
+            return status;
+        }
+        flush(cairn);
+    }
+    flush(cairn);
+    return 0;
+}
+
 void cairn_row_release(struct cairn *cairn, uint64_t owner, uint32_t first, uint32_t last)
 {
     sockets_poll(cairn->sockets, 0); /* notices connections that closed while the program idled */

@@ -195,6 +195,49 @@ void cairn_row_call_free(struct cairn_row_call *call)
     }
 }
 
+/* What it takes to reach a node, from the least to the most. */
+enum reach { REACH_READY, REACH_CONNECTING, REACH_IDLE, REACH_FAILED_BEFORE, REACH_FAILING };
+
+static enum reach reach_of(const struct core *core, const struct link *link)
+{
+    if (link->state == LINK_READY) {
+        return REACH_READY;
+    }
+    if (link->state == LINK_BACKOFF || link_is_doubtful(core, link)) {
+        return link->state == LINK_IDLE ? REACH_FAILED_BEFORE : REACH_FAILING;
+    }
+    return link->state == LINK_IDLE ? REACH_IDLE : REACH_CONNECTING;
+}
+
+bool row_call_vouch(struct core *core, uint64_t owner)
+{
+    struct link *best = NULL;
+    size_t used = 0;
+    for (size_t i = 0; i < core->topology->node_count; i++) {
+        struct link *link = core->node_links[i];
+        if (link && link->row_locks_number != 0) {
+            used++;
+        } else if (link && (!best || reach_of(core, link) < reach_of(core, best))) {
+            best = link;
+        }
+    }
+    if (used >= 2 || !best) {
+        return true;
+    }
+    if (best->state != LINK_READY) {
+        bool is_awaited = reach_of(core, best) <= REACH_IDLE;
+        link_connect(core, best);
+        return !is_awaited;
+    }
+    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
+    message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
+    message.owner = owner;
+    best->row_locks_number = best->number;
+    link_send_frame(core, best, &(struct frame){ .type = FRAME_REQUEST, .verb = VERB_ROW_LOCK },
+                    &message.base, NULL, 0);
+    return true;
+}
+
 /* Sends a request without a response to the nodes that were asked. If the connection to one of them
  * was lost, its locks may be anywhere, so all connected nodes are asked to pass the request on. */
 static void notify(struct core *core, Cairn__V1__RowLockRequest *message, bool is_last)

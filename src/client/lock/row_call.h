@@ -17,6 +17,8 @@ int row_call_start(struct core *core, const struct cairn_row_request *request,
                    void (*done)(void *arg), void *arg, uint64_t now_us,
                    struct cairn_row_call **out);
 const struct row_result *row_call_result(const struct cairn_row_call *call);
+/* Returns false while it is connecting; call it again then. The next core_step sends the request. */
+bool row_call_vouch(struct core *core, uint64_t owner);
 /* The next core_step sends these. If `is_last`, no owner has locks through this core any more. */
 void row_call_release(struct core *core, uint64_t owner, uint32_t first, uint32_t last,
                       bool is_last);

@@ -1,8 +1,9 @@
 /* Moves row locks to the next primary, and ends those whose owners are gone.
  *
  * A primary that steps down does not know its successor yet, so it sends its locks to all nodes.
- * There they are *orphans*: no connection says whether the owner lives. The old primary therefore
- * keeps its copies, renews the orphans while the owner is connected, and passes on its releases.
+ * There they are *orphans*: no connection says whether the owner lives. So each connection that the
+ * owner has used *vouches* for it: that node renews the orphans everywhere, until the owner's last
+ * release. The old primary also keeps its copies, and passes on their releases.
  *
  *   connected ──handed over──▶ protected ──not renewed──▶ revocable ──wanted, or old──▶ removed
  *       └──────────────the connection closes─────────────────▲
@@ -79,9 +80,7 @@ static void hand_over(struct row_locks *locks, struct lock_group *group, uint32_
         if (lock->term != group->term) {
             continue;
         }
-        if (!list_is_linked(&lock->owner->moved_link)) {
-            list_append(&locks->moved, &lock->owner->moved_link);
-        }
+        lock->owner->has_moved = true;
         Cairn__V1__RowLock *item = pointers[message.n_locks] = &items[message.n_locks];
         cairn__v1__row_lock__init(item);
         item->key = (ProtobufCBinaryData){ lock->row->key.size, (uint8_t *)lock->row->key.data };
@@ -162,74 +161,71 @@ void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequ
 
 /* --- Owners */
 
-void lock_handover_renew(struct row_locks *locks, uint64_t owner_id)
+void lock_handover_vouch(struct row_locks *locks, struct request_origin *origin, uint64_t owner_id)
+{
+    origin->voucher.owner = owner_id;
+    if (!list_is_linked(&origin->voucher.link)) {
+        list_append(&locks->vouchers, &origin->voucher.link);
+    }
+}
+
+void lock_handover_renew(struct row_locks *locks, uint64_t owner_id, bool is_gone)
 {
     struct lock_owner *owner = lock_queue_find_owner(&locks->table, owner_id);
-    if (!owner) {
+    if (!owner || list_is_empty(&locks->orphans)) {
         return;
     }
     LIST_FOR(link, &owner->locks)
     {
         struct row_lock *lock = container_of(link, struct row_lock, owner_link);
         if (lock->is_orphan && !lock->is_revocable) {
-            make_orphan(locks, lock, true);
+            make_orphan(locks, lock, !is_gone);
         }
     }
 }
 
+/* Tells all nodes whether the owner is still connected to this one. */
+static void report_owner(struct row_locks *locks, uint64_t owner_id, bool is_gone)
+{
+    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
+    message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
+    message.owner = owner_id;
+    message.is_gone = is_gone;
+    lock_handover_broadcast(locks, &message);
+    lock_handover_renew(locks, owner_id, is_gone);
+}
+
 void row_locks_disconnect(struct row_locks *locks, struct request_origin *origin)
 {
+    if (list_is_empty(&origin->row_locks) && !list_is_linked(&origin->voucher.link)) {
+        return;
+    }
+    bool is_stopping = locks->requests->refusal != 0; /* the node has closed it */
     LIST_FOR_SAFE(link, &origin->row_locks)
     {
         struct row_lock *lock = container_of(link, struct row_lock, origin_link);
-        bool is_stopping = locks->requests->refusal != 0; /* the node has closed it */
-        lock->owner->is_gone = !is_stopping;
         if (lock->token == 0) {
             row_locks_remove(locks, lock);
         } else {
             make_orphan(locks, lock, is_stopping);
         }
     }
-}
-
-static bool is_connected(const struct lock_owner *owner)
-{
-    LIST_FOR(link, &owner->locks)
-    {
-        if (!container_of(link, struct row_lock, owner_link)->is_orphan) {
-            return true;
-        }
+    if (list_is_linked(&origin->voucher.link) && !is_stopping) {
+        report_owner(locks, origin->voucher.owner, true);
     }
-    return false;
-}
-
-/* Tells the other nodes whether the owner of locks that were handed over is still connected. */
-static void report_owner(struct row_locks *locks, struct lock_owner *owner, bool is_renewal_due)
-{
-    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
-    message.owner = owner->node.hash;
-    if (owner->is_gone) {
-        message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RELEASE;
-        message.last = UINT32_MAX;
-        lock_handover_broadcast(locks, &message);
-        list_remove(&owner->moved_link);
-    } else if (is_renewal_due && is_connected(owner)) {
-        message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
-        lock_handover_broadcast(locks, &message);
-    }
+    list_remove(&origin->voucher.link);
 }
 
 void row_locks_expire(struct row_locks *locks)
 {
     uint64_t now = now_us(locks);
-    bool is_renewal_due = now >= locks->next_renewal_us;
     deadlock_expire(&locks->detector, now);
-    LIST_FOR_SAFE(link, &locks->moved)
-    {
-        report_owner(locks, container_of(link, struct lock_owner, moved_link), is_renewal_due);
-    }
-    if (!is_renewal_due) {
+    if (now < locks->next_renewal_us) {
         return;
+    }
+    LIST_FOR(link, &locks->vouchers)
+    {
+        report_owner(locks, container_of(link, struct row_lock_voucher, link)->owner, false);
     }
     locks->next_renewal_us = now + RENEW_US;
     bool is_crowded = locks->table.count > LOCK_QUEUE_LOCKS_MAX / 4;

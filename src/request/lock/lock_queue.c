@@ -93,7 +93,6 @@ void lock_queue_remove(struct lock_queues *table, struct row_lock *lock)
     }
     if (list_is_empty(&lock->owner->locks)) {
         hashchain_remove(&table->owners, &lock->owner->node);
-        list_remove(&lock->owner->moved_link);
         mem_free(lock->owner);
     }
     table->count--;

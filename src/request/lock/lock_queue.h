@@ -21,8 +21,7 @@ struct lock_row {
 struct lock_owner {
     struct hashchain_node node; /* its hash is the owner's id */
     struct list locks;
-    struct list moved_link; /* in row_locks->moved if other nodes have copies of its locks */
-    bool is_gone;           /* one of its connections has closed */
+    bool has_moved; /* other nodes have copies of its locks */
 };
 
 /* A granted lock, or a place in the queue for one. An upgrade is a further lock. */

@@ -11,7 +11,7 @@ struct row_locks *row_locks_new(struct requests *requests)
     struct row_locks *locks = MEM_NEW(struct row_locks);
     locks->requests = requests;
     list_init(&locks->orphans);
-    list_init(&locks->moved);
+    list_init(&locks->vouchers);
     list_init(&locks->detector.reports);
     return locks;
 }
@@ -30,6 +30,8 @@ void row_locks_free(struct row_locks *locks)
             row_locks_remove(locks, container_of(link, struct row_lock, group_link));
         }
         mem_free(group);
+    }
+    while (list_take_first(&locks->vouchers)) { /* their connections may close later */
     }
     hashtab_fini(&locks->groups);
     lock_queue_fini(&locks->table);

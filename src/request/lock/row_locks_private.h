@@ -26,7 +26,7 @@ struct row_locks {
     struct lock_queues table;
     struct hashtab groups; /* struct lock_group by number */
     struct list orphans;   /* locks without a connection */
-    struct list moved;     /* owners whose locks this node has handed over */
+    struct list vouchers;  /* struct row_lock_voucher */
     struct deadlock_detector detector;
     uint64_t sequence; /* counts the uses */
     uint64_t next_renewal_us;
@@ -56,7 +56,9 @@ bool row_locks_is_settled(struct row_locks *locks, struct replica *replica, stru
 /* Sends a request without a response to all connected nodes. It may be lost. */
 void lock_handover_broadcast(struct row_locks *locks, const Cairn__V1__RowLockRequest *message);
 void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequest *message);
-/* Protects the owner's orphans for another period. */
-void lock_handover_renew(struct row_locks *locks, uint64_t owner_id);
+/* Makes the connection vouch for the owner, instead of any earlier one. */
+void lock_handover_vouch(struct row_locks *locks, struct request_origin *origin, uint64_t owner_id);
+/* Protects the owner's orphans for another period or, if it is gone, makes them revocable. */
+void lock_handover_renew(struct row_locks *locks, uint64_t owner_id, bool is_gone);
 
 #endif

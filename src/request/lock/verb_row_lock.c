@@ -114,7 +114,8 @@ static void acquire(struct request *request, const Cairn__V1__RowLock *wanted, u
     }
     list_remove(&lock->origin_link);
     list_append(&request->origin->row_locks, &lock->origin_link);
-    lock->is_orphan = lock->is_revocable = lock->owner->is_gone = false;
+    lock_handover_vouch(requests->row_locks, request->origin, wanted->owner);
+    lock->is_orphan = lock->is_revocable = false;
     lock->is_queued = wait_ms > 0;
     lock->answer_us = request->started_us + wait_ms * 1000ULL;
     lock->request = request;
@@ -142,14 +143,17 @@ static void report(struct request *request, const Cairn__V1__RowLockRequest *mes
 }
 
 static void release(struct request *request, const Cairn__V1__RowLockRequest *message,
-                    bool is_from_node)
+                    struct request_origin *origin)
 {
     struct requests *requests = request_owner(request);
     struct row_locks *locks = requests->row_locks;
     struct lock_owner *owner = lock_queue_find_owner(&locks->table, message->owner);
-    bool has_moved = owner && list_is_linked(&owner->moved_link);
+    bool has_moved = owner && owner->has_moved;
     bool was_shared = owner && row_locks_release(locks, owner, message->first, message->last);
-    if (!is_from_node && (has_moved || message->is_for_all_nodes)) {
+    if (message->first == 0 && origin->voucher.owner == message->owner) {
+        list_remove(&origin->voucher.link);
+    }
+    if (!origin->is_node && (has_moved || message->is_for_all_nodes)) {
         lock_handover_broadcast(locks, message);
     }
     request_answer(request, 0, 0, NULL, NULL, 0);
@@ -161,7 +165,8 @@ static void release(struct request *request, const Cairn__V1__RowLockRequest *me
 static void start(struct request *request, const struct frame *frame)
 {
     struct row_locks *locks = request_owner(request)->row_locks;
-    bool is_from_node = request->origin->is_node;
+    struct request_origin *origin = request->origin;
+    bool is_from_node = origin->is_node;
     const Cairn__V1__RowLockRequest *message = message_unpack(
         &cairn__v1__row_lock_request__descriptor, &request->allocator, frame->message);
     if (request->id == 0) {
@@ -175,14 +180,17 @@ static void start(struct request *request, const struct frame *frame)
                message->n_locks == 1 && request->origin && !is_from_node) {
         acquire(request, message->locks[0], message->wait_ms);
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RELEASE) {
-        release(request, message, is_from_node);
+        release(request, message, origin);
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__REPORT) {
         report(request, message);
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__HAND_OVER && is_from_node) {
         lock_handover_receive(locks, message);
         request_answer(request, 0, 0, NULL, NULL, 0);
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW && is_from_node) {
-        lock_handover_renew(locks, message->owner);
+        lock_handover_renew(locks, message->owner, message->is_gone);
+        request_answer(request, 0, 0, NULL, NULL, 0);
+    } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW) {
+        lock_handover_vouch(locks, origin, message->owner);
         request_answer(request, 0, 0, NULL, NULL, 0);
     } else {
         request_fail(request, ERR_BAD_REQUEST, "malformed row lock request");
