@@ -6,7 +6,6 @@
 #include "pgext/files/file_table.h"
 #include "pgext/files/file_option.h"
 #include "pgext/files/file_rows.h"
-#include "pgext/lock/cluster_lock.h"
 #include "pgext/scan/key_filter.h"
 #include "pgext/write/read_set.h"
 #include "pgext/txn/reading.h"
@@ -65,7 +64,6 @@ static void begin(ForeignScanState *node, int eflags)
     publish_check(connection, scan->table);
     scan->past = as_of_open(connection, scan->table, estate, user_id);
     if (scan->past == NULL) {
-        cluster_lock_acquire_deferred();
         scan->reading = reading_join(connection, statement_estate(estate), false);
     }
     repeat_note_use(estate);

@@ -4,12 +4,9 @@
  *     or its place in the queue.
  * I2: Numbers grow towards the end of the list, and levels never decrease. The locks of a
  *     subtransaction are therefore one range of numbers.
- * I3: A granted lock is never requested again. A new token would hide that the old one was lost.
- * I4: No write commits over another transaction's lock. Each partition that COMMIT writes gets at
- *     least one check, which covers all its writes (cairn.h). */
+ * I3: A granted lock is never requested again. A new token would hide that the old one was lost. */
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/wait_graph.h"
-#include "pgext/txn/commit.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -160,7 +157,7 @@ static void forget(struct held_lock *own)
 
 /* --- Requests */
 
-static bool is_enabled(struct connection *connection, int timeout_ms)
+bool cluster_lock_is_enabled(struct connection *connection, int timeout_ms)
 {
     return !connection->options.has_local_locks && connection_has_row_locks(connection, timeout_ms);
 }
@@ -342,7 +339,7 @@ enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitP
         own->uses++;
         return KEY_LOCK_KEPT;
     }
-    if (!is_enabled(connection, connection->options.timeout_ms)) {
+    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms)) {
         return KEY_LOCK_WAS_FREE;
     }
     own = add(lock); /* I1 */
@@ -480,15 +477,16 @@ static struct held_lock *try_batch(struct held_lock *own, int size)
     return busy;
 }
 
-void cluster_lock_acquire_deferred(void)
+bool cluster_lock_acquire_deferred(void)
 {
+    bool has_deferred = held.deferred_count > 0;
     int size = BATCH_MIN;
 
     while (held.deferred_count > 0) {
         struct held_lock *own = find_deferred();
 
         CHECK_FOR_INTERRUPTS();
-        if (!is_enabled(own->connection, own->connection->options.timeout_ms)) {
+        if (!cluster_lock_is_enabled(own->connection, own->connection->options.timeout_ms)) {
             end_deferral(own);
             continue;
         }
@@ -502,89 +500,32 @@ void cluster_lock_acquire_deferred(void)
         }
     }
     held.granted = NULL;
+    return has_deferred;
 }
 
 /* --- Committing */
 
-/* The checks of a commit, and the partitions that have one. */
-struct check_list {
-    struct connection *connection;
-    struct cairn_check *checks;
-    size_t count;
-    Bitmapset *partitions;
-    size_t unchecked; /* the number of the other partitions, once there is a check */
-};
-
-/* A check without a token is added only if it is the first of its partition. */
-static void add_check(struct check_list *list, const char *key, int size, uint64 token)
+size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks)
 {
-    size_t limit;
-    int partition = (int)cairn_row_partition(list->connection->handle, key, size, &limit);
-    bool is_first = !bms_is_member(partition, list->partitions);
-
-    if (is_first) {
-        list->partitions = bms_add_member(list->partitions, partition);
-        list->unchecked = limit - 1 - bms_num_members(list->partitions); /* 0 holds no keys */
-    }
-    if (list->checks != NULL && (is_first || token != 0)) {
-        list->checks[list->count] = (struct cairn_check){
-            .key = key, .key_size = size, .condition = CAIRN_IF_LOCKED, .version = token
-        };
-    }
-    list->count += is_first || token != 0;
-}
-
-size_t cluster_lock_checks(struct connection *connection, bool has_writes,
-                           struct cairn_check *checks)
-{
-    struct check_list list = { .connection = connection, .checks = checks, .unchecked = SIZE_MAX };
+    size_t count = 0;
     dlist_iter walk;
 
     dlist_foreach(walk, &held.locks)
     {
         const struct held_lock *own = dlist_container(struct held_lock, node, walk.cur);
 
-        if (own->connection == connection && own->token != 0) {
-            add_check(&list, own->key, own->key_size, own->token);
+        if (own->connection != connection || own->token == 0) {
+            continue;
         }
-    }
-    if (has_writes && is_enabled(connection, connection->options.commit_timeout_ms)) { /* I4 */
-        for (const struct write_key *key = write_buffer_first(connection->buffer);
-             key != NULL && list.unchecked > 0; key = key->next[0]) {
-            if (commit_sends(key)) {
-                add_check(&list, key->bytes, key->size, 0);
-            }
+        if (checks != NULL) {
+            checks[count] = (struct cairn_check){ .key = own->key,
+                                                  .key_size = own->key_size,
+                                                  .condition = CAIRN_IF_LOCKED,
+                                                  .version = own->token };
         }
+        count++;
     }
-    bms_free(list.partitions);
-    return list.count;
-}
-
-bool cluster_lock_writes(struct connection *connection, bool includes_new_keys)
-{
-    bool has_acquired = held.deferred_count > 0;
-
-    if (!is_enabled(connection, connection->options.commit_timeout_ms)) {
-        return false;
-    }
-    cluster_lock_acquire_deferred();
-    for (const struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
-         key = key->next[0]) {
-        if (commit_sends(key) && (includes_new_keys || !commit_wants_absence(key))) {
-            bool is_delete = key->newest->kind == WRITE_DELETE;
-
-            cluster_lock_acquire(
-                &(struct key_lock){ .connection = connection,
-                                    .key = key->bytes,
-                                    .key_size = key->size,
-                                    .strength = is_delete ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE,
-                                    .timing = KEY_LOCK_DEFERRED },
-                LockWaitBlock);
-        }
-    }
-    has_acquired = has_acquired || held.deferred_count > 0;
-    cluster_lock_acquire_deferred();
-    return has_acquired;
+    return count;
 }
 
 void cluster_lock_note_lost(void)

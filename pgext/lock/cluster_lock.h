@@ -1,11 +1,13 @@
 /* cluster_lock.h: the transaction's row locks in the cluster, which exclude other PostgreSQL
- * servers. key_lock.c acquires them after the local locks, and commit_txn.c proves that they are
+ * servers. key_lock.c acquires them after the local locks, and commit_locks.c proves that they are
  * still held. With row_locks 'local', or nodes older than 0.3.0, there are none. */
 #ifndef PGEXT_CLUSTER_LOCK_H
 #define PGEXT_CLUSTER_LOCK_H
 
 #include "pgext/lock/key_lock.h"
 
+/* Raises an error if the cluster cannot be reached. */
+extern bool cluster_lock_is_enabled(struct connection *connection, int timeout_ms);
 /* Returns KEY_LOCK_KEPT, KEY_LOCK_BUSY unless the policy is LockWaitBlock, or KEY_LOCK_WAS_FREE if
  * the server has no such locks or the timing postpones the request. Raises 55P03 at lock_timeout
  * and 40P01 for a deadlock. */
@@ -20,16 +22,12 @@ extern bool cluster_lock_saw(const struct key_lock *lock, uint64 *version);
 extern LockClauseStrength cluster_lock_strength(const struct key_lock *lock);
 /* Like key_lock_release. */
 extern void cluster_lock_release(const struct key_lock *lock);
-/* Waits for all KEY_LOCK_DEFERRED locks. Call it before a scan takes its snapshot, which must show
- * what the holders of those locks have written. */
-extern void cluster_lock_acquire_deferred(void);
+/* Waits for all KEY_LOCK_DEFERRED locks, and returns true if there were any. Call it before a scan
+ * takes its snapshot, which must show what the holders of those locks have written. */
+extern bool cluster_lock_acquire_deferred(void);
 
-/* Returns the number of checks that COMMIT needs, and stores them unless `checks` is NULL. They
- * prove the transaction's locks and, if `has_writes`, that its writes meet no others. */
-extern size_t cluster_lock_checks(struct connection *connection, bool has_writes,
-                                  struct cairn_check *checks);
-/* Waits for the locks that the buffered writes lack. Returns false if there were none. */
-extern bool cluster_lock_writes(struct connection *connection, bool includes_new_keys);
+/* Returns the number of checks that prove the locks, and stores them unless `checks` is NULL. */
+extern size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks);
 /* Records that a lock was lost, which makes the transaction's work void. */
 extern void cluster_lock_note_lost(void);
 extern bool cluster_lock_is_lost(void);

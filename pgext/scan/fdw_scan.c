@@ -29,7 +29,6 @@
 #include "pgext/txn/reading.h"
 #include "pgext/txn/repeat.h"
 #include "pgext/row/row.h"
-#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
@@ -219,7 +218,6 @@ void scan_begin(ForeignScanState *node, int eflags)
     state->is_repeatable = !depends && !state->key_filter.depends && state->handle == 0 &&
                            state->totals == NIL && !returns_partials(state);
     if (state->past == NULL) {
-        cluster_lock_acquire_deferred();
         state->reading = reading_join(state->connection, statement_estate(estate),
                                       state->strategy == STRATEGY_POINT && !depends &&
                                           !depends_on_plan((Node *)plan->scan.plan.qual));

@@ -3,6 +3,7 @@
  *   fdw_commit.c   decides when and how to commit, and reports errors to the client
  *   commit_order.c puts that commit after everything that can fail locally
  *   commit_txn.c   sends a server's writes as one Cairn transaction
+ *   commit_locks.c makes that transaction respect the row locks of others
  *   load.c         streams a large transaction to the cluster before COMMIT
  *   move.c         completes the writes of rows whose keys were changed
  *   commit_send.c  sends writes individually: a single key, or what cannot be one transaction
@@ -90,14 +91,23 @@ extern bool commit_checks(const struct write_buffer *buffer, const struct row_lo
  * for all other failures. */
 extern int commit_transact(struct connection *connection, size_t count, size_t locks,
                            const struct range_conditions *ranges, struct commit *commit);
-/* Like cluster_lock_writes, and records the time that it took. */
-extern bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
-                               struct commit *commit);
 /* Checks the cluster's row locks without writing, and sets commit->conflict if one was lost. */
 extern void commit_check_row_locks(struct connection *connection, struct commit *commit);
 /* Checks the ranges without writing anything, and sets commit->conflict if one has changed. */
 extern void commit_check_ranges(struct connection *connection,
                                 const struct range_conditions *ranges, struct commit *commit);
+
+/* --- commit_locks.c */
+
+/* Returns true if a write needs lock checks, and must therefore be sent as a transaction. */
+extern bool commit_has_lock_checks(struct connection *connection);
+/* Returns the checks that prove the transaction's locks and, if `has_writes`, that its writes meet
+ * no others. Sets *count to their number. The array has room for `room` more. */
+extern struct cairn_check *commit_lock_checks(struct connection *connection, bool has_writes,
+                                              size_t room, MemoryContext context, size_t *count);
+/* Waits for the locks that the buffered writes lack. Returns false if there were none. */
+extern bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
+                               struct commit *commit);
 
 /* --- load.c */
 

@@ -171,11 +171,9 @@ static void list_writes(struct connection *connection, struct cairn_transaction 
 static void list_checks(struct connection *connection, struct cairn_transaction *transaction,
                         bool has_writes, size_t count, MemoryContext context)
 {
-    size_t held = cluster_lock_checks(connection, has_writes, NULL);
     struct cairn_check *checks =
-        MemoryContextAllocHuge(context, sizeof *checks * (held + count + 1));
+        commit_lock_checks(connection, has_writes, count, context, &transaction->check_count);
 
-    transaction->check_count = cluster_lock_checks(connection, has_writes, checks);
     for (struct row_lock *lock = write_buffer_locks(connection->buffer); lock != NULL && count > 0;
          lock = lock->below) {
         if (commit_checks(connection->buffer, lock)) {
@@ -292,16 +290,6 @@ static void note_lost_lock(struct commit *commit)
 {
     cluster_lock_note_lost();
     commit->conflict = "A row lock was lost, because a node or the connection to it failed.";
-}
-
-bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
-                        struct commit *commit)
-{
-    TimestampTz start = GetCurrentTimestamp();
-    bool has_acquired = cluster_lock_writes(connection, includes_new_keys);
-
-    commit->waited_us += GetCurrentTimestamp() - start;
-    return has_acquired;
 }
 
 /* A failed check does not say which write has met a lock. Taking all locks also keeps a large

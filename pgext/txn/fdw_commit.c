@@ -244,7 +244,7 @@ static void commit_server(struct connection *connection, void *arg)
         return;
     }
     if (count > 1 || locks + ranges.count > 0 ||
-        (is_first && cluster_lock_checks(connection, true, NULL) > 0)) {
+        (is_first && commit_has_lock_checks(connection))) {
         int status = commit_transact(connection, count, locks, &ranges, commit);
 
         is_sent = status == 0;

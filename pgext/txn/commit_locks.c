@@ -1,0 +1,101 @@
+/* commit_locks.c: keeps a commit from writing over the row locks of other transactions.
+ *
+ * A lock check covers all writes to its partition (cairn.h, "Row locks"). So each written partition
+ * gets at least one, and a row needs no lock of its own unless a check fails. */
+#include "pgext/txn/commit.h"
+#include "pgext/lock/cluster_lock.h"
+
+#include "nodes/bitmapset.h"
+#include "utils/timestamp.h"
+
+static bool is_enabled(struct connection *connection)
+{
+    return cluster_lock_is_enabled(connection, connection->options.commit_timeout_ms);
+}
+
+bool commit_has_lock_checks(struct connection *connection)
+{
+    return cluster_lock_checks(connection, NULL) > 0 || is_enabled(connection);
+}
+
+/* Appends a check for each written partition that has none, and returns the new count. */
+static size_t cover_writes(struct connection *connection, struct cairn_check *checks, size_t count,
+                           size_t partition_count)
+{
+    Bitmapset *covered = NULL;
+    size_t limit, left;
+
+    for (size_t i = 0; i < count; i++) {
+        covered =
+            bms_add_member(covered, (int)cairn_row_partition(connection->handle, checks[i].key,
+                                                             checks[i].key_size, &limit));
+    }
+    left = partition_count - bms_num_members(covered);
+    for (const struct write_key *key = write_buffer_first(connection->buffer);
+         key != NULL && left > 0; key = key->next[0]) {
+        int partition = (int)cairn_row_partition(connection->handle, key->bytes, key->size, &limit);
+
+        if (commit_sends(key) && !bms_is_member(partition, covered)) {
+            covered = bms_add_member(covered, partition);
+            left--;
+            checks[count++] = (struct cairn_check){ .key = key->bytes,
+                                                    .key_size = key->size,
+                                                    .condition = CAIRN_IF_LOCKED };
+        }
+    }
+    bms_free(covered);
+    return count;
+}
+
+struct cairn_check *commit_lock_checks(struct connection *connection, bool has_writes, size_t room,
+                                       MemoryContext context, size_t *count)
+{
+    size_t partition_count = 0;
+    struct cairn_check *checks;
+
+    if (has_writes && is_enabled(connection)) {
+        cairn_row_partition(connection->handle, "/", 1, &partition_count);
+        partition_count--; /* index 0 is the control group */
+    }
+    room += cluster_lock_checks(connection, NULL) + partition_count + 1;
+    checks = MemoryContextAllocHuge(context, sizeof *checks * room);
+    *count = cluster_lock_checks(connection, checks);
+    if (partition_count > 0) {
+        *count = cover_writes(connection, checks, *count, partition_count);
+    }
+    return checks;
+}
+
+static void defer_lock(struct connection *connection, const struct write_key *key)
+{
+    struct key_lock lock = {
+        .connection = connection,
+        .key = key->bytes,
+        .key_size = key->size,
+        .strength = key->newest->kind == WRITE_DELETE ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE,
+        .timing = KEY_LOCK_DEFERRED,
+    };
+
+    cluster_lock_acquire(&lock, LockWaitBlock);
+}
+
+bool commit_lock_writes(struct connection *connection, bool includes_new_keys,
+                        struct commit *commit)
+{
+    TimestampTz start = GetCurrentTimestamp();
+    bool has_acquired;
+
+    if (!is_enabled(connection)) {
+        return false;
+    }
+    has_acquired = cluster_lock_acquire_deferred(); /* in the order of the statements */
+    for (const struct write_key *key = write_buffer_first(connection->buffer); key != NULL;
+         key = key->next[0]) {
+        if (commit_sends(key) && (includes_new_keys || !commit_wants_absence(key))) {
+            defer_lock(connection, key);
+        }
+    }
+    has_acquired = cluster_lock_acquire_deferred() || has_acquired;
+    commit->waited_us += GetCurrentTimestamp() - start;
+    return has_acquired;
+}
