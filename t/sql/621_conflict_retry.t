@@ -5,7 +5,7 @@
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster qw(run_command);
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
 use POSIX ();
 use Test::More;
@@ -192,7 +192,7 @@ SQL
     $two->ask('UPDATE beside SET v = 10 WHERE id = 998');
     $two->ask('BEGIN; UPDATE many SET v = v + 10 WHERE id = 998');
     $one->send('COMMIT');
-    $postgres->wait_locked($pid);
+    wait_until('a wait in the cluster', sub { $postgres->value("SELECT wait_event FROM pg_stat_activity WHERE pid = $pid") eq 'tuple' });
     is($two->ask('COMMIT') . $one->receive . $two->ask($values), "1*1499 21*1\n", 'COMMIT waits for the lock of a changed row');
 
     # The statement has read all rows when it waits for the last one.

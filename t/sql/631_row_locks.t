@@ -50,7 +50,8 @@ subtest 'round trips' => sub {
     is($trips->('UPDATE t SET v = v WHERE id IN (' . join(', ', 1 .. 50) . ')'), 4, 'many rows are read again together');
 };
 
-subtest 'more rows than locks' => sub {
+subtest "more rows than locks, with row_locks 'local'" => sub {
+    $postgres->value("ALTER SERVER cairn OPTIONS (row_locks 'local')");
     is($one->ask("BEGIN; UPDATE t SET v = v + 1; $locks"), "64\n", 'a transaction keeps max_locks_per_transaction locks');
     $one->ask('SELECT v FROM t WHERE id = 999');    # so that COMMIT cannot recompute the UPDATE
     is($two->ask('UPDATE t SET v = v + 10 WHERE id = 999'), '', 'so its other rows can be changed');
@@ -77,6 +78,7 @@ subtest 'more rows than locks' => sub {
     $postgres->wait_locked($pid_one);
     $two->ask('COMMIT');
     is($one->receive, "4\n", 'a statement that has waited for another large one rechecks its unlocked rows too');
+    $postgres->value('ALTER SERVER cairn OPTIONS (DROP row_locks)');
 };
 
 subtest 'further locks, for all but bulk writes' => sub {

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that row locks hold between two PostgreSQL servers: queues, deadlocks, large numbers of
+# Shows that row locks hold between two PostgreSQL servers: deadlocks, large numbers of
 # locks, failures, and applications that run without retries. 633_isolation_two_servers.t compares
-# interleavings with local tables. CAIRN_JOBS sets the length of the job queue.
+# interleavings with local tables, as does 636_lock_waits.t. CAIRN_JOBS sets the length of the job queue.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -44,14 +44,6 @@ sub start_bench {
     };
 }
 
-subtest 'the queue is fair' => sub {
-    $one->ask('BEGIN; ' . lock_row(1, 'SHARE'));
-    $two->send(lock_row(1));
-    wait_until('a shared lock to queue behind the waiter', sub { $three->ask(lock_row(1, 'SHARE NOWAIT')) =~ /55P03/ });
-    is($one->ask(lock_row(1) . '; COMMIT'), "1\n", 'but the holder may upgrade');
-    is($two->receive, "1\n", 'and the waiter follows');
-};
-
 subtest 'a deadlock that includes a local wait' => sub {
     $one->ask('BEGIN; LOCK ran');
     $two->ask('BEGIN; ' . lock_row(2));
@@ -66,17 +58,6 @@ subtest 'more locks than the local table takes' => sub {
     is($one->ask('BEGIN; SELECT count(*) FROM (TABLE t FOR UPDATE) AS locked'), "1500\n", 'all rows are locked');
     is($_->ask('TABLE t FOR UPDATE SKIP LOCKED'), '', 'and none is free') for $two, $three;
     is($one->ask('COMMIT'), '', 'the holder commits');
-};
-
-subtest 'TRUNCATE and a large DELETE exclude others after FOR UPDATE' => sub {
-    my $free = 'SELECT count(*) FROM (TABLE jobs FOR UPDATE SKIP LOCKED) AS free';
-    $one->ask('INSERT INTO jobs SELECT generate_series(1, 100)');
-    for my $statement ('TRUNCATE jobs', 'DELETE FROM jobs') {
-        $one->ask("BEGIN; SELECT FROM jobs FOR UPDATE; $statement");
-        is($two->ask($free), "0\n", "$statement leaves no row unlocked");
-        $one->ask('ROLLBACK');
-    }
-    $one->ask('TRUNCATE jobs');
 };
 
 subtest "row_locks 'local'" => sub {

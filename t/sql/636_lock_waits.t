@@ -1,0 +1,171 @@
+#!/usr/bin/perl
+# Shows that large writes and TRUNCATE wait for row locks, and that requests pass waiters, as on local
+# tables. Each story runs on local tables, and then on Cairn tables with its sessions on one or two
+# servers. All runs must give the same waits, rows and errors.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(wait_until);
+use Cairn::Postgres;
+use Test::More;
+
+my $ROWS    = 1200;
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my @servers = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 0, 1;
+is($_->select->value(sprintf <<'SQL', $cluster->endpoints), '', 'tables') for @servers;
+ALTER DATABASE :"DBNAME" SET session_preload_libraries = 'cairn_fdw';
+CREATE SCHEMA native CREATE TABLE parent (id int PRIMARY KEY, v int) CREATE TABLE child (id int, parent int)
+    CREATE TABLE other (id int) CREATE TABLE one (id int PRIMARY KEY, v int);
+CREATE SERVER second FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s', timeout '60s', commit_timeout '60s');
+CREATE FOREIGN TABLE parent (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'parent/', format 'json');
+CREATE FOREIGN TABLE child (id int OPTIONS (key '1') NOT NULL, parent int) SERVER cairn OPTIONS (prefix 'child/', format 'json');
+CREATE FOREIGN TABLE other (id int OPTIONS (key '1') NOT NULL) SERVER second OPTIONS (prefix 'other/', format 'json');
+CREATE FOREIGN TABLE one (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'one/', format 'json');
+SQL
+
+# For each server: a session that watches, and the sessions a, b and c.
+my @sessions = map {
+    my $server = $_->select;
+    my %named  = map { $_ => $server->session } qw(watcher a b c);
+    for my $session (values %named) {
+        $session->{watcher} = $named{watcher};
+        $session->{backend} = $session->ask("\\set VERBOSITY sqlstate\nSET client_min_messages = error; SELECT pg_backend_pid()") + 0;
+    }
+    \%named
+} @servers;
+
+# Returns 'waits', or the result of the session's last step.
+sub outcome {
+    my ($session) = @_;
+    my $query = "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = $session->{backend} AND query ~ 'step $session->{mark} '
+                 AND (wait_event_type = 'Lock' OR state <> 'active')";
+    my $state = wait_until('a wait or an answer', sub { $session->{watcher}->ask($query) });
+    return $state eq "t\n" ? 'waits' : result($session);
+}
+
+sub result { return join ' ', split ' ', $_[0]->receive =~ s/^.*?ERROR: *//mgr }
+
+# A step is a session, its statements, and their outcome. Without statements, it collects the result
+# of the step that was waiting. 'CANCEL' cancels that step first. A wait that ends in an error by
+# itself is not reported.
+sub run_story {
+    my ($schema, $placement, $setup, @steps) = @_;
+    my %session = map { (qw(a b c))[$_] => $sessions[substr $placement, $_, 1]{ (qw(a b c))[$_] } } 0 .. 2;
+    $_->ask("RESET ALL; SET client_min_messages = error; SET search_path = $schema") for values %session;
+    my @outcomes = $session{a}->ask($setup);
+    for my $step (@steps) {
+        my ($session, $sql) = ($session{ $step->[0] }, $step->[1]);
+        if ($sql eq '' || $sql eq 'CANCEL') {
+            $session->{watcher}->ask("SELECT pg_cancel_backend($session->{backend})") if $sql;
+            push @outcomes, result($session);
+        } else {
+            $session->send(sprintf '/* step %d */ %s', $session->{mark} + 1, $sql =~ s/;/\\;/gr);
+            push @outcomes, $step->[2] =~ /^(55P03|40P01)$/ ? result($session) : outcome($session);
+        }
+    }
+    $_->ask('ROLLBACK') for values %session;
+    return \@outcomes;
+}
+
+# A placement has a digit for the server of each session.
+sub story {
+    my ($name, $placements, $setup, @steps) = @_;
+    my @expected = ('', map { $_->[2] } @steps);
+    is_deeply(run_story('native', '000', $setup, @steps), \@expected, "$name: local tables");
+    is_deeply(run_story('public', $_, $setup, @steps), \@expected, "$name: servers $_") for @$placements;
+}
+
+# --- Large writes. Row 999 is late in the order of both numbers and keys.
+
+my $many   = "TRUNCATE parent, child, other; INSERT INTO parent SELECT g, 0 FROM generate_series(1, $ROWS) g";
+my $hold   = 'SELECT id FROM parent WHERE id = 999 FOR';
+my $update = 'UPDATE parent SET v = v + 1';
+my $values = 'SELECT v, count(*) FROM parent GROUP BY v ORDER BY v';
+my $others = $ROWS - 1;
+my @apart  = ('010');
+
+story("$_->[1] waits for a holder that only locks", [@apart, $_->[1] eq $update ? '000' : ()], $many,
+      [a => "BEGIN; $hold $_->[0]", 999], [b => $_->[1], 'waits'], [a => 'COMMIT', ''], [b => '', ''], [a => $values, $_->[2]])
+    for ['SHARE', $update, "1|$ROWS"], ['KEY SHARE', 'DELETE FROM parent', ''], ['KEY SHARE', 'TRUNCATE parent', ''],
+        ['KEY SHARE', 'UPDATE parent SET id = -id', "0|$ROWS"],
+        ['UPDATE', "INSERT INTO parent SELECT generate_series(1, $ROWS) ON CONFLICT (id) DO UPDATE SET v = 1", "1|$ROWS"],
+        ['SHARE', "BEGIN; $update; INSERT INTO other VALUES (1); COMMIT", "1|$ROWS"];    # two servers: no atomic commit
+
+story('an UPDATE passes KEY SHARE and its own locks', \@apart, $many,
+      [a => "BEGIN; $hold KEY SHARE", 999], [b => "BEGIN; $hold SHARE; $update; COMMIT", 999], [a => 'COMMIT', '']);
+
+# A session locks a row at once if it has had a conflict on it, so each story takes another.
+story("the new version is used: $_->[0]", \@apart, $many,
+      [a => "BEGIN; UPDATE parent SET v = 10 WHERE id = $_->[1]", ''], [b => $_->[0], 'waits'], [a => 'COMMIT', ''], [b => '', ''],
+      [a => $values, "1|$others 11|1"])
+    for [$update, 998], ["$update WHERE random() < 2", 997];
+
+story('a large INSERT waits for a new key', \@apart, 'TRUNCATE parent',
+      [a => 'BEGIN; INSERT INTO parent VALUES (999, 5)', ''], [b => "INSERT INTO parent SELECT generate_series(1, $ROWS), 0", 'waits'],
+      [a => 'COMMIT', ''], [b => '', '23505'], [a => $values, '5|1']);
+
+story("the holder's child is seen after $_", \@apart, $many,
+      [a => "BEGIN; $hold KEY SHARE; INSERT INTO child VALUES (1, 999)", 999],
+      [b => "BEGIN; $_; DELETE FROM child RETURNING parent; COMMIT", 'waits'], [a => 'COMMIT', ''], [b => '', 999])
+    for 'DELETE FROM parent', 'TRUNCATE parent';
+
+story('a transaction that reads on holds all its rows', \@apart, $many,
+      [b => 'BEGIN; DELETE FROM parent; TABLE child', ''], [a => 'TABLE parent FOR KEY SHARE SKIP LOCKED', ''],
+      [a => "$hold KEY SHARE", 'waits'], [b => 'COMMIT', ''], [a => '', '']);
+
+story('a savepoint releases only its own rows', \@apart, $many,
+      [b => "BEGIN; $update WHERE id > 1; SAVEPOINT s; DELETE FROM parent; TABLE child; ROLLBACK TO s", ''],
+      [a => "$hold KEY SHARE", 999], [a => "$hold SHARE", 'waits'], [b => 'COMMIT', ''], [a => '', 999]);
+
+story('lock_timeout and a cancel apply nothing', \@apart, $many,
+      [a => "BEGIN; $hold SHARE", 999], [b => $update, 'waits'], [b => 'CANCEL', '57014'],
+      [b => "SET lock_timeout = '5ms'", ''], [b => $update, '55P03'], [a => $values, "0|$ROWS"]);
+
+story('a deadlock is detected', \@apart, $many,
+      [a => "SET deadlock_timeout = '1000s'; BEGIN; $hold SHARE", 999], [b => "SET deadlock_timeout = '50ms'; BEGIN", ''],
+      [b => 'SELECT id FROM parent WHERE id = 1 FOR UPDATE', 1], [a => 'SELECT id FROM parent WHERE id = 1 FOR UPDATE', 'waits'],
+      [b => "$update; COMMIT", '40P01'], [a => '', 1]);
+
+subtest 'waits that local tables have elsewhere' => sub {
+    my ($holder, $writer) = ($sessions[0]{a}, $sessions[1]{b});
+    $holder->ask("$many; BEGIN; $hold SHARE");
+    like($writer->ask("BEGIN; $update; SAVEPOINT s; SET LOCAL lock_timeout = '50ms'; TABLE child; ROLLBACK TO s"), qr/55P03/,
+         'the scan after a large write times out');
+    is($holder->ask("COMMIT; $hold UPDATE"), "999\n", 'and leaves the queue');
+    $holder->ask('BEGIN; UPDATE parent SET v = 10 WHERE id = 999');
+    $writer->ask('ROLLBACK');
+
+    $writer->ask("ALTER SERVER cairn OPTIONS (SET commit_timeout '3s'); BEGIN; $update");
+    $writer->send(sprintf '/* step %d */ COMMIT', $writer->{mark} + 1);
+    is(outcome($writer), 'waits', 'COMMIT waits');
+    sleep 3;
+    is($holder->ask('COMMIT') . $writer->receive . $holder->ask($values), "1|$others\n11|1\n", 'longer than commit_timeout, and recomputes');
+    $writer->ask("ALTER SERVER cairn OPTIONS (SET commit_timeout '60s')");
+};
+
+# --- Queues
+
+my $single   = 'TRUNCATE one; INSERT INTO one VALUES (1, 0)';
+my $lock     = 'SELECT v FROM one WHERE id = 1 FOR';
+my $add      = 'UPDATE one SET v = v + 1 WHERE id = 1 RETURNING v';
+my @anywhere = qw(000 010 011 001);
+
+story('FOR SHARE passes a waiting writer, and an upgrade goes first', \@anywhere, $single,
+      [a => "BEGIN; $lock SHARE", 0], [b => $add, 'waits'], [c => "$lock SHARE NOWAIT", 0], [c => "BEGIN; $lock SHARE", 0],
+      [a => $add, 'waits'], [c => 'COMMIT', ''], [a => '', 1], [a => 'COMMIT', ''], [b => '', 2]);
+
+story('the one that has passed may upgrade', \@anywhere, $single,
+      [a => "BEGIN; $lock SHARE", 0], [b => $add, 'waits'], [c => "BEGIN; $lock SHARE", 0], [a => 'COMMIT', ''],
+      [c => $add, 1], [c => 'COMMIT', ''], [b => '', 2]);
+
+story('an UPDATE passes a waiting DELETE', \@anywhere, $single,
+      [a => "BEGIN; $lock KEY SHARE", 0], [b => 'DELETE FROM one WHERE id = 1 RETURNING v', 'waits'], [c => $add, 1],
+      [a => "$lock UPDATE NOWAIT", 1], [a => 'COMMIT', ''], [b => '', 1]);
+
+# Not 001: a session that waits for one of its own server has no place in the cluster's queue.
+story('waiters keep their order', [qw(000 010 011)], $single,
+      [a => "BEGIN; $lock UPDATE", 0], [b => "BEGIN; $add", 'waits'], [c => "$lock SHARE", 'waits'], [a => 'COMMIT', ''],
+      [b => '', 1], [b => 'COMMIT', ''], [c => '', 1]);
+
+$_->close for map { values %$_ } @sessions;
+done_testing;
