@@ -114,7 +114,6 @@ static void acquire(struct request *request, const Cairn__V1__RowLock *wanted, u
     }
     list_remove(&lock->origin_link);
     list_append(&request->origin->row_locks, &lock->origin_link);
-    lock_handover_vouch(requests->row_locks, request->origin, wanted->owner);
     lock->is_orphan = lock->is_revocable = false;
     lock->is_queued = wait_ms > 0;
     lock->answer_us = request->started_us + wait_ms * 1000ULL;
@@ -178,6 +177,8 @@ static void start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_UNAVAILABLE, "row locks need Cairn 0.3.0 or later on all nodes");
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__ACQUIRE &&
                message->n_locks == 1 && request->origin && !is_from_node) {
+        /* The client counts this node as a voucher, also if it is not the primary. */
+        lock_handover_vouch(locks, origin, message->locks[0]->owner);
         acquire(request, message->locks[0], message->wait_ms);
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RELEASE) {
         release(request, message, origin);
