@@ -18,9 +18,10 @@
  * The cluster's lock is kept beyond these limits too. A bulk write postpones it, so that it pays no
  * request for each row.
  *
- * Where a busy local lock may be misleading, the cluster's lock decides alone. The lock manager puts
- * a request behind waiters, and a session keeps its local lock while it waits in the cluster. A row
- * of a local table makes a request wait only if it conflicts with a holder.
+ * On a local table, a request waits only if it conflicts with a holder of the row. Our local lock
+ * can also be busy because of a waiter: the lock manager puts a request behind those, and a session
+ * keeps its local lock while it waits in the cluster. Where that is possible, the cluster's lock
+ * decides alone, and the row is held without a local lock.
  *
  * I1: `held` lists exactly the locks that this module holds. Their levels never decrease towards
  *     its end.

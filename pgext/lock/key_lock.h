@@ -29,7 +29,7 @@ struct key_lock {
     LockClauseStrength strength;
     enum key_lock_timing timing;
     uint64 rows_written; /* by the statement so far; many make it a bulk write */
-    bool is_new_key;     /* of a plain INSERT, whose row no other transaction can see */
+    bool is_new_key;     /* of an INSERT that changes no existing row */
 };
 
 enum key_lock_result {

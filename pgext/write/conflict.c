@@ -113,6 +113,7 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
         enum key_lock_result result;
 
         lock.rows_written += i;
+        lock.is_new_key = !is_do_update(state);
         lock.timing = i == 0 ? KEY_LOCK_AT_ONCE : KEY_LOCK_PIPELINED;
         result = key_lock_acquire(&lock, i == 0 ? LockWaitBlock : LockWaitSkip);
         if (result == KEY_LOCK_BUSY) {

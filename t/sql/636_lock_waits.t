@@ -113,6 +113,10 @@ story('a transaction that reads on holds all its rows', \@apart, $many,
       [b => 'BEGIN; DELETE FROM parent; TABLE child', ''], [a => 'TABLE parent FOR KEY SHARE SKIP LOCKED', ''],
       [a => "$hold KEY SHARE", 'waits'], [b => 'COMMIT', ''], [a => '', '']);
 
+story('DO NOTHING locks no existing row', \@apart, $many,
+      [b => "BEGIN; INSERT INTO parent SELECT generate_series(1, $ROWS) ON CONFLICT DO NOTHING; TABLE child", ''],
+      [a => "$hold UPDATE", 999]);
+
 story('a savepoint releases only its own rows', \@apart, $many,
       [b => "BEGIN; $update WHERE id > 1; SAVEPOINT s; DELETE FROM parent; TABLE child; ROLLBACK TO s", ''],
       [a => "$hold KEY SHARE", 999], [a => "$hold SHARE", 'waits'], [b => 'COMMIT', ''], [a => '', 999]);
