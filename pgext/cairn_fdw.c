@@ -1,6 +1,7 @@
 /* cairn_fdw.c: the entry points of the extension. See README.md for what the wrapper promises and
  * cairn_fdw.h for its parts. */
 #include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
 #include "pgext/history/as_of.h"
 #include "pgext/hooks.h"
 #include "pgext/row/dump_loss.h"
@@ -25,6 +26,7 @@ void _PG_init(void)
     file_table_init();
     sharing_init();
     as_of_init();
+    connection_init();
     lookahead_init();
     node_plan_init();
     dump_loss_init();

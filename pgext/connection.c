@@ -27,6 +27,7 @@
 #include "storage/latch.h"
 #include "storage/lock.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
 #include "utils/syscache.h"
@@ -314,6 +315,16 @@ void connection_keep_open(struct connection *connection)
     connection->scans++;
 }
 
+static char *label_setting;
+
+/* The setting has no check hook, for the reason that history/as_of.c gives. */
+void connection_init(void)
+{
+    DefineCustomStringVariable("cairn.label", "Labels this session's writes in Cairn's history.",
+                               "The author label:NAME selects them for a log or an undo.",
+                               &label_setting, "", PGC_USERSET, 0, NULL, NULL, NULL);
+}
+
 /* The role is that of SET ROLE, not the owner of a view or a SECURITY DEFINER function. A name that
  * is not UTF-8, or not allowed in a claim, is replaced by the role's number. */
 void connection_claim(struct connection *connection)
@@ -322,6 +333,14 @@ void connection_claim(struct connection *connection)
     const char *name;
     char claim[2 * CAIRN_CLAIM_BYTES_MAX] = "";
 
+    if (cairn_label(connection->handle, label_setting) != 0) {
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                 errmsg("invalid value for parameter \"cairn.label\": \"%s\"", label_setting),
+                 errhint("A label has 1 to %d letters, digits and characters of \"._-/\", and "
+                         "begins with a letter or digit.",
+                         CAIRN_LABEL_BYTES_MAX)));
+    }
     if (connection->claimed_id == role_id) {
         return;
     }

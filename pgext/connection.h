@@ -72,7 +72,9 @@ extern bool connection_is_idle(const struct connection *connection);
 extern void connection_close(struct connection *connection);
 /* Keeps the handle open until the current memory context is reset. */
 extern void connection_keep_open(struct connection *connection);
-/* Makes the following writes claim the session's current role (cairn.h, "History"). */
+/* Defines the setting cairn.label. */
+extern void connection_init(void);
+/* Gives the following writes the session's current role and label (cairn.h, "History"). */
 extern void connection_claim(struct connection *connection);
 /* Returns the result of cairn_status_json, palloc'd. */
 extern char *connection_status(struct connection *connection);

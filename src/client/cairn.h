@@ -1602,9 +1602,17 @@ void cairn_keep_list_end(struct cairn_listing *listing);
  * without users. It may also have a *claim*, which nobody verifies: text of the form "KIND:NAME"
  * with at most CAIRN_CLAIM_BYTES_MAX bytes, such as "uid:1000" from a mount, "role:ann" from SQL or
  * "login:ann" from the command line. A `by` that contains ':' selects a claim, and otherwise a
- * user. */
+ * user.
+ *
+ * LABELS. A change may also have a *label*, which names one run of a program, and then it has the
+ * name of that program's host too. Nobody verifies either. A label has up to CAIRN_LABEL_BYTES_MAX
+ * letters, digits and characters of "._-/", and begins with a letter or digit. The `by`
+ * "label:NAME" selects the label NAME and those that begin with "NAME/". A mount can store the
+ * changes of several writers in one write. Its label is then a list such as "a,b", in which "-"
+ * stands for other writers. An undo by label treats such a key as a conflict. */
 
 enum { CAIRN_CLAIM_BYTES_MAX = 96, CAIRN_COMMIT_ID_BYTES = 32 };
+enum { CAIRN_LABEL_BYTES_MAX = 80 };
 
 /* Convert between a commit and its id as people see it, such as "6629c1a04e7d3000-17".
  * cairn_commit_parse returns false for any other text. */
@@ -1660,6 +1668,15 @@ bool cairn_selection_warning(struct cairn *cairn, const struct cairn_selection *
 /* Sets the claim of the writes that are submitted from now on without a `claim` of their own. NULL
  * sets none. The text is copied. Returns 0 or CAIRN_USAGE. */
 int cairn_claim(struct cairn *cairn, const char *claim);
+
+/* Sets the label of the handle's writes. NULL or "" sets none. cairn_open takes the label from the
+ * environment variable CAIRN_LABEL, and fails if that is malformed. A write that is under way may
+ * get the old label or the new one. Returns 0 or CAIRN_USAGE. */
+int cairn_label(struct cairn *cairn, const char *label);
+
+/* Whether the cluster records labels, as far as the handle has learned from its requests. It does
+ * not block. Until all nodes run 0.3.0, writes succeed but lose their labels. */
+bool cairn_records_labels(const struct cairn *cairn);
 
 enum cairn_history_verb {
     CAIRN_HISTORY_LIST,    /* report the rules and snapshots that overlap the user's grants */
@@ -1801,6 +1818,11 @@ void cairn_log_close(struct cairn_log *log);
  * opened with 0, it rises when history is trimmed while the log is read. If trimming reaches an
  * entry that was just returned, the log fails with CAIRN_NO_HISTORY. */
 uint64_t cairn_log_since(const struct cairn_log *log);
+
+/* Return the label and the host of the entry that was returned last, or "" if it has none. The text
+ * is valid as long as that entry is. */
+const char *cairn_log_label(const struct cairn_log *log);
+const char *cairn_log_host(const struct cairn_log *log);
 
 /* Returns a static name: "create", "update", "attributes", "delete" or "expire". */
 const char *cairn_log_kind_name(enum cairn_log_kind kind);

@@ -85,10 +85,15 @@ static uint8_t *operation_init_identity(struct operation *operation,
     return bytes + ancestors.size;
 }
 
-/* Returns the claim that a request is sent with, or NULL. */
-static const char *claim_of(const struct core *core, const struct cairn_request *request)
+/* Returns the author text that a request is sent with, or NULL. It may be in `room`. */
+static const char *claim_of(const struct core *core, const struct cairn_request *request,
+                            char room[AUTHOR_TEXT_BYTES_MAX + 1])
 {
     const char *claim = request->claim ? request->claim : core->claim;
+    if (core->label[0]) {
+        core_copy_claim(core, claim, room);
+        claim = room;
+    }
     return claim[0] != '\0' && request->verb > CAIRN_GET_META ? claim : NULL;
 }
 
@@ -103,7 +108,8 @@ static uint8_t *operation_init(struct core *core, struct call *call, struct oper
     operation->consistency = operation->is_write
                                  ? CAIRN_LINEARIZABLE
                                  : consistency_of_caller(request->consistency, request->snapshot);
-    const char *claim = claim_of(core, request);
+    char room[AUTHOR_TEXT_BYTES_MAX + 1];
+    const char *claim = claim_of(core, request, room);
     if (claim) {
         size_t size = strlen(claim) + 1;
         operation->claim = memcpy(bytes, claim, size);
@@ -174,7 +180,8 @@ static int call_make(struct core *core, const struct cairn_request *requests, si
         if (requests[i].ancestor_count > 0) {
             bytes += ancestors_of_caller(&requests[i]).size + ANCESTOR_BYTES; /* with alignment */
         }
-        const char *claim = claim_of(core, &requests[i]);
+        char room[AUTHOR_TEXT_BYTES_MAX + 1];
+        const char *claim = claim_of(core, &requests[i], room);
         bytes += claim ? strlen(claim) + 1 : 0;
     }
     struct call *call = call_new(core, count, bytes);

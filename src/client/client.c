@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/author.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "client/client_private.h"
@@ -68,6 +69,10 @@ static int open_parts(struct cairn *cairn, const struct cairn_options *options, 
         .timeout_ms = cairn->timeout_ms,
         .beside = options && options->beside ? options->beside->core : NULL,
     };
+    const char *label = sockets_default_label();
+    if (label && label[0] && !author_label_is_valid(span_of_string(label))) {
+        return err_set(err, ERR_USAGE, "CAIRN_LABEL: %s", AUTHOR_LABEL_TEXT);
+    }
     int status = sockets_random(core_options.seed, sizeof core_options.seed, err);
     if (status == 0) {
         struct cairn *beside = options ? options->beside : NULL;
@@ -79,6 +84,8 @@ static int open_parts(struct cairn *cairn, const struct cairn_options *options, 
     }
     if (status == 0) {
         sockets_attach(cairn->sockets, cairn->core);
+        status = cairn_label(cairn, label);
+        CHECK(status == 0);
     }
     return status;
 }

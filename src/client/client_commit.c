@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/author.h"
 #include "client/client_private.h"
+#include "client/transport/sockets.h"
 
 enum { TIME_DIGITS = 16, PARTITION_DIGITS_MAX = 9 };
 
@@ -52,6 +54,20 @@ const char *cairn_log_kind_name(enum cairn_log_kind kind)
 int cairn_claim(struct cairn *cairn, const char *claim)
 {
     return core_claim(cairn->core, claim);
+}
+
+int cairn_label(struct cairn *cairn, const char *label)
+{
+    char host[AUTHOR_HOST_BYTES_MAX + 1] = "";
+    if (label && label[0]) {
+        sockets_host_name(host, sizeof host);
+    }
+    return core_label(cairn->core, label ? label : "", host);
+}
+
+bool cairn_records_labels(const struct cairn *cairn)
+{
+    return core_records_labels(cairn->core);
 }
 
 int cairn_snapshot_at(struct cairn *cairn, uint64_t time, struct cairn_snapshot **out)

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/author.h"
 #include "base/check.h"
 #include "base/nearest.h"
 #include "client/client_private.h"
@@ -249,9 +250,17 @@ static bool warn_of_author(struct cairn *cairn, const struct cairn_selection *se
     bool is_found = false, is_similar = false;
     int status = 0, count = 0;
     while (!is_found && (status = cairn_log_next(log, &entry)) == 1) {
-        const char *const authors[] = { entry.user, entry.claim };
-        for (size_t i = 0; i < 2; i++) {
-            is_found = is_found || strcmp(authors[i], selection->by) == 0;
+        const char *labels = cairn_log_label(log);
+        char label[AUTHOR_CLAIM_BYTES_MAX + 1] = "";
+        if (labels[0]) {
+            snprintf(label, sizeof label, AUTHOR_BY_LABEL "%.*s", (int)strcspn(labels, ","),
+                     labels);
+        }
+        is_found =
+            author_match(selection->by, span_of_string(entry.user), span_of_string(entry.claim),
+                         span_of_string(labels)) != AUTHOR_DIFFERS;
+        const char *const authors[] = { entry.user, entry.claim, label };
+        for (size_t i = 0; i < sizeof authors / sizeof *authors; i++) {
             bool is_better = !is_similar && authors[i][0] && resembles(selection->by, authors[i]);
             if (is_better || !other[0]) {
                 show(authors[i], other);

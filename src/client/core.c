@@ -19,6 +19,7 @@
 
 #include "base/hash.h"
 #include "base/heap.h"
+#include "base/level.h"
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
@@ -126,7 +127,7 @@ _Static_assert((int)CAIRN_CLAIM_BYTES_MAX == (int)AUTHOR_CLAIM_BYTES_MAX, "nodes
 
 bool core_check_claim(struct core *core, const char *claim)
 {
-    bool is_valid = !claim || author_claim_is_valid(span_of_string(claim));
+    bool is_valid = !claim || author_text_is_valid(span_of_string(claim));
     if (!is_valid) {
         core_set_error(core, ERR_USAGE, AUTHOR_CLAIM_TEXT);
     }
@@ -134,21 +135,44 @@ bool core_check_claim(struct core *core, const char *claim)
 }
 
 void core_copy_claim(const struct core *core, const char *given,
-                     char out[AUTHOR_CLAIM_BYTES_MAX + 1])
+                     char out[AUTHOR_TEXT_BYTES_MAX + 1])
 {
     const char *claim = given ? given : core->claim;
     size_t size = strlen(claim);
-    CHECK(size <= AUTHOR_CLAIM_BYTES_MAX);
+    CHECK(size <= AUTHOR_TEXT_BYTES_MAX);
     memcpy(out, claim, size + 1);
+    if (core->label[0] && !strchr(claim, AUTHOR_SEPARATOR)) {
+        author_add_labels(out, core->label, core->host);
+    }
 }
 
 int core_claim(struct core *core, const char *claim)
 {
-    if (!core_check_claim(core, claim)) {
+    claim = claim ? claim : "";
+    if (!author_claim_is_valid(span_of_string(claim))) {
+        core_set_error(core, ERR_USAGE, AUTHOR_CLAIM_TEXT);
         return ERR_USAGE;
     }
-    core_copy_claim(core, claim ? claim : "", core->claim);
+    memcpy(core->claim, claim, strlen(claim) + 1);
     return 0;
+}
+
+_Static_assert((int)CAIRN_LABEL_BYTES_MAX == (int)AUTHOR_LABEL_BYTES_MAX, "nodes accept any label");
+
+int core_label(struct core *core, const char *label, const char *host)
+{
+    if (label[0] && !author_label_is_valid(span_of_string(label))) {
+        core_set_error(core, ERR_USAGE, AUTHOR_LABEL_TEXT);
+        return ERR_USAGE;
+    }
+    snprintf(core->label, sizeof core->label, "%s", label);
+    snprintf(core->host, sizeof core->host, "%s", host);
+    return 0;
+}
+
+bool core_records_labels(const struct core *core)
+{
+    return core->topology && core->topology->feature_level >= LEVEL_0_3;
 }
 
 int core_open(const struct core_options *options, const struct core_transport *transport, void *ctx,

@@ -64,6 +64,9 @@ int core_identify(struct core *core, const char *token, const char *user);
 
 /* As cairn_claim. */
 int core_claim(struct core *core, const char *claim);
+/* As cairn_label and cairn_records_labels. */
+int core_label(struct core *core, const char *label, const char *host);
+bool core_records_labels(const struct core *core);
 
 /* --- Events */
 
@@ -229,6 +232,8 @@ int core_log_open(struct core *core, const struct cairn_log_options *options, ui
 int core_log_open_raw(struct core *core, const struct cairn_log_options *options, uint64_t now_us,
                       struct core_log **out);
 int core_log_try(struct core_log *log, struct cairn_log_entry *entry);
+const char *core_log_label(const struct core_log *log);
+const char *core_log_host(const struct core_log *log);
 struct cursor *core_log_cursor(struct core_log *log);
 /* The period that is in effect, once an entry or the end has been returned. */
 uint64_t core_log_since(const struct core_log *log);

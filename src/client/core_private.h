@@ -333,7 +333,7 @@ struct operation {
     } fetch; /* of tickets (tickets.c) */
     uint8_t consistency, ack;
     uint64_t max_staleness_ms; /* or the snapshot's id, or with CORE_PAST the commit time */
-    const char *claim;         /* of a write; NULL: none */
+    char *claim;               /* of a write: its author text; NULL: none */
     struct cairn_commit commit; /* of a transaction that has committed */
     uint32_t group; /* if not 0, it goes to this partition, whatever its key is */
     uint16_t retries;
@@ -601,6 +601,7 @@ struct core {
     char *token, *user; /* shown with the hello; NULL: nothing is */
     uint32_t timeout_ms;
     char claim[AUTHOR_CLAIM_BYTES_MAX + 1]; /* of writes that have none of their own */
+    char label[AUTHOR_LABEL_BYTES_MAX + 1], host[AUTHOR_HOST_BYTES_MAX + 1]; /* likewise */
 
     struct list links;
     uint64_t next_link, next_ask;
@@ -684,9 +685,10 @@ static inline uint64_t core_excuse(const struct core *core, uint64_t since_us, u
     return since_us + away_us < core->now_us ? since_us + away_us : core->now_us;
 }
 
-/* Copies the claim that applies to a write: `given`, which was checked, or else the handle's. */
+/* Copies the claim that applies to a write: `given`, which was checked, or else the handle's. Adds
+ * the handle's label, unless `given` is an author text with labels (base/author.h). */
 void core_copy_claim(const struct core *core, const char *given,
-                     char out[AUTHOR_CLAIM_BYTES_MAX + 1]);
+                     char out[AUTHOR_TEXT_BYTES_MAX + 1]);
 uint64_t core_random(struct core *core);
 /* The payload of the frame that is being handled, for longer than that: without a copy where the frame
  * came in pieces, as large ones do. Sets *out to where it is; returns the memory that holds it, the

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/author.h"
 #include "base/base64.h"
 #include "base/err.h"
 #include "base/limits.h"
@@ -121,6 +122,7 @@ int principal_open_handle(const struct door_principal *principal, struct cairn *
         return status;
     }
     cairn_use_zone(*out, NULL); /* this host's zone is not the caller's */
+    cairn_label(*out, NULL);    /* nor is this process's CAIRN_LABEL */
     if (!door->cairn && door->config.tls) {
         status = cairn_use_tls(*out, door->config.tls, error_text);
     }
@@ -218,8 +220,31 @@ static struct door_principal *find(struct door *door, const struct credentials *
     return NULL;
 }
 
+/* Reads the header Cairn-Label. Requests share handles, so the label goes with each write. It has no
+ * host, because this node's is not the sender's. Returns false after responding with an error. */
+static bool take_label(struct exchange *exchange)
+{
+    struct span given = exchange_field(exchange, "cairn-label");
+    char label[AUTHOR_LABEL_BYTES_MAX + 1];
+
+    if (given.size == 0) {
+        return true;
+    }
+    if (!author_label_is_valid(given) || !copy(given, label, sizeof label)) {
+        exchange_fail(exchange, ERR_USAGE, "Cairn-Label: " AUTHOR_LABEL_TEXT);
+        return false;
+    }
+    char text[AUTHOR_TEXT_BYTES_MAX + 1] = "";
+    author_add_labels(text, label, "");
+    exchange->claim = mem_strdup(text);
+    return true;
+}
+
 bool principal_enter(struct exchange *exchange)
 {
+    if (!take_label(exchange)) {
+        return false;
+    }
     struct door *door = exchange->door;
     struct door_principal *principal = door->anonymous;
     char text[256] = "";

@@ -94,8 +94,11 @@ int door_submit(struct exchange *exchange, const struct cairn_request *request, 
     if (!write) {
         return ERR_NO_MEMORY;
     }
+    struct cairn_request labelled = *request;
+    labelled.claim = exchange->claim;
     write->done = done;
-    return track(writer, write, arg, cairn_submit(writer->cairn, request, write_done, write, NULL));
+    return track(writer, write, arg,
+                 cairn_submit(writer->cairn, &labelled, write_done, write, NULL));
 }
 
 static void transaction_done(void *arg, struct cairn_outcome *outcome)
@@ -119,9 +122,11 @@ int door_submit_transaction(struct exchange *exchange, const struct cairn_transa
         return ERR_NO_MEMORY;
     }
     door_wake(exchange->door);
+    struct cairn_transaction labelled = *transaction;
+    labelled.claim = exchange->claim;
     write->transaction_done = done;
     return track(writer, write, arg,
-                 cairn_submit_transaction(writer->cairn, transaction, transaction_done, write));
+                 cairn_submit_transaction(writer->cairn, &labelled, transaction_done, write));
 }
 
 void writers_close(struct door_principal *principal)

@@ -9,7 +9,7 @@ struct remade {
     Operation operation;
     Cairn__V1__Attributes attributes;
     Cairn__V1__Session session;
-    char user[AUTHOR_USER_BYTES_MAX + 1], claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    char user[AUTHOR_USER_BYTES_MAX + 1], claim[AUTHOR_TEXT_BYTES_MAX + 1];
 };
 
 /* Copies the text into zeroed room that is large enough. */

@@ -86,7 +86,8 @@ static bool is_author_sound(const struct command *command)
                     (command->type == COMMAND_EXPIRE && author_is_empty(author));
     return may_have && command->feature_level >= LEVEL_0_2 &&
            author->user.size <= AUTHOR_USER_BYTES_MAX &&
-           author->claim.size <= AUTHOR_CLAIM_BYTES_MAX;
+           author->claim.size <= (command->feature_level >= LEVEL_0_3 ? AUTHOR_TEXT_BYTES_MAX
+                                                                      : AUTHOR_CLAIM_BYTES_MAX);
 }
 
 uint64_t command_date_us(const struct command *command)

@@ -622,7 +622,7 @@ struct linking {
     struct cairn_meta made; /* the new link */
     uint64_t count;         /* the link count including the new link */
     struct core_txn *txn;
-    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    char claim[AUTHOR_TEXT_BYTES_MAX + 1];
 };
 
 static void link_again(struct linking *linking);

@@ -29,7 +29,7 @@ struct side_records {
     struct core *core;
     void (*done)(void *arg);
     void *arg;
-    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    char claim[AUTHOR_TEXT_BYTES_MAX + 1];
     uint32_t *numbers;
     size_t left; /* how many numbers no worker has taken yet */
     size_t busy; /* workers with a request in flight */

@@ -73,6 +73,16 @@ uint64_t cairn_log_since(const struct cairn_log *log)
     return core_log_since(log->log);
 }
 
+const char *cairn_log_label(const struct cairn_log *log)
+{
+    return core_log_label(log->log);
+}
+
+const char *cairn_log_host(const struct cairn_log *log)
+{
+    return core_log_host(log->log);
+}
+
 /* --- Differences */
 
 struct cairn_diff {

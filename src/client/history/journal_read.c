@@ -31,6 +31,7 @@ struct core_log {
     const struct journal_referrer *referrer;
     struct cairn_log_entry next; /* if has_next */
     bool has_next;
+    const Cairn__V1__JournalEntry *source; /* of the entry that was found last; or NULL */
     char by[AUTHOR_CLAIM_BYTES_MAX + 1];
     uint8_t key_bytes[LIMIT_KEY_BYTES];
 };
@@ -278,12 +279,14 @@ static int find_entry(struct core_log *log)
             const struct journal_referrer *referrer = log->referrer;
             log->referrer = referrer->next;
             if (referrer->start < log->shared->time && log->shared->time < referrer->end) {
+                log->source = log->shared;
                 log->next = entry_under(log->shared, referrer->key);
                 return 1;
             }
         }
         const Cairn__V1__JournalEntry *entry;
         const void *tag;
+        log->source = NULL;
         int status = journal_merge_try(log->merge, &entry, &tag);
         if (status != 1) {
             return status;
@@ -293,6 +296,7 @@ static int find_entry(struct core_log *log)
             log->referrer = ((const struct journal_record *)tag)->referrers;
         } else if (log->shows_internal ||
                    !internal_key_is_inside(span_of(entry->key.data, entry->key.len))) {
+            log->source = entry;
             log->next = entry_of(entry);
             return 1;
         }
@@ -334,6 +338,16 @@ int core_log_try(struct core_log *log, struct cairn_log_entry *entry)
         log->given++;
     }
     return status;
+}
+
+const char *core_log_label(const struct core_log *log)
+{
+    return log->source ? log->source->label : "";
+}
+
+const char *core_log_host(const struct core_log *log)
+{
+    return log->source ? log->source->host : "";
 }
 
 struct cursor *core_log_cursor(struct core_log *log)

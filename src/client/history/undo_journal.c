@@ -10,10 +10,18 @@
 
 enum { SHARED_LOG_RECORDS_MIN = 32 };
 
-static bool is_selected(const struct undo *undo, const struct cairn_log_entry *entry)
+/* The entry must be the one that undo->log has returned last. */
+static enum author_match match_author(const struct undo *undo, const struct cairn_log_entry *entry)
 {
     const char *by = undo->options.by;
-    return !by || strcmp(by, strchr(by, ':') ? entry->claim : entry->user) == 0;
+    return !by ? AUTHOR_MATCHES
+               : author_match(by, span_of_string(entry->user), span_of_string(entry->claim),
+                              span_of_string(core_log_label(undo->log)));
+}
+
+static bool is_selected(const struct undo *undo, const struct cairn_log_entry *entry)
+{
+    return !undo->reads_others_share && match_author(undo, entry) != AUTHOR_DIFFERS;
 }
 
 static bool is_ignored(struct span key)
@@ -206,6 +214,16 @@ static int drain(struct undo *undo, int (*note)(struct undo *, const struct cair
     while ((status = core_log_try(undo->log, &entry)) == 1) {
         undo->has_entries = true;
         status = note(undo, &entry);
+        if (status != 0) {
+            break;
+        }
+        /* A write that also has others' data counts as a change of theirs between two selected ones.
+         * So it conflicts although the key is as the selected author has left it. */
+        for (int i = 0; i < 2 && status == 0 && match_author(undo, &entry) == AUTHOR_SHARES; i++) {
+            undo->reads_others_share = i == 0;
+            status = note(undo, &entry);
+        }
+        undo->reads_others_share = false;
         if (status != 0) {
             break;
         }

@@ -145,6 +145,7 @@ struct undo {
     uint64_t snapshot, request;
     struct core_log *log;
     bool has_entries;    /* some log has returned an entry */
+    bool reads_others_share; /* the entry is being noted as others' change (undo_journal.c) */
     enum undo_role role; /* of the records that are being read */
     struct core_scan *scan;
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */

@@ -96,7 +96,7 @@ struct core_content {
     struct buf key;
     struct buf
         inode_key; /* the linked inode's key, if `key` is known to be a hard link */
-    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    char claim[AUTHOR_TEXT_BYTES_MAX + 1];
     bool is_publishing;
     uint64_t publishing; /* request id of the final put */
 };

@@ -18,9 +18,8 @@
 #include "wire/gets_page.h"
 
 /* The count of a MULTI bounds its message: a key, a session, attributes and the tags between. */
-_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + AUTHOR_CLAIM_BYTES_MAX +
-                                                  3 * TICKET_BYTES) <
-                   LIMIT_MESSAGE_BYTES,
+_Static_assert((uint64_t)LIMIT_MULTI_OPERATIONS *(LIMIT_KEY_BYTES + 200 + AUTHOR_TEXT_BYTES_MAX +
+                                                  3 * TICKET_BYTES) < LIMIT_MESSAGE_BYTES,
                "a MULTI's message fits");
 
 /* --- Sending */
@@ -46,7 +45,10 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     session.lowest = core->session.lowest;
     session.client_time = operation->client_time;
     if (operation->claim) {
-        session.claim = (char *)(uintptr_t)operation->claim;
+        session.claim = operation->claim;
+        if (core->topology->feature_level < LEVEL_0_3) { /* older nodes would refuse a label */
+            *strchrnul(session.claim, AUTHOR_SEPARATOR) = '\0';
+        }
     }
     out->session = session;
     struct attributes attributes = attributes_of_caller(&operation->attributes);
@@ -142,7 +144,7 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     put.lock_place = shown.lock_place;
     /* Apart from those of variable size, about 30 fields of at most 11 bytes each. */
     enum { FIXED_BYTES_MAX = 1024 };
-    size_t size_max = FIXED_BYTES_MAX + AUTHOR_CLAIM_BYTES_MAX + put.key.len + put.ancestors.len +
+    size_t size_max = FIXED_BYTES_MAX + AUTHOR_TEXT_BYTES_MAX + put.key.len + put.ancestors.len +
                       put.tickets.len + put.lock_place.len;
     link_send_bounded(core, link, frame, &put.base, size_max, operation->value);
 }

@@ -254,6 +254,18 @@ uint64_t sockets_now_us(void)
     return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
 }
 
+const char *sockets_default_label(void)
+{
+    return secure_getenv("CAIRN_LABEL");
+}
+
+void sockets_host_name(char *out, size_t size)
+{
+    if (gethostname(out, size) != 0) {
+        out[0] = '\0';
+    }
+}
+
 int sockets_random(void *out, size_t size, struct err *err)
 {
     CHECK(size <= 256); /* so much comes whole */

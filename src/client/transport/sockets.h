@@ -36,5 +36,9 @@ uint64_t sockets_due_us(const struct sockets *sockets);
 uint64_t sockets_now_us(void);
 /* Fills with random bytes of the system. */
 int sockets_random(void *out, size_t size, struct err *err);
+/* The value of CAIRN_LABEL, or NULL. */
+const char *sockets_default_label(void);
+/* Writes this host's name, or "" if it does not fit. */
+void sockets_host_name(char *out, size_t size);
 
 #endif

@@ -91,7 +91,7 @@ struct core_txn {
     /* The caller's progress callback, set while it is still adding items to a load. */
     void (*moved)(void *arg);
     void *moved_arg;
-    char claim[AUTHOR_CLAIM_BYTES_MAX + 1];
+    char claim[AUTHOR_TEXT_BYTES_MAX + 1];
     bool has_own_claim; /* a load does not use the handle's */
     bool is_load;
 };

@@ -50,6 +50,8 @@ static Cairn__V1__LoggedChange *change_of(struct api_call *call, const struct ca
     to->changed_at_us = from->time_us;
     to->user = (char *)api_copy(call, span_of_string(from->user)).data;
     to->claim = api_copy(call, span_of_string(from->claim));
+    to->label = (char *)api_copy(call, span_of_string(cairn_log_label(call->cursor.journal))).data;
+    to->host = (char *)api_copy(call, span_of_string(cairn_log_host(call->cursor.journal))).data;
     to->version = from->version;
     to->size = from->size;
     to->old_size = from->old_size;

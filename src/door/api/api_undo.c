@@ -93,7 +93,10 @@ static void undone(void *arg, int status, struct cairn_undo_report *report)
 
 static void undo_begin(struct api_call *call)
 {
-    int status = cairn_undo_submit(call->cairn, call->state, undone, call);
+    struct cairn_undo_options *options = call->state;
+
+    options->claim = call->exchange->claim;
+    int status = cairn_undo_submit(call->cairn, options, undone, call);
 
     if (status) {
         api_fail_history(call, status);

@@ -111,6 +111,7 @@ static void append_found(void *arg, struct cairn_result *result)
         return;
     }
     appending->put = (struct cairn_request){ .verb = CAIRN_PUT,
+                                             .claim = call->exchange->claim,
                                              .fence = request->fence,
                                              .timeout_ms = call->timeout_ms };
     api_require_version(&appending->put, version);

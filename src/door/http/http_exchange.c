@@ -66,6 +66,7 @@ void exchange_reset(struct exchange *exchange)
     cairn_snapshot_detach(exchange->past);
     principal_leave(exchange);
     free(exchange->owned);
+    mem_free(exchange->claim);
     buf_keep_small(&exchange->text);
     buf_keep_small(&exchange->body);
     buf_keep_small(&exchange->head);

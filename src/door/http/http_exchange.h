@@ -112,6 +112,7 @@ struct exchange {
     size_t field_count, field_capacity;
     bool lacks_header_room; /* the header was cut short by the gateway's buffer limit */
     struct span listed_origin; /* the Origin header if it names a site of --http-names */
+    char *claim; /* for writes: the author text with the request's label; NULL: none; owned */
     struct buf body;
     bool is_whole;       /* the whole body has arrived */
     bool is_duplex;      /* the body is a stream of messages; pauses between them never time out */

@@ -62,7 +62,9 @@ function drawLines(lines) {
 // --- One change
 
 const dateOf = (change) => when(Number(change.changed_at_us) / 1000);
-const authorOf = (change) => visible(change.user && change.claim ? change.user + ' (' + change.claim + ')' : change.user || change.claim || '');
+const writerOf = (change) => change.user && change.claim ? change.user + ' (' + change.claim + ')' : change.user || change.claim || '';
+const runOf = (change) => change.label ? ' label:' + change.label + (change.host ? ' on ' + change.host : '') : '';
+const authorOf = (change) => visible((writerOf(change) + runOf(change)).trimStart());
 let latestChange = 0; // the number of the latest request; older responses are ignored
 
 // Returns the text of a version, or null if it is not text.

@@ -247,6 +247,7 @@ static void receive_run(struct exchange *exchange)
     }
     int status = cairn_content_open(exchange->principal->cairn, key.data, key.size, NULL,
                                     &receiving->content);
+    receiving->put.claim = exchange->claim;
     receiving->put.key = NULL; /* the content already has the key */
     receiving->put.key_size = 0;
     receiving->key = key;

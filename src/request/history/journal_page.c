@@ -108,9 +108,12 @@ static bool matches(const Cairn__V1__JournalRequest *asked, const struct history
         enum internal_kind kind = internal_key_parse(change->key).kind;
         return kind == INTERNAL_CONTENT || kind == INTERNAL_XATTR_LIST;
     }
-    return !asked->has_by ||
-           span_equal(span_of_string(asked->by),
-                      strchr(asked->by, ':') ? change->origin.claim : change->origin.user);
+    if (!asked->has_by) {
+        return true;
+    }
+    struct author_parts parts = author_split(change->origin.claim);
+    return author_match(asked->by, change->origin.user, parts.claim, parts.labels) !=
+           AUTHOR_DIFFERS;
 }
 
 static void describe(struct filling *filling, const struct history_change *change,
@@ -123,7 +126,10 @@ static void describe(struct filling *filling, const struct history_change *chang
     entry->home = change->origin.home;
     entry->date_us = change->origin.wall_us;
     entry->user = (char *)copy(filling, change->origin.user);
-    entry->claim = (char *)copy(filling, change->origin.claim);
+    struct author_parts parts = author_split(change->origin.claim);
+    entry->claim = (char *)copy(filling, parts.claim);
+    entry->label = (char *)copy(filling, parts.labels);
+    entry->host = (char *)copy(filling, parts.host);
     entry->version = change->version;
     entry->size = change->size;
     entry->old_size = change->old_size;
@@ -205,10 +211,12 @@ static bool judge_next_change(void *ctx, const struct history_change *change)
     }
     struct folding *folding = ctx;
     const Cairn__V1__JournalEntry *created = folding->created;
+    struct author_parts parts = author_split(change->origin.claim);
     folding->is_folded = change->kind == HISTORY_UPDATE &&
                          hlc_to_us(change->origin.time - created->time) <= FOLD_US &&
                          span_equal(change->origin.user, span_of_string(created->user)) &&
-                         span_equal(change->origin.claim, span_of_string(created->claim));
+                         span_equal(parts.claim, span_of_string(created->claim)) &&
+                         span_equal(parts.labels, span_of_string(created->label));
     return false;
 }
 

@@ -65,7 +65,7 @@ bool txn_settled_next(struct span *rest, struct txn_id *id, enum txn_verdict *ve
 size_t txn_commit_pack(const struct command *decision, uint8_t out[TXN_COMMIT_BYTES_MAX])
 {
     struct span user = decision->author.user, claim = decision->author.claim;
-    CHECK(user.size <= AUTHOR_USER_BYTES_MAX && claim.size <= AUTHOR_CLAIM_BYTES_MAX);
+    CHECK(user.size <= AUTHOR_USER_BYTES_MAX && claim.size <= AUTHOR_TEXT_BYTES_MAX);
     put_u64(out, decision->time);
     put_u64(out + 8, command_date_us(decision));
     out[16] = (uint8_t)user.size;
@@ -89,5 +89,5 @@ bool txn_commit_unpack(struct span packed, struct txn_commit *out)
     out->author.claim = reader_span(&reader, sizes >> 8);
     return !reader.bad && reader.left == 0 && out->time != 0 &&
            out->author.user.size <= AUTHOR_USER_BYTES_MAX &&
-           out->author.claim.size <= AUTHOR_CLAIM_BYTES_MAX;
+           out->author.claim.size <= AUTHOR_TEXT_BYTES_MAX;
 }

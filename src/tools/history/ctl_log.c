@@ -45,6 +45,7 @@ struct listing {
     uint64_t since;             /* the commit time at which the listed period begins */
     struct cairn_commit headed; /* the transaction whose heading was printed last */
     struct burst burst;
+    const char *label, *host; /* of the entry that is being shown */
 };
 
 static bool is_same_commit(struct cairn_commit a, struct cairn_commit b)
@@ -191,6 +192,10 @@ static void add_to_burst(struct listing *listing, const struct cairn_log_entry *
         end_burst(listing);
         snprintf(burst->author, sizeof burst->author, "%s", author);
         snprintf(burst->by, sizeof burst->by, "%s", entry->user[0] ? entry->user : entry->claim);
+        if (listing->label[0]) {
+            snprintf(burst->by, sizeof burst->by, "label:%.*s", (int)strcspn(listing->label, ","),
+                     listing->label);
+        }
         burst->deletes = -1;
     }
     if (burst->changes < BURST_WHOLE_MAX) {
@@ -236,6 +241,7 @@ static void show_change(struct listing *listing, const struct cairn_log_entry *e
     if (ctl_is_json(listing->ctl)) {
         json_t *object = entry_json(entry);
         patch_add_json(patch, object);
+        past_json_label(object, listing->label, listing->host);
         past_json_add(listing->ctl, object, &listing->count);
         return;
     }
@@ -247,6 +253,7 @@ static void show_change(struct listing *listing, const struct cairn_log_entry *e
     }
     listing->count++;
     past_author(entry->user, entry->claim, author);
+    past_add_label(listing->label, listing->host, author);
     if (listing->shows_all) {
         struct line line;
         format_line(entry, &line);
@@ -318,6 +325,8 @@ static int read_log(struct listing *listing, const struct cairn_log_options *opt
     }
     while ((status = cairn_log_next(log, &entry)) == 1) {
         if (entry.commit.time > after) {
+            listing->label = cairn_log_label(log);
+            listing->host = cairn_log_host(log);
             show(listing, &entry);
         }
         if (listing->exit_code != 0) {

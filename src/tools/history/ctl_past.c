@@ -185,6 +185,16 @@ const char *past_author(const char *user, const char *claim, char out[PAST_AUTHO
     return out;
 }
 
+void past_add_label(const char *label, const char *host, char author[PAST_AUTHOR_BYTES])
+{
+    char text[PAST_AUTHOR_BYTES];
+    if (label[0]) {
+        size_t used = strlen(author);
+        snprintf(text, sizeof text, " label:%s%s%s", label, host[0] ? " on " : "", host);
+        ctl_escape(text, strlen(text), author + used, PAST_AUTHOR_BYTES - used);
+    }
+}
+
 const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES])
 {
     ctl_format_time((int64_t)time_us, out);
@@ -204,22 +214,27 @@ const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_
 
 void past_print_word(const char *text)
 {
+    past_write_word(stdout, text);
+}
+
+void past_write_word(FILE *file, const char *text)
+{
     bool is_plain = text[0] != '\0';
     for (const char *at = text; *at; at++) {
         is_plain = is_plain && (isalnum((unsigned char)*at) || strchr("_./:@%+,=-", *at));
     }
     if (is_plain) {
-        fputs(text, stdout);
+        fputs(text, file);
         return;
     }
     char shown[PAST_KEY_TEXT_BYTES];
     ctl_escape(text, strlen(text), shown, sizeof shown);
     /* Within $'…', the shell understands the escapes of ctl_escape. */
-    fputs(strpbrk(shown, "\\'") ? "$'" : "'", stdout);
+    fputs(strpbrk(shown, "\\'") ? "$'" : "'", file);
     for (const char *at = shown; *at; at++) {
-        printf("%s%c", *at == '\'' ? "\\" : "", *at);
+        fprintf(file, "%s%c", *at == '\'' ? "\\" : "", *at);
     }
-    putchar('\'');
+    fputc('\'', file);
 }
 
 void past_json_change(json_t *object, struct cairn_commit commit, const char *user,
@@ -230,6 +245,14 @@ void past_json_change(json_t *object, struct cairn_commit commit, const char *us
     json_object_set_new(object, "transaction", commit.time ? json_string(id) : json_null());
     ctl_json_bytes(object, "user", user, strlen(user));
     ctl_json_bytes(object, "claim", claim, strlen(claim));
+}
+
+void past_json_label(json_t *object, const char *label, const char *host)
+{
+    if (label[0]) {
+        ctl_json_bytes(object, "label", label, strlen(label));
+        ctl_json_bytes(object, "host", host, strlen(host));
+    }
 }
 
 void past_json_add(const struct ctl *ctl, json_t *element, uint64_t *count)

@@ -49,6 +49,8 @@ bool past_is_kept(struct ctl *ctl, struct span keys);
 
 /* Formats "ann (uid:1000)", escaped for a terminal. Returns `out`. */
 const char *past_author(const char *user, const char *claim, char out[PAST_AUTHOR_BYTES]);
+/* Appends " label:NAME on HOST" to such an author, unless the label is "". */
+void past_add_label(const char *label, const char *host, char author[PAST_AUTHOR_BYTES]);
 /* Formats a date to the second, in a form that is also a valid WHEN. Returns `out`. */
 const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES]);
 /* Formats the date at which history begins. It is rounded up, so that it can be read. */
@@ -57,9 +59,12 @@ const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES]);
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES]);
 /* Prints text as one word of a shell command. */
 void past_print_word(const char *text);
+void past_write_word(FILE *file, const char *text);
 /* Adds the members "transaction", "user" and "claim". */
 void past_json_change(json_t *object, struct cairn_commit commit, const char *user,
                       const char *claim);
+/* Adds the members "label" and "host", unless the label is "". */
+void past_json_label(json_t *object, const char *label, const char *host);
 
 /* Prints one element of a result and releases it: a line with -o jsonl, and part of an array with
  * -o json. *count is the number of elements so far. past_json_end closes the array. */

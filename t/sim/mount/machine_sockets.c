@@ -102,6 +102,16 @@ uint64_t sockets_now_us(void)
     return caller_now_us(&machine_current()->caller);
 }
 
+const char *sockets_default_label(void)
+{
+    return NULL;
+}
+
+void sockets_host_name(char *out, size_t size)
+{
+    out[0] = '\0';
+}
+
 int sockets_random(void *out, size_t size, struct err *err)
 {
     env_random(&machine_current()->caller.env->env, out, size);
