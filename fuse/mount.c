@@ -137,6 +137,7 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         fprintf(stderr, "cairn-fuse: %s (%s)\n", text, cairn_error(status)->name);
         return cairn_error(status)->exit_code;
     }
+    cairn_label(*out, NULL); /* CAIRN_LABEL is the label of whoever mounts, not of all writers */
     const struct mapping *mapping = &daemon->options.mapping;
     struct cairn_request request = {
         .verb = CAIRN_GET_META,
@@ -214,6 +215,10 @@ static void set_defaults(struct mount *mount, const struct mount_options *option
 {
     mount->uid = options->has_uid ? options->uid : getuid();
     mount->gid = options->has_gid ? options->gid : getgid();
+    snprintf(mount->runs.others.text, sizeof mount->runs.others.text, "%s", options->label);
+    if (gethostname(mount->runs.host, sizeof mount->runs.host) != 0) {
+        mount->runs.host[0] = 0;
+    }
     if (options->has_umask) {
         mount->file_mode = 0666 & ~options->umask;
         mount->directory_mode = 0777 & ~options->umask;

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/author.h"
 #include "base/units.h"
 
 const char mount_options_usage[] =
@@ -46,6 +47,7 @@ const char mount_options_usage[] =
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
     "                   age such as 10m\n"
     "  -o nohistory     hide the directories .cairn-snap and .cairn-history\n"
+    "  -o label=NAME    label this mount's writes in history, except those of a `cairn run`\n"
     "  -o ro,nosuid,…   the generic options of mount(8)\n"
     "  -h, -V           print this help, or the version\n"
     "\n"
@@ -325,6 +327,11 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     if (strcmp(option, "stale") == 0) {
         out->reads_stale = true;
         return true;
+    }
+    if (strncmp(option, "label=", 6) == 0) {
+        snprintf(out->label, sizeof out->label, "%.*s", CAIRN_LABEL_BYTES_MAX, option + 6);
+        return author_label_is_valid(span_of_string(option + 6)) ||
+               fail(error, "%.96s: %s", option, AUTHOR_LABEL_TEXT);
     }
     if (strncmp(option, "at=", 3) == 0) {
         if (option[3] == 0 || strlen(option + 3) >= sizeof out->at) {

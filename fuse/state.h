@@ -14,6 +14,7 @@
 #include "fuse/inode/knode.h"
 #include "fuse/names/outage.h"
 #include "fuse/op/op_queue.h"
+#include "fuse/op/runs.h"
 
 struct op;
 
@@ -33,6 +34,7 @@ struct mount {
     struct inode_table inodes;
     struct knode_table knodes;
     struct data_pool pool;
+    struct runs runs;
     /* Shown for records that don't say. */
     uid_t uid;
     gid_t gid;

@@ -106,6 +106,7 @@ struct data *data_open_copy(struct data *original, enum data_role role)
     copy->next_copy = inode->copies;
     inode->copies = copy;
     copy->writer = original->writer;
+    copy->label = original->label;
     copy->is_local = original->is_local || role == DATA_OLD_VERSION;
     if (original->is_created && role == DATA_DRAFT) {
         copy->is_created = true;
@@ -159,7 +160,7 @@ void data_close(struct data *data)
     CHECK(data->task == NULL && data->waiters == NULL); /* I1 */
     CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
     if (data->owns_xattrs) {
-        xattr_drop(data->mount, &data->meta, data->writer);
+        xattr_drop(data->mount, &data->meta, data->writer, &data->label);
     }
     list_remove(&data->link);
     leave_inode(data);
@@ -482,8 +483,11 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
 {
     uint64_t bytes = request.verb == CAIRN_GET ? data->meta.size : request.value_size;
     bytes = bytes < CAIRN_VALUE_BYTES_MAX ? bytes : CAIRN_VALUE_BYTES_MAX;
-    struct claim claim = claim_of(data->writer);
-    request.claim = claim.text;
+    struct claim claim;
+    request.claim =
+        labels_are_empty(&data->changes.labels)
+            ? claim_make(&claim, data->mount, data->writer, &data->label)
+            : claim_make_shared(&claim, data->mount, data->writer, &data->changes.labels);
     request.key = data->key;
     request.key_size = data->key_size;
     request.timeout_ms = data->mount->timeout_ms + (uint32_t)(bytes / BYTES_PER_MS);
@@ -566,6 +570,15 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
     data->changed_us = clock_wall_us(data->mount);
     data->is_time_shown = false;
     writeback_note_change(data);
+}
+
+void data_note_label(struct data *data, const struct label *label)
+{
+    data->label = *label;
+    labels_add(&data->changes.labels, label);
+    if (data->task != NULL && data->task->is_sending) {
+        labels_add(&data->task->recent.labels, label); /* I2 */
+    }
 }
 
 static void note_truncation(struct data *data)

@@ -31,6 +31,7 @@ struct changes {
     struct ranges ranges;               /* with DATA_PATCHED */
     struct ranges appends;              /* with any kind: the bytes that O_APPEND wrote */
     struct cairn_attributes attributes; /* to set */
+    struct labels labels;               /* of all who have made them */
 };
 
 enum { DATA_UNKNOWN_MAX = 4 /* remembered puts with an unknown outcome */ };
@@ -71,6 +72,7 @@ struct data {
     uint64_t changed_us;    /* wall clock of the last unstored write; else 0 */
     bool is_time_shown;     /* a program has seen changed_us */
     uid_t writer;           /* the user who changed it last, for the claim of its puts */
+    struct label label;     /* that user's, for writes that store no changes of their own */
     uint32_t append_holds;  /* reads during which appends get EAGAIN (ops/io.c) */
     uint64_t due_us;        /* when writeback.c stores the changes; 0: not before the close */
     bool is_writing_back, has_writeback_failed;
@@ -195,6 +197,10 @@ int data_write(struct data *data, struct data_write *write);
 void data_end_write(struct data *data, struct data_write *write);
 int data_resize(struct data *data, uint64_t size, enum data_change kind);
 void op_data_progress(struct op *op, struct data *data, op_step step);
+
+/* Records whose change was just made. The put that stores it carries the labels of all its changes,
+ * so that undoing one run cannot take another writer's data unnoticed. */
+void data_note_label(struct data *data, const struct label *label);
 
 /* Truncates to nothing, which needs no load. */
 void data_replace(struct data *data);

@@ -131,6 +131,7 @@ void description_truncate(struct description *description, bool is_opening)
     data->creator.mode = mode;
     description->has_edits = true;
     data_replace(data);
+    data_note_label(data, &description->opener.label);
 }
 
 void description_begin_change(struct description *description)
@@ -153,6 +154,7 @@ void description_begin_change(struct description *description)
 void description_note_change(struct description *description, enum data_change kind)
 {
     *(kind == DATA_APPENDED ? &description->has_appends : &description->has_edits) = true;
+    data_note_label(description->data, &description->opener.label);
 }
 
 enum data_change description_change_kind(const struct description *description)

@@ -5,13 +5,14 @@
  * with the writer, and so cannot be left behind. */
 #include "opener.h"
 
+#include <fcntl.h>
 #include <stdlib.h>
 
 #include "base/mem.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 
-struct opener opener_of(const struct op *op, int flags, const struct inode *inode,
+struct opener opener_of(struct op *op, int flags, const struct inode *inode,
                         const struct cairn_meta *checked)
 {
     const struct fuse_ctx *caller = fuse_req_ctx(op->request);
@@ -25,6 +26,7 @@ struct opener opener_of(const struct op *op, int flags, const struct inode *inod
         .mode = file.st_mode,
         .uid = file.st_uid,
         .gid = file.st_gid,
+        .label = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY ? *op_label(op) : (struct label){ "" },
     };
 }
 

@@ -13,10 +13,11 @@ struct opener {
     mode_t mode;
     uid_t uid;
     gid_t gid;
+    struct label label; /* of all changes through its description */
 };
 
 /* The caller of the operation, which has opened the file with this record. */
-struct opener opener_of(const struct op *op, int flags, const struct inode *inode,
+struct opener opener_of(struct op *op, int flags, const struct inode *inode,
                         const struct cairn_meta *checked);
 
 /* Whether it may also open the file whose record the data has now. */

@@ -109,8 +109,9 @@ void mount_stat(const struct mount *mount, const struct inode *inode, const stru
     };
 }
 
-void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer)
+void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer,
+                const struct label *label)
 {
-    struct claim claim = claim_of(writer);
-    file_access_remove(mount->cairn, meta, claim.text);
+    struct claim claim;
+    file_access_remove(mount->cairn, meta, claim_make(&claim, mount, writer, label));
 }

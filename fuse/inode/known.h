@@ -21,6 +21,7 @@ struct cairn_attributes mount_owner(fuse_req_t request, const struct inode *dire
 uint64_t mount_mtime_us(const struct mount *mount, const struct inode *inode,
                         const struct cairn_meta *meta);
 /* Deletes the extended attributes of a file that is gone, without waiting. */
-void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer);
+void xattr_drop(struct mount *mount, const struct cairn_meta *meta, uid_t writer,
+                const struct label *label);
 
 #endif

@@ -27,6 +27,7 @@ struct dir_time {
     uint64_t due_us;
     uint64_t began_us, previous_us; /* when the last two delayed writes began; or 0 */
     uid_t writer; /* who changed the entries last */
+    struct label label; /* of all who have changed them since the last write; "" if they differ */
     bool is_pending, is_busy;
     unsigned attempts;
     uint64_t turn;          /* of the inode when the request was sent */
@@ -40,8 +41,8 @@ static void submit(struct dir_time *self, struct cairn_request *request, cairn_d
 {
     struct mapping_target marker;
     if (inode_key(&self->mount->inodes, self->inode, &marker) == 0) {
-        struct claim claim = claim_of(self->writer);
-        request->claim = claim.text;
+        struct claim claim;
+        request->claim = claim_make(&claim, self->mount, self->writer, &self->label);
         request->key = marker.key;
         request->key_size = marker.key_size;
         self->turn = self->inode->turn;
@@ -138,15 +139,22 @@ void dir_time_created(struct mount *mount, struct inode *directory)
     }
 }
 
-void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer)
+void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer,
+                    const struct label *label)
 {
+    struct dir_time *self = directory->dir_time;
     directory->modified_us = clock_host_us();
-    if (directory->dir_time != NULL) {
-        directory->dir_time->is_pending = true;
-        directory->dir_time->writer = writer;
+    if (self != NULL) {
+        /* Undoing one run must not set back a time that others have moved too. */
+        bool is_shared =
+            (self->is_pending || self->is_busy) && strcmp(self->label.text, label->text) != 0;
+        self->label = is_shared ? (struct label){ "" } : *label;
+        self->is_pending = true;
+        self->writer = writer;
     } else if (directory->has_meta && key_is_marker(&directory->meta)) {
         dir_time_created(mount, directory);
         directory->dir_time->writer = writer;
+        directory->dir_time->label = *label;
         write_time(directory->dir_time);
     }
 }

@@ -6,11 +6,13 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+struct label;
 struct inode;
 struct mount;
 
 /* An entry was added or removed just now. The cluster learns of it within a second. */
-void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer);
+void dir_time_touch(struct mount *mount, struct inode *directory, uid_t writer,
+                    const struct label *label);
 /* The directory was created just now, so its next write is due only in a second. */
 void dir_time_created(struct mount *mount, struct inode *directory);
 /* Starts the writes that are due, and returns when the next one is (monotonic) or UINT64_MAX. */

@@ -28,8 +28,11 @@ void op_request_for(struct op *op, void *state, const struct cairn_request *requ
                     op_answer answer)
 {
     struct cairn_request copy = *request;
-    struct claim claim = claim_of(op->uid);
-    copy.claim = claim.text;
+    struct claim claim;
+    if (request->verb == CAIRN_PUT || request->verb == CAIRN_DELETE ||
+        request->verb == CAIRN_SETATTR) {
+        copy.claim = claim_make(&claim, op->mount, op->uid, op_label(op));
+    }
     copy.timeout_ms = op_left_ms(op);
     op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, state);
     op->answer = answer;
@@ -53,8 +56,8 @@ static void op_transacted(void *arg, struct cairn_outcome *outcome)
 void op_transact(struct op *op, const struct cairn_transaction *transaction, op_outcome outcome)
 {
     struct cairn_transaction copy = *transaction;
-    struct claim claim = claim_of(op->uid);
-    copy.claim = claim.text;
+    struct claim claim;
+    copy.claim = claim_make(&claim, op->mount, op->uid, op_label(op));
     copy.timeout_ms = op_left_ms(op);
     op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
     op->outcome = outcome;

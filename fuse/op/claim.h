@@ -1,20 +1,42 @@
-/* The claim that each write of the mount carries (cairn.h, "History"): the local user whose process
- * caused it. */
+/* The author text that each write of the mount carries (base/author.h). Its claim is the local user
+ * whose process caused the write. Its labels are those of all writers whose changes it stores. */
 #ifndef FUSE_CLAIM_H
 #define FUSE_CLAIM_H
 
-#include <stdio.h>
 #include <sys/types.h>
 
-struct claim {
-    char text[sizeof "uid:4294967295"];
+#include "base/author.h"
+
+struct mount;
+
+/* The label of one writer; "" if it has none. */
+struct label {
+    char text[AUTHOR_LABEL_BYTES_MAX + 1];
 };
 
-static inline struct claim claim_of(uid_t uid)
+enum { LABELS_BYTES_MAX = 148 };
+
+/* The labels of several writers. Zeroed, it is empty. */
+struct labels {
+    char list[LABELS_BYTES_MAX + 1]; /* with commas */
+    bool has_others;                 /* a writer has no label, or its label did not fit */
+};
+
+void labels_add(struct labels *labels, const struct label *label);
+
+static inline bool labels_are_empty(const struct labels *labels)
 {
-    struct claim claim;
-    snprintf(claim.text, sizeof claim.text, "uid:%u", (unsigned)uid);
-    return claim;
+    return labels->list[0] == '\0' && !labels->has_others;
 }
+
+struct claim {
+    char text[AUTHOR_TEXT_BYTES_MAX + 1];
+};
+
+/* These return claim->text. */
+const char *claim_make(struct claim *claim, const struct mount *mount, uid_t uid,
+                       const struct label *label);
+const char *claim_make_shared(struct claim *claim, const struct mount *mount, uid_t uid,
+                              const struct labels *labels);
 
 #endif

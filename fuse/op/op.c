@@ -127,6 +127,15 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     return op;
 }
 
+const struct label *op_label(struct op *op)
+{
+    if (!op->knows_label) {
+        op->label = *runs_label(&op->mount->runs, op->thread);
+        op->knows_label = true;
+    }
+    return &op->label;
+}
+
 void op_free(struct op *op)
 {
     CHECK(op->cancel == NULL && op->queue == NULL && op->wake_us == 0); /* I2 */

@@ -64,6 +64,8 @@ struct op {
     op_answer answer;
     op_outcome outcome;
     uint64_t request_id;
+    bool knows_label;
+    struct label label;
 };
 
 /* Allocates a zeroed `type`, whose first member is `struct op op`. It lives until the reply. */
@@ -76,6 +78,9 @@ void op_free(struct op *op);
 void op_fail(struct op *op, int error);
 /* Calls op_fail and returns true, unless `error` is 0. */
 bool op_failed(struct op *op, int error);
+
+/* The caller's label, which is looked up at the first call. It lives as long as the operation. */
+const struct label *op_label(struct op *op);
 
 /* Begins a wait. Then start the work, with op_wake as its callback and `op` as the argument.
  * `cancel` must make the work call back, at once or soon, normally with EINTR. */

@@ -291,6 +291,7 @@ static void setattr_done(struct op *op, int error)
     if ((self->set.mask & CAIRN_ATTR_MTIME) && data_is_changed(seen)) {
         self->set.mask = CAIRN_ATTR_MTIME;
         data_set_attributes(seen, &self->set); /* or its commit would move the time */
+        data_note_label(seen, op_label(op));
     }
     reply_setattr(op, self->knode);
 }
@@ -369,6 +370,7 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     struct data *data = find_seen(self);
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
+        data_note_label(data, op_label(&self->op));
         reply_setattr(&self->op, knode);
         return;
     }

@@ -74,7 +74,7 @@ static void create_stored(struct op *op, int error)
         return;
     }
     data->is_tmpfile = data->owns_xattrs = false;
-    dir_time_touch(op->mount, self->name.directory, op->uid);
+    dir_time_touch(op->mount, self->name.directory, op->uid, op_label(op));
     create_reply(self, false);
 }
 
@@ -89,6 +89,7 @@ static void make_file(struct create *self, struct inode *directory)
     };
     self->data = data_open(mount, inode_make_nameless(&mount->inodes, directory, &meta));
     data_create(self->data, &self->creator);
+    data_note_label(self->data, op_label(&self->op));
 }
 
 /* The kernel has not checked permissions if its lookup came before the other creator's open. */

@@ -43,6 +43,11 @@ void ops_readdirplus(fuse_req_t request, fuse_ino_t number, size_t size, off_t o
 /* statfs.c */
 void ops_statfs(fuse_req_t request, fuse_ino_t number);
 
+/* ioctl.c */
+void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *argument,
+               struct fuse_file_info *file, unsigned flags, const void *in, size_t in_size,
+               size_t out_size);
+
 /* make.c */
 void ops_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode);
 void ops_symlink(fuse_req_t request, const char *target, fuse_ino_t parent, const char *name);

@@ -83,7 +83,7 @@ static void link_answered(void *arg, struct cairn_result *result)
         op_fail(&self->op, link_errno(result->status));
         return;
     }
-    dir_time_touch(self->op.mount, self->name.directory, self->op.uid);
+    dir_time_touch(self->op.mount, self->name.directory, self->op.uid, op_label(&self->op));
     self->name.found.kind = RESOLVE_FILE;
     self->name.found.value_meta = result->meta;
     self->name.found.value_meta.attributes.form = CAIRN_NAME;
@@ -120,9 +120,9 @@ static void link_send(struct op *op, int error)
             .key = file.key, .key_size = file.key_size, .condition = CAIRN_IF_ID, .id = inode->id
         };
     }
-    struct claim claim = claim_of(op->uid);
+    struct claim claim;
     struct cairn_linking linking = {
-        .claim = claim.text,
+        .claim = claim_make(&claim, op->mount, op->uid, op_label(op)),
         .key = file.key,
         .key_size = file.key_size,
         .name = name->key,

@@ -277,6 +277,7 @@ static void append_to_drafts(struct op *op, int error)
             op_data_progress(op, draft, append_to_drafts);
             return;
         }
+        data_note_label(draft, &self->description->opener.label);
         file_drop_privileges(op->request, draft);
         pages_note_change(draft, NULL, false);
         self->draft_serial = draft->serial;
@@ -399,6 +400,8 @@ static void allocate(struct op *op, int error)
         error = data_resize(data, self->grows_to, kind);
     }
     if (error == EAGAIN) {
+        data_note_label(data,
+                        &self->description->opener.label); /* a part may be stored meanwhile */
         op_data_progress(op, data, allocate);
         return;
     }

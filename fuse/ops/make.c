@@ -40,7 +40,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
     } else if (type_is_device(self->mode)) {
         inode->device = meta_device(self->value, meta->size);
     }
-    dir_time_touch(mount, self->name.directory, self->op.uid);
+    dir_time_touch(mount, self->name.directory, self->op.uid, op_label(&self->op));
     struct knode *knode = reply_new_knode(mount, inode, &self->name);
     knode_prefer(knode);
     reply_entry(&self->op, knode, NULL, NULL);

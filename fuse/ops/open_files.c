@@ -39,12 +39,13 @@ bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta)
     return is_seen;
 }
 
-bool file_defer_attributes(struct inode *inode, pid_t caller,
+bool file_defer_attributes(struct op *op, struct inode *inode,
                            const struct cairn_attributes *attributes)
 {
-    struct data *data = drafts_or_data(inode, caller);
+    struct data *data = drafts_or_data(inode, op->thread);
     if (data_is_changed(data)) {
         data_set_attributes(data, attributes);
+        data_note_label(data, op_label(op));
     }
     return data_is_changed(data);
 }
@@ -150,8 +151,9 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
         data_merge_attributes(&open->meta.attributes, &number);
         open->owns_xattrs = true;
         open->writer = op->uid;
+        open->label = *op_label(op);
     } else {
-        xattr_drop(mount, meta, op->uid);
+        xattr_drop(mount, meta, op->uid, op_label(op));
     }
     keep->made_local = false;
     file_keep_end(keep);

@@ -18,7 +18,7 @@ bool file_has_unstored_below(const struct mount *mount, const struct inode *dire
 /* Whether the caller sees the open file instead of the record; *meta describes it then. */
 bool file_view(const struct inode *inode, pid_t caller, struct cairn_meta *meta);
 /* Whether the file has unstored changes, with which these attributes will now be stored. */
-bool file_defer_attributes(struct inode *inode, pid_t caller,
+bool file_defer_attributes(struct op *op, struct inode *inode,
                            const struct cairn_attributes *attributes);
 
 /* Carries out O_TRUNC. The kernel empties the knode itself. */

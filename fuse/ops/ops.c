@@ -89,6 +89,7 @@ const struct fuse_lowlevel_ops mount_operations = {
     .releasedir = ops_releasedir,
     .fsyncdir = ops_fsyncdir,
     .statfs = ops_statfs,
+    .ioctl = ops_ioctl,
     .symlink = guarded_symlink,
     .readlink = ops_readlink,
     .link = guarded_link,

@@ -106,7 +106,7 @@ void parent_adjust(const struct parent *parent, const struct mount *mount,
 void parent_left(struct op *op, const struct name *name)
 {
     struct mount *mount = op->mount;
-    dir_time_touch(mount, name->directory, op->uid);
+    dir_time_touch(mount, name->directory, op->uid, op_label(op));
     if (mapping_is_piece(name->directory->name) && mount->virtual_count < VIRTUAL_MAX) {
         mount_set_virtual(mount, name->directory, true);
     }

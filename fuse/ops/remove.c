@@ -208,7 +208,7 @@ static void rmdir_deleted(struct op *op, struct cairn_result *result)
     } else if (result->status != 0) {
         op_fail(op, is_outdated(result) ? EBUSY : data_errno(result->status));
     } else {
-        xattr_drop(op->mount, &self->name.found.marker_meta, op->uid);
+        xattr_drop(op->mount, &self->name.found.marker_meta, op->uid, op_label(op));
         rmdir_gone(self);
     }
 }

@@ -168,7 +168,7 @@ static void sent(struct op *op, const struct cairn_outcome *outcome)
     move_inode(op->mount, &self->from, &self->to);
     parent_left(op, &self->from.name);
     if (self->to.name.directory != self->from.name.directory) {
-        dir_time_touch(op->mount, self->to.name.directory, op->uid);
+        dir_time_touch(op->mount, self->to.name.directory, op->uid, op_label(op));
     }
     op_fail(op, 0);
 }

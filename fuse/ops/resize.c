@@ -124,6 +124,8 @@ static void resize(struct op *op, int error)
     pages_note_change(self->data, self->knode, true);
     if (description != NULL) {
         description_note_change(description, DATA_EDITED);
+    } else {
+        data_note_label(self->data, op_label(op));
     }
     if (description == NULL && self->data->role != DATA_DRAFT) {
         op_data(op, self->data, DATA_COMMIT, truncation_stored);

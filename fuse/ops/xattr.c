@@ -107,9 +107,9 @@ static void attached(struct op *op, int error)
     struct xattr *self = OP_STATE(struct xattr, op);
     struct cairn_attributes number = number_attribute(self);
     if (error == 0) {
-        file_defer_attributes(self->file.inode, op->thread, &number); /* for the writer's view */
+        file_defer_attributes(op, self->file.inode, &number); /* for the writer's view */
     } else if (error != EIO) { /* after EIO the file may have the number */
-        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number }, op->uid);
+        xattr_drop(op->mount, &(struct cairn_meta){ .attributes = number }, op->uid, op_label(op));
     }
     if (error == EAGAIN) {
         again(self);
@@ -135,7 +135,7 @@ static void list_written(struct op *op, struct cairn_result *result)
     bool may_defer = !self->is_new || file_is_unstored(inode) || inode->is_detached;
     if (status == CAIRN_CONDITION_FAILED || status == CAIRN_EXISTS || status == CAIRN_NOT_FOUND) {
         again(self);
-    } else if (status != 0 || (may_defer && file_defer_attributes(inode, op->thread, &number))) {
+    } else if (status != 0 || (may_defer && file_defer_attributes(op, inode, &number))) {
         op_fail(op, data_errno(status));
     } else if (!self->is_new) {
         op_change_inode(op, &self->file, &number, true, ctime_moved);

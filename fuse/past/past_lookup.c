@@ -552,7 +552,8 @@ static void change_snapshot(struct op *op, enum cairn_history_verb verb, op_step
     struct mount *mount = op->mount;
     bool has_claim = verb == CAIRN_HISTORY_SNAPSHOT_CREATE ||
                      (op->uid != 0 && op->uid != mount->past->settings.owner);
-    struct claim claim = claim_of(op->uid);
+    struct claim claim;
+    claim_make(&claim, mount, op->uid, &(struct label){ "" });
     cairn_claim(mount->cairn, has_claim ? claim.text : NULL); /* the request has no such field */
     past_op_history(base, change, step);
     cairn_claim(mount->cairn, NULL);

@@ -60,6 +60,13 @@ static void route_statfs(fuse_req_t request, fuse_ino_t number)
     mount_operations.statfs(request, number);
 }
 
+static void route_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *argument,
+                        struct fuse_file_info *file, unsigned flags, const void *in, size_t in_size,
+                        size_t out_size)
+{
+    mount_operations.ioctl(request, number, command, argument, file, flags, in, in_size, out_size);
+}
+
 static void route_forget_multi(fuse_req_t request, size_t count, struct fuse_forget_data *forgets)
 {
     size_t present_count = 0;
@@ -221,6 +228,7 @@ const struct fuse_lowlevel_ops past_operations = {
     .releasedir = route_releasedir,
     .fsyncdir = route_fsyncdir,
     .statfs = route_statfs,
+    .ioctl = route_ioctl,
     .symlink = route_symlink,
     .readlink = route_readlink,
     .link = route_link,

@@ -1463,6 +1463,16 @@ void cairn_content_close(struct cairn_content *content)
     }
 }
 
+int cairn_label(struct cairn *cairn, const char *label)
+{
+    return 0;
+}
+
+bool cairn_records_labels(const struct cairn *cairn)
+{
+    return true;
+}
+
 uint64_t cairn_value_bytes_max(const struct cairn *cairn)
 {
     return 0;

@@ -10,6 +10,7 @@
 #include "fuse/sys/holders.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
+#include "fuse/sys/process.h"
 #include "fuse/sys/spill.h"
 
 /* syslog.h and base/logger.h both define these. */
@@ -76,6 +77,27 @@ void *spill_map(size_t size)
 void spill_unmap(void *bytes, size_t size)
 {
     CHECK(!"nothing was mapped");
+}
+
+/* --- process.h. No process registers a run. */
+
+bool process_inspect(pid_t thread, struct process *out)
+{
+    return false;
+}
+
+int process_watch(pid_t pid)
+{
+    return -1;
+}
+
+bool process_is_alive(int watch)
+{
+    return false;
+}
+
+void process_unwatch(int watch)
+{
 }
 
 /* --- caller.h and holders.h. Processes are unrelated, and none gets a signal. */

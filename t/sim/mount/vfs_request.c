@@ -353,6 +353,11 @@ int fuse_reply_statfs(fuse_req_t request, const struct statvfs *numbers)
     return unexpected(request);
 }
 
+int fuse_reply_ioctl(fuse_req_t request, int result, const void *bytes, size_t size)
+{
+    return unexpected(request);
+}
+
 int fuse_reply_xattr(fuse_req_t request, size_t count)
 {
     return unexpected(request);

@@ -88,7 +88,7 @@ static void test_many_names_cost_one_write(void **state)
     struct inode *directory = look_up("d");
     fake_cairn_counts(mount.cairn, &before);
     for (int i = 0; i < 1000; i++) {
-        dir_time_touch(&mount, directory, 0);
+        dir_time_touch(&mount, directory, 0, &mount.runs.others);
         mount_tick(&mount);
         cairn_step(mount.cairn);
     }
@@ -109,7 +109,7 @@ static void test_a_late_write_keeps_the_ctime(void **state)
     uint64_t created_us = call(CAIRN_PUT, "d/", 1000000).meta.time_us;
     struct inode *directory = look_up("d");
     dir_time_created(&mount, directory);
-    dir_time_touch(&mount, directory, 0);
+    dir_time_touch(&mount, directory, 0, &mount.runs.others);
     directory->modified_us -= 500 * 1000;
     while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
@@ -122,9 +122,9 @@ static void test_a_late_write_keeps_the_ctime(void **state)
 static void test_a_time_that_another_host_sets_stays(void **state)
 {
     call(CAIRN_PUT, "d/", 1000000);
-    dir_time_touch(&mount, look_up("d"), 0);
+    dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
     work();
-    dir_time_touch(&mount, look_up("d"), 0);
+    dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
     call(CAIRN_SETATTR, "d/", 2000000);
     while (dir_time_flush(&mount, UINT64_MAX)) {
         cairn_step(mount.cairn);
@@ -143,7 +143,7 @@ static void test_a_time_set_before_the_first_write_stays(void **state)
 {
     for (uint64_t set_us = 1000000; set_us <= 3000000; set_us += 1000000) {
         call(CAIRN_PUT, "d/", 2000000);
-        dir_time_touch(&mount, look_up("d"), 0);
+        dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
         call(CAIRN_SETATTR, "d/", set_us); /* the second is the time that it had */
         assert_int_equal(shown_us("d"), set_us);
         finish_all();
@@ -160,13 +160,13 @@ static void test_other_changes_of_the_record_keep_nothing(void **state)
                                    .attributes = { .mask = CAIRN_ATTR_MODE, .mode = 0700 } };
     struct cairn_result result;
     call(CAIRN_PUT, "d/", 2000000);
-    dir_time_touch(&mount, look_up("d"), 0);
+    dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
     cairn_call(mount.cairn, &chmod, &result);
     finish_all();
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
     /* Another mount's write for an earlier name. */
     start_us = clock_wall_us(&mount);
-    dir_time_touch(&mount, look_up("d"), 0);
+    dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
     call(CAIRN_SETATTR, "d/", start_us - 1000000);
     finish_all();
     assert_in_range(recorded_us("d/"), start_us, clock_wall_us(&mount));
@@ -189,7 +189,7 @@ static void test_a_deleted_directory_stays_deleted(void **state)
     struct cairn *other = fake_cairn_share(mount.cairn);
     call(CAIRN_PUT, "d/", 1000000);
     fake_cairn_hook(mount.cairn, delete_first, other);
-    dir_time_touch(&mount, look_up("d"), 0);
+    dir_time_touch(&mount, look_up("d"), 0, &mount.runs.others);
     work();
     fake_cairn_hook(mount.cairn, NULL, NULL);
     assert_int_equal(call(CAIRN_GET_META, "d/", 0).status, CAIRN_NOT_FOUND);
@@ -200,8 +200,8 @@ static void test_directories_without_a_record_get_none(void **state)
 {
     call(CAIRN_PUT, "users/42", 0);
     mount.started_us = 1000000;
-    dir_time_touch(&mount, look_up("users"), 0);
-    dir_time_touch(&mount, mount.inodes.root, 0);
+    dir_time_touch(&mount, look_up("users"), 0, &mount.runs.others);
+    dir_time_touch(&mount, mount.inodes.root, 0, &mount.runs.others);
     work();
     assert_int_equal(fake_cairn_keys(mount.cairn), 1);
     assert_true(shown_us("users") > 1000000);

@@ -1,0 +1,22 @@
+/* The host's tree of processes. */
+#ifndef FUSE_PROCESS_H
+#define FUSE_PROCESS_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct process {
+    pid_t pid, parent; /* in the mount's PID namespace; the parent is 0 if it is outside */
+    pid_t own_pid;     /* in the process's own namespace */
+};
+
+/* Describes the thread's process. Returns false if /proc does not show it, or it is being reaped. */
+bool process_inspect(pid_t thread, struct process *out);
+
+/* Returns a watch on the process that has this id now, or -1. */
+int process_watch(pid_t pid);
+/* False once the process has exited, even if its id is used again. */
+bool process_is_alive(int watch);
+void process_unwatch(int watch);
+
+#endif
