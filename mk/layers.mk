@@ -86,6 +86,7 @@ SIBLINGS_tools/dev        := cli security sql
 SIBLINGS_tools/history    := cli
 SIBLINGS_tools/keys       := cli history transfer
 SIBLINGS_tools/lock       := cli
+SIBLINGS_tools/run        := cli history lock/job.h
 SIBLINGS_tools/security   := cli
 SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/transfer   := cli history watch

@@ -246,6 +246,7 @@ int ctl_snapshot_remove(struct ctl *ctl);
 int ctl_log(struct ctl *ctl);
 int ctl_diff(struct ctl *ctl);
 int ctl_undo(struct ctl *ctl);
+int ctl_run(struct ctl *ctl);
 int ctl_backup(struct ctl *ctl);
 int ctl_verify(struct ctl *ctl);
 int ctl_restore(struct ctl *ctl);

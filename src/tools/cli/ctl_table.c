@@ -528,7 +528,7 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = 1,
         .run = ctl_log,
         .options = {
-            { "by", 0, "USER", "only the changes of this user, or of a claim such as uid:1000" },
+            { "by", 0, "USER", "only the changes of this user, claim (uid:1000) or label (label:NAME)" },
             { "since", 0, "WHEN", "only changes after this point (default: all that are kept)" },
             { "until", 0, "WHEN", "only changes up to this point (default: now)" },
             { "limit", 'n', "N", "read at most N changes (default: no limit)" },
@@ -598,7 +598,7 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_undo,
         .options = {
             { "to", 0, "WHEN", "undo the changes of KEY or PREFIX after this point" },
-            { "by", 0, "USER", "undo only the changes of this user, or of a claim such as uid:1000" },
+            { "by", 0, "USER", "undo only the changes of this user, claim (uid:1000) or label (label:NAME)" },
             { "dry-run", 'n', NULL, "list what would change, and change nothing" },
             { "skip-conflicts", 0, NULL, "leave conflicting keys as they are, and undo the rest" },
             { "overwrite-conflicts", 0, NULL, "undo conflicting keys too" },
@@ -622,6 +622,34 @@ const struct ctl_command ctl_commands[] = {
             "cairn undo 6629c1a04e7d3000-17",
             "cairn undo config/ --to 10m --by alice --dry-run",
             "cairn undo config/ --to before-upgrade",
+        },
+    },
+    {
+        .name = "run",
+        .group = group_history,
+        .summary = "run a command, show what it changed, and print how to undo it",
+        .arguments = "-- CMD…",
+        .arguments_min = 1,
+        .arguments_max = -1,
+        .run = ctl_run,
+        .options = {
+            { "label", 0, "NAME",
+              "the label of its writes: letters, digits and ._-/ (default: the program's name and "
+              "a random number)" },
+        },
+        .details =
+            "Labels everything that the command and its descendants write through this host's "
+            "mounts, the cairn command, the C library and psql. When the last of these processes "
+            "has exited, it prints their changes and the undo command on standard error. That "
+            "undo leaves other writers' changes alone, also those of the same user.\n\n"
+            "Only keys that a history rule keeps can be undone. If no rule keeps the working "
+            "directory, it warns first, and on a terminal asks whether to go on.\n\n"
+            "Signals and the terminal are passed on. Exits with the command's status, or with 125 "
+            "if it has not started the command. `cairn log` and `cairn undo` select the run with "
+            "--by label:NAME. The variable CAIRN_LABEL labels a cairn command without a run.",
+        .examples = {
+            "cairn run -- ./refactor.sh",
+            "cairn run --label migration-42 -- psql -f migrate.sql",
         },
     },
     {

@@ -232,7 +232,7 @@ static bool has_endpoint(const char *list, const char *endpoint, size_t size)
     return false;
 }
 
-static bool share_endpoint(const char *left, const char *right)
+bool path_share_endpoint(const char *left, const char *right)
 {
     for (const char *at = left; *at; at += strspn(at, ",")) {
         size_t size = strcspn(at, ",");
@@ -251,7 +251,7 @@ static int use_mount_endpoints(struct translation *self)
     const struct mount_path *path = &self->path;
     char shown[PAST_KEY_TEXT_BYTES];
     if (ctl->has_endpoints || !path->endpoints[0] ||
-        share_endpoint(path->endpoints, ctl->endpoints)) {
+        path_share_endpoint(path->endpoints, ctl->endpoints)) {
         return 0;
     }
     ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown);
@@ -280,7 +280,8 @@ static int check_cluster(struct translation *self)
     char shown[PAST_KEY_TEXT_BYTES], key[PAST_KEY_TEXT_BYTES];
     file_access_cluster(ctl_open(self->ctl), ours);
     bool has_id = mount_path_cluster(path->mount, its, sizeof its);
-    if (has_id ? strcmp(ours, its) == 0 : share_endpoint(path->endpoints, self->ctl->endpoints)) {
+    if (has_id ? strcmp(ours, its) == 0
+               : path_share_endpoint(path->endpoints, self->ctl->endpoints)) {
         return 0;
     }
     if (!path->endpoints[0]) {
@@ -292,6 +293,18 @@ static int check_cluster(struct translation *self)
     return ctl_usage("%s is on a mount of %s cluster than %s; pass --endpoints %s", self->shown,
                      has_id ? "another" : "what may be another", self->ctl->endpoints,
                      ctl_escape(path->endpoints, strlen(path->endpoints), shown, sizeof shown));
+}
+
+int path_use_endpoints(struct ctl *ctl, const struct mount_path *directory)
+{
+    return use_mount_endpoints(
+        &(struct translation){ .ctl = ctl, .shown = "this directory", .path = *directory });
+}
+
+int path_check_cluster(struct ctl *ctl, const struct mount_path *directory)
+{
+    return check_cluster(
+        &(struct translation){ .ctl = ctl, .shown = "this directory", .path = *directory });
 }
 
 /* --- The argument */

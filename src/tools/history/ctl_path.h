@@ -6,6 +6,7 @@
 #define TOOLS_CTL_PATH_H
 
 #include "tools/cli/ctl.h"
+#include "tools/cli/mount_path.h"
 
 /* Returns the index of the command's argument that may be a path, or -1. */
 int path_argument_of(const struct ctl_command *command);
@@ -13,5 +14,13 @@ int path_argument_of(const struct ctl_command *command);
 /* Translates that argument, and may set the endpoints. Call it before the handle is opened.
  * Returns 0, or prints an error and returns the exit code. */
 int path_translate(struct ctl *ctl);
+
+/* Two steps of that, for the working directory. The first takes its mount's endpoints unless others
+ * are configured. The second fails if the mount shows another cluster; a node must have answered
+ * before. Both return like path_translate. */
+int path_use_endpoints(struct ctl *ctl, const struct mount_path *directory);
+int path_check_cluster(struct ctl *ctl, const struct mount_path *directory);
+/* Whether two lists of endpoints have one in common. */
+bool path_share_endpoint(const char *left, const char *right);
 
 #endif

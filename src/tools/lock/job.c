@@ -25,8 +25,9 @@
 
 enum { NOT_RUNNABLE = 126, NOT_FOUND = 127, REST_MS = 5000 };
 
-static const int passed_on[] = { SIGINT, SIGTERM, SIGHUP };
-enum { PASSED_ON = sizeof passed_on / sizeof *passed_on };
+/* The first RECORDED of them ask the job to end. */
+static const int passed_on[] = { SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH };
+enum { RECORDED = 3, PASSED_ON = sizeof passed_on / sizeof *passed_on };
 
 /* `group` is the command's process ID and process group ID, or 0 if there is no command. */
 static volatile sig_atomic_t last_signal, group;
@@ -74,8 +75,8 @@ static void note_continued(int number)
     was_continued = 1;
 }
 
-/* Forwards Ctrl-Z. The command decides whether to stop; if it does, this process stops too. */
-static void pass_on_stop(int number)
+/* Also forwards Ctrl-Z. The command decides whether to stop; if it does, this process stops too. */
+static void pass_on_unrecorded(int number)
 {
     int error = errno;
     signal_group(number);
@@ -94,17 +95,37 @@ static void handle(int number, void (*handler)(int))
     sigaction(number, &action, NULL);
 }
 
-void job_take_signals(void)
+static void take_signals(size_t from, size_t to, void (*handler)(int))
 {
-    job.terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
-    for (size_t i = 0; i < PASSED_ON; i++) {
+    for (size_t i = from; i < to; i++) {
         struct sigaction before;
         sigaction(passed_on[i], NULL, &before);
         job.is_taken[i] = before.sa_handler != SIG_IGN; /* keep ignoring it, as under nohup */
         if (job.is_taken[i]) {
-            handle(passed_on[i], pass_on);
+            handle(passed_on[i], handler);
         }
     }
+}
+
+void job_take_signals(void)
+{
+    job.terminal = open("/dev/tty", O_RDWR | O_CLOEXEC | O_NOCTTY);
+    take_signals(0, RECORDED, pass_on);
+}
+
+void job_pass_other_signals(void)
+{
+    take_signals(RECORDED, PASSED_ON, pass_on_unrecorded);
+}
+
+void job_release_signals(void)
+{
+    for (size_t i = 0; i < PASSED_ON; i++) {
+        if (job.is_taken[i]) {
+            signal(passed_on[i], SIG_DFL);
+        }
+    }
+    signal(SIGTSTP, SIG_DFL);
 }
 
 int job_signal(void)
@@ -148,7 +169,7 @@ static void stop_as_well(int number)
     was_continued = 0;
     handle(number, SIG_DFL);
     kill(0, number);
-    handle(SIGTSTP, pass_on_stop);
+    handle(SIGTSTP, pass_on_unrecorded);
     if (!was_continued && foreground_group() != getpgrp()) {
         /* This process group is orphaned: no shell would ever continue it. Send SIGHUP, as the
          * kernel does for such groups. */
@@ -214,12 +235,7 @@ static _Noreturn void run(char *const argv[], int go, const sigset_t *mask)
     setpgid(0, 0);
     prctl(PR_SET_PDEATHSIG, SIGKILL); /* in case the guard is killed too */
     group = 0;
-    for (size_t i = 0; i < PASSED_ON; i++) {
-        if (job.is_taken[i]) {
-            signal(passed_on[i], SIG_DFL);
-        }
-    }
-    signal(SIGTSTP, SIG_DFL);
+    job_release_signals();
     sigprocmask(SIG_SETMASK, mask, NULL);
     while ((size = read(go, &byte, 1)) < 0 && errno == EINTR) {
     }
@@ -275,7 +291,7 @@ bool job_start(char *const argv[])
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     handle(SIGCHLD, note_child);
     handle(SIGCONT, note_continued);
-    handle(SIGTSTP, pass_on_stop);
+    handle(SIGTSTP, pass_on_unrecorded);
     fflush(NULL);
     sigfillset(&all);
     sigprocmask(SIG_BLOCK, &all, &before);
@@ -304,7 +320,7 @@ static void note_end(int status)
         job.interrupted = front == group ? 0 : front == getpgrp() ? getpid() : -1;
     }
     take_terminal_back();
-    if (last_signal != 0 || job.interrupted >= 0) {
+    if (job_was_interrupted()) {
         job_end(REST_MS); /* a shell's background processes ignore Ctrl-C */
     }
 }
@@ -332,6 +348,16 @@ bool job_turn(void)
     kill(job.guard, SIGKILL);
     waitpid(job.guard, NULL, 0);
     return false;
+}
+
+bool job_has_ended(void)
+{
+    return job.has_ended;
+}
+
+bool job_was_interrupted(void)
+{
+    return last_signal != 0 || job.interrupted >= 0;
 }
 
 void job_keep(uint64_t ms)

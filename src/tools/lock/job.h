@@ -11,9 +11,9 @@
  *
  * A process can run only one job, because the signal handlers need global state.
  *
- * ctl_lock.c is the caller. It calls job_take_signals and job_start, then job_keep and job_turn in
- * a loop until job_turn returns false. job_status then has the result, and job_pass_interrupt comes
- * last. job_turn reaps every child of this process, so the caller must have no others. */
+ * ctl_lock.c and run_job.c call job_take_signals and job_start, then job_turn in a loop until it
+ * returns false. job_status then has the result, and job_pass_interrupt comes last. job_turn reaps
+ * every child of this process, so the caller must have no others. */
 #ifndef TOOLS_JOB_H
 #define TOOLS_JOB_H
 
@@ -23,6 +23,10 @@
 /* Installs handlers for SIGINT, SIGTERM and SIGHUP, except for those that are being ignored. A
  * handler records the signal for job_signal and forwards it to the job. */
 void job_take_signals(void);
+/* Also forwards SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH, without recording them. */
+void job_pass_other_signals(void);
+/* Gives all these signals their default actions again. */
+void job_release_signals(void);
 /* Returns the last signal that was recorded, or 0. */
 int job_signal(void);
 
@@ -36,6 +40,10 @@ bool job_start(char *const argv[]);
  * continued, the job stays stopped until the next call, so the caller can first check whether it
  * may still run. */
 bool job_turn(void);
+/* Whether the command itself has exited. Other processes of the job may be left. */
+bool job_has_ended(void);
+/* Whether a signal was recorded, or Ctrl-C has ended the command. */
+bool job_was_interrupted(void);
 /* Sets a deadline: the job is killed after `ms` milliseconds unless this is called again. */
 void job_keep(uint64_t ms);
 /* Sends SIGTERM to the job, and SIGKILL to what remains after `ms` milliseconds. */

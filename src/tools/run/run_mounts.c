@@ -1,0 +1,107 @@
+/* Which cluster a run uses, and its registration with the host's mounts.
+ *
+ * Besides the working directory's mount, it registers only with mounts whose line in the mount table
+ * has an endpoint of the cluster. A mount of another cluster is never touched: the undo could not cover it, and it may
+ * be hung. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fsformat/run_ioctl.h"
+#include "tools/history/ctl_path.h"
+#include "tools/run/run.h"
+
+/* Whether a `cairn` command without options would use this cluster. */
+static bool are_default(const char *endpoints)
+{
+    const char *const none[CTL_CLUSTER_OPTIONS] = { NULL };
+    struct ctl plain = { 0 };
+    ctl_find_cluster(&plain, none);
+    bool is_shared = path_share_endpoint(plain.endpoints, endpoints);
+    ctl_free_cluster(&plain);
+    return is_shared;
+}
+
+bool run_find_directory(struct run *run)
+{
+    enum mount_path_status status = mount_path_find(&run->mounts, ".", &run->directory);
+    if (status != MOUNT_PATH_OK && status != MOUNT_PATH_ELSEWHERE) {
+        ctl_fail(CAIRN_USAGE, "cannot run in this directory: %s", mount_path_status_text(status));
+        return false;
+    }
+    run->is_on_mount = status == MOUNT_PATH_OK;
+    if (run->is_on_mount && path_use_endpoints(run->ctl, &run->directory) != 0) {
+        return false;
+    }
+    run->names_endpoints = !are_default(run->ctl->endpoints);
+    return true;
+}
+
+/* Returns 0 or an errno. */
+static int register_at(const char *directory, const char *label)
+{
+    struct run_registration registration = { .pid = getpid() };
+    snprintf(registration.label, sizeof registration.label, "%s", label);
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int error = fd < 0 || ioctl(fd, RUN_IOCTL_REGISTER, &registration) != 0 ? errno : 0;
+    if (fd >= 0) {
+        close(fd);
+    }
+    return error;
+}
+
+static const char *explain(int error)
+{
+    switch (error) {
+    case ENOTTY:
+    case ENOSYS:
+        return "its cairn-fuse is older than 0.3.0; upgrade it and mount again";
+    case EPROTONOSUPPORT:
+        return "it has not yet seen that all nodes run 0.3.0; write a file there, and try again";
+    case ESRCH:
+        return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
+               "cairn-fuse in an outer one";
+    case EUSERS:
+        return "it has too many runs; wait until one has ended";
+    default:
+        return strerror(error);
+    }
+}
+
+static bool is_of_cluster(const struct run *run, const struct mount_path_entry *mount)
+{
+    char endpoints[MOUNT_SOURCE_BYTES_MAX];
+    snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(mount->source, "/"), mount->source);
+    return mount->is_cairn &&
+           (path_share_endpoint(endpoints, run->ctl->endpoints) ||
+            (run->is_on_mount && path_share_endpoint(endpoints, run->directory.endpoints)));
+}
+
+bool run_register(const struct run *run)
+{
+    const struct mount_path_entry *own = run->is_on_mount ? run->directory.mount : NULL;
+    int error = own ? register_at(".", run->label) : 0;
+    if (error != 0) {
+        ctl_fail(error == ESRCH || error == EUSERS ? CAIRN_FAILED : CAIRN_UNSUPPORTED,
+                 "cannot label the writes to %s: %s", own->mountpoint, explain(error));
+        return false;
+    }
+    if (own && path_check_cluster(run->ctl, &run->directory) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < run->mounts.count; i++) {
+        const struct mount_path_entry *mount = &run->mounts.entries[i];
+        if (!is_of_cluster(run, mount) || (own && mount->device == own->device)) {
+            continue;
+        }
+        error = register_at(mount->mountpoint, run->label);
+        /* The command cannot write to a dead mount or to another user's private one either. */
+        bool is_unusable = error == ENOTCONN || (error == EACCES && mount->owner != geteuid());
+        if (error != 0 && !is_unusable) {
+            ctl_warn("writes to %s will not be labelled: %s", mount->mountpoint, explain(error));
+        }
+    }
+    return true;
+}

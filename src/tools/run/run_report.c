@@ -1,0 +1,345 @@
+/* What `cairn run` says about history: the warning before the command, and the report after it.
+ *
+ * An undo takes one prefix, all of which must have history. So the report has one *part* for each
+ * outermost rule under which the run has written. The rule's log gives the part's prefix and its first
+ * transaction. A dry run of the undo then gives the net changes, without temporary files, and the
+ * keys that others have changed too. */
+#include <stdlib.h>
+
+#include "base/author.h"
+#include "base/check.h"
+#include "tools/history/ctl_past.h"
+#include "tools/run/run.h"
+
+enum { CHANGES_SHOWN = 10, CONFLICTS_SHOWN = 10 };
+
+struct part {
+    char prefix[CAIRN_KEY_BYTES_MAX + 1];
+    size_t prefix_size;
+    struct cairn_commit first; /* its time is 0 if the run has written nothing here */
+    bool needs_parts;          /* the undo is too large for one transaction */
+};
+
+/* The first changes of one kind of file, as lines. */
+struct sample {
+    char lines[CHANGES_SHOWN][PAST_KEY_TEXT_BYTES + 16];
+    size_t count;
+};
+
+struct report {
+    const struct run *run;
+    char by[sizeof AUTHOR_BY_LABEL + CAIRN_LABEL_BYTES_MAX];
+    uint64_t changes, conflicts;
+    uint64_t kinds[CAIRN_LOG_DELETE + 1]; /* by the action that undoes them */
+    struct sample visible, hidden;        /* hidden files, such as those of .git, come last */
+    bool is_incomplete;
+};
+
+static struct span prefix_of_rule(const struct cairn_history_rule *rule)
+{
+    return span_of(rule->prefix, rule->prefix_size);
+}
+
+static struct span directory_of(const struct run *run)
+{
+    return span_of(run->directory.key, run->directory.key_size);
+}
+
+static void print_cairn(const struct run *run)
+{
+    fputs("cairn ", stderr);
+    if (run->names_endpoints) {
+        fputs("--endpoints ", stderr);
+        past_write_word(stderr, run->ctl->endpoints);
+        fputc(' ', stderr);
+    }
+}
+
+static bool is_kept(const struct run *run, const struct cairn_history_report *catalog)
+{
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        if (!run->is_on_mount ||
+            span_has_prefix(directory_of(run), prefix_of_rule(&catalog->rules[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool run_check_history(const struct run *run, const struct cairn_history_report *catalog)
+{
+    char shown[PAST_KEY_TEXT_BYTES];
+    if (!run->is_on_mount) {
+        ctl_warn(
+            "this directory is not on a Cairn mount, so changes of its files cannot be undone");
+    }
+    if (is_kept(run, catalog)) {
+        return true;
+    }
+    ctl_warn("no rule keeps the history of %s, so the command's changes there cannot be undone",
+             run->is_on_mount && run->directory.key_size > 0
+                 ? past_prefix(run->directory.key, run->directory.key_size, shown)
+                 : "the cluster's keys");
+    fputs("cairn: to keep it, run this first: ", stderr);
+    print_cairn(run);
+    fputs("history keep ", stderr);
+    past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
+    fputs(" --for 7d\n", stderr);
+    return false;
+}
+
+/* --- Finding the parts */
+
+/* Shortens the prefix to a directory that contains the key, but not below `size_min`. An argument
+ * cannot contain NUL. */
+static void cover(struct part *part, struct span key, size_t size_min)
+{
+    size_t size = 0;
+    while (size < part->prefix_size && size < key.size && key.data[size] != '\0' &&
+           key.data[size] == (uint8_t)part->prefix[size]) {
+        size++;
+    }
+    while (size > size_min && part->prefix[size - 1] != '/') {
+        size--;
+    }
+    part->prefix_size = size;
+    part->prefix[size] = '\0';
+}
+
+/* Reads the run's changes under a prefix. With `since` 0, it reads those that are still kept. */
+static int read_part(const struct report *report, struct span prefix, uint64_t since,
+                     struct part *part)
+{
+    const struct run *run = report->run;
+    struct cairn_log_options options = {
+        .prefix = prefix.data, .prefix_size = prefix.size, .since = since, .by = report->by
+    };
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    int status = cairn_log_open(ctl_open(run->ctl), &options, &log);
+    if (status != 0) {
+        return status;
+    }
+    *part = (struct part){ 0 };
+    while ((status = cairn_log_next(log, &entry)) == 1) {
+        if (entry.commit.time <= run->since) {
+            continue;
+        }
+        if (part->first.time == 0) {
+            part->first = entry.commit;
+            part->prefix_size = entry.key_size;
+            memcpy(part->prefix, entry.key, entry.key_size);
+        }
+        cover(part, span_of(entry.key, entry.key_size), prefix.size);
+    }
+    cairn_log_close(log);
+    /* The working directory is what the user expects to see. */
+    if (run->is_on_mount && span_has_prefix(directory_of(run), prefix) &&
+        span_has_prefix(span_of(part->prefix, part->prefix_size), directory_of(run))) {
+        cover(part, directory_of(run), prefix.size);
+    }
+    return status;
+}
+
+/* Returns whether the run has written under the rule. */
+static bool find_part(struct report *report, struct span prefix, struct part *part)
+{
+    const struct run *run = report->run;
+    char shown[PAST_KEY_TEXT_BYTES];
+    int status = read_part(report, prefix, run->since, part);
+    if (status == CAIRN_DENIED && run->is_on_mount && span_has_prefix(directory_of(run), prefix)) {
+        prefix = directory_of(run); /* the user's grant is narrower than the rule */
+        status = read_part(report, prefix, run->since, part);
+    }
+    past_prefix(prefix.data, prefix.size, shown);
+    if (status == CAIRN_NO_HISTORY) {
+        ctl_warn("the history of %s does not reach back to the start of the run", shown);
+        report->is_incomplete = true;
+        status = read_part(report, prefix, 0, part);
+    }
+    if (status != 0) {
+        ctl_warn("cannot read the history of %s: %s", shown, cairn_last_error(run->ctl->cairn));
+        report->is_incomplete = true;
+    }
+    return status == 0 && part->first.time != 0;
+}
+
+static bool is_outermost(const struct cairn_history_report *catalog, size_t index)
+{
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        if (i != index && span_has_prefix(prefix_of_rule(&catalog->rules[index]),
+                                          prefix_of_rule(&catalog->rules[i]))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- Printing */
+
+/* What the run did to a key, by the action that undoes it. */
+static const char *const done_names[] = { [CAIRN_LOG_DELETE] = "created",
+                                          [CAIRN_LOG_UPDATE] = "changed",
+                                          [CAIRN_LOG_ATTRIBUTES] = "touched",
+                                          [CAIRN_LOG_CREATE] = "deleted" };
+
+static void print_item(struct report *report, const struct cairn_undo_item *item)
+{
+    char name[PAST_KEY_TEXT_BYTES];
+    ctl_escape(item->key, item->key_size, name, sizeof name);
+    CHECK(item->is_conflict || (item->action > 0 && item->action <= CAIRN_LOG_DELETE));
+    if (item->is_conflict) {
+        if (report->conflicts++ < CONFLICTS_SHOWN) {
+            fprintf(stderr, "  conflict  %s  (%s)\n", name,
+                    item->is_purged ? "its old value was purged" : "others changed it too");
+        }
+    } else {
+        report->kinds[item->action]++;
+        report->changes++;
+        struct sample *sample =
+            name[0] == '.' || strstr(name, "/.") ? &report->hidden : &report->visible;
+        if (sample->count < CHANGES_SHOWN) {
+            snprintf(sample->lines[sample->count++], sizeof *sample->lines, "  %-8s  %s\n",
+                     done_names[item->action], name);
+        }
+    }
+}
+
+/* An undo also sets back the times of directories, which are not worth reporting. A diff ignores
+ * times, so it tells which directories have other changes. Both are in key order. */
+static void print_items(struct report *report, const struct cairn_undo_options *options,
+                        const struct cairn_undo_report *undo)
+{
+    struct cairn_diff_options period = { .prefix = options->prefix,
+                                         .prefix_size = options->prefix_size,
+                                         .from = options->to };
+    struct cairn_diff *diff = NULL;
+    struct cairn_diff_entry next = { 0 };
+    int status = cairn_diff_open(ctl_open(report->run->ctl), &period, &diff) == 0 ? 1 : -1;
+    for (size_t i = 0; i < undo->item_count; i++) {
+        const struct cairn_undo_item *item = &undo->items[i];
+        struct span key = span_of(item->key, item->key_size);
+        bool may_be_time = !item->is_conflict && item->action == CAIRN_LOG_ATTRIBUTES &&
+                           key.data[key.size - 1] == '/';
+        while (may_be_time && status == 1 &&
+               span_compare(span_of(next.key, next.key_size), key) < 0) {
+            status = cairn_diff_next(diff, &next);
+        }
+        if (!may_be_time || status < 0 ||
+            (status == 1 && span_equal(span_of(next.key, next.key_size), key))) {
+            print_item(report, item);
+        }
+    }
+    cairn_diff_close(diff);
+}
+
+static void print_part(struct report *report, struct part *part)
+{
+    struct ctl *ctl = report->run->ctl;
+    struct cairn_undo_options options = { .prefix = part->prefix,
+                                          .prefix_size = part->prefix_size,
+                                          .to = part->first.time - 1,
+                                          .by = report->by,
+                                          .on_conflict = CAIRN_CONFLICT_SKIP,
+                                          .is_dry_run = true };
+    struct cairn_undo_report *undo;
+    int status = cairn_undo(ctl_open(ctl), &options, &undo);
+    if (status == CAIRN_LIMIT) {
+        free(undo);
+        options.in_parts = part->needs_parts = true;
+        status = cairn_undo(ctl_open(ctl), &options, &undo);
+    }
+    if (status != 0) {
+        ctl_warn("cannot list the changes: %s", cairn_last_error(ctl->cairn));
+        report->is_incomplete = true;
+    } else {
+        print_items(report, &options, undo);
+    }
+    free(undo);
+}
+
+static void print_totals(const struct report *report)
+{
+    size_t visible = report->visible.count;
+    for (size_t i = 0; i < CHANGES_SHOWN && i < visible + report->hidden.count; i++) {
+        fputs(i < visible ? report->visible.lines[i] : report->hidden.lines[i - visible], stderr);
+    }
+    if (report->changes > CHANGES_SHOWN || report->conflicts > CONFLICTS_SHOWN) {
+        fputs("  ...\n", stderr);
+    }
+    fprintf(stderr, "cairn: run %s", report->run->label);
+    const char *separator = ": ";
+    static const enum cairn_log_kind order[] = { CAIRN_LOG_DELETE, CAIRN_LOG_UPDATE,
+                                                 CAIRN_LOG_CREATE, CAIRN_LOG_ATTRIBUTES };
+    for (size_t i = 0; i < sizeof order / sizeof *order; i++) {
+        enum cairn_log_kind action = order[i];
+        if (report->kinds[action] > 0) {
+            fprintf(stderr, "%s%llu %s", separator, (unsigned long long)report->kinds[action],
+                    done_names[action]);
+            separator = ", ";
+        }
+    }
+    if (report->conflicts > 0) {
+        fprintf(stderr, "%s%llu conflict%s, which the undo leaves alone", separator,
+                (unsigned long long)report->conflicts, past_plural(report->conflicts));
+    }
+    fputs(report->is_incomplete                     ? "; this report is incomplete\n"
+          : report->changes + report->conflicts > 0 ? "\n"
+                                                    : " changed no file or key that has history\n",
+          stderr);
+}
+
+static void print_undo(const struct report *report, const struct part *part)
+{
+    char id[CAIRN_COMMIT_ID_BYTES];
+    bool is_directory = part->prefix_size == 0 || part->prefix[part->prefix_size - 1] == '/';
+    bool is_like_option = part->prefix[0] == '-';
+    cairn_commit_format(part->first, id);
+    print_cairn(report->run);
+    fputs("undo", stderr);
+    if (!is_like_option) {
+        fputc(' ', stderr);
+        past_write_word(stderr, part->prefix);
+    }
+    fprintf(stderr, "%s --to %s~ --by %s --skip-conflicts%s", is_directory ? "" : " --prefix", id,
+            report->by, part->needs_parts ? " --in-parts" : "");
+    if (is_like_option) {
+        fputs(" -- ", stderr);
+        past_write_word(stderr, part->prefix);
+    }
+}
+
+void run_report(const struct run *run)
+{
+    struct report report = { .run = run };
+    snprintf(report.by, sizeof report.by, AUTHOR_BY_LABEL "%s", run->label);
+    struct cairn_history_report *catalog = past_catalog(run->ctl);
+    size_t rule_count = catalog ? catalog->rule_count : 0, count = 0;
+    struct part *parts = calloc(rule_count + 1, sizeof *parts);
+    CHECK(parts);
+    if (!catalog) {
+        ctl_warn("cannot list the history rules: %s", cairn_last_error(run->ctl->cairn));
+        report.is_incomplete = true;
+    }
+    for (size_t i = 0; i < rule_count; i++) {
+        if (is_outermost(catalog, i) &&
+            find_part(&report, prefix_of_rule(&catalog->rules[i]), &parts[count])) {
+            print_part(&report, &parts[count++]);
+        }
+    }
+    print_totals(&report);
+    for (size_t i = 0; i < count; i++) {
+        fputs(i == 0 ? "to undo this run: " : " && ", stderr);
+        print_undo(&report, &parts[i]);
+        fputs(i + 1 == count ? "\n" : "", stderr);
+    }
+    if (report.is_incomplete) {
+        fputs("to see its changes: ", stderr);
+        print_cairn(run);
+        fputs("log ", stderr);
+        past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
+        fprintf(stderr, " --by %s\n", report.by);
+    }
+    free(parts);
+    free(catalog);
+}
