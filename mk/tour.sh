@@ -71,6 +71,11 @@ show "cairn log tour/users/1 --limit 1"
 show "cairn undo tour/ --to before"
 
 echo
+echo "== Run a script, see what it changed, and take back only that."
+show "(cd $mnt/tour && cairn run --label tidy -- sh -c 'rm sales/*; sed -i s/Ann/Bob/ users/1')" 2>&1
+show "cairn undo tour/ --to before --by label:tidy"
+
+echo
 echo "== Kill the node that is the key's primary. The next write still succeeds."
 primary=$(cairn locate tour/hello)
 show "cairn locate tour/hello"
