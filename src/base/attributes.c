@@ -53,7 +53,8 @@ bool attributes_unpack(struct reader *reader, struct attributes *out)
     out->ctime_us = mask & ATTRIBUTE_IDENTITY ? reader_u64(reader) : 0;
     uint32_t known = ATTRIBUTE_ALL | (out->id != 0 || out->ctime_us != 0 ? ATTRIBUTE_IDENTITY : 0);
     return out->form <= FORM_MOVED && out->ttl < 2u * ATTRIBUTES_TTL_SECONDS && mask != 0 &&
-           (mask & ~known) == 0 && (mask & ATTRIBUTE_MODE || out->mode == 0) &&
+           (mask & ~(known | ATTRIBUTE_REPLACES)) == 0 &&
+           (mask & ATTRIBUTE_MODE || out->mode == 0) &&
            (mask & ATTRIBUTE_UID || out->uid == 0) && (mask & ATTRIBUTE_GID || out->gid == 0) &&
            (mask & ATTRIBUTE_FLAGS || out->flags == 0) &&
            (mask & ATTRIBUTE_MTIME || out->mtime_us == 0) &&

@@ -23,6 +23,8 @@ enum attribute_mask {
     ATTRIBUTE_ALL = 63, /* those that users see, and the only ones in the mask of a message */
     /* From LEVEL_0_2: `id` or `ctime_us` is not 0 (docs/internals/file-identity.md). */
     ATTRIBUTE_IDENTITY = 128,
+    /* From LEVEL_0_3, only in a transaction's put: the record keeps no old mode or owner. */
+    ATTRIBUTE_REPLACES = 256,
 };
 
 enum record_flags { RECORD_DIRECTORY = 1 };

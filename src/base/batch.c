@@ -83,6 +83,7 @@ static bool is_sound(const struct batch_item *item)
         item->value.size > LIMIT_VALUE_BYTES || item->condition > BATCH_IF_LOCKED ||
         (item->condition == BATCH_IF_LOCKED && item->kind != BATCH_CHECK) ||
         (item->ancestors.size > 0 && item->kind != BATCH_PUT) ||
+        ((item->attributes.mask & ATTRIBUTE_REPLACES) && item->kind != BATCH_PUT) ||
         (item->condition != BATCH_IF_VERSION && item->condition != BATCH_IF_ID &&
          item->condition != BATCH_IF_LOCKED && item->version != 0 &&
          !(item->condition == BATCH_IF_VALUE &&

@@ -125,6 +125,9 @@ void core_load_keep_xattrs(struct core_txn *txn);
 /* Gives the load a claim, which must be valid, in place of the handle's. */
 void core_load_claim(struct core_txn *txn, const char *claim);
 int core_load_add(struct core_txn *txn, const struct cairn_request *write, const struct cairn_check *check, uint64_t now_us);
+/* Like core_load_add, for a put that removes the mode and owner unless it gives them. It must set
+ * some attribute, and the cluster must have LEVEL_0_3. */
+int core_load_replace(struct core_txn *txn, const struct cairn_request *put, uint64_t now_us);
 /* Like core_load_add, for the rename of a file whose writes were added. */
 int core_load_move(struct core_txn *txn, const struct cairn_move *move);
 /* Like core_load_add. After CORE_LOAD_WAITS, the next item added must be the same range. */

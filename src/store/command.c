@@ -113,7 +113,8 @@ bool command_is_sound(const struct command *command)
         (command->condition > CONDITION_PRESENT || command->condition_version != 0)) {
         return false;
     }
-    if (command->attributes.mask & ~(uint32_t)(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY)) {
+    uint32_t of_put = command->type == COMMAND_PUT ? ATTRIBUTE_REPLACES : 0;
+    if (command->attributes.mask & ~(ATTRIBUTE_ALL | ATTRIBUTE_IDENTITY | of_put)) {
         return false;
     }
     if (command->ancestors.size > 0 &&

@@ -286,8 +286,9 @@ void attributes_for_put(const struct attributes *old, const struct attributes *g
                        ? ATTRIBUTE_EXPIRES
                        : 0;
     if (old) {
-        attributes_merge(&result, old,
-                         ATTRIBUTE_MODE | ATTRIBUTE_UID | ATTRIBUTE_GID | ATTRIBUTE_FLAGS | end);
+        uint32_t rights =
+            given->mask & ATTRIBUTE_REPLACES ? 0 : ATTRIBUTE_MODE | ATTRIBUTE_UID | ATTRIBUTE_GID;
+        attributes_merge(&result, old, rights | ATTRIBUTE_FLAGS | end);
     }
     attributes_merge(&result, given, ATTRIBUTE_ALL & ~end);
     result.form = given->form == FORM_INLINE ? FORM_INLINE : FORM_REFERENCE;

@@ -83,6 +83,7 @@ struct core_txn {
     char error[sizeof((struct core *)0)->last_error]; /* kept while they are discarded */
     size_t item_count;                                /* in `batch`, unless it is a staged load */
     bool may_detach_xattrs, keeps_xattrs;
+    bool is_replacing; /* during core_load_replace */
     bool is_finished; /* the outcome is final */
     /* Range conditions. In `batch` they follow the `key_items` other items. */
     struct range_cost *range_costs; /* by partition; NULL if there is no range */
@@ -784,6 +785,7 @@ static int add_write(struct core_txn *txn, const struct cairn_request *request)
     if (request->verb != CAIRN_DELETE) {
         attributes_set_identity(&item.attributes, request->id, request->ctime_us);
     }
+    item.attributes.mask |= txn->is_replacing ? ATTRIBUTE_REPLACES : 0;
     if (request->condition == CAIRN_IF_ID) {
         item.version = request->id;
     }
@@ -1133,6 +1135,15 @@ int core_load_add(struct core_txn *txn, const struct cairn_request *write,
     if (status < 0) {
         core_set_error(core, status, name_limit(status));
     }
+    return status;
+}
+
+int core_load_replace(struct core_txn *txn, const struct cairn_request *put, uint64_t now_us)
+{
+    CHECK(put->verb == CAIRN_PUT && put->attributes.mask != 0);
+    txn->is_replacing = true;
+    int status = core_load_add(txn, put, NULL, now_us);
+    txn->is_replacing = false;
     return status;
 }
 

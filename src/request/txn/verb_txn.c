@@ -140,6 +140,10 @@ static int judge_item(struct request *request, const struct batch_item *item)
     if (batch_is_note(item)) {
         return judge_note(request, item);
     }
+    if ((item->attributes.mask & ATTRIBUTE_REPLACES) &&
+        request->host->groups->topology->feature_level < LEVEL_0_3) {
+        return ERR_UNAVAILABLE; /* as for BATCH_IF_LOCKED */
+    }
     if (item->attributes.ttl != 0 &&
         request->host->groups->topology->feature_level < LEVEL_EXPIRY) {
         return ERR_UNSUPPORTED;
