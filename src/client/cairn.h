@@ -1863,10 +1863,20 @@ void cairn_diff_close(struct cairn_diff *diff);
  *
  * The other key of a rename is *outside* if it is not among the keys to undo or, with `commit`, has
  * no history. The undo creates an absent outside key again. It deletes or overwrites one only if it
- * restores the same value and attributes inside; otherwise the key is *kept* as it is.
+ * restores the same value and attributes inside, or if it undoes the undo that created the key and
+ * the key is unchanged. Otherwise the key is *kept* as it is.
  *
  * With `commit` or `by`, a key is a *conflict* if another change follows the first change that is
- * to be undone. A later change of a rename's key outside the prefix is always a conflict. */
+ * to be undone, unless the key is again as the undone changes left it. A later change of a rename's
+ * key outside the prefix is always a conflict. enum cairn_conflict_cause has the other causes. */
+
+enum cairn_conflict_cause {
+    CAIRN_CAUSE_CHANGED, /* another change follows */
+    CAIRN_CAUSE_BUSY,    /* it kept changing while the undo ran */
+    /* With `commit` or `by`: it would return as a file where a directory is now, or below a name
+     * that is now a file. */
+    CAIRN_CAUSE_OBSTRUCTED,
+};
 
 enum cairn_on_conflict {
     CAIRN_CONFLICT_FAIL,      /* change nothing */
@@ -1899,6 +1909,7 @@ struct cairn_undo_item {
     bool is_conflict;
     bool is_purged;  /* its old value was purged; CAIRN_CONFLICT_SKIP treats that as a conflict */
     bool is_outside; /* it is the outside key of a rename */
+    uint8_t cause;   /* of a conflict: an enum cairn_conflict_cause */
     /* Of a conflict: the latest change by others. The strings are never NULL. */
     struct cairn_commit commit;
     const char *user, *claim;

@@ -128,8 +128,8 @@ shell('mv out/in p/in; mv p/gone out/gone; mv p/d out/d; echo edited > p/in');
 is(shell('ls out; cat out/in p/gone p/d/f; ls p/in 2>/dev/null || true'), "b\nin\nin\ngone\n1\n",
     'renames are reversed at keys that have no history');
 ($undo) = @{ json('undo', $undo)->{transactions} };
-is(shell('ls out; cat p/in out/gone out/d/f'), "b\nd\ngone\nin\nedited\ngone\n1\n",
-    'and that can be undone too; out/in stays, because p/in gets another value');
+is(shell('ls out; cat p/in out/gone out/d/f'), "b\nd\ngone\nedited\ngone\n1\n",
+    'and that can be undone too');
 cairn('undo', $undo);
 shell('mv p/gone out/gone; echo later >> out/gone');
 ($exit, $out) = attempt('undo', last_transaction('w/p/gone'));

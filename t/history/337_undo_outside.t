@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that an undo deletes or overwrites a key outside its prefix only if it restores that value
-# inside, and that an undo of the undo loses nothing. Each story renames files between in/ and out/.
+# inside, and that an undo of the undo reverses it. Each story renames files between in/ and out/.
 # It runs twice: once with history only for in/, and once for out/ too.
 use strict;
 use warnings;
@@ -53,7 +53,6 @@ sub names_in { return join ' ', map { $_->{key} =~ s{^\Q$top\E/}{}r } @_; }
 # The fields: a name, the commands before and after the point, and the tree after the undo. Then
 #   kept      the keys that the report lists as kept
 #   taken     the outside keys that it lists as deleted or overwritten
-#   extra     what exists after the undo of the undo, and did not before the undo
 #   options   of the undo; `key` is its argument
 #   only      "in" or "both": the story needs that history
 my @stories = (
@@ -80,7 +79,7 @@ my @stories = (
         options => [ '--by', "uid:$<" ] ],
     [ 'a chain inwards', 'w out/a A', 'mv out/a in/b; mv in/b in/c', 'out/a=A' ],
     [ 'a file that visited', 'w out/a A', 'mv out/a in/; w in/a B; mv in/a out/', 'out/a=B', kept => 'out/a' ],
-    [ 'an edited arrival', 'w out/a A', 'mv out/a in/; w in/a B', 'out/a=A', extra => 'out/a=A', only => 'in' ],
+    [ 'an edited arrival', 'w out/a A', 'mv out/a in/; w in/a B', 'out/a=A' ],
     [ 'a file that was copied back', 'w in/a A', 'mv in/a out/; cp -p out/a in/', 'in/a=A out/a=A', kept => 'out/a' ],
     [ 'two equal files', 'w in/a A', 'mv in/a out/1; cp -p out/1 in/a; mv in/a out/2', 'in/a=A out/2=A',
         kept => 'out/2', taken => 'out/1' ],
@@ -96,11 +95,11 @@ my @stories = (
         'in/d/:700@1 in/d/empty/ in/d/f=F', taken => 'out/e/ out/e/empty/ out/e/f' ],
     [ 'a directory with changes', 'mkdir in/d; x in/d 1; w in/d/f F; w in/d/g G', 'w in/d/f E; w in/d/n N; x in/d 2; mv in/d out/',
         'in/d/@1 in/d/f=F in/d/g=G out/d/@2 out/d/f=E out/d/n=N', kept => 'out/d/ out/d/f out/d/n', taken => 'out/d/g' ],
-    [ 'the whole prefix, created again', 'mkdir in/d; w in/f F', 'mv in out/old; mkdir in', 'in/d/ in/f=F out/old/ out/old/d/',
-        kept => 'out/old/ out/old/d/', taken => 'out/old/f', only => 'in' ],
+    [ 'the whole prefix, created again', 'mkdir in/d; w in/f F', 'mv in out/old; mkdir in', 'in/d/ in/f=F out/old/',
+        kept => 'out/old/', taken => 'out/old/d/ out/old/f', only => 'in' ],
     [ 'a directory after a move within it', 'mkdir -p in/d/e; w in/d/e/a A; w in/d/z Z', 'mv in/d/e/a in/d/; mv in/d out/',
-        'in/d/ in/d/e/ in/d/e/a=A in/d/z=Z out/d/ out/d/e/', kept => 'out/d/ out/d/e/', taken => 'out/d/a out/d/z', only => 'in' ],
-    [ 'an empty directory', 'mkdir in/d', 'mv in/d out/', 'in/d/ out/d/', kept => 'out/d/', only => 'in' ],
+        'in/d/ in/d/e/ in/d/e/a=A in/d/z=Z', taken => 'out/d/ out/d/a out/d/e/ out/d/z' ],
+    [ 'an empty directory', 'mkdir in/d', 'mv in/d out/', 'in/d/', taken => 'out/d/' ],
     [ 'a hard link', 'w in/a A; ln in/a in/b', 'mv in/a out/', 'in/a=A in/b=A', taken => 'out/a' ],
     [ 'an edited hard link', 'w in/a A; ln in/a in/b', 'w in/a B; mv in/a out/', 'in/a=A in/b=A out/a=B', kept => 'out/a' ],
     [ 'a hard link that is edited outside', 'w in/a A; x in/a 1; ln in/a in/b', 'mv in/a out/; w out/a B; x out/a 2',
@@ -138,7 +137,7 @@ for my $history (qw(in both)) {
         is_deeply([ tree(), names_in(@{ $preview->{kept} }), names_in(@taken) ],
             [ $undone, $expect{kept} // '', $expect{taken} // '' ], "$name, with history of $history");
         cairn('undo', $_) for @{ $report->{transactions} };
-        is(tree(), join(' ', sort split(' ', $changed), $expect{extra} // ()), 'and its undo loses nothing');
+        is(tree(), $changed, 'and is taken back');
         cairn(qw(history stop), "$top/in/") if $history eq 'in';
     }
 }

@@ -10,6 +10,7 @@
 
 #include "client/history/journal_links.h"
 #include "client/cursor.h"
+#include "client/history/undo.h"
 
 enum phase { PHASE_PERIOD, PHASE_WINDOW, PHASE_LINKS, PHASE_ENTRIES };
 
@@ -18,7 +19,7 @@ struct core_log {
     struct journal_merge_options options;
     Cairn__V1__JournalRequest__Scope scope;
     struct span key; /* or the prefix; in key_bytes */
-    bool shows_internal;
+    bool shows_internal, is_raw;
     uint64_t given;
     uint64_t counted;     /* in WINDOW */
     uint64_t links_since; /* changes of internal records up to this time cannot be reported */
@@ -108,6 +109,7 @@ static int open_journal(struct core *core, const struct cairn_log_options *optio
         memcpy(log->key_bytes, key.data, key.size);
     }
     take_options(log, options);
+    log->is_raw = is_raw;
     log->shows_internal = is_raw || options->commit.time != 0 || internal_key_is_inside(log->key);
     *out = log;
     return 0;
@@ -182,6 +184,13 @@ static int starve(struct core_log *log)
     return ERR_NO_MEMORY;
 }
 
+static bool is_shown(const struct core_log *log, const Cairn__V1__JournalEntry *entry)
+{
+    struct span key = span_of(entry->key.data, entry->key.len);
+    return (log->shows_internal || !internal_key_is_inside(key)) &&
+           (log->is_raw || !undo_key_is_copy(key));
+}
+
 /* Counts `limit` entries of the keys themselves. Changes of internal records can only displace
  * them, so the log ends no earlier than they do. */
 static int find_window(struct core_log *log)
@@ -201,7 +210,7 @@ static int find_window(struct core_log *log)
     const void *tag;
     int status;
     while ((status = journal_merge_try(log->merge, &entry, &tag)) == 1) {
-        log->counted += !internal_key_is_inside(span_of(entry->key.data, entry->key.len));
+        log->counted += is_shown(log, entry);
         if (log->counted == options->limit) {
             log->links_since = entry->time - 1;
             break;
@@ -294,8 +303,7 @@ static int find_entry(struct core_log *log)
         if (tag) {
             log->shared = entry;
             log->referrer = ((const struct journal_record *)tag)->referrers;
-        } else if (log->shows_internal ||
-                   !internal_key_is_inside(span_of(entry->key.data, entry->key.len))) {
+        } else if (is_shown(log, entry)) {
             log->source = entry;
             log->next = entry_of(entry);
             return 1;

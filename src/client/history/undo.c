@@ -2,31 +2,39 @@
  * explains the rules. An undo runs these steps in order:
  *
  *   open a read snapshot   the *current* state of all records comes from it
- *   undo_journal.c             read the log: which records changed, and who changed them afterwards
- *   undo_read.c            read their old and current metadata, and compare their values
+ *   undo_journal.c         read the log: which records changed, and who changed them afterwards
+ *   undo_receipt.c         if an undo is undone, add the keys without history that it wrote
+ *   undo_read.c            read the old and current metadata of the records
+ *   undo_compare.c         compare their values
  *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
+ *   undo_obstacle.c        find the names that would be both a file and a directory
  *   undo_copy.c            copy old large values to temporary keys
  *   undo_commit.c          stream the writes into a load, and commit it
  *
- * If a condition of the transaction fails, the undo starts again at the first step.
+ * If a condition of the transaction fails, the undo starts again at the first step. Once it has
+ * done so for long enough, it becomes *impatient*: a record that has changed during two attempts is
+ * then *busy*, and counts as a conflict.
  *
  * Invariants
- * U1  Every write is conditional on the record's version in the read snapshot.
+ * U1  Every write is conditional on the record's version in the read snapshot, except that of a
+ *     busy key if conflicts are overwritten.
  * U2  The log is read after the snapshot was taken, so it has every change that the snapshot has.
  *     A later transaction is thus either left whole, or makes a condition fail.
  * U3  The records of a group (the keys of a rename, a file and its changed internal records) are
  *     written together or not at all.
  * U4  A record that is already as it was is not written, so an undo can be repeated.
  * U5  Nothing old goes into an internal record whose number may have been reused (undo_reuse.c).
- * U6  An outside key is deleted or overwritten only if its value is restored inside.
+ * U6  An outside key is deleted or overwritten only if its value is restored inside, or if the
+ *     undone transaction has a receipt for creating it and it is unchanged.
  *
  * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/history/undo_private.h"
 
-enum { ATTEMPTS_MAX = 16 };
+enum { PATIENT_ATTEMPTS = 16, PATIENT_US = 2 * 1000 * 1000 };
 
 static void on_snapshot(void *arg, struct cairn_result *result)
 {
@@ -34,6 +42,7 @@ static void on_snapshot(void *arg, struct cairn_result *result)
     undo->request = 0;
     undo->error = result->status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : result->status;
     undo->snapshot = result->status == 0 ? result->meta.version : 0;
+    undo->attempt_times[undo->attempts] = undo->core->time;
     undo_resume(undo);
 }
 
@@ -57,11 +66,12 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,     undo_read_journal, undo_read_records,  undo_compare, undo_judge,
-    undo_keep_markers, close_snapshot,    undo_complete_plan, undo_measure, undo_check_grants,
-    undo_copy_values,  undo_commit,       undo_drop_copies,
+    open_snapshot,       undo_read_journal, undo_read_receipts,   undo_read_records,
+    undo_compare,        undo_judge,        undo_apply_conflicts, undo_keep_markers,
+    undo_find_obstacles, close_snapshot,    undo_complete_plan,   undo_measure,
+    undo_check_grants,   undo_copy_values,  undo_commit,          undo_drop_copies,
 };
-enum { STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
+enum { STEP_APPLY_CONFLICTS = 6, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {
@@ -128,12 +138,40 @@ static void finish(struct undo *undo, int status)
     done(arg, status, report);
 }
 
+enum { KEY_TEXT_BYTES = 160 };
+
+static const char *key_text(struct span key, char text[KEY_TEXT_BYTES])
+{
+    size_t size = key.size < KEY_TEXT_BYTES ? key.size : KEY_TEXT_BYTES - 1;
+    for (size_t i = 0; i < size; i++) {
+        text[i] = (char)(key.data[i] >= ' ' && key.data[i] < 0x7f ? key.data[i] : '?');
+    }
+    text[size] = '\0';
+    return text;
+}
+
+static int give_up(struct undo *undo)
+{
+    char key[KEY_TEXT_BYTES] = "", text[2 * KEY_TEXT_BYTES];
+    for (size_t i = 0; i < undo->plan.count && !key[0]; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        if (record->changed_attempt != 0 && record->write != UNDO_NOTHING) {
+            key_text(record->key, key);
+        }
+    }
+    snprintf(text, sizeof text, "other clients keep changing the keys to undo%s%s",
+             key[0] ? ", such as " : "", key);
+    core_set_error(undo->core, ERR_ABORTED, text);
+    return ERR_ABORTED;
+}
+
 static int plan_again(struct undo *undo)
 {
-    if (++undo->attempts >= ATTEMPTS_MAX) {
-        core_set_error(undo->core, ERR_ABORTED, "other clients keep changing the keys to undo");
-        return ERR_ABORTED;
+    if (++undo->attempts >= UNDO_ATTEMPTS_MAX) {
+        return give_up(undo);
     }
+    undo->is_impatient =
+        undo->attempts >= PATIENT_ATTEMPTS || undo->core->now_us >= undo->began_us + PATIENT_US;
     int status = undo_keep_committed(undo);
     if (status == 0) {
         undo_plan_fini(&undo->plan);
@@ -161,6 +199,11 @@ void undo_resume(void *arg)
         int status = undo->error ? undo->error : steps[undo->step](undo);
         if (status == UNDO_WAITS) {
             return;
+        }
+        if (status == UNDO_OBSTRUCTED) {
+            CHECK(steps[STEP_APPLY_CONFLICTS] == undo_apply_conflicts);
+            go_to(undo, STEP_APPLY_CONFLICTS);
+            continue;
         }
         if (undo->step == STEP_CLEANUP) {
             stop_step(undo);
@@ -239,13 +282,8 @@ int undo_fail(struct undo *undo, int status, struct span key)
     if (status != ERR_DENIED && status != ERR_PURGED && status != ERR_NO_HISTORY) {
         return status; /* not about the key; the request has set the error */
     }
-    char text[160];
-    size_t size = key.size < sizeof text ? key.size : sizeof text - 1;
-    for (size_t i = 0; i < size; i++) {
-        text[i] = (char)(key.data[i] >= ' ' && key.data[i] < 0x7f ? key.data[i] : '?');
-    }
-    text[size] = '\0';
-    core_set_error(undo->core, status, text);
+    char text[KEY_TEXT_BYTES];
+    core_set_error(undo->core, status, key_text(key, text));
     return status;
 }
 
@@ -310,6 +348,7 @@ int core_undo(struct core *core, const struct cairn_undo_options *options, cairn
     }
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
     undo->core = core;
+    undo->began_us = core->now_us;
     undo->done = done;
     undo->arg = arg;
     undo->arena.gate = core->gate;

@@ -16,8 +16,8 @@ void core_undo_cancel(struct undo *undo, int status);
 /* Cancels all undos, for core_close. */
 void undos_cancel_all(struct core *core);
 
-/* The undo of 0.2.0 copies a large value to a temporary key beside the file, which ends in this
- * text and 16 hexadecimal digits. */
+/* The temporary keys of an undo end in this text and 16 hexadecimal digits. They are its receipts
+ * (undo_receipt.c) and, in 0.2.0, its copies of large values. */
 #define UNDO_COPY_MARK ".cairn-undo-"
 enum { UNDO_COPY_SUFFIX_BYTES = sizeof UNDO_COPY_MARK - 1 + 16 };
 

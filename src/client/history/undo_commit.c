@@ -19,29 +19,16 @@ enum {
     PART_BYTES = 64 << 20,
     /* With at most WRITES_MAX writes, these stay within the limit of a transaction. */
     ITEM_BYTES = 100,
+    RECEIPT_BYTES = 6 * LIMIT_KEY_BYTES + 3 * ITEM_BYTES, /* with its note */
     TOTAL_BYTES_MAX = 316 << 20,
 };
-enum { OPEN, ASK, ADD };
-enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_KINDS }; /* of one record, in this order */
+enum { OPEN, ASK, ADD, REMOVE };
+/* The items of one record, in this order. */
+enum { ITEM_WRITE, ITEM_RELEASE, ITEM_MOVE, ITEM_RECEIPT, ITEM_RECEIPT_NOTE, ITEM_KINDS };
 
 static bool needs_value(const struct undo_record *record)
 {
     return record->write == UNDO_PUT && record->role != UNDO_COUNT && record->old.size > 0;
-}
-
-/* Returns the key to which the undo renames the record's file, if one of the two is outside. History
- * must know that rename: the outside key may have none, and an undo of this undo must find it. */
-static const struct undo_record *find_destination(const struct undo_record *record)
-{
-    const struct undo_record *to = record->origin;
-    if (!to || to == record || to->write != UNDO_PUT || record->write == UNDO_NOTHING ||
-        record->is_outside == to->is_outside || key_is_directory(record->key) ||
-        key_is_directory(to->key)) {
-        return NULL;
-    }
-    bool is_exchange =
-        to->origin == record && record->write == UNDO_PUT && record->has_current && to->has_current;
-    return record->write == UNDO_DELETE || is_exchange ? to : NULL;
 }
 
 /* Returns an upper bound. The reference of a copy is sent twice, in the put and in the delete. */
@@ -58,10 +45,11 @@ static uint64_t value_bytes(const struct undo *undo, const struct undo_record *r
 
 static uint64_t work_of(const struct undo *undo, const struct undo_record *record)
 {
-    const struct undo_record *to = find_destination(record);
+    const struct undo_record *to = undo_destination(record);
     return record->key.size + ITEM_BYTES + value_bytes(undo, record) +
            (undo_is_copied(undo, record) ? LIMIT_KEY_BYTES + ITEM_BYTES : 0) +
-           (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0);
+           (to ? 2 * (record->key.size + to->key.size) + ITEM_BYTES : 0) +
+           (undo_needs_receipt(undo, record) ? RECEIPT_BYTES : 0);
 }
 
 /* Orders the written records first, and those of a group next to each other. */
@@ -169,6 +157,15 @@ static struct cairn_request write_of(const struct undo_record *record,
     return write;
 }
 
+/* Whether the record is written whatever it is by then. No condition on a busy key would hold. The
+ * nodes still refuse the write if the key has become a hard link. */
+static bool is_forced(const struct undo *undo, const struct undo_record *record)
+{
+    return record->is_busy && undo->options.on_conflict == CAIRN_CONFLICT_OVERWRITE &&
+           record->role == UNDO_KEY && !record->is_outside && !record->current_target &&
+           !undo_destination(record);
+}
+
 /* Splits the undo, or returns ERR_LIMIT, if it does not fit in one frame. */
 static int limit_to_frames(struct undo *undo)
 {
@@ -243,6 +240,27 @@ static int add_release(struct undo *undo, const struct undo_copy *copy,
     return add(undo, &release);
 }
 
+static int add_write(struct undo *undo, const struct undo_record *record,
+                     const struct cairn_request *write)
+{
+    bool replaces = undo_removes_rights(record) || (record->can_replace && is_forced(undo, record));
+    return write->verb == CAIRN_PUT && replaces
+               ? judge_added(undo, core_load_replace(undo->txn, write, undo->core->now_us))
+               : add(undo, write);
+}
+
+static int add_receipt_item(struct undo *undo)
+{
+    struct undo_receipt_items items;
+    if (undo->receipt_base == 0) {
+        undo->receipt_base = core_random(undo->core) | 1;
+    }
+    undo_make_receipt(undo, undo->at, &items);
+    return undo->items_added == ITEM_RECEIPT
+               ? add(undo, &items.put)
+               : judge_added(undo, core_load_move(undo->txn, &items.move));
+}
+
 static int add_record(struct undo *undo, const struct undo_record *record,
                       const struct cairn_result *source)
 {
@@ -252,15 +270,21 @@ static int add_record(struct undo *undo, const struct undo_record *record,
     struct cairn_request write = write_of(record, source);
     CHECK(write.condition != CAIRN_ALWAYS); /* U1 */
     CHECK(record->write != UNDO_NOTHING);   /* U4 */
-    const struct undo_record *to = find_destination(record);
+    if (is_forced(undo, record)) {
+        write.condition = CAIRN_ALWAYS;
+        write.id = 0;
+    }
+    const struct undo_record *to = undo_destination(record);
     for (; undo->items_added < ITEM_KINDS; undo->items_added++) {
         int status = 0;
         if (undo->items_added == ITEM_WRITE) {
-            status = add(undo, &write);
+            status = add_write(undo, record, &write);
         } else if (undo->items_added == ITEM_RELEASE && record->copy) {
             status = add_release(undo, record->copy, &write);
         } else if (undo->items_added == ITEM_MOVE && to) {
             status = add_move(undo, record, to);
+        } else if (undo->items_added >= ITEM_RECEIPT && undo_needs_receipt(undo, record)) {
+            status = add_receipt_item(undo);
         }
         if (status != 0) {
             return status;
@@ -370,6 +394,7 @@ static int open_part(struct undo *undo)
     bool is_one_frame = choose_part(undo);
     undo->awaits_load = false;
     undo->items_added = 0;
+    undo->receipt_base = 0;
     undo->phase = ASK;
     int status = core_load_open(core, on_load_moved, undo, core->now_us, &undo->txn);
     if (status != 0) {
@@ -390,6 +415,7 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
     bool is_stale = status == ERR_EXISTS || status == ERR_NOT_FOUND || status == ERR_LINKED ||
                     status == ERR_CONDITION_FAILED || status == ERR_ABORTED;
     undo->txn = NULL;
+    undo->at = undo->part_begin;
     undo->error = is_stale ? UNDO_STALE : judge_limit(undo, status);
     if (status == 0) {
         undo->commits[undo->commit_count++] = outcome->commit;
@@ -401,15 +427,20 @@ static void on_committed(void *arg, struct cairn_outcome *outcome)
             upload_mark_moved(record->copy->upload);
         }
     }
-    undo->phase = OPEN;
+    undo->phase = REMOVE;
     undo_resume(undo);
 }
 
 int undo_commit(struct undo *undo)
 {
     int status = 0;
-    while (status == 0 && undo->part_begin < undo->write_count) {
-        if (undo->phase == OPEN) {
+    while (status == 0 && (undo->part_begin < undo->write_count || undo->phase == REMOVE)) {
+        if (undo->phase == REMOVE) {
+            if (undo_remove_receipts(undo)) {
+                return UNDO_WAITS;
+            }
+            undo->phase = OPEN;
+        } else if (undo->phase == OPEN) {
             status = open_part(undo);
         } else if (undo->phase == ADD) {
             status = add_batch(undo);

@@ -29,6 +29,13 @@ static bool is_ignored(struct span key)
     return span_has_prefix(key, span_of_string(INTERNAL_LOCKS)) || undo_key_is_copy(key);
 }
 
+static void note_left(struct undo_record *record, uint64_t time, uint64_t size)
+{
+    record->has_lasting_conflict |= record->has_conflict || record->is_touched;
+    record->left_time = time;
+    record->left_size = size;
+}
+
 static void note_selected(const struct undo *undo, struct undo_record *record,
                           const struct cairn_log_entry *entry)
 {
@@ -39,17 +46,29 @@ static void note_selected(const struct undo *undo, struct undo_record *record,
         record->is_selected = true;
         record->is_purged = entry->is_purged;
         record->is_created = entry->kind == CAIRN_LOG_CREATE;
-        record->created_time = record->is_created ? entry->commit.time : 0;
         record->is_outside = false;
     }
     record->is_deleted = entry->kind == CAIRN_LOG_DELETE;
     record->own_until = undo->options.commit.time;
     record->own_version = entry->version & ~NAME_VERSION;
+    note_left(record, entry->commit.time, entry->size);
 }
 
 static const char *keep_text(struct undo *undo, const char *kept, const char *text)
 {
     return strcmp(kept, text) == 0 ? kept : undo_dup(&undo->plan.arena, span_of_string(text));
+}
+
+static int note_author(struct undo *undo, struct undo_record *record,
+                       const struct cairn_log_entry *entry)
+{
+    const char *user = keep_text(undo, record->other.user, entry->user);
+    const char *claim = keep_text(undo, record->other.claim, entry->claim);
+    if (!user || !claim) {
+        return ERR_NO_MEMORY;
+    }
+    record->other = (struct undo_change){ entry->commit, user, claim };
+    return 0;
 }
 
 /* An expiry is nobody's change. Every mount that adds a file sets the time of its directory's
@@ -67,13 +86,8 @@ static int note_other(struct undo *undo, struct undo_record *record,
     } else {
         record->has_conflict = true;
     }
-    const char *user = keep_text(undo, record->other.user, entry->user);
-    const char *claim = keep_text(undo, record->other.claim, entry->claim);
-    if (!user || !claim) {
-        return ERR_NO_MEMORY;
-    }
-    record->other = (struct undo_change){ entry->commit, user, claim };
-    return 0;
+    record->has_lasting_conflict |= entry->internal_key_size > 0 && record->role == UNDO_KEY;
+    return note_author(undo, record, entry);
 }
 
 static struct span directory_of(struct span key)
@@ -145,12 +159,13 @@ static int note_rename(struct undo *undo, struct undo_record *record,
                           ? undo->options.to
                           : entry->commit.time - 1;
         other->moved_time = entry->commit.time;
-        other->moved_to = has_arrived ? record : NULL;
+        other->moved_to = has_arrived ? record->key : span_of(NULL, 0);
     }
     if (other->is_outside) {
         other->is_deleted = has_arrived;
         other->own_until = entry->commit.time;
         other->own_us = entry->time_us;
+        note_left(other, entry->commit.time, UINT64_MAX);
     }
     follow_file(record, other, has_arrived, entry->commit.time);
     return 0;
@@ -183,7 +198,7 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     struct span key = span_of(entry->key, entry->key_size);
     struct undo_record *record = undo_find(undo, key);
     if (is_ignored(key)) {
-        return 0;
+        return undo_note_receipt(undo, entry);
     }
     int status = is_selected(undo, entry) ? undo_add(undo, key, &record) : 0;
     if (status != 0 || entry->internal_key_size > 0) {
@@ -206,14 +221,38 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
 }
 
+/* Notes in which of the undo's attempts the record has changed, if in any. */
+static int note_activity(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    uint32_t attempt = 0;
+    while (attempt <= undo->attempts && undo->attempt_times[attempt] < entry->commit.time) {
+        attempt++;
+    }
+    struct span key = entry->internal_key_size > 0
+                          ? span_of(entry->internal_key, entry->internal_key_size)
+                          : span_of(entry->key, entry->key_size);
+    struct undo_record *record = attempt > 0 ? undo_find(undo, key) : NULL;
+    if (!record || !record->is_selected) {
+        return 0;
+    }
+    record->is_busy |=
+        undo->is_impatient && record->changed_attempt != 0 && record->changed_attempt != attempt;
+    record->changed_attempt = attempt;
+    return record->is_busy && !record->has_conflict ? note_author(undo, record, entry) : 0;
+}
+
 /* Passes the entries of undo->log to `note`, and closes the log when it ends or fails. */
-static int drain(struct undo *undo, int (*note)(struct undo *, const struct cairn_log_entry *))
+static int drain(struct undo *undo, undo_note_fn *note)
 {
     struct cairn_log_entry entry;
     int status;
     while ((status = core_log_try(undo->log, &entry)) == 1) {
         undo->has_entries = true;
+        if (entry.kind == CAIRN_LOG_CREATE && undo_is_selective(undo)) {
+            undo_note_directories(undo, span_of(entry.key, entry.key_size));
+        }
         status = note(undo, &entry);
+        status = status ? status : note_activity(undo, &entry);
         if (status != 0) {
             break;
         }
@@ -237,10 +276,12 @@ static int drain(struct undo *undo, int (*note)(struct undo *, const struct cair
     return status;
 }
 
-static int open_raw_journal(struct undo *undo, struct cairn_log_options options)
+int undo_read_raw_journal(struct undo *undo, struct cairn_log_options options, undo_note_fn *note)
 {
+    struct core *core = undo->core;
     options.timeout_ms = undo->options.timeout_ms;
-    return core_log_open_raw(undo->core, &options, undo->core->now_us, &undo->log);
+    int status = undo->log ? 0 : core_log_open_raw(core, &options, core->now_us, &undo->log);
+    return status ? status : drain(undo, note);
 }
 
 int undo_read_journal(struct undo *undo)
@@ -255,13 +296,17 @@ int undo_read_journal(struct undo *undo)
                                      .commit = options->commit,
                                      .allows_gaps = !undo_is_selective(undo),
                                      .timeout_ms = options->timeout_ms };
-    int status = undo->log ? 0 : core_log_open(undo->core, &all, undo->core->now_us, &undo->log);
-    status = status ? status : drain(undo, note_entry);
-    if (status == 0 && options->commit.time != 0 && !undo->has_entries) {
+    if (options->commit.time == 0) {
+        int status =
+            undo->log ? 0 : core_log_open(undo->core, &all, undo->core->now_us, &undo->log);
+        return status ? status : drain(undo, note_entry);
+    }
+    int status = undo_read_raw_journal(undo, all, note_entry);
+    if (status == 0 && !undo->has_entries) {
         core_set_error(undo->core, ERR_NOT_FOUND, "the transaction is not in the history");
         return ERR_NOT_FOUND;
     }
-    return status ? status : undo_trace_markers(undo);
+    return status;
 }
 
 /* --- The logs of single records */
@@ -311,10 +356,10 @@ int undo_read_shared_journal(struct undo *undo)
     if (!undo->log && count < SHARED_LOG_RECORDS_MIN) {
         return 0;
     }
-    int status = undo->log ? 0 : open_raw_journal(undo, options);
-    status = status ? status : drain(undo, note_own_entry);
+    int status = undo_read_raw_journal(undo, options, note_own_entry);
     for (size_t i = 0; status == 0 && i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
+        record->is_watched = record->needs_journal;
         record->needs_journal = record->needs_journal && record->role != UNDO_KEY;
     }
     return is_unreadable(status) ? 0 : status;
@@ -351,8 +396,7 @@ int undo_read_own_journals(struct undo *undo)
         struct cairn_log_options options = { .key = record->key.data,
                                              .key_size = record->key.size,
                                              .since = own_journal_since(undo, record) };
-        int status = undo->log ? 0 : open_raw_journal(undo, options);
-        status = status ? status : drain(undo, note_own_entry);
+        int status = undo_read_raw_journal(undo, options, note_own_entry);
         if (status != 0 && !is_unreadable(status)) {
             return status;
         }

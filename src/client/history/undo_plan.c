@@ -1,16 +1,26 @@
 /* The steps of an undo that decide what to write, in this order:
  *
- * 1. undo_judge compares each record's old and current state, and applies on_conflict to groups.
- * 2. undo_keep_markers keeps or restores the markers of directories that will have keys.
- * 3. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
+ * 1. undo_judge compares each record's old and current state, and finds the conflicts.
+ * 2. undo_apply_conflicts applies on_conflict to groups. Steps 2 and 3 run again if undo_obstacle.c
+ *    finds more conflicts.
+ * 3. undo_keep_markers keeps or restores the markers of directories that will have keys.
+ * 4. undo_complete_plan derives the writes of inodes, link counts and attribute lists from those of
  *    the keys that refer to them, and says for each key what the report shows. */
 #include "base/internal_key.h"
 #include "client/files/names.h"
 #include "client/history/undo_private.h"
 
+/* Every mount that saves a file sets the time of its directory. That time is not worth a conflict,
+ * or another attempt beside an author whose changes stay. */
+static bool restores_time(const struct undo *undo, const struct undo_record *record)
+{
+    return !undo_is_marker(record) || !(record->is_touched || record->is_busy ||
+                                        (undo->attempts > 0 && undo_is_selective(undo)));
+}
+
 /* Returns the write that undoes the record's selected changes. The existence of an inode follows
  * from its links alone. */
-static enum undo_write choose_write(const struct undo_record *record)
+static enum undo_write choose_write(const struct undo *undo, const struct undo_record *record)
 {
     if (!record->is_selected || record->is_lock || record->is_hidden) {
         return UNDO_NOTHING;
@@ -31,10 +41,10 @@ static enum undo_write choose_write(const struct undo_record *record)
     if (!record->is_same_value) {
         return UNDO_PUT;
     }
-    if (!undo_attributes_differ(record, !record->is_touched)) {
+    if (!undo_attributes_differ(record, restores_time(undo, record))) {
         return UNDO_NOTHING;
     }
-    return undo_is_link(&record->old) ? UNDO_PUT : UNDO_SETATTR;
+    return undo_is_link(&record->old) || undo_removes_rights(record) ? UNDO_PUT : UNDO_SETATTR;
 }
 
 static enum cairn_log_kind action_of(const struct undo_record *record, enum undo_write write)
@@ -42,7 +52,8 @@ static enum cairn_log_kind action_of(const struct undo_record *record, enum undo
     if (write == UNDO_NOTHING) {
         return 0;
     }
-    if (record->role == UNDO_XATTRS || write == UNDO_SETATTR) {
+    if (record->role == UNDO_XATTRS || write == UNDO_SETATTR ||
+        (write == UNDO_PUT && record->is_same_value && !undo_is_link(&record->old))) {
         return CAIRN_LOG_ATTRIBUTES;
     }
     return write == UNDO_DELETE  ? CAIRN_LOG_DELETE
@@ -50,11 +61,28 @@ static enum cairn_log_kind action_of(const struct undo_record *record, enum undo
                                  : CAIRN_LOG_CREATE;
 }
 
-static void judge_record(const struct undo *undo, struct undo_record *record)
+static void judge_busy(struct undo *undo, struct undo_record *record)
+{
+    undo->plan.has_busy_record = true;
+    if (record->is_touched && record->write == UNDO_DELETE) {
+        record->write = UNDO_NOTHING; /* others are using the directory */
+    } else {
+        record->has_conflict = true;
+        record->cause = CAIRN_CAUSE_BUSY;
+    }
+}
+
+static void judge_record(struct undo *undo, struct undo_record *record)
 {
     if (record->is_touched && record->write != UNDO_NOTHING && record->has_current &&
-        record->has_old && !record->is_as_needed) {
+        record->has_old && !record->is_as_needed && !record->is_left_again) {
         record->has_conflict = true; /* its mode or owner may be another author's */
+    }
+    if (record->is_busy && record->write != UNDO_NOTHING && !record->has_conflict) {
+        judge_busy(undo, record);
+    }
+    if (record->is_busy && record->write == UNDO_SETATTR && record->role == UNDO_KEY) {
+        record->write = UNDO_PUT; /* it may have another value by the time it is overwritten */
     }
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
@@ -75,36 +103,44 @@ static void judge_record(const struct undo *undo, struct undo_record *record)
 
 /* Whether the log shows a key that the read snapshot lacks. The condition that the key is absent
  * would hold again if another user deleted it, and that conflict would go unnoticed. */
-static bool is_snapshot_behind_journal(const struct undo *undo)
+static bool is_behind_journal(const struct undo *undo, const struct undo_record *record)
 {
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        const struct undo_record *record = undo->plan.records[i];
-        if (record->role == UNDO_KEY && record->is_selected && !record->is_outside &&
-            !record->has_conflict && !record->is_hidden && record->own_version != 0 &&
-            !record->has_current) {
-            return true;
-        }
-    }
-    return false;
+    return undo->options.by && record->role == UNDO_KEY && record->is_selected &&
+           !record->is_outside && !record->has_conflict && !record->is_hidden &&
+           record->own_version != 0 && !record->has_current;
 }
 
 int undo_judge(struct undo *undo)
 {
-    if (undo->options.by && is_snapshot_behind_journal(undo)) {
-        return UNDO_STALE;
-    }
     struct undo_plan *plan = &undo->plan;
     undo_sort_by_key(plan);
     for (size_t i = 0; i < plan->count; i++) {
-        plan->records[i]->write = choose_write(plan->records[i]);
+        struct undo_record *record = plan->records[i];
+        if (is_behind_journal(undo, record)) {
+            if (!undo->is_impatient) {
+                return UNDO_STALE;
+            }
+            record->is_busy = true;
+        }
+        record->has_conflict &= !record->is_left_again;
+        record->write = choose_write(undo, record);
     }
     undo_keep_outside(undo);
     undo_avoid_reused(undo);
     for (size_t i = 0; i < plan->count; i++) {
         judge_record(undo, plan->records[i]);
+        plan->records[i]->chosen = plan->records[i]->write;
     }
+    return 0;
+}
+
+int undo_apply_conflicts(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *root = undo_root(record);
+        record->write = record->chosen;
+        record->has_keys = false;
         root->is_wanted |= record->write != UNDO_NOTHING;
         if (record->has_conflict &&
             (!root->blocker || record->other.commit.time > root->blocker->other.commit.time)) {
@@ -113,7 +149,6 @@ int undo_judge(struct undo *undo)
     }
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i], *root = undo_root(record);
-        record->wanted = action_of(record, record->write);
         if (!root->blocker || !root->is_wanted) {
             continue;
         }
@@ -122,7 +157,10 @@ int undo_judge(struct undo *undo)
         }
         record->is_conflict =
             record->write != UNDO_NOTHING || (record->has_conflict && !record->is_kept);
-        record->other = record->has_conflict ? record->other : root->blocker->other;
+        if (!record->has_conflict) {
+            record->other = root->blocker->other;
+            record->cause = root->blocker->cause;
+        }
         if (undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE) {
             record->write = UNDO_NOTHING;
         }
@@ -154,54 +192,8 @@ static void occupy_ancestors(struct undo *undo, struct span key, bool is_restore
 static bool may_hold_others(const struct undo *undo, const struct undo_record *marker)
 {
     return undo_is_marker(marker) && marker->write == UNDO_DELETE &&
-           (undo_is_selective(undo) || marker->is_outside || undo->options.key_size > 0);
-}
-
-/* Scans below the marker until it finds a key that the undo does not delete. */
-static int find_survivor(struct undo *undo, const struct undo_record *marker)
-{
-    struct cairn_snapshot snapshot = { .id = undo->snapshot };
-    struct cairn_scan_options options = { .prefix = marker->key.data,
-                                          .prefix_size = marker->key.size,
-                                          .keys_only = true,
-                                          .references = true,
-                                          .consistency = CAIRN_SNAPSHOT,
-                                          .snapshot = &snapshot,
-                                          .timeout_ms = undo->options.timeout_ms };
-    struct core *core = undo->core;
-    struct cairn_entry entry;
-    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
-    if (status != 0) {
-        return status;
-    }
-    while ((status = core_scan_try(undo->scan, &entry)) == 1) {
-        struct span key = span_of(entry.key, entry.key_size);
-        const struct undo_record *record = undo_find(undo, key);
-        if ((!record || record->write != UNDO_DELETE) && !undo_key_is_copy(key)) {
-            occupy_ancestors(undo, key, false);
-            break;
-        }
-    }
-    if (status == ERR_BUSY) {
-        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
-        return status ? status : UNDO_WAITS;
-    }
-    core_scan_close(undo->scan);
-    undo->scan = NULL;
-    return status < 0 ? status : 0;
-}
-
-/* A directory that an earlier undo has moved in returns to its outside key, even if it is empty. */
-static void restore_traced_markers(struct undo *undo)
-{
-    for (size_t i = 0; i < undo->plan.count; i++) {
-        struct undo_record *marker = undo->plan.records[i];
-        if (undo_is_traced(marker) && marker->moved_to->write == UNDO_DELETE && marker->has_old &&
-            !marker->has_current) {
-            marker->write = UNDO_PUT;
-            occupy_ancestors(undo, marker->key, true);
-        }
-    }
+           (undo_is_selective(undo) || marker->is_outside || undo->options.key_size > 0 ||
+            undo->plan.has_busy_record);
 }
 
 int undo_keep_markers(struct undo *undo)
@@ -220,13 +212,16 @@ int undo_keep_markers(struct undo *undo)
         if (!may_hold_others(undo, marker)) {
             continue;
         }
-        int status = marker->has_keys ? 0 : find_survivor(undo, marker);
+        int status =
+            marker->has_keys ? 0 : undo_find_key(undo, marker->key, 0, true, &marker->has_keys);
         if (status != 0) {
             return status;
         }
-        marker->write = marker->has_keys ? UNDO_NOTHING : UNDO_DELETE;
+        if (marker->has_keys) {
+            marker->write = UNDO_NOTHING;
+            occupy_ancestors(undo, marker->key, false);
+        }
     }
-    restore_traced_markers(undo);
     return 0;
 }
 
@@ -395,6 +390,7 @@ static void report_through(struct undo_record *record)
         if (target->is_conflict && !record->is_conflict) {
             record->is_conflict = true;
             record->other = target->other;
+            record->cause = target->cause;
         }
         if (record->action == 0 ||
             (record->action == CAIRN_LOG_ATTRIBUTES && target->action == CAIRN_LOG_UPDATE)) {
@@ -441,7 +437,7 @@ int undo_complete_plan(struct undo *undo)
         record->action = action_of(record, record->write);
         if (record->is_conflict && record->action == 0) {
             /* A conflicting key of a rename may itself be as it was. */
-            record->action = record->wanted    ? record->wanted
+            record->action = record->chosen    ? action_of(record, record->chosen)
                              : record->has_old ? CAIRN_LOG_UPDATE
                                                : CAIRN_LOG_DELETE;
         }

@@ -8,8 +8,10 @@
 #include "client/large/value_compare.h"
 
 enum {
-    UNDO_WAITS = 1, /* a step has started a request, whose callback calls undo_resume */
-    UNDO_STALE = 2, /* a record is no longer as it was read, so the plan must be made again */
+    UNDO_WAITS = 1,      /* a step has started a request, whose callback calls undo_resume */
+    UNDO_STALE = 2,      /* a record is no longer as it was read, so the plan must be made again */
+    UNDO_OBSTRUCTED = 3, /* there are new conflicts, so on_conflict must be applied again */
+    UNDO_ATTEMPTS_MAX = 24,
     UNDO_BATCH_RECORDS = 256,
     UNDO_BATCH_BYTES = 8 << 20,
     UNDO_RECORDS_MAX = 1 << 21,
@@ -43,15 +45,27 @@ struct undo_record {
     bool has_conflict;     /* another change follows the first selected one */
     bool is_touched;       /* of a marker: others have changed only its attributes */
     bool is_moved_out;     /* another author has renamed its file to an outside key */
-    bool needs_journal;        /* its own log must still be read */
+    bool needs_journal;    /* its own log must still be read */
     uint64_t own_until;    /* for a transaction or an outside key: the last selected commit time */
     uint64_t own_version;  /* the version that the last selected change has left, or 0 */
     uint64_t own_us;       /* for an outside key: the date of that change */
     bool may_be_temporary; /* for an outside key: it stays deleted if it was absent at `to` */
     uint64_t moved_time;   /* for an outside key: the commit time of its first rename */
-    struct undo_record *moved_to; /* for an outside key: where its first rename took the file */
-    uint64_t created_time;        /* the commit time at which is_created applies, or 0 */
-    struct undo_change other;     /* the latest change by others */
+    struct span moved_to;  /* for an outside key: where its first rename took the file */
+    /* For an outside key: the receipt of the undo that is being undone (undo_receipt.c). It has
+     * created or deleted the key, whose record is also that of `twin` at twin_time. */
+    bool has_receipt;
+    struct span twin;
+    uint64_t twin_time, receipt_mtime_us;
+    uint32_t receipt_flags;
+    uint64_t left_time, left_size; /* of the last selected change; the size may be UINT64_MAX */
+    bool has_lasting_conflict;     /* it has a conflict even if it is as that change left it */
+    bool is_left_again;            /* others have changed it, but it is as that change left it */
+    uint32_t changed_attempt;      /* it has changed during this attempt, counted from 1; or 0 */
+    bool is_busy;                  /* it keeps changing, and the undo has stopped waiting for it */
+    bool is_watched;               /* a log has shown whether keys were created below its name */
+    bool may_be_directory;         /* some were */
+    struct undo_change other;      /* the latest change by others */
     /* Where its present file was before the selected renames; NULL: at this key. A transaction can
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
@@ -86,9 +100,14 @@ struct undo_record {
     bool is_same_value;
     bool has_origin_value; /* of an outside key: it now has the old value of its inside origin */
     bool is_returned_to;   /* the file of an outside key returns to it */
-    bool is_traceable;     /* of an outside marker: an undo of this undo can infer its rename */
+    bool is_discarded;     /* of an outside key: it is deleted because of its receipt */
     bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
     bool is_lock;
+    bool can_replace;    /* the nodes can remove its mode and owner */
+    bool has_rival_file; /* of an absent marker: a new file has its name */
+    bool is_obstructed;  /* of a file that returns: a new directory has its name */
+    enum cairn_conflict_cause cause;
+    enum undo_write chosen;      /* the write if there were no conflict */
     bool is_conflict;            /* it is reported as one */
     struct undo_record *blocker; /* of a group's root: the member with the latest conflict */
     bool is_wanted;              /* of a group's root: some member would be written */
@@ -97,8 +116,7 @@ struct undo_record {
     bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
     bool is_reported;            /* of an internal record: a key stands for it in the report */
     uint32_t references; /* of an internal record: how many records refer to it after the undo */
-    int64_t reference_change;   /* of an internal record: references added minus those removed */
-    enum cairn_log_kind wanted; /* the action if there were no conflict */
+    int64_t reference_change; /* of an internal record: references added minus those removed */
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
     struct undo_copy *copy;
@@ -113,6 +131,13 @@ struct undo_copy {
     struct upload *upload;
 };
 
+/* A receipt that the log of the undone transaction has shown. */
+struct undo_receipt {
+    struct undo_receipt *next;
+    struct span key, other_key;
+    uint64_t date_us;
+};
+
 /* The records of one attempt. */
 struct undo_plan {
     struct arena arena;
@@ -120,7 +145,10 @@ struct undo_plan {
     struct undo_record **records;
     size_t count, capacity;
     bool has_searched_links;
-    bool has_stray_file; /* the renames of markers cannot be inferred from those of the files */
+    bool has_busy_record;
+    struct undo_receipt *receipts; /* those that are still to be read */
+    struct span anchor;            /* a key with history, from which receipts take their names */
+    struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
 };
 
 struct undo {
@@ -131,6 +159,9 @@ struct undo {
     void *arg;
     struct arena arena;
     uint32_t attempts;
+    uint64_t began_us;
+    uint64_t attempt_times[UNDO_ATTEMPTS_MAX]; /* the commit time at which each attempt began */
+    bool is_impatient;                         /* busy records count as conflicts */
 
     size_t step;
     int phase;  /* within the step; 0 at its start */
@@ -168,7 +199,8 @@ struct undo {
     bool is_split;
     bool has_small_parts; /* each must fit in one frame */
     bool awaits_load;
-    int items_added; /* of the current record, while the load waits before its next one */
+    uint64_t receipt_base; /* random, for the keys of the part's receipts; 0: it has none */
+    int items_added;       /* of the current record, while the load waits before its next one */
     uint64_t done_bytes, total_bytes;
 
     struct cairn_commit *commits;
@@ -222,6 +254,9 @@ void undo_join(struct undo_record *a, struct undo_record *b);
 struct span undo_parent(struct span key);
 void undo_sort_by_key(struct undo_plan *plan);
 bool undo_is_marker(const struct undo_record *record);
+uint64_t undo_mtime_us(const struct cairn_meta *meta);
+/* Whether restoring the record removes a mode or an owner, which needs core_load_replace. */
+bool undo_removes_rights(const struct undo_record *record);
 /* Returns the attributes of the put that restores the record. */
 struct cairn_attributes undo_attributes(const struct undo_record *record);
 /* Whether the record's current attributes differ from those, with or without the times. */
@@ -250,12 +285,6 @@ static inline bool undo_is_restorable(const struct undo_record *record)
     return record->is_selected || record->is_needed;
 }
 
-/* Whether it is an outside marker whose rename was inferred (undo_trace_markers). */
-static inline bool undo_is_traced(const struct undo_record *record)
-{
-    return record->moved_to && !record->is_selected;
-}
-
 /* Returns the time of the record's `old`. A record that only refers to a changed one is read for
  * its ticket and for the report. */
 static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_record *record)
@@ -268,21 +297,36 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
 
 /* --- The steps. Each returns 0 when it is complete, UNDO_WAITS, UNDO_STALE or an error. */
 
-int undo_read_journal(struct undo *undo);      /* undo_journal.c */
-int undo_read_records(struct undo *undo);  /* undo_read.c */
-int undo_compare(struct undo *undo);       /* undo_read.c */
-int undo_judge(struct undo *undo);         /* undo_plan.c */
-int undo_keep_markers(struct undo *undo);  /* undo_plan.c */
-int undo_complete_plan(struct undo *undo); /* undo_plan.c */
-int undo_measure(struct undo *undo);       /* undo_commit.c */
-int undo_check_grants(struct undo *undo);  /* undo_grants.c */
-int undo_copy_values(struct undo *undo);   /* undo_copy.c */
-int undo_commit(struct undo *undo);        /* undo_commit.c */
-int undo_drop_copies(struct undo *undo);   /* undo_copy.c */
+int undo_read_journal(struct undo *undo);    /* undo_journal.c */
+int undo_read_receipts(struct undo *undo);   /* undo_receipt.c */
+int undo_read_records(struct undo *undo);    /* undo_read.c */
+int undo_compare(struct undo *undo);         /* undo_compare.c */
+int undo_judge(struct undo *undo);           /* undo_plan.c */
+int undo_apply_conflicts(struct undo *undo); /* undo_plan.c */
+int undo_keep_markers(struct undo *undo);    /* undo_plan.c */
+int undo_find_obstacles(struct undo *undo);  /* undo_obstacle.c */
+int undo_complete_plan(struct undo *undo);   /* undo_plan.c */
+int undo_measure(struct undo *undo);         /* undo_commit.c */
+int undo_check_grants(struct undo *undo);    /* undo_grants.c */
+int undo_copy_values(struct undo *undo);     /* undo_copy.c */
+int undo_commit(struct undo *undo);          /* undo_commit.c */
+int undo_drop_copies(struct undo *undo);     /* undo_copy.c */
 
 /* Parts of steps, with the same results. undo_read_own_journals uses undo->at. */
 int undo_read_own_journals(struct undo *undo);
 int undo_read_shared_journal(struct undo *undo);
+typedef int undo_note_fn(struct undo *undo, const struct cairn_log_entry *entry);
+/* Passes the entries of a raw log to `note`. Call it again with the same arguments after a wait. */
+int undo_read_raw_journal(struct undo *undo, struct cairn_log_options options, undo_note_fn *note);
+/* Sends two reads for each record in the batch: one of its current state, and one of the key and
+ * time that `past` chooses. */
+typedef struct span undo_past_fn(const struct undo *undo, const struct undo_record *record,
+                                 uint64_t *time);
+int undo_ask_batch(struct undo *undo, enum cairn_verb verb, undo_past_fn *past);
+undo_past_fn undo_old_source;
+/* Finds out whether a key has the prefix: at a commit time, or (0) in the read snapshot. */
+int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omits_deleted,
+                  bool *is_found);
 /* Returns whether a search for names is due. undo_search_names then makes it, and uses undo->at. */
 bool undo_choose_search(struct undo *undo);
 int undo_search_names(struct undo *undo);
@@ -309,9 +353,38 @@ void undo_preserve(struct undo_record *internal);
 /* Cancels the writes that would lose the present state of an outside key. The plan is in key
  * order. */
 void undo_keep_outside(struct undo *undo);
-/* Adds the outside markers from which an earlier undo has moved directories. Returns 0 or an error
- * of undo_add. */
-int undo_trace_markers(struct undo *undo);
+/* Returns the key to which the undo renames the record's file, if one of the two is outside. */
+const struct undo_record *undo_destination(const struct undo_record *record);
+
+/* --- undo_receipt.c */
+
+enum { UNDO_RECEIPT_HEAD_BYTES = 22 };
+
+/* The put of a receipt, and its rename note. They point into the struct. */
+struct undo_receipt_items {
+    struct cairn_request put;
+    struct cairn_move move;
+    uint8_t key[LIMIT_KEY_BYTES], other_key[LIMIT_KEY_BYTES];
+    uint8_t value[UNDO_RECEIPT_HEAD_BYTES + LIMIT_KEY_BYTES];
+};
+
+/* Remembers the entry if it is the creation of a receipt. Returns 0 or ERR_NO_MEMORY. */
+int undo_note_receipt(struct undo *undo, const struct cairn_log_entry *entry);
+/* Corrects the old state of a record with a receipt, which was read from its twin. */
+void undo_apply_receipt(const struct undo *undo, struct undo_record *record);
+/* Whether a receipt can name the key. */
+bool undo_fits_receipt(struct span key);
+/* Whether an undo of this undo needs a receipt to reverse the record's write. */
+bool undo_needs_receipt(const struct undo *undo, const struct undo_record *record);
+/* For the record at this position in the plan. */
+void undo_make_receipt(const struct undo *undo, size_t at, struct undo_receipt_items *out);
+/* Deletes the next receipts of a committed part, from undo->at on. Returns whether it waits. */
+bool undo_remove_receipts(struct undo *undo);
+
+/* --- undo_obstacle.c */
+
+/* Notes that the names above a key are directories. */
+void undo_note_directories(const struct undo *undo, struct span key);
 
 /* --- undo_report.c */
 

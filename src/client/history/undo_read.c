@@ -1,18 +1,14 @@
-/* The steps of an undo that read records: first their old and current metadata, and then the
- * values that may be equal.
+/* The step of an undo that reads the old and current metadata of the records.
  *
  * Reading a record can add others: the inode of a hard link, its link count, a list of extended
  * attributes, and the markers of the directories above a restored key. So the metadata is read in
  * rounds, each of which handles the unread records of the earliest role. */
 #include "base/hlc.h"
 #include "base/internal_key.h"
-#include "client/lock/lock.h"
 #include "client/files/names.h"
 #include "client/history/undo_private.h"
 
 enum { CHOOSE_ROLE, LOGS_BEFORE, READ, SEARCH, SHARED_LOG, LOGS_AFTER };
-enum { OWN_VALUES, ORIGIN_VALUES };
-enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
 
 bool undo_is_as_left(const struct undo_record *record)
 {
@@ -81,7 +77,8 @@ static void watch_inode(const struct undo *undo, struct undo_record *inode)
 {
     if (inode && inode->role == UNDO_INODE && !inode->is_selected) {
         inode->is_selected = inode->is_as_needed = true;
-        inode->own_until = undo->options.commit.time;
+        inode->own_until = inode->left_time = undo->options.commit.time;
+        inode->left_size = UINT64_MAX;
     }
 }
 
@@ -134,8 +131,7 @@ static int expand(struct undo *undo, struct undo_record *record)
     if (status == 0 && record->old_target && undo_is_restorable(record)) {
         need_target(undo, record);
     }
-    bool is_created = record->role == UNDO_KEY && !record->has_current &&
-                      (record->is_selected || undo_is_traced(record));
+    bool is_created = record->role == UNDO_KEY && !record->has_current && record->is_selected;
     return status == 0 && is_created ? need_markers(undo, record) : status;
 }
 
@@ -145,11 +141,12 @@ static int expand(struct undo *undo, struct undo_record *record)
  * of the new key right after the rename or, if that is not kept either, now. */
 static bool read_elsewhere(struct undo_record *record)
 {
-    if (!record->moved_to || record->time == 0) {
+    bool is_first = span_equal(record->source, record->key);
+    if (record->moved_to.size == 0 || record->time == 0 || (record->has_receipt && !is_first)) {
         return false;
     }
-    record->time = span_equal(record->source, record->key) ? record->moved_time : 0;
-    record->source = record->moved_to->key;
+    record->time = is_first ? record->moved_time : 0;
+    record->source = record->moved_to;
     return true;
 }
 
@@ -195,6 +192,9 @@ static int take_old(struct undo *undo, struct undo_record *record,
     record->has_old =
         result->status == 0 && !has_expired(undo, &result->meta) && !record->is_hidden;
     record->old = record->has_old ? result->meta : (struct cairn_meta){ 0 };
+    if (record->has_old && record->has_receipt) {
+        undo_apply_receipt(undo, record);
+    }
     if (is_unknown && is_optional) {
         record->lacks_history = true;
         record->is_read = record->is_hidden || !read_elsewhere(record);
@@ -238,8 +238,14 @@ static int take_batch(struct undo *undo)
     return status;
 }
 
-/* Reads the current state of every record in the batch, and its old state or that of its origin. */
-static int ask_batch(struct undo *undo, enum cairn_verb verb, bool of_origins)
+struct span undo_old_source(const struct undo *undo, const struct undo_record *record,
+                            uint64_t *time)
+{
+    *time = undo_old_time(undo, record);
+    return record->source;
+}
+
+int undo_ask_batch(struct undo *undo, enum cairn_verb verb, undo_past_fn *past)
 {
     struct {
         struct cairn_request requests[2 * UNDO_BATCH_RECORDS];
@@ -250,11 +256,11 @@ static int ask_batch(struct undo *undo, enum cairn_verb verb, bool of_origins)
     }
     for (size_t i = 0; i < undo->batch_count; i++) {
         const struct undo_record *record = undo->batch[i];
-        const struct undo_record *old = of_origins ? record->origin : record;
+        uint64_t time;
+        struct span source = past(undo, record, &time);
         room->requests[2 * i] = undo_get(undo, record->role == UNDO_COUNT ? CAIRN_GET : verb,
                                          record->key, 0, &room->snapshots[2 * i]);
-        room->requests[2 * i + 1] = undo_get(undo, verb, old->source, undo_old_time(undo, old),
-                                             &room->snapshots[2 * i + 1]);
+        room->requests[2 * i + 1] = undo_get(undo, verb, source, time, &room->snapshots[2 * i + 1]);
     }
     int status = undo_ask(undo, room->requests, 2 * undo->batch_count);
     mem_free(room);
@@ -273,7 +279,7 @@ static int read_role(struct undo *undo)
             undo->batch[undo->batch_count++] = record;
         }
     }
-    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET_META, false) : 0;
+    return undo->batch_count > 0 ? undo_ask_batch(undo, CAIRN_GET_META, undo_old_source) : 0;
 }
 
 static enum undo_role find_unread_role(const struct undo *undo)
@@ -333,101 +339,4 @@ int undo_read_records(struct undo *undo)
                 undo->phase == READ || undo->phase == SEARCH ? CHOOSE_ROLE : undo->phase + 1;
         }
     }
-}
-
-/* --- Values */
-
-static bool may_be_lock(const struct cairn_meta *meta)
-{
-    return (meta->attributes.mask & CAIRN_ATTR_EXPIRES) && meta->attributes.expires_at_us != 0 &&
-           meta->size <= LOCK_VALUE_BYTES_MAX;
-}
-
-/* Returns whether the values must be read to tell if they are equal, or if the key is now a
- * lock. The past has no locks. */
-static bool needs_values(struct undo_record *record)
-{
-    if (!record->is_selected) {
-        return false;
-    }
-    bool may_be_same = record->has_old && record->has_current &&
-                       record->old.size == record->current.size &&
-                       undo_is_link(&record->old) == undo_is_link(&record->current);
-    bool is_unchanged =
-        record->old.version == record->current.version && span_equal(record->source, record->key);
-    record->is_same_value = may_be_same && (record->old.size == 0 || is_unchanged);
-    return (may_be_same && !record->is_same_value) || may_be_lock(&record->current);
-}
-
-/* Returns whether the values must be read to tell if an outside key has its origin's old one. */
-static bool needs_origin_value(struct undo_record *record)
-{
-    const struct undo_record *origin = record->origin;
-    bool may_be_same = record->is_outside && record->has_current && origin && !origin->is_outside &&
-                       origin->has_old && origin->old.size == record->current.size &&
-                       undo_is_link(&origin->old) == undo_is_link(&record->current);
-    record->has_origin_value = may_be_same && record->current.size == 0;
-    return may_be_same && !record->has_origin_value;
-}
-
-/* Compares the current value of `record` with the old one of `past`. */
-static int compare_values(struct undo *undo, struct undo_record *record,
-                          const struct undo_record *past, const struct cairn_result *results,
-                          bool *is_same)
-{
-    const struct cairn_result *current = &results[0], *old = &results[1];
-    if (!err_is_answer(current->status)) {
-        return undo_fail(undo, current->status, record->key);
-    }
-    /* A purged value counts as different. The undo fails only if it has to write it. */
-    if (past->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
-        return undo_fail(undo, old->status, past->source);
-    }
-    record->is_lock = current->status == 0 && may_be_lock(&record->current) &&
-                      lock_is_value(current->value, current->value_size);
-    if (current->status != 0 || old->status != 0 || past->old.size != record->current.size ||
-        !past->has_old) {
-        return 0;
-    }
-    int differs =
-        value_compare(undo->core, old, current, VALUE_BY_BYTES, &undo->compare, undo_resume, undo);
-    *is_same = differs == 0;
-    return differs == ERR_BUSY ? UNDO_WAITS : differs < 0 ? differs : 0;
-}
-
-static int compare_phase(struct undo *undo)
-{
-    bool of_origins = undo->phase == ORIGIN_VALUES;
-    for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
-        struct undo_record *record = undo->batch[undo->batch_at];
-        int status = compare_values(
-            undo, record, of_origins ? record->origin : record, &undo->results[2 * undo->batch_at],
-            of_origins ? &record->has_origin_value : &record->is_same_value);
-        if (status != 0) {
-            return status;
-        }
-    }
-    undo->batch_count = undo->batch_at = 0;
-    uint64_t bytes = 0;
-    for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS &&
-           bytes < UNDO_BATCH_BYTES;
-         undo->at++) {
-        struct undo_record *record = undo->plan.records[undo->at];
-        if (of_origins ? needs_origin_value(record) : needs_values(record)) {
-            undo->batch[undo->batch_count++] = record;
-            bytes += (of_origins ? record->origin : record)->old.size + record->current.size;
-        }
-    }
-    return undo->batch_count > 0 ? ask_batch(undo, CAIRN_GET, of_origins) : 0;
-}
-
-int undo_compare(struct undo *undo)
-{
-    int status = compare_phase(undo);
-    if (status != 0 || undo->phase == ORIGIN_VALUES) {
-        return status;
-    }
-    undo->phase = ORIGIN_VALUES;
-    undo->at = 0;
-    return compare_phase(undo);
 }

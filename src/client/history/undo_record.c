@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "base/internal_key.h"
+#include "base/level.h"
 #include "client/files/names.h"
 #include "client/history/undo_private.h"
 
@@ -75,10 +76,12 @@ int undo_add(struct undo *undo, struct span key, struct undo_record **out)
     if (!capacity || !record || !copy || !hashtab_try_reserve(&plan->by_key, gate)) {
         return ERR_NO_MEMORY;
     }
+    const struct topology *topology = core_topology(undo->core);
     *record = (struct undo_record){ .key = span_of(copy, key.size),
                                     .source = span_of(copy, key.size),
                                     .role = role_of(key),
                                     .group = record,
+                                    .can_replace = topology && topology->feature_level >= LEVEL_0_3,
                                     .other = { .user = "", .claim = "" } };
     record->same_hash = hashtab_put(&plan->by_key, hash_bytes(key.data, key.size), record);
     plan->records[plan->count++] = record;
@@ -140,19 +143,31 @@ static uint64_t expiry_of(const struct cairn_attributes *attributes)
 }
 
 /* While a mount renames a directory, it may flip bit 62 of a time (fuse/inode/meta.h). */
-static uint64_t mtime_of(const struct cairn_meta *meta)
+uint64_t undo_mtime_us(const struct cairn_meta *meta)
 {
     uint64_t us =
         meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : meta->time_us;
     return (us >> 63) != ((us >> 62) & 1) ? us ^ (uint64_t)1 << 62 : us;
 }
 
-/* A put cannot remove a mode, an owner or flags. If the old record lacks one that the current
- * record has, the put gives a neutral value. The owner stays, unless it is an inode's number. */
+/* Nodes refuse a user's put over a hard link that gives an owner and no mode. */
+bool undo_removes_rights(const struct undo_record *record)
+{
+    uint32_t old = record->old.attributes.mask;
+    return record->can_replace && record->has_old && record->has_current &&
+           record->role != UNDO_XATTRS &&
+           (record->current.attributes.mask & ~old & (CAIRN_ATTR_MODE | OWNER)) &&
+           !(undo_is_link(&record->current) && (old & OWNER) && !(old & CAIRN_ATTR_MODE));
+}
+
+/* An ordinary put cannot remove a mode, an owner or flags. If the old record lacks one that the
+ * current record has, the put gives a neutral value. The owner stays, unless it is an inode's
+ * number. */
 static void replace_leftovers(const struct undo_record *record, struct cairn_attributes *to)
 {
     const struct cairn_attributes *current = &record->current.attributes;
-    uint32_t left = current->mask & ~to->mask & (CAIRN_ATTR_MODE | OWNER | CAIRN_ATTR_FLAGS);
+    uint32_t rights = undo_removes_rights(record) ? 0 : CAIRN_ATTR_MODE | OWNER;
+    uint32_t left = current->mask & ~to->mask & (rights | CAIRN_ATTR_FLAGS);
     const struct cairn_attributes *owner = current;
     if (undo_is_link(&record->current) && record->current_target) {
         owner = &record->current_target->current.attributes;
@@ -169,14 +184,13 @@ static void replace_leftovers(const struct undo_record *record, struct cairn_att
 struct cairn_attributes undo_attributes(const struct undo_record *record)
 {
     struct cairn_attributes to = record->old.attributes;
-    bool is_file = (to.mask & (CAIRN_ATTR_MODE | OWNER | CAIRN_ATTR_MTIME)) || flags_of(&to) != 0;
     to.form = 0;
     if (record->role == UNDO_XATTRS) { /* tickets allow nothing else */
         return (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
     }
-    if (is_file && !undo_is_link(&record->old)) {
+    if (!undo_is_link(&record->old)) {
         to.mask |= CAIRN_ATTR_MTIME;
-        to.mtime_us = mtime_of(&record->old);
+        to.mtime_us = undo_mtime_us(&record->old);
     }
     if (record->has_current) {
         replace_leftovers(record, &to);
@@ -197,11 +211,16 @@ bool undo_attributes_differ(const struct undo_record *record, bool with_times)
     CHECK(record->has_old && record->has_current);
     const struct cairn_attributes wanted = undo_attributes(record);
     const struct cairn_attributes *current = &record->current.attributes;
-    bool has_time = with_times && (wanted.mask & CAIRN_ATTR_MTIME);
-    return (wanted.mask & ~current->mask & (CAIRN_ATTR_MODE | OWNER)) ||
+    const struct cairn_attributes *old = &record->old.attributes;
+    /* A plain key that was written again with the same value is as it was. */
+    bool is_file = (old->mask & (CAIRN_ATTR_MODE | OWNER)) || flags_of(old) != 0 ||
+                   ((old->mask | current->mask) & CAIRN_ATTR_MTIME);
+    bool has_time = with_times && is_file && (wanted.mask & CAIRN_ATTR_MTIME);
+    return undo_removes_rights(record) ||
+           (wanted.mask & ~current->mask & (CAIRN_ATTR_MODE | OWNER)) ||
            ((wanted.mask & CAIRN_ATTR_MODE) && wanted.mode != current->mode) ||
            ((wanted.mask & CAIRN_ATTR_UID) && wanted.uid != current->uid) ||
            ((wanted.mask & CAIRN_ATTR_GID) && wanted.gid != current->gid) ||
            flags_differ(&wanted, current) || expiry_of(&wanted) != expiry_of(current) ||
-           (has_time && wanted.mtime_us != mtime_of(&record->current));
+           (has_time && wanted.mtime_us != undo_mtime_us(&record->current));
 }

@@ -18,10 +18,11 @@ static struct cairn_undo_item item_of(const struct undo_record *record)
                                     .action = record->action,
                                     .is_conflict = record->is_conflict,
                                     .is_purged = record->is_conflict && record->is_purged,
-                                    .is_outside = record->is_outside || undo_is_traced(record),
+                                    .is_outside = record->is_outside,
                                     .user = "",
                                     .claim = "" };
     if (record->is_conflict) {
+        item.cause = (uint8_t)record->cause;
         item.commit = record->other.commit;
         item.user = record->other.user;
         item.claim = record->other.claim;

@@ -3,9 +3,10 @@
  *
  *   H9   An undo commits at most once. A dry run, and an undo that is refused, change nothing.
  *   H10  Each key that it writes gets the value and mode from before the first selected change.
- *   H11  It overwrites a change by others only if it was told to.
- *   H12  If it succeeds, it has restored every selected key, except conflicts and purged values
- *        that it was told to skip. If it reports conflicts, there are some.
+ *   H11  It overwrites a change by others only if it was told to, or if the key is again as the
+ *        selected changes left it.
+ *   H12  If it succeeds, it has restored every selected key, except conflicts, busy keys and
+ *        purged values that it was told to skip. If it reports conflicts, there are some.
  *   H13  After every commit, each hard link has its inode, and each inode the right link count.
  *   H14  It deletes or overwrites a key outside its range only if it writes that value inside. */
 #include "sim/workloads/workload_history.h"
@@ -149,6 +150,8 @@ struct plan {
     const struct ledger_change *first;    /* the first selected change; NULL: none */
     const struct ledger_change *conflict; /* the first later change that is not selected */
     const struct ledger_change *written;  /* by the undo */
+    const struct ledger_change *left;     /* the last selected change; NULL if after `conflict` */
+    unsigned racing_count;                /* the changes by others during the call */
     bool may_be_renamed; /* by a selected change; a conflict at the other key then counts too */
     bool was_restored;   /* at some time during the call, the key had the state before `first` */
 };
@@ -165,6 +168,11 @@ static struct plan find_plan(const struct undo_call *undo, const struct ledger_k
         } else if (!plan.conflict && is_by_others(undo, change)) {
             plan.conflict = change;
         }
+        if (!plan.written && is_selected(undo, change)) {
+            plan.left = plan.conflict ? NULL : change;
+        }
+        plan.racing_count += !plan.written && change->decided_us >= undo->call.begin_us &&
+                             change->decided_us <= undo->call.end_us;
         plan.may_be_renamed |= is_selected(undo, change) && !change->is_single &&
                                (change->other || !change->is_matched);
         plan.was_restored |= plan.first && change->decided_us <= undo->call.end_us &&
@@ -172,6 +180,11 @@ static struct plan find_plan(const struct undo_call *undo, const struct ledger_k
                              restores(change, plan.first->previous);
     }
     return plan;
+}
+
+static bool is_as_left(const struct plan *plan)
+{
+    return plan->left && plan->left->version != 0 && restores(plan->written->previous, plan->left);
 }
 
 /* Whether the undo could read the key's own history. */
@@ -193,7 +206,8 @@ static void judge_other_key(struct past *past, const struct undo_call *undo,
     /* A file that replaced the undone key, and is newer than the undo's time, is temporary. */
     bool is_temporary = undo->range.is_key && !undo->options.by && plan->written->version == 0 &&
                         !ledger_record_at(plan->written->key, undo->options.to);
-    bool overwrites = change && change->version != 0 && is_by_others(undo, change);
+    bool overwrites =
+        change && change->version != 0 && is_by_others(undo, change) && !is_as_left(plan);
     while (change &&
            (change->is_single || !is_selected(undo, change) ||
             (has_history && !is_temporary && !restores(plan->written, change->previous)))) {
@@ -250,7 +264,7 @@ static void judge_written(struct past *past, const struct undo_call *undo, const
         past_fail(past, &undo->call, "%s writes a wrong state to %s at %016lx", undo->claim, name,
                   written->commit.time);
     } else if (plan->conflict && undo->options.on_conflict != CAIRN_CONFLICT_OVERWRITE &&
-               !came_and_went(undo, plan)) {
+               !came_and_went(undo, plan) && !is_as_left(plan)) {
         past_fail(past, &undo->call, "%s overwrites a change by others to %s, commit %016lx",
                   undo->claim, name, plan->conflict->commit.time);
     }
@@ -271,7 +285,8 @@ static void judge_unwritten(struct past *past, const struct undo_call *undo,
 {
     bool is_skipped = undo->options.on_conflict == CAIRN_CONFLICT_SKIP &&
                       undo->conflict_count > 0 &&
-                      (plan->may_be_renamed || may_be_purged(past, undo, plan->first->key) ||
+                      (plan->may_be_renamed || plan->racing_count > 1 ||
+                       may_be_purged(past, undo, plan->first->key) ||
                        (plan->conflict && plan->conflict->decided_us <= undo->call.end_us));
     if (plan->first->decided_us < undo->call.begin_us && !plan->was_restored && !is_skipped) {
         past_fail(past, &undo->call, "%s succeeds without restoring %s, changed at %016lx",

@@ -1,0 +1,192 @@
+/* The step of an undo that compares values. It compares the current value of a record with up to
+ * three past ones, each in a phase of its own:
+ *
+ *   OLD      its old value, to see whether it must be written
+ *   ORIGIN   of an outside key: the old value of its origin, to see whether the file can return
+ *   LEFT     after changes by others: the value that the last selected change left
+ *
+ * The last phase lets a user undo several transactions, newest first. Each undo is a later change
+ * for the next one, but it leaves the keys as that one expects them. */
+#include "client/history/undo_private.h"
+#include "client/lock/lock.h"
+
+enum { OLD, ORIGIN, LEFT, PHASES };
+enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
+
+static bool may_be_lock(const struct cairn_meta *meta)
+{
+    return (meta->attributes.mask & CAIRN_ATTR_EXPIRES) && meta->attributes.expires_at_us != 0 &&
+           meta->size <= LOCK_VALUE_BYTES_MAX;
+}
+
+/* Returns whether the values must be read to tell if they are equal, or if the key is now a
+ * lock. The past has no locks. */
+static bool needs_values(struct undo_record *record)
+{
+    if (!record->is_selected) {
+        return false;
+    }
+    bool may_be_same = record->has_old && record->has_current &&
+                       record->old.size == record->current.size &&
+                       undo_is_link(&record->old) == undo_is_link(&record->current);
+    bool is_unchanged =
+        record->old.version == record->current.version && span_equal(record->source, record->key);
+    record->is_same_value = may_be_same && (record->old.size == 0 || is_unchanged);
+    return (may_be_same && !record->is_same_value) || may_be_lock(&record->current);
+}
+
+/* Returns whether the values must be read to tell if an outside key has its origin's old one. */
+static bool needs_origin_value(struct undo_record *record)
+{
+    const struct undo_record *origin = record->origin;
+    bool may_be_same = record->is_outside && record->has_current && origin && !origin->is_outside &&
+                       origin->has_old && origin->old.size == record->current.size &&
+                       undo_is_link(&origin->old) == undo_is_link(&record->current);
+    record->has_origin_value = may_be_same && record->current.size == 0;
+    return may_be_same && !record->has_origin_value;
+}
+
+/* Returns whether the values must be read to tell if the record is as it was left. A key that
+ * another author has created and deleted again is not, because that author wants it gone. */
+static bool needs_left_value(const struct undo *undo, struct undo_record *record)
+{
+    bool is_doubtful = record->has_conflict || (record->is_touched && !record->is_deleted);
+    if (!undo_is_selective(undo) || !is_doubtful || record->has_lasting_conflict ||
+        record->left_time == 0 || record->lacks_history || record->is_hidden) {
+        return false;
+    }
+    if (!record->has_current) {
+        record->is_left_again = record->is_deleted && record->other.commit.time != 0 &&
+                                strcmp(record->other.claim, undo->options.claim) == 0;
+        return false;
+    }
+    return record->left_size == record->current.size || record->left_size == UINT64_MAX;
+}
+
+static struct span origin_source(const struct undo *undo, const struct undo_record *record,
+                                 uint64_t *time)
+{
+    return undo_old_source(undo, record->origin, time);
+}
+
+static struct span left_source(const struct undo *undo, const struct undo_record *record,
+                               uint64_t *time)
+{
+    *time = record->left_time;
+    return record->key;
+}
+
+static int compare_bytes(struct undo *undo, const struct cairn_result *current,
+                         const struct cairn_result *past, bool *is_same)
+{
+    int differs =
+        value_compare(undo->core, past, current, VALUE_BY_BYTES, &undo->compare, undo_resume, undo);
+    *is_same = differs == 0;
+    return differs == ERR_BUSY ? UNDO_WAITS : differs < 0 ? differs : 0;
+}
+
+/* Compares the current value of `record` with the old one of `past`. */
+static int compare_with_old(struct undo *undo, struct undo_record *record,
+                            const struct undo_record *past, const struct cairn_result *results,
+                            bool *is_same)
+{
+    const struct cairn_result *current = &results[0], *old = &results[1];
+    /* A purged value counts as different. The undo fails only if it has to write it. */
+    if (past->has_old && !err_is_answer(old->status) && old->status != ERR_PURGED) {
+        return undo_fail(undo, old->status, past->source);
+    }
+    record->is_lock = current->status == 0 && may_be_lock(&record->current) &&
+                      lock_is_value(current->value, current->value_size);
+    if (current->status != 0 || old->status != 0 || past->old.size != record->current.size ||
+        !past->has_old) {
+        return 0;
+    }
+    return compare_bytes(undo, current, old, is_same);
+}
+
+/* Times are not compared, because an undo does not always restore them. */
+static int compare_with_left(struct undo *undo, struct undo_record *record,
+                             const struct cairn_result *results)
+{
+    const struct cairn_result *current = &results[0], *left = &results[1];
+    if (!err_is_answer(left->status) && left->status != ERR_PURGED &&
+        left->status != ERR_NO_HISTORY && left->status != ERR_DENIED) {
+        return left->status;
+    }
+    if (current->status != 0 || left->status != 0 || left->meta.size != record->current.size) {
+        return 0;
+    }
+    struct undo_record pair = *record;
+    pair.has_old = true;
+    pair.old = left->meta;
+    return undo_attributes_differ(&pair, false)
+               ? 0
+               : compare_bytes(undo, current, left, &record->is_left_again);
+}
+
+static int compare_record(struct undo *undo, struct undo_record *record,
+                          const struct cairn_result *results)
+{
+    if (!err_is_answer(results[0].status)) {
+        return undo_fail(undo, results[0].status, record->key);
+    }
+    switch (undo->phase) {
+    case OLD:
+        return compare_with_old(undo, record, record, results, &record->is_same_value);
+    case ORIGIN:
+        return compare_with_old(undo, record, record->origin, results, &record->has_origin_value);
+    default:
+        return compare_with_left(undo, record, results);
+    }
+}
+
+/* Returns whether this phase reads the record, and an upper bound for the past value's size. */
+static bool is_compared(const struct undo *undo, struct undo_record *record, uint64_t *size)
+{
+    switch (undo->phase) {
+    case OLD:
+        *size = record->old.size;
+        return needs_values(record);
+    case ORIGIN:
+        *size = record->current.size;
+        return needs_origin_value(record);
+    default:
+        *size = record->left_size < LIMIT_VALUE_BYTES ? record->left_size : LIMIT_VALUE_BYTES;
+        return needs_left_value(undo, record);
+    }
+}
+
+static int compare_phase(struct undo *undo)
+{
+    static undo_past_fn *const sources[PHASES] = { undo_old_source, origin_source, left_source };
+    for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
+        int status =
+            compare_record(undo, undo->batch[undo->batch_at], &undo->results[2 * undo->batch_at]);
+        if (status != 0) {
+            return status;
+        }
+    }
+    undo->batch_count = undo->batch_at = 0;
+    uint64_t bytes = 0, size;
+    for (; undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS &&
+           bytes < UNDO_BATCH_BYTES;
+         undo->at++) {
+        struct undo_record *record = undo->plan.records[undo->at];
+        if (is_compared(undo, record, &size)) {
+            undo->batch[undo->batch_count++] = record;
+            bytes += size + record->current.size;
+        }
+    }
+    return undo->batch_count > 0 ? undo_ask_batch(undo, CAIRN_GET, sources[undo->phase]) : 0;
+}
+
+int undo_compare(struct undo *undo)
+{
+    for (; undo->phase < PHASES; undo->phase++, undo->at = 0) {
+        int status = compare_phase(undo);
+        if (status != 0) {
+            return status;
+        }
+    }
+    return 0;
+}

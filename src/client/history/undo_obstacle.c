@@ -1,0 +1,243 @@
+/* The step of an undo that finds *obstacles*: names that it would make both a file and a directory.
+ * A mount shows such a file as NAME/%V, which its user would not find.
+ *
+ * Other programs use the keys "a" and "a/b" together on purpose. So a name is an obstacle only if
+ * it is not both now, and was not both before the undone changes. The step runs only if others'
+ * changes stay, and it does not notice an obstacle that appears after the read snapshot.
+ *
+ *   RIVALS   reads the name of each absent directory that gets keys, to see if it is a new file
+ *   PRESENT  scans below those directories, and below the files that return
+ *   PAST     after a key was found below such a file, scans there at the file's old time
+ *
+ * A scan asks every partition, so a file is spared one if a log has shown no new key below it. */
+#include "client/history/undo_private.h"
+
+enum { BEGIN, RIVALS, PRESENT, PAST };
+
+int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omits_deleted,
+                  bool *is_found)
+{
+    struct cairn_snapshot snapshot = { .id = time ? time : undo->snapshot, .is_past = time != 0 };
+    struct cairn_scan_options options = { .prefix = prefix.data,
+                                          .prefix_size = prefix.size,
+                                          .keys_only = true,
+                                          .references = true,
+                                          .consistency = CAIRN_SNAPSHOT,
+                                          .snapshot = &snapshot,
+                                          .timeout_ms = undo->options.timeout_ms };
+    struct core *core = undo->core;
+    struct cairn_entry entry;
+    int status = undo->scan ? 0 : core_scan_open(core, &options, core->now_us, &undo->scan);
+    if (status != 0) {
+        return status;
+    }
+    while ((status = core_scan_try(undo->scan, &entry)) == 1) {
+        struct span key = span_of(entry.key, entry.key_size);
+        const struct undo_record *record = omits_deleted ? undo_find(undo, key) : NULL;
+        if ((!record || record->write != UNDO_DELETE) && !undo_key_is_copy(key)) {
+            break;
+        }
+    }
+    if (status == ERR_BUSY) {
+        status = cursor_fetch(core_scan_cursor(undo->scan), undo_fetched, undo, core->now_us);
+        return status ? status : UNDO_WAITS;
+    }
+    core_scan_close(undo->scan);
+    undo->scan = NULL;
+    *is_found = status == 1;
+    return status < 0 ? status : 0;
+}
+
+void undo_note_directories(const struct undo *undo, struct span key)
+{
+    for (key = undo_parent(key); key.size > 1; key = undo_parent(key)) {
+        struct undo_record *file = undo_find(undo, span_of(key.data, key.size - 1));
+        if (file) {
+            file->may_be_directory = true;
+        }
+    }
+}
+
+static bool is_unreadable(int status)
+{
+    return status == ERR_NO_HISTORY || status == ERR_DENIED;
+}
+
+static bool returns(const struct undo_record *record)
+{
+    return record->role == UNDO_KEY && record->write == UNDO_PUT && !record->has_current;
+}
+
+static struct span name_of(const struct undo_record *marker)
+{
+    return span_of(marker->key.data, marker->key.size - 1);
+}
+
+/* --- Files in the way of directories */
+
+static bool may_have_rival(const struct undo_record *record)
+{
+    return undo_is_marker(record) && !record->has_current && record->key.size > 1 &&
+           (record->has_keys || returns(record)) && !key_is_directory(name_of(record));
+}
+
+static int take_rivals(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->batch_count; i++) {
+        int now = undo->results[2 * i].status, then = undo->results[2 * i + 1].status;
+        const struct undo_record *file = undo_find(undo, name_of(undo->batch[i]));
+        if (!err_is_answer(now) && !is_unreadable(now)) {
+            return now;
+        }
+        if (!err_is_answer(then) && !is_unreadable(then)) {
+            return then;
+        }
+        undo->batch[i]->has_rival_file =
+            now == 0 && then != 0 && (!file || file->write != UNDO_DELETE);
+    }
+    undo->batch_count = 0;
+    return 0;
+}
+
+static int find_rivals(struct undo *undo)
+{
+    int status = take_rivals(undo);
+    for (; status == 0 && undo->at < undo->plan.count && undo->batch_count < UNDO_BATCH_RECORDS;
+         undo->at++) {
+        if (may_have_rival(undo->plan.records[undo->at])) {
+            undo->batch[undo->batch_count++] = undo->plan.records[undo->at];
+        }
+    }
+    if (status != 0 || undo->batch_count == 0) {
+        return status;
+    }
+    struct {
+        struct cairn_request requests[2 * UNDO_BATCH_RECORDS];
+        struct cairn_snapshot snapshots[2 * UNDO_BATCH_RECORDS];
+    } *room = mem_try_alloc(undo->core->gate, sizeof *room);
+    if (!room) {
+        return ERR_NO_MEMORY;
+    }
+    for (size_t i = 0; i < 2 * undo->batch_count; i++) {
+        const struct undo_record *marker = undo->batch[i / 2];
+        uint64_t time = i % 2 == 0 ? 0 : marker->is_needed ? marker->needed_time : marker->time;
+        room->requests[i] =
+            undo_get(undo, CAIRN_GET_META, name_of(marker), time, &room->snapshots[i]);
+    }
+    status = undo_ask(undo, room->requests, 2 * undo->batch_count);
+    mem_free(room);
+    return status;
+}
+
+/* --- Scans */
+
+/* Whether the logs have shown all keys that were created below the record's name. */
+static bool is_watched(const struct undo *undo, const struct undo_record *record)
+{
+    return record->is_watched || (undo->options.commit.time == 0 && undo->options.key_size == 0 &&
+                                  undo_is_in_scope(undo, record->key));
+}
+
+static bool needs_scan(const struct undo *undo, const struct undo_record *record)
+{
+    struct span empty = undo->plan.empty_directory;
+    if (record->has_rival_file) {
+        return true;
+    }
+    return returns(record) && record->key.size < LIMIT_KEY_BYTES &&
+           (record->may_be_directory || !is_watched(undo, record)) &&
+           !(empty.size > 0 && span_has_prefix(record->key, empty));
+}
+
+static int scan_directory(struct undo *undo, struct undo_record *marker)
+{
+    bool is_found = false;
+    int status = undo_find_key(undo, marker->key, 0, false, &is_found);
+    if (status == 0 && !is_found) {
+        undo->plan.empty_directory = marker->key;
+    }
+    marker->has_rival_file &= !is_found;
+    return is_unreadable(status) ? 0 : status;
+}
+
+static int scan_below_file(struct undo *undo, struct undo_record *file)
+{
+    uint8_t room[LIMIT_KEY_BYTES];
+    memcpy(room, file->key.data, file->key.size);
+    room[file->key.size] = '/';
+    struct span prefix = span_of(room, file->key.size + 1);
+    bool is_found = false;
+    if (undo->phase == PRESENT) {
+        int status = undo_find_key(undo, prefix, 0, true, &is_found);
+        if (!is_found) {
+            return is_unreadable(status) ? 0 : status;
+        }
+        undo->phase = PAST;
+        is_found = false;
+    }
+    int status = file->time != 0 ? undo_find_key(undo, prefix, file->time, false, &is_found) : 0;
+    if (status != 0 && !is_unreadable(status)) {
+        return status;
+    }
+    file->is_obstructed = !is_found;
+    return 0;
+}
+
+static bool is_below_rival(const struct undo *undo, struct span key)
+{
+    for (; key.size > 0; key = undo_parent(key)) {
+        const struct undo_record *marker = undo_find(undo, key);
+        if (marker && marker->has_rival_file) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int add_conflicts(struct undo *undo)
+{
+    int status = 0;
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i];
+        if (returns(record) && record->chosen == UNDO_PUT && !record->has_conflict &&
+            (record->is_obstructed || is_below_rival(undo, record->key))) {
+            record->has_conflict = true;
+            record->cause = CAIRN_CAUSE_OBSTRUCTED;
+            record->other = (struct undo_change){ .user = "", .claim = "" };
+            status = UNDO_OBSTRUCTED;
+        }
+    }
+    return status;
+}
+
+int undo_find_obstacles(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    if (!undo_is_selective(undo)) {
+        return 0;
+    }
+    for (size_t i = 0; undo->phase == BEGIN && i < plan->count; i++) {
+        if (plan->records[i]->has_current && plan->records[i]->write != UNDO_DELETE) {
+            undo_note_directories(undo, plan->records[i]->key);
+        }
+    }
+    if (undo->phase <= RIVALS) {
+        undo->phase = RIVALS;
+        int status = find_rivals(undo);
+        if (status != 0) {
+            return status;
+        }
+        undo->phase = PRESENT;
+        undo->at = 0;
+    }
+    for (; undo->at < plan->count; undo->at++, undo->phase = PRESENT) {
+        struct undo_record *record = plan->records[undo->at];
+        int status = !needs_scan(undo, record) ? 0
+                     : undo_is_marker(record)  ? scan_directory(undo, record)
+                                               : scan_below_file(undo, record);
+        if (status != 0) {
+            return status;
+        }
+    }
+    return add_conflicts(undo);
+}
