@@ -144,7 +144,8 @@ for my $history (qw(in both)) {
 
 my $point = begin_story('in', 'w in/a A; w in/b B; w out/c C');
 shell('w in/a E; mv in/a in/b out/; mv out/c in/');
-is(cairn('undo', "$top/in/", '-n', '--to', $point) =~ s{$top/}{}gr, <<'END', 'the preview explains the outside keys');
+is(cairn('undo', "$top/in/", '-n', '--to', $point) =~ s{$top/}{}gr =~ s/\d\S+Z.*/DATE/r, <<'END', 'the preview explains the outside keys');
+would undo the changes after DATE
 create      in/a
 create      in/b
 delete      in/c

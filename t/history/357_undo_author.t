@@ -71,7 +71,7 @@ write_bytes($bob->path('d2/f1'), "Bob's\n");
 
 my @undo = (qw(undo w/ --by script --to), $point);
 my ($exit, $out) = attempt(@undo, { timeout => 600 });
-like("$exit $out", qr{\A4 conflict +w/d2/f1 +changed by bob .*\n\z}, 'the file that both changed is named');
+like("$exit $out", qr{\A4 undoing .*\nconflict +w/d2/f1 +changed by bob .*\n\z}, 'the file that both changed is named');
 my $start = time;
 my $report = json(@undo, '--skip-conflicts', { timeout => 600 });
 note sprintf '%d keys in %.2f s', scalar @{ $report->{changes} }, time - $start;

@@ -1,37 +1,118 @@
-/* `cairn undo`: reads the options, calls cairn_undo, and explains its report. */
+/* `cairn undo`: reads the options, calls cairn_undo once for each target, and explains its report. */
 #include <stdlib.h>
 
 #include "base/internal_key.h"
+#include "base/mem.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/history/ctl_undo_files.h"
+#include "tools/history/ctl_undo_last.h"
 
 enum { CHANGES_SHOWN = 20 }; /* after an undo; a dry run and conflicts are listed whole */
 
-static int read_target(struct ctl *ctl, const struct past_scope *scope,
-                       struct cairn_undo_options *options)
+/* What the undos of one command share. */
+struct job {
+    struct cairn_undo_options options;
+    struct cairn_commit *targets; /* the transactions to undo, newest first; one zero with --to */
+    size_t target_count;
+    uint64_t to_us;            /* the date of --to */
+    json_t *json;              /* the report so far, if the output is JSON */
+    struct cairn_commit *done; /* the transactions that the command has committed */
+    size_t done_count;
+    bool has_undone; /* some undo has succeeded */
+};
+
+/* Says which time a WHEN or --last stands for. Standard error stays empty for cron jobs. */
+static void announce(const struct ctl *ctl, const char *what, uint64_t date_us)
 {
-    const char *when = ctl_option(ctl, "to");
-    if (!when && !cairn_commit_parse(ctl->argv[0], &options->commit)) {
-        return ctl_usage("give a transaction id as `cairn log` prints it (without ~), or a key or "
-                         "prefix with --to WHEN, such as --to 10m");
+    char date[PAST_DATE_BYTES], local[PAST_DATE_BYTES] = "";
+    int32_t east_s;
+    const char *zone = cairn_local_zone((int64_t)(date_us / 1000000), &east_s);
+    if (east_s != 0) {
+        past_date(date_us + (uint64_t)((int64_t)east_s * 1000000), date);
+        snprintf(local, sizeof local, " (%.10s %.8s %.8s)", date, date + strlen("2026-03-01T"),
+                 zone);
     }
-    if (!when) {
-        return options->by ? ctl_usage("--by needs a key or prefix, and --to") : 0;
+    if (!ctl_is_json(ctl)) {
+        printf("%s %s %s%s\n", ctl_flag(ctl, "dry-run") ? "would undo" : "undoing", what,
+               past_date(date_us, date), local);
+        fflush(stdout);
     }
-    struct past_point point;
-    int exit_code = past_resolve(ctl, when, &point);
-    options->to = point.time;
-    options->prefix = scope->prefix.data;
-    options->prefix_size = scope->prefix.size;
-    options->key = scope->key.data;
-    options->key_size = scope->key.size;
-    return exit_code;
 }
 
-static int read_options(struct ctl *ctl, const struct past_scope *scope,
-                        struct cairn_undo_options *options)
+static int read_point(struct ctl *ctl, struct job *job)
 {
+    if (ctl->argc != 1) {
+        return ctl_usage("--to needs one key or prefix; \"\" means all keys");
+    }
+    struct past_scope scope = past_scope_of(ctl, ctl->argv[0]);
+    struct past_point point;
+    int exit_code = past_resolve(ctl, ctl_option(ctl, "to"), &point);
+    if (exit_code) {
+        return exit_code;
+    }
+    job->options.to = point.time;
+    job->options.prefix = scope.prefix.data;
+    job->options.prefix_size = scope.prefix.size;
+    job->options.key = scope.key.data;
+    job->options.key_size = scope.key.size;
+    job->to_us = point.date_us;
+    job->target_count = 1;
+    announce(ctl, "the changes after", point.date_us);
+    return 0;
+}
+
+static int read_last(struct ctl *ctl, struct job *job)
+{
+    if (ctl->argc > 1 || ctl_option(ctl, "to")) {
+        return ctl_usage("--last takes at most one key or prefix, and no --to");
+    }
+    struct past_scope scope = past_scope_of(ctl, ctl->argc > 0 ? ctl->argv[0] : "");
+    struct undo_last last;
+    int exit_code = undo_last_find(ctl, &scope, job->options.by, &last);
+    if (exit_code) {
+        return exit_code;
+    }
+    char id[CAIRN_COMMIT_ID_BYTES], what[CAIRN_COMMIT_ID_BYTES + PAST_AUTHOR_BYTES + 16];
+    cairn_commit_format(last.commit, id);
+    snprintf(what, sizeof what, "%s by %s at", id, last.author);
+    announce(ctl, what, last.date_us);
+    job->options.by = NULL;
+    job->targets[job->target_count++] = last.commit;
+    return 0;
+}
+
+static int compare_newest_first(const void *left, const void *right)
+{
+    const struct cairn_commit *a = left, *b = right;
+    return a->time != b->time ? (a->time < b->time) - (a->time > b->time)
+                              : (a->partition < b->partition) - (a->partition > b->partition);
+}
+
+static int read_transactions(struct ctl *ctl, struct job *job)
+{
+    bool is_valid = ctl->argc > 0;
+    for (int i = 0; i < ctl->argc && is_valid; i++) {
+        is_valid = cairn_commit_parse(ctl->argv[i], &job->targets[job->target_count++]);
+    }
+    if (!is_valid) {
+        return ctl_usage("give a transaction id as `cairn log` prints it (without ~), or a key or "
+                         "prefix with --last or --to WHEN, such as --to 10m");
+    }
+    if (job->options.by) {
+        return ctl_usage("--by needs --last, or a key or prefix and --to");
+    }
+    if (job->options.is_dry_run && job->target_count > 1) {
+        return ctl_usage("--dry-run takes one transaction, because each undo depends on the one "
+                         "before it");
+    }
+    qsort(job->targets, job->target_count, sizeof *job->targets, compare_newest_first);
+    return 0;
+}
+
+static int read_options(struct ctl *ctl, struct job *job)
+{
+    struct cairn_undo_options *options = &job->options;
     bool skips = ctl_flag(ctl, "skip-conflicts"), overwrites = ctl_flag(ctl, "overwrite-conflicts");
     if (skips && overwrites) {
         return ctl_usage("--skip-conflicts and --overwrite-conflicts cannot be combined");
@@ -45,7 +126,9 @@ static int read_options(struct ctl *ctl, const struct past_scope *scope,
     if (options->by && !options->by[0]) {
         return ctl_usage("--by needs a user, or a claim such as uid:1000");
     }
-    return read_target(ctl, scope, options);
+    return ctl_flag(ctl, "last")   ? read_last(ctl, job)
+           : ctl_option(ctl, "to") ? read_point(ctl, job)
+                                   : read_transactions(ctl, job);
 }
 
 static void show_progress(void *arg, uint64_t done, uint64_t total)
@@ -61,10 +144,33 @@ static bool is_undoable(struct ctl *ctl, const struct cairn_undo_options *option
     return options->to == 0 || past_is_kept(ctl, span_of_string(ctl->argv[0]));
 }
 
-static void print_json(const struct ctl *ctl, const struct cairn_undo_options *options,
-                       const struct cairn_undo_report *report)
+static json_t *id_json(struct cairn_commit commit)
 {
-    json_t *changes = json_array(), *conflicts = json_array(), *commits = json_array();
+    char id[CAIRN_COMMIT_ID_BYTES];
+    cairn_commit_format(commit, id);
+    return json_string(id);
+}
+
+static json_t *new_json(const struct job *job)
+{
+    json_t *json = json_pack("{s:b,s:[],s:[],s:[],s:[]}", "dry_run", job->options.is_dry_run,
+                             "transactions", "changes", "conflicts", "kept");
+    if (job->options.to != 0) {
+        char date[PAST_DATE_BYTES];
+        ctl_format_time((int64_t)job->to_us, date);
+        json_object_set_new(json, "to", json_string(date));
+    } else {
+        json_object_set_new(json, "undone", json_array());
+    }
+    return json;
+}
+
+static void add_json(struct job *job, int status, const struct cairn_undo_report *report)
+{
+    static const char *const causes[] = { [CAIRN_CAUSE_CHANGED] = "changed",
+                                          [CAIRN_CAUSE_BUSY] = "busy",
+                                          [CAIRN_CAUSE_OBSTRUCTED] = "obstructed" };
+    job->json = job->json ? job->json : new_json(job);
     for (size_t i = 0; i < report->item_count; i++) {
         const struct cairn_undo_item *item = &report->items[i];
         json_t *object = json_pack("{s:s}", "action", cairn_log_kind_name(item->action));
@@ -74,24 +180,24 @@ static void print_json(const struct ctl *ctl, const struct cairn_undo_options *o
         }
         if (item->is_conflict) {
             past_json_change(object, item->commit, item->user, item->claim);
+            json_object_set_new(object, "cause",
+                                json_string(item->is_purged ? "purged" : causes[item->cause]));
         }
-        json_array_append_new(item->is_conflict ? conflicts : changes, object);
+        json_array_append_new(
+            json_object_get(job->json, item->is_conflict ? "conflicts" : "changes"), object);
     }
-    json_t *kept = json_array();
     for (size_t i = 0; i < report->kept_count; i++) {
         json_t *object = json_object();
         ctl_json_bytes(object, "key", report->kept[i].key, report->kept[i].key_size);
-        json_array_append_new(kept, object);
+        json_array_append_new(json_object_get(job->json, "kept"), object);
     }
     for (size_t i = 0; i < report->commit_count; i++) {
-        char id[CAIRN_COMMIT_ID_BYTES];
-        cairn_commit_format(report->commits[i], id);
-        json_array_append_new(commits, json_string(id));
+        json_array_append_new(json_object_get(job->json, "transactions"),
+                              id_json(report->commits[i]));
     }
-    ctl_print_json(json_pack("{s:b,s:o,s:o,s:o,s:o}", "dry_run", options->is_dry_run,
-                             "transactions", commits, "changes", changes, "conflicts", conflicts,
-                             "kept", kept),
-                   ctl->output == CTL_JSON);
+    if (status == 0 && job->options.to == 0) {
+        json_array_append_new(json_object_get(job->json, "undone"), id_json(job->options.commit));
+    }
 }
 
 /* `files` is from undo_files_find. */
@@ -120,6 +226,11 @@ static void print_conflicts(const struct cairn_undo_report *report, char *const 
         cairn_commit_format(item->commit, id);
         if (item->is_purged) {
             puts("  its old value was purged");
+        } else if (item->cause == CAIRN_CAUSE_OBSTRUCTED) {
+            puts("  a newer file or directory of the same name is in the way");
+        } else if (item->cause == CAIRN_CAUSE_BUSY) {
+            printf("  kept changing during the undo%s%s\n", item->commit.time ? ", last by " : "",
+                   item->commit.time ? past_author(item->user, item->claim, author) : "");
         } else if (item->commit.time != 0) {
             printf("  changed by %s in %s\n", past_author(item->user, item->claim, author), id);
         } else {
@@ -158,14 +269,14 @@ static void print_kept(const struct cairn_undo_report *report, size_t most)
     }
 }
 
-static void print_commits(const struct cairn_undo_report *report)
+static void print_commits(const struct job *job)
 {
-    for (size_t i = report->commit_count; i-- > 0;) {
+    for (size_t i = job->done_count; i-- > 0;) {
         char id[CAIRN_COMMIT_ID_BYTES];
-        cairn_commit_format(report->commits[i], id);
-        printf("%scairn undo %s", i + 1 == report->commit_count ? "to undo this: " : " && ", id);
+        cairn_commit_format(job->done[i], id);
+        printf("%s %s", i + 1 == job->done_count ? "to undo this: cairn undo" : "", id);
     }
-    if (report->commit_count > 0) {
+    if (job->done_count > 0) {
         putchar('\n');
     }
 }
@@ -185,9 +296,10 @@ static void print_nothing(struct ctl *ctl, const struct cairn_undo_options *opti
     }
 }
 
-static void print_result(struct ctl *ctl, const struct cairn_undo_options *options,
-                         const struct cairn_undo_report *report, char *const *files)
+static void print_result(struct ctl *ctl, struct job *job, const struct cairn_undo_report *report,
+                         char *const *files)
 {
+    const struct cairn_undo_options *options = &job->options;
     bool skips = options->on_conflict == CAIRN_CONFLICT_SKIP;
     size_t count = report->item_count - (skips ? report->conflict_count : 0);
     size_t most = options->is_dry_run ? SIZE_MAX : CHANGES_SHOWN;
@@ -210,36 +322,43 @@ static void print_result(struct ctl *ctl, const struct cairn_undo_options *optio
                  ? "no rule keeps these keys, so create a snapshot first if you may "
                    "want their present values back"
                  : "this cannot be undone, because no rule keeps these keys");
-    } else {
-        print_commits(report);
+        job->done_count = 0;
     }
 }
 
-static void print_text(struct ctl *ctl, int status, const struct cairn_undo_options *options,
+static void print_text(struct ctl *ctl, int status, struct job *job,
                        const struct cairn_undo_report *report)
 {
+    const struct cairn_undo_options *options = &job->options;
     /* After any other failure, more requests would replace the handle's last error. */
     char **files = status == 0 || status == CAIRN_CONDITION_FAILED
                        ? undo_files_find(ctl, options->commit, report->items, report->item_count)
                        : NULL;
     if (status == 0) {
-        print_result(ctl, options, report, files);
+        print_result(ctl, job, report, files);
     } else {
         if (options->is_dry_run) {
             print_changes(report, files, SIZE_MAX);
             print_kept(report, SIZE_MAX);
         }
         print_conflicts(report, files);
-        print_commits(report);
     }
     undo_files_free(files, report->item_count);
 }
 
-static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *options,
+static int fail(struct ctl *ctl, int status, const struct job *job,
                 const struct cairn_undo_report *report)
 {
-    bool has_committed = report && report->commit_count > 0;
-    if (has_committed) {
+    const struct cairn_undo_options *options = &job->options;
+    bool has_committed = job->has_undone || (report && report->commit_count > 0);
+    char id[CAIRN_COMMIT_ID_BYTES];
+    cairn_commit_format(options->commit, id);
+    if (job->has_undone) {
+        fprintf(stderr,
+                "cairn: only the transactions after %s are undone; leave those out when you repeat "
+                "the command\n",
+                id);
+    } else if (has_committed) {
         fprintf(stderr, "cairn: some parts were committed; repeat the command to undo the rest\n");
     }
     if (status == CAIRN_STORE_FULL || status == CAIRN_DISK_FULL) {
@@ -262,7 +381,7 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
         return ctl_fail(status,
                         "the transaction %s has no change of a key whose history you may read; if "
                         "`cairn log` shows it, use `cairn undo KEY --to %s~`",
-                        ctl->argv[0], ctl->argv[0]);
+                        id, id);
     }
     if (status == CAIRN_LIMIT && report && !options->in_parts) {
         return ctl_fail(status, "%s (--in-parts)", cairn_last_error(ctl->cairn));
@@ -275,32 +394,58 @@ static int fail(struct ctl *ctl, int status, const struct cairn_undo_options *op
     return past_fail(ctl, status, &scope);
 }
 
-int ctl_undo(struct ctl *ctl)
+/* Returns the exit code. */
+static int undo_target(struct ctl *ctl, struct job *job, size_t index)
 {
     struct progress progress;
-    struct past_scope scope = past_scope_of(ctl, ctl->argv[0]);
-    struct cairn_undo_options options = { .progress = show_progress, .progress_arg = &progress };
+    struct cairn_undo_options options = job->options;
     struct cairn_undo_report *report;
-    int exit_code = read_options(ctl, &scope, &options);
-    if (exit_code) {
-        return exit_code;
-    }
+    options.commit = job->options.commit = job->targets[index];
+    options.progress = show_progress;
+    options.progress_arg = &progress;
     progress_begin(&progress, "undoing", NULL, 0);
     int status = cairn_undo(ctl_open(ctl), &options, &report);
     progress_end(&progress);
+    if (report && report->commit_count > 0) {
+        job->done =
+            mem_realloc(job->done, (job->done_count + report->commit_count) * sizeof *job->done);
+        memcpy(job->done + job->done_count, report->commits,
+               report->commit_count * sizeof *job->done);
+        job->done_count += report->commit_count;
+    }
     if (report && ctl_is_json(ctl)) {
-        print_json(ctl, &options, report);
+        add_json(job, status, report);
     } else if (report) {
-        print_text(ctl, status, &options, report);
+        print_text(ctl, status, job, report);
+    }
+    if (status != 0 || index + 1 == job->target_count) {
+        if (job->json) {
+            ctl_print_json(job->json, ctl->output == CTL_JSON);
+        } else {
+            print_commits(job);
+        }
     }
     fflush(stdout);
-    if (report && status == 0 && options.to == 0) {
+    int exit_code = status ? fail(ctl, status, job, report) : 0;
+    job->has_undone |= status == 0;
+    free(report);
+    return exit_code;
+}
+
+int ctl_undo(struct ctl *ctl)
+{
+    struct job job = { .targets = mem_zalloc(((size_t)ctl->argc + 1) * sizeof *job.targets) };
+    int exit_code = read_options(ctl, &job);
+    for (size_t i = 0; i < job.target_count && exit_code == 0; i++) {
+        exit_code = undo_target(ctl, &job, i);
+    }
+    if (job.has_undone && job.options.to == 0) {
         /* The journal does not record how many keys a transaction wrote elsewhere. */
         fputs("cairn: if the transaction also wrote keys that have no history or that you may not "
               "read, those are not undone\n",
               stderr);
     }
-    exit_code = status ? fail(ctl, status, &options, report) : 0;
-    free(report);
+    mem_free(job.targets);
+    mem_free(job.done);
     return exit_code;
 }

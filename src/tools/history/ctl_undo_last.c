@@ -1,0 +1,138 @@
+/* See ctl_undo_last.h.
+ *
+ * The newest entry of a log is often nothing that a user did. A mount stores the time of a directory
+ * after a file was added or removed, and a file's ctime after a change of its extended attributes.
+ * The search passes over such entries, and over expiries. */
+#include "tools/history/ctl_undo_last.h"
+
+#include <stdlib.h>
+
+#include "base/file_id.h"
+
+enum { FIRST_LIMIT = 16, LIMIT_GROWTH = 8 };
+
+static int read_meta(struct ctl *ctl, struct span key, uint64_t time, struct cairn_meta *out)
+{
+    struct cairn_snapshot *snapshot;
+    int status = cairn_snapshot_at(ctl_open(ctl), time, &snapshot);
+    if (status != 0) {
+        return status;
+    }
+    struct cairn_request get = { .verb = CAIRN_GET_META,
+                                 .key = key.data,
+                                 .key_size = key.size,
+                                 .consistency = CAIRN_SNAPSHOT,
+                                 .snapshot = snapshot };
+    struct cairn_result result;
+    status = cairn_call(ctl_open(ctl), &get, &result);
+    *out = result.meta;
+    cairn_result_free(&result);
+    cairn_snapshot_close(snapshot);
+    return status;
+}
+
+static uint64_t mtime_of(const struct cairn_meta *meta)
+{
+    return meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : meta->time_us;
+}
+
+/* Returns 1 if the entry is a user's change, 0 if it is not, or an error. */
+static int judge_entry(struct ctl *ctl, const struct cairn_log_entry *entry)
+{
+    if (entry->kind != CAIRN_LOG_ATTRIBUTES || entry->internal_key_size > 0) {
+        return entry->kind != CAIRN_LOG_EXPIRE;
+    }
+    struct span key = span_of(entry->key, entry->key_size);
+    struct cairn_meta before, after;
+    int status = read_meta(ctl, key, entry->commit.time - 1, &before);
+    status = status ? status : read_meta(ctl, key, entry->commit.time, &after);
+    if (status != 0) {
+        return status;
+    }
+    const struct cairn_attributes *a = &before.attributes, *b = &after.attributes;
+    return ((a->mask ^ b->mask) & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID)) ||
+           a->mode != b->mode || a->uid != b->uid || a->gid != b->gid || a->flags != b->flags ||
+           a->expires_at_us != b->expires_at_us ||
+           (!key_is_directory(key) && mtime_of(&before) != mtime_of(&after));
+}
+
+/* Reads up to options->limit entries, and moves options->until to the last one. Returns 1 if older
+ * entries must be read, 0, or an error. */
+static int search_page(struct ctl *ctl, struct cairn_log_options *options, struct undo_last *best)
+{
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    uint64_t count = 0;
+    int status = cairn_log_open(ctl_open(ctl), options, &log);
+    if (status != 0) {
+        return status;
+    }
+    while ((status = cairn_log_next(log, &entry)) == 1 && entry.commit.time > best->commit.time) {
+        status = judge_entry(ctl, &entry);
+        if (status == 1) {
+            best->commit = entry.commit;
+            best->date_us = entry.time_us;
+            past_author(entry.user, entry.claim, best->author);
+        }
+        if (status != 0) {
+            break;
+        }
+        options->until = entry.commit.time;
+        count++;
+    }
+    cairn_log_close(log);
+    return status < 0 ? status : count == options->limit;
+}
+
+static int search(struct ctl *ctl, struct span prefix, struct span key, const char *by,
+                  struct undo_last *best)
+{
+    struct cairn_log_options options = { .prefix = prefix.data,
+                                         .prefix_size = prefix.size,
+                                         .key = key.data,
+                                         .key_size = key.size,
+                                         .by = by,
+                                         .newest_first = true,
+                                         .limit = FIRST_LIMIT };
+    int status;
+    while ((status = search_page(ctl, &options, best)) == 1) {
+        options.limit *= LIMIT_GROWTH;
+    }
+    return status;
+}
+
+/* No one rule covers the prefix, so each rule below it is searched. */
+static int search_rules(struct ctl *ctl, struct span prefix, const char *by, struct undo_last *best)
+{
+    struct cairn_history_report *catalog = past_catalog(ctl);
+    size_t searched = 0;
+    int status = 0;
+    for (size_t i = 0; catalog && i < catalog->rule_count && status == 0; i++) {
+        struct span kept = span_of(catalog->rules[i].prefix, catalog->rules[i].prefix_size);
+        if (span_has_prefix(kept, prefix)) {
+            status = search(ctl, kept, span_of(NULL, 0), by, best);
+            searched++;
+        }
+    }
+    free(catalog);
+    /* Without any rule, the log itself gives the error. */
+    return searched > 0 ? status : search(ctl, prefix, span_of(NULL, 0), by, best);
+}
+
+int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *by,
+                   struct undo_last *out)
+{
+    *out = (struct undo_last){ 0 };
+    int status = scope->key.size > 0 || past_is_kept(ctl, scope->prefix)
+                     ? search(ctl, scope->prefix, scope->key, by, out)
+                     : search_rules(ctl, scope->prefix, by, out);
+    if (status != 0) {
+        return past_fail(ctl, status, scope);
+    }
+    if (out->commit.time == 0) {
+        return ctl_fail(CAIRN_NOT_FOUND, "the history has no change%s to undo%s",
+                        by ? " by this author" : "",
+                        scope->key.size > 0 ? " (for a directory, end it with /)" : "");
+    }
+    return 0;
+}

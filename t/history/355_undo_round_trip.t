@@ -1,0 +1,136 @@
+#!/usr/bin/perl
+# Shows two properties after random file operations, with renames into and out of a prefix:
+#
+# - An undo of the prefix, followed by the undo that it prints, leaves every key of the cluster as it
+#   was. So does the next pair of undos. Only the prefix has history.
+# - Undoing the transactions one by one, newest first, restores the tree without a conflict.
+#
+# SEED and ROUNDS choose the run. With an odd seed, a user without administrator rights undoes.
+use strict;
+use warnings;
+use Test::More;
+use Fcntl qw(O_WRONLY O_APPEND);
+use File::Temp qw(tempdir);
+use List::Util qw(uniq);
+use Time::HiRes ();
+use Cairn::Mount qw(read_bytes write_bytes xattr);
+use Cairn::Past;
+use Cairn::Seed;
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $seed = $ENV{SEED} // 2;
+srand $seed;
+note "SEED=$seed";
+my $cluster = start_cluster(nodes => 1);
+my $folder = tempdir(CLEANUP => 1);
+cairn(qw(user add root --admin --save), "$folder/root");
+$ENV{CAIRN_TOKEN_FILE} = "$folder/root";
+cairn(qw(user add ann --read t/ --write t/ --save), "$folder/ann");
+my @undoer = $seed % 2 ? ('--token-file', "$folder/ann") : ();
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=30s,credentials=$folder/root");
+my ($top, $count);
+
+sub pick { return $_[ rand @_ ]; }
+sub side { return $mount->path("$top/" . pick(qw(in out))); }
+sub directory { return side() . pick(qw(/d /e /d/d)); }
+sub file { return (rand() < 0.6 ? side() : directory()) . '/' . pick(qw(a b c)); }
+
+# Many operations fail, such as the removal of a file that does not exist. A user's undo of a
+# transaction does not see a change that is only in a linked inode or in extended attributes.
+sub operate {
+    my ($one, $two, $here, $there) = (file(), file(), directory(), directory());
+    my ($name, $text) = ('user.a', 'text ' . ++$count);
+    pick(
+        (sub { -l $one or write_bytes($one, $text) }) x 4,
+        sub { -l $one or write_bytes($one, $text, O_WRONLY | O_APPEND) },
+        sub { -l $one or -d $one =~ s{/\w$}{}r && cairn('put', substr($one, 1 + length $mount->root), $text) },
+        (sub { rename $one, $two }) x 6,
+        sub { syscall 316, -100, $one, -100, $two, 2 },    # renameat2 with RENAME_EXCHANGE
+        sub { unlink $one },
+        sub { symlink 'nowhere', $one },
+        sub { chmod pick(0700, 0750, 0755), pick($one, $here) },
+        sub { chown pick(5, 6), 7, $one },
+        (sub { mkdir $here }) x 2,
+        sub { rmdir $here },
+        (sub { rename $here, $there }) x 2,
+        @undoer ? () : (
+            (sub { link $one, $two }) x 2,
+            (sub { syscall 188, my $path = pick($one, $one, $here), $name, $text, length $text, 0 }) x 2,    # setxattr
+            sub { syscall 197, $one, $name },    # removexattr
+        ),
+    )->();
+}
+
+# Describes every key. Internal records can return under new numbers, so they are described through
+# their files, and counted. An empty list of extended attributes counts as absent. A mount stores the
+# time of a directory up to a second late, so that is left out.
+sub describe {
+    my (%first, @lines);
+    my @keys = sort grep { !m{^\.cairn-xattrs/} } split /\n/, cairn(qw(ls -R));
+    for my $key (@keys) {
+        my $path = $mount->path($key);
+        my (undef, $inode, $mode, $links, $uid, $gid, undef, undef, undef, $time) = Time::HiRes::lstat($path) or die "$key: $!";
+        my ($is_directory, $is_symbolic) = (-d _, -l _);
+        push @lines, sprintf '%s %o %d:%d %s', $key, $mode, $uid, $gid, xattr($path, 'user.a') // '-';
+        next if $is_directory;
+        $lines[-1] .= join ' ', '', $first{$inode} //= $key, $links, $_[0] ? () : sprintf('%.6f', $time),
+            $is_symbolic ? readlink $path : read_bytes($path);
+    }
+    my $lists = grep { $_->{size} } @{ json(qw(ls -l -R .cairn-xattrs/)) };
+    return [ @lines, "attribute lists: $lists", 'inodes: ' . grep { !/\.names$/ } split /\n/, cairn(qw(ls -R .cairn-links/)) ];
+}
+
+sub differences {
+    my %lines;
+    $lines{$_}-- for @{ $_[0] };
+    $lines{$_}++ for @{ $_[1] };
+    return join "\n", map { "$_ " . ($lines{$_} > 0 ? '(extra)' : '(missing)') } grep { $lines{$_} } sort keys %lines;
+}
+
+# Returns the arguments of the command that the undo prints.
+sub undo {
+    my ($exit, $out, $err) = attempt(@undoer, 'undo', @_);
+    note "undo @_\n$out";
+    fail("undo @_: $out$err") if $exit ne '0';
+    return map { split } $out =~ /^to undo this: cairn undo (.*)/m;
+}
+
+sub begin_round {
+    my ($kept) = @_;
+    $top = 't/' . ++$count;
+    mkdir $mount->path($_) for 't', $top, "$top/in", "$top/out";
+    cairn(qw(history keep), "$top/$kept", qw(--for 1h));
+    operate() for 1 .. 40;
+    cairn('put', "$top/in/point", 1);
+    return last_transaction("$top/in/point");
+}
+
+sub end_round {
+    system('rm', '-rf', $mount->path($top));
+    cairn(qw(history stop), "$top/$_[0]");
+}
+
+for my $round (1 .. $ENV{ROUNDS} // 8) {
+    my $point = begin_round('in/');
+    operate() for 1 .. 50;
+    my $changed = describe();
+    my @next = undo("$top/in/", '--overwrite-conflicts', '--to', $point);
+    my $undone = describe();
+    for my $state ([ 'an undo', $changed ], [ 'that undo', $undone ], [ 'the third', $changed ]) {
+        @next = undo(@next) if @next;
+        is(differences($state->[1], describe()), '', "round $round: $state->[0] is taken back");
+    }
+    end_round('in/');
+}
+
+for my $round (1 .. ($ENV{ROUNDS} // 8) / 4) {
+    my $point = begin_round('');
+    my $before = describe('without times');
+    operate() for 1 .. 40;
+    undo(uniq map { $_->{transaction} } @{ json('log', "$top/", '--all', '--since', $point) });
+    is(differences($before, describe('without times')), '', "round $round: all transactions are undone");
+    end_round('');
+}
+is($mount->unmount, 0, 'unmounted');
+done_testing;
