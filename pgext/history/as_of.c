@@ -160,23 +160,38 @@ static const char *interval_to_age(const char *point)
     return ms >= 0 ? psprintf("%.0fms", ms) : point;
 }
 
-/* Converts PostgreSQL's own forms to those of cairn.h. A date is in the session's time zone. */
-static const char *normalize(const char *point)
+char *as_of_format(TimestampTz time)
 {
     struct pg_tm date;
     fsec_t microseconds;
-    Datum time;
 
-    if (!is_postgres_date(point)) {
-        return interval_to_age(point);
-    }
-    time = DirectFunctionCall3(timestamptz_in, CStringGetDatum(point), ObjectIdGetDatum(InvalidOid),
-                               Int32GetDatum(-1));
-    if (timestamp2tm(DatumGetTimestampTz(time), NULL, &date, &microseconds, NULL, NULL) != 0) {
-        return point;
+    if (TIMESTAMP_NOT_FINITE(time) ||
+        timestamp2tm(time, NULL, &date, &microseconds, NULL, NULL) != 0) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("a point in the past must be a finite timestamp")));
     }
     return psprintf("%04d-%02d-%02dT%02d:%02d:%02d.%06dZ", date.tm_year, date.tm_mon, date.tm_mday,
                     date.tm_hour, date.tm_min, date.tm_sec, (int)microseconds);
+}
+
+/* Converts PostgreSQL's own forms to those of cairn.h. A date is in the session's time zone. */
+static const char *normalize(const char *point)
+{
+    if (!is_postgres_date(point)) {
+        return interval_to_age(point);
+    }
+    return as_of_format(DatumGetTimestampTz(DirectFunctionCall3(
+        timestamptz_in, CStringGetDatum(point), ObjectIdGetDatum(InvalidOid), Int32GetDatum(-1))));
+}
+
+bool as_of_is_age(const char *point, uint64 *age_us)
+{
+    const char *warning;
+    uint64_t ms = 0;
+    bool is_age = cairn_duration_parse(normalize(point), 1, &ms, &warning);
+
+    *age_us = Min(ms, PG_UINT64_MAX / 1000) * 1000;
+    return is_age;
 }
 
 /* `normal` is the result of normalize. */

@@ -6,9 +6,15 @@
 #include "pgext/row/text.h"
 
 #include "access/relation.h"
+#include "catalog/pg_type.h"
+#include "executor/executor.h"
+#include "parser/parse_coerce.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
+#include "utils/jsonb.h"
 #include "utils/lsyscache.h"
+#include "utils/timestamp.h"
+#include "utils/typcache.h"
 #include "miscadmin.h"
 
 char *history_text(FunctionCallInfo fcinfo, int index)
@@ -36,9 +42,63 @@ const char *history_to_cluster(const char *text)
     return pnstrdup(text, size);
 }
 
-uint64 history_time(struct connection *connection, FunctionCallInfo fcinfo, int index)
+static char *text_of(Datum value, Oid type)
 {
-    return PG_ARGISNULL(index) ? 0 : as_of_resolve(connection, history_text(fcinfo, index));
+    Oid output;
+    bool is_varlena;
+
+    getTypeOutputInfo(type, &output, &is_varlena);
+    return OidOutputFunctionCall(output, value);
+}
+
+/* A month has 30 days. */
+static char *age_of(const Interval *interval, const char *name)
+{
+    double days = (double)interval->month * DAYS_PER_MONTH + interval->day;
+    double us = days * USECS_PER_DAY + (double)interval->time;
+
+    if (us < 0 || us >= (double)PG_INT64_MAX) {
+        ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+                        errmsg("\"%s\" must not be a negative or infinite interval", name),
+                        errhint("An interval means that long ago.")));
+    }
+    return psprintf("%.0fms", us / 1000);
+}
+
+char *history_point(FunctionCallInfo fcinfo, int index, const char *name)
+{
+    Oid type = get_fn_expr_argtype(fcinfo->flinfo, index);
+    Datum value = PG_GETARG_DATUM(index);
+
+    if (PG_ARGISNULL(index)) {
+        return NULL;
+    }
+    type = OidIsValid(type) ? getBaseType(type) : TEXTOID;
+    switch (type) {
+    case INTERVALOID:
+        return age_of(DatumGetIntervalP(value), name);
+    case TIMESTAMPTZOID:
+        return as_of_format(DatumGetTimestampTz(value));
+    case TIMESTAMPOID:
+        return as_of_format(DatumGetTimestampTz(DirectFunctionCall1(timestamp_timestamptz, value)));
+    case DATEOID:
+        return as_of_format(DatumGetTimestampTz(DirectFunctionCall1(date_timestamptz, value)));
+    default:
+        break;
+    }
+    if (type != UNKNOWNOID && TypeCategory(type) != TYPCATEGORY_STRING) {
+        ereport(ERROR,
+                (errcode(ERRCODE_DATATYPE_MISMATCH),
+                 errmsg("argument \"%s\" cannot have the type %s", name, format_type_be(type)),
+                 errhint("Pass a timestamp, a date, an interval, or a text such as '10m'.")));
+    }
+    return text_of(value, type);
+}
+
+char *history_required_point(FunctionCallInfo fcinfo, int index, const char *name)
+{
+    return PG_ARGISNULL(index) ? history_required(fcinfo, index, name)
+                               : history_point(fcinfo, index, name);
 }
 
 Oid history_table_of_type(FunctionCallInfo fcinfo)
@@ -79,6 +139,79 @@ void history_table_open(Oid relid, const char *prefix, struct history_table *out
     initStringInfo(&out->prefix);
     appendBinaryStringInfo(&out->prefix, table->prefix, table->prefix_size);
     appendStringInfoString(&out->prefix, prefix != NULL ? history_to_cluster(prefix) : "");
+}
+
+static void refuse_row_key(const struct table *table)
+{
+    ereport(ERROR,
+            (errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+             errmsg("\"row_key\" must have one value for each key column of foreign table \"%s\"",
+                    table->name),
+             errhint("Pass the value of the only key column, a ROW(...) of the key columns in "
+                     "their order, or the column \"key\" of cairn_log().")));
+}
+
+/* Returns the text of key column number `column`, which is named `name`, or NULL for a null. */
+static char *key_column_text(const struct table *table, Datum key, Oid type, int column,
+                             const char *name)
+{
+    if (type == JSONBOID) {
+        Jsonb *object = DatumGetJsonbP(key);
+        JsonbValue room, *member = NULL;
+
+        if (JB_ROOT_IS_OBJECT(object) && (int)JB_ROOT_COUNT(object) == table->key_count) {
+            member = getKeyJsonValueFromContainer(&object->root, name, (int)strlen(name), &room);
+        }
+        if (member == NULL) {
+            refuse_row_key(table);
+        }
+        if (member->type == jbvString) {
+            return pnstrdup(member->val.string.val, member->val.string.len);
+        }
+        return member->type == jbvNull ? NULL
+                                       : JsonbToCString(NULL, &JsonbValueToJsonb(member)->root, 0);
+    }
+    if (type_is_rowtype(type)) {
+        HeapTupleHeader row = DatumGetHeapTupleHeader(key);
+        TupleDesc fields = lookup_rowtype_tupdesc_copy(HeapTupleHeaderGetTypeId(row),
+                                                       HeapTupleHeaderGetTypMod(row));
+        bool is_null;
+
+        if (fields->natts != table->key_count) {
+            refuse_row_key(table);
+        }
+        key = GetAttributeByNum(row, (AttrNumber)(column + 1), &is_null);
+        return is_null ? NULL : text_of(key, TupleDescAttr(fields, column)->atttypid);
+    }
+    if (table->key_count != 1) {
+        refuse_row_key(table);
+    }
+    return text_of(key, type);
+}
+
+void history_table_key(struct history_table *table, FunctionCallInfo fcinfo, int index,
+                       StringInfo out)
+{
+    TupleTableSlot *slot = table->slot;
+    Oid type = getBaseType(get_fn_expr_argtype(fcinfo->flinfo, index));
+
+    if (PG_ARGISNULL(index)) {
+        history_required(fcinfo, index, "row_key");
+    }
+    ExecStoreAllNullTuple(slot);
+    for (int i = 0; i < table->table->key_count; i++) {
+        int at = table->table->key_attnums[i] - 1;
+        Form_pg_attribute column = TupleDescAttr(slot->tts_tupleDescriptor, at);
+        char *text = key_column_text(table->table, PG_GETARG_DATUM(index), type, i,
+                                     NameStr(column->attname));
+        Oid input, parameter;
+
+        getTypeInputInfo(column->atttypid, &input, &parameter);
+        slot->tts_values[at] = OidInputFunctionCall(input, text, parameter, column->atttypmod);
+        slot->tts_isnull[at] = text == NULL;
+    }
+    initStringInfo(out);
+    row_key(table->table, slot, out);
 }
 
 void history_table_check(const struct history_table *table, const char *author)

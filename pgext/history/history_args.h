@@ -25,13 +25,20 @@ extern char *history_text(FunctionCallInfo fcinfo, int index);
 extern char *history_required(FunctionCallInfo fcinfo, int index, const char *name);
 /* Converts a text to UTF-8. Accepts NULL. */
 extern const char *history_to_cluster(const char *text);
-/* Returns the commit time of the point in an argument, or 0 for a null. */
-extern uint64 history_time(struct connection *connection, FunctionCallInfo fcinfo, int index);
+/* Returns the point in an argument as text, or NULL for an SQL null. The argument may be a text, a
+ * timestamp, a date or an interval. */
+extern char *history_point(FunctionCallInfo fcinfo, int index, const char *name);
+/* The same, but raises null_value_not_allowed (22004) for a null. */
+extern char *history_required_point(FunctionCallInfo fcinfo, int index, const char *name);
 
 /* Returns the table that is named by the type of the first argument, as in NULL::users. */
 extern Oid history_table_of_type(FunctionCallInfo fcinfo);
 /* Locks the table until the transaction ends. `prefix` may be NULL. */
 extern void history_table_open(Oid relid, const char *prefix, struct history_table *out);
+/* Builds the key of the row that an argument names: by the value of the only key column, by a ROW of
+ * the key columns, or by a jsonb object of them. */
+extern void history_table_key(struct history_table *table, FunctionCallInfo fcinfo, int index,
+                              StringInfo out);
 /* Warns if the function's prefix, or the author, matches nothing by mistake. `author` is in UTF-8,
  * and may be NULL. */
 extern void history_table_check(const struct history_table *table, const char *author);

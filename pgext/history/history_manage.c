@@ -24,6 +24,7 @@ PG_FUNCTION_INFO_V1(cairn_fdw_snapshot_create);
 PG_FUNCTION_INFO_V1(cairn_fdw_snapshot_remove);
 PG_FUNCTION_INFO_V1(cairn_fdw_snapshots);
 PG_FUNCTION_INFO_V1(cairn_fdw_undo);
+PG_FUNCTION_INFO_V1(cairn_fdw_undo_row);
 PG_FUNCTION_INFO_V1(cairn_fdw_undo_transaction);
 
 enum { CONFLICTS_NAMED = 10 }; /* in an error message */
@@ -305,7 +306,7 @@ static void put_items(FunctionCallInfo fcinfo, const struct cairn_undo_options *
         values[CONFLICT] = BoolGetDatum(item->is_conflict);
         values[CHANGED_BY] = history_show_name(item->user, &nulls[CHANGED_BY]);
         values[CLAIM] = history_show_name(item->claim, &nulls[CLAIM]);
-        nulls[TRANSACTION] = !item->is_conflict;
+        nulls[TRANSACTION] = item->commit.time == 0;
         values[TRANSACTION] = history_show_commit(item->commit);
         put_result(fcinfo, values, nulls);
     }
@@ -350,36 +351,58 @@ static Datum undo(FunctionCallInfo fcinfo, struct connection *connection,
 
 /* An undo writes keys, not rows: it restores all keys with the prefix, and both ends of a rename. So
  * it needs USAGE on the server, in addition to the privileges of the statements that it replaces. */
+static void open_for_undo(FunctionCallInfo fcinfo, const char *prefix, struct history_table *source)
+{
+    static const AclMode needed[] = { ACL_INSERT, ACL_UPDATE, ACL_DELETE };
+
+    if (PG_ARGISNULL(0)) {
+        history_required(fcinfo, 0, "relation");
+    }
+    history_table_open(PG_GETARG_OID(0), prefix, source);
+    for (size_t i = 0; i < lengthof(needed); i++) {
+        AclResult acl = pg_class_aclcheck(source->table->relid, GetUserId(), needed[i]);
+
+        if (acl != ACLCHECK_OK) {
+            aclcheck_error(acl, OBJECT_FOREIGN_TABLE, source->table->name);
+        }
+    }
+    function_connect(GetForeignServer(source->table->server_id)->servername);
+    as_of_refuse(source->table, "undo changes of");
+    if (!source->table->updatable) {
+        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+                        errmsg("foreign table \"%s\" is not updatable", source->table->name)));
+    }
+}
+
 Datum cairn_fdw_undo(PG_FUNCTION_ARGS)
 {
     enum { TABLE, SINCE, PREFIX, AUTHOR, ON_CONFLICT };
-    static const AclMode needed[] = { ACL_INSERT, ACL_UPDATE, ACL_DELETE };
     struct cairn_undo_options options = { .by = history_to_cluster(history_text(fcinfo, AUTHOR)) };
     struct history_table source;
 
-    if (PG_ARGISNULL(TABLE)) {
-        history_required(fcinfo, TABLE, "relation");
-    }
     /* A prefix from a subquery that found nothing must not mean the whole table. */
-    history_table_open(PG_GETARG_OID(TABLE), history_required(fcinfo, PREFIX, "prefix"), &source);
-    for (size_t i = 0; i < lengthof(needed); i++) {
-        AclResult acl = pg_class_aclcheck(source.table->relid, GetUserId(), needed[i]);
-
-        if (acl != ACLCHECK_OK) {
-            aclcheck_error(acl, OBJECT_FOREIGN_TABLE, source.table->name);
-        }
-    }
-    function_connect(GetForeignServer(source.table->server_id)->servername);
-    as_of_refuse(source.table, "undo changes of");
-    if (!source.table->updatable) {
-        ereport(ERROR, (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-                        errmsg("foreign table \"%s\" is not updatable", source.table->name)));
-    }
+    open_for_undo(fcinfo, history_required(fcinfo, PREFIX, "prefix"), &source);
     history_table_check(&source, options.by);
     options.prefix = source.prefix.data;
     options.prefix_size = source.prefix.len;
-    options.to = as_of_resolve(source.connection, history_required(fcinfo, SINCE, "since"));
+    options.to = as_of_resolve(source.connection, history_required_point(fcinfo, SINCE, "since"));
     return undo(fcinfo, source.connection, &options, ON_CONFLICT, "cairn_undo()");
+}
+
+Datum cairn_fdw_undo_row(PG_FUNCTION_ARGS)
+{
+    enum { TABLE, SINCE, ROW_KEY, AUTHOR, ON_CONFLICT };
+    struct cairn_undo_options options = { .by = history_to_cluster(history_text(fcinfo, AUTHOR)) };
+    struct history_table source;
+    StringInfoData key;
+
+    open_for_undo(fcinfo, NULL, &source);
+    history_table_check(&source, options.by);
+    history_table_key(&source, fcinfo, ROW_KEY, &key);
+    options.key = key.data;
+    options.key_size = key.len;
+    options.to = as_of_resolve(source.connection, history_required_point(fcinfo, SINCE, "since"));
+    return undo(fcinfo, source.connection, &options, ON_CONFLICT, "cairn_undo_row()");
 }
 
 Datum cairn_fdw_undo_transaction(PG_FUNCTION_ARGS)

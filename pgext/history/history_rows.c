@@ -28,6 +28,7 @@ struct call {
     ReturnSetInfo *result;
     struct history_table source;
     uint64 since, until; /* commit times; `since` is 0 if the argument is null */
+    const char *since_point;
     MemoryContext outer, context, batch_context, row_context;
     MemoryContextCallback callback;
     struct cairn_log *log;
@@ -72,7 +73,8 @@ static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid, const char *a
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw history", ALLOCSET_DEFAULT_SIZES);
     struct call *call = MemoryContextAllocZero(context, sizeof *call);
-    const char *until = PG_ARGISNULL(ARGUMENT_UNTIL) ? "now" : history_text(fcinfo, ARGUMENT_UNTIL);
+    const char *until =
+        PG_ARGISNULL(ARGUMENT_UNTIL) ? "now" : history_point(fcinfo, ARGUMENT_UNTIL, "until");
 
     InitMaterializedSRF(fcinfo, 0);
     call->result = (ReturnSetInfo *)fcinfo->resultinfo;
@@ -84,7 +86,10 @@ static struct call *call_begin(FunctionCallInfo fcinfo, Oid relid, const char *a
     history_table_check(&call->source, author);
     call->callback = (MemoryContextCallback){ .func = close_call, .arg = call };
     MemoryContextRegisterResetCallback(context, &call->callback);
-    call->since = history_time(call->source.connection, fcinfo, ARGUMENT_SINCE);
+    call->since_point = history_point(fcinfo, ARGUMENT_SINCE, "since");
+    if (call->since_point != NULL) {
+        call->since = as_of_resolve(call->source.connection, call->since_point);
+    }
     call->until = as_of_resolve(call->source.connection, until);
     /* "now" is the time of the cluster's latest write, so a time in the past can be later. */
     if (pg_strcasecmp(until, "now") == 0) {
@@ -101,12 +106,43 @@ static Datum call_end(struct call *call)
     return (Datum)0;
 }
 
+/* Whether `since` is an age that a rule is too young to reach. Such a rule will reach it, so a query
+ * for "the last day" must not fail on its first day. A rule that is near its limit on size may have
+ * been trimmed instead. */
+static bool is_before_young_rule(const struct call *call)
+{
+    struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
+    const struct cairn_history_report *report;
+    const StringInfoData *prefix = &call->source.prefix;
+    bool is_young = false;
+    uint64 age_us;
+
+    if (call->since_point == NULL || !as_of_is_age(call->since_point, &age_us) ||
+        connection_history(call->source.connection, &list, &report) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < report->rule_count; i++) {
+        const struct cairn_history_rule *rule = &report->rules[i];
+
+        if (rule->prefix_size > (size_t)prefix->len ||
+            (rule->prefix_size > 0 && memcmp(rule->prefix, prefix->data, rule->prefix_size) != 0)) {
+            continue;
+        }
+        if (rule->since <= call->since) {
+            return false;
+        }
+        is_young |= age_us <= rule->keep_us && rule->since <= call->until &&
+                    (rule->max_bytes == 0 || rule->bytes < rule->max_bytes / 2);
+    }
+    return is_young;
+}
+
 static void open_log(struct call *call, const char *author)
 {
     struct connection *connection = call->source.connection;
     struct cairn_log_options options = { .prefix = call->source.prefix.data,
                                          .prefix_size = call->source.prefix.len,
-                                         .since = call->since,
+                                         .since = is_before_young_rule(call) ? 0 : call->since,
                                          .until = call->until,
                                          .by = author };
     int status;
@@ -465,7 +501,7 @@ Datum cairn_fdw_diff(PG_FUNCTION_ARGS)
     struct call *call;
     int status;
 
-    history_required(fcinfo, ARGUMENT_SINCE, "since");
+    history_required_point(fcinfo, ARGUMENT_SINCE, "since");
     call = call_begin(fcinfo, history_table_of_type(fcinfo), NULL);
     connection = call->source.connection;
     options.prefix = call->source.prefix.data;

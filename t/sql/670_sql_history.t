@@ -225,7 +225,7 @@ subtest 'a timeout ends each call, and leaves nothing open' => sub {
 is(sql("SELECT cairn_snapshot_remove('first')", "SELECT cairn_history_stop('users/')",
     'SELECT count(*) FROM cairn_snapshots()', 'SELECT count(*) FROM cairn_history_rules()'), "\n\n0\n0", 'rules and snapshots are removed');
 
-my $FUNCTIONS = "SELECT string_agg(oid::regprocedure::text, ' ' ORDER BY proname) FROM pg_proc WHERE proname LIKE 'cairn%'";
+my $FUNCTIONS = "SELECT string_agg(oid::regprocedure::text, ' ' ORDER BY oid::regprocedure::text) FROM pg_proc WHERE proname LIKE 'cairn%'";
 my $fresh = sql($FUNCTIONS);
 for my $version ('1.0', '1.1', '1.2') {
     is(sql('DROP EXTENSION cairn_fdw CASCADE', "CREATE EXTENSION cairn_fdw VERSION '$version'", 'ALTER EXTENSION cairn_fdw UPDATE', $FUNCTIONS),
