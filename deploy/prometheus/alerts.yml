@@ -158,6 +158,14 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "trimmed history"
 
+      - alert: CairnHistoryRuleShort
+        expr: cairn_history_rules_short > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a history rule that reaches less far back than promised"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "less far back than promised"
+
       - alert: CairnDataDirectoryLost
         expr: cairn_data_directory_lost == 1
         labels: { severity: critical }

@@ -283,6 +283,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnHistoryTrimmedEarly", instance="short"}', value: 1 }
 
+  - name: CairnHistoryRuleShort
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_history_rules_short{instance="short"}', values: 0x4 2x9 }
+      - { series: 'cairn_history_rules_short{instance="good"}', values: 0x14 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnHistoryRuleShort", instance="short"}', value: 1 }
+
   - name: CairnDataDirectoryLost
     interval: 1m
     input_series:

@@ -217,14 +217,19 @@ json_t *troubles_of_copies(const json_t *cluster)
 
 /* --- Users */
 
+static long long greatest_counter(const json_t *cluster, const char *counter)
+{
+    long long greatest = 0;
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        long long count = cluster_number(counters_of(cluster, member_name(cluster, i)), counter);
+        greatest = count > greatest ? count : greatest;
+    }
+    return greatest;
+}
+
 static void add_grants(json_t *troubles, const json_t *cluster)
 {
-    long long users = 0;
-    for (size_t i = 0; i < member_count(cluster); i++) {
-        long long count = cluster_number(counters_of(cluster, member_name(cluster, i)),
-                                         "users_with_internal_grants");
-        users = count > users ? count : users;
-    }
+    long long users = greatest_counter(cluster, "users_with_internal_grants");
     if (users > 0) {
         char text[TROUBLES_TEXT_BYTES];
         snprintf(text, sizeof text, "%lld %s grants on .cairn-, which only mounts of 0.1.0 need",
@@ -232,6 +237,21 @@ static void add_grants(json_t *troubles, const json_t *cluster)
         troubles_add(troubles, NULL, text,
                      "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
                      ".cairn-`; until then they can change other users' locks and linked files");
+    }
+}
+
+/* --- History */
+
+static void add_short_rules(json_t *troubles, const json_t *cluster)
+{
+    long long rules = greatest_counter(cluster, "history_rules_short");
+    if (rules > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld history %s less far back than promised", rules,
+                 rules == 1 ? "rule reaches" : "rules reach");
+        troubles_add(troubles, NULL, text,
+                     "`cairn history list` names the rule and its largest keys; with `cairn "
+                     "history keep`, raise its --bytes, exclude keys, or shorten its --for");
     }
 }
 
@@ -509,6 +529,7 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     }
     add_links(troubles, cluster);
     add_grants(troubles, cluster);
+    add_short_rules(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {
         add_node(troubles, cluster, member_name(cluster, i), now_s);
     }

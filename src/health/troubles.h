@@ -25,7 +25,8 @@ enum { TROUBLES_TEXT_BYTES = 160 };
 /* "ok", "degraded" or "down". */
 const char *health_name(enum health health);
 
-/* Appends all troubles to the array: those of partitions, links and users, then those of nodes. */
+/* Appends all troubles to the array: those of partitions, links, users and history, then those of
+ * nodes. */
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles);
 /* Returns a new array with the troubles of one member, its cut links included. */
 json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s);

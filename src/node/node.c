@@ -533,6 +533,7 @@ static void tend_history(struct node *node)
                    disk_reserve_refuses(node->reserve, LIMIT_ENTRY_BYTES) ||
                    store->used_bytes > store->quota_bytes - store->quota_bytes / 20,
         .flushes = store->flushes,
+        .used_bytes = store->used_bytes,
     };
     node->has_lacked_room = false;
     if (requests_tend_history(&node->requests, &view)) {

@@ -182,6 +182,7 @@ struct history_view {
     bool has_witnesses; /* the bounds rest on other nodes' clocks too */
     bool is_full;       /* the disk or the store is full, or nearly so */
     uint64_t flushes;   /* counts the completed flushes */
+    uint64_t used_bytes; /* of the store */
 };
 /* Trims history, and on the coordinator continues unfinished changes of rules and named snapshots.
  * Call a few times per second. Returns whether it may have read the store. */

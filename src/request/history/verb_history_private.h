@@ -8,6 +8,7 @@
  *   verb_history_broadcast.c  sends one step to all nodes and collects the answers
  *   verb_history_step.c       a node's part in such a step
  *   verb_history_trim.c       each primary trims its own partition's history
+ *   verb_history_space.c      chooses what a full node gives up
  *
  * The *coordinator* is the node that has the primary of the control group. */
 #ifndef REQUEST_VERB_HISTORY_PRIVATE_H
@@ -138,6 +139,22 @@ struct history_pause {
     size_t count;
 };
 
+enum { SPACE_LINKED = HISTORY_RULES_MAX }; /* all linked inodes and extended attributes */
+
+/* Trimming for space. A *consumer* is the index of a rule, which stands for its own keys, or
+ * SPACE_LINKED. */
+struct history_space {
+    bool is_freeing; /* until the consumer has only goal_bytes, or nothing older than `until` */
+    size_t consumer;
+    uint64_t generation, goal_bytes, until;
+    uint64_t stuck_bytes;       /* of SPACE_LINKED: what shedding could not free */
+    uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
+    uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
+    /* For each consumer in spared_generation: the earliest `since` of the logs of its keys that were
+     * read in this period of time and in the last. Every log counts for SPACE_LINKED. */
+    uint64_t spared[2][SPACE_LINKED + 1], spared_period, spared_generation;
+};
+
 struct history_trimmer {
     struct list proposals; /* of the current round */
     bool has_read;         /* a round has looked into a store since the last tick */
@@ -150,12 +167,8 @@ struct history_trimmer {
     uint64_t log_offset_us, log_jumped_us; /* likewise for the log's time */
     bool is_needed;                        /* a replica here has had a policy */
     uint32_t sampled;                      /* the group that was last asked for one */
-    bool is_freeing; /* trims for space until the rules have only goal_bytes */
-    uint64_t goal_bytes;
-    uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
-    uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
-    /* The earliest `since` of the logs that were read in this period of time and in the last. */
-    uint64_t spared[2], spared_period;
+    uint64_t short_rules[HISTORY_RULES_MAX]; /* at the last tick: hashes of their prefixes */
+    size_t short_count;
     struct broadcast broadcast; /* of GROWN */
     bool is_reporting;
     uint64_t mark, reported_mark;
@@ -180,6 +193,7 @@ struct history_admin {
     struct history_clock clock;
     struct history_pause pause;
     struct history_trimmer trimmer;
+    struct history_space space;
     /* The rest is used only on the coordinator. */
     struct list changes; /* the struct history_request that change the catalog, oldest first */
     struct history_sizer sizer;
@@ -260,8 +274,31 @@ void history_pause_fini(struct history_admin *admin);
 
 void history_trim_init(struct history_admin *admin);
 void history_trim(struct history_admin *admin, const struct history_view *view);
-/* Notes that a log after `since` was read from the store, which trimming for space then spares. */
-void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since);
 void history_trim_fini(struct history_admin *admin);
+/* Returns the group's replica if it is a primary that has a policy, and has applied its
+ * predecessors' entries. */
+struct replica *history_find_primary(const struct request_host *host, uint32_t group);
+/* The greatest generation among those primaries. Indexes of rules differ between generations. */
+uint64_t history_newest_generation(const struct request_host *host);
+/* The commit time that lies `parts` / TRIM_PARTS of the way from `oldest` to now. Where changes are
+ * not spread evenly, a limit on the bytes prevents too much trimming, and further rounds make up
+ * for too little. */
+uint64_t history_guess_horizon(const struct request_host *host, uint64_t oldest, uint32_t parts);
+/* Whether trimming by size or for space has removed changes that are still within the rule's
+ * retention time. */
+bool history_rule_is_short(const struct request_host *host, const struct history_rule_state *rule);
+
+/* --- verb_history_space.c */
+
+void history_space_init(struct history_space *space);
+/* Begins to free space if the node is full. Call it at each tick. */
+void history_space_look(struct history_admin *admin, const struct history_view *view);
+/* Returns this round's trimming for space, with the time 0 if there is none. It is a HISTORY_SHED,
+ * or a HISTORY_TRIM without `bytes` for the rule admin->space.consumer. */
+struct history_step history_space_plan(struct history_admin *admin);
+/* Notes that a log of a key or prefix after `since` was read from the store, which trimming for
+ * space then spares. */
+void history_spare(struct requests *requests, const struct store_replica *store, struct span keys,
+                   uint64_t since);
 
 #endif

@@ -4,8 +4,7 @@
  * rule that has something due, and the next round begins when all have been applied. Nothing is
  * proposed while nothing is due.
  *
- * For space: a node whose disk or store is full gives up an eighth of its primaries' history, oldest
- * first. It then waits for a flush, which shows how much room that has made.
+ * For space: verb_history_space.c chooses what the rounds of a full node give up.
  *
  * By size: a rule's limit is for all partitions together, so that one busy key can use all of it.
  * A node whose share has changed tells the coordinator (GROWN), whose *sizer* then measures all
@@ -16,24 +15,15 @@
  * T1 Age is measured against the earliest that the date can be according to most clocks, never
  *    against the log's time alone, which one wrong clock can move ahead.
  * T2 A forward jump of that date is ignored until the rule's retention time has passed on the
- *    monotonic clock. All changes from before the jump are then old enough in any case.
- * T3 Trimming for space spares the period of a log that was read in the last SPARED_US, unless the
- *    node has been short of space for SPARED_MOST_US. Every undo begins with a log. One that does
- *    not fit fills the store until its staged writes expire, and must not thereby destroy the
- *    versions that it was to restore. */
+ *    monotonic clock. All changes from before the jump are then old enough in any case. */
+#include "base/date.h"
+#include "base/hash.h"
 #include "request/history/verb_history_private.h"
 
 enum {
     SECOND_US = 1000 * 1000,
     JUMP_US = 2 * SECOND_US,
     ROUND_RULES_MAX = 8, /* entries of one round in one partition */
-    SPACE_PARTS = 8,
-    SPACE_LEAST_BYTES = 1 << 20,
-    SPACE_FLUSHES = 2, /* the first may have begun before the trimming */
-    SPACE_WAIT_US = 10 * SECOND_US,
-    SPARED_US = 180 * SECOND_US, /* at least, and at most twice as long */
-    SPARED_MOST_US = 600 * SECOND_US,
-    SPACE_REPORTED_US = 600 * SECOND_US, /* how long `cairn health` reports a trimming for space */
     BROADCAST_US = 2 * SECOND_US,
 };
 
@@ -45,8 +35,7 @@ struct trim_proposal {
     bool is_trim;
 };
 
-/* Returns the group's replica if it is a primary that has applied its predecessors' entries. */
-static struct replica *find_primary(const struct request_host *host, uint32_t group)
+struct replica *history_find_primary(const struct request_host *host, uint32_t group)
 {
     struct replica *replica = groups_find(host->groups, group);
     return replica && replica_is_primary(replica) && !replica_is_damaged(replica) &&
@@ -54,6 +43,23 @@ static struct replica *find_primary(const struct request_host *host, uint32_t gr
                    store_history_generation(replica_store(replica)) != 0
                ? replica
                : NULL;
+}
+
+uint64_t history_newest_generation(const struct request_host *host)
+{
+    uint64_t newest = 0;
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = history_find_primary(host, group);
+        uint64_t generation = replica ? store_history_generation(replica_store(replica)) : 0;
+        newest = generation > newest ? generation : newest;
+    }
+    return newest;
+}
+
+uint64_t history_guess_horizon(const struct request_host *host, uint64_t oldest, uint32_t parts)
+{
+    uint64_t now = request_time(host);
+    return now > oldest ? oldest + (now - oldest) / TRIM_PARTS * parts : oldest;
 }
 
 static void on_applied(struct replica_write *write, int status, const struct store_result *result)
@@ -87,7 +93,7 @@ static void propose(struct history_admin *admin, struct replica *replica,
     *proposal = (struct trim_proposal){ .admin = admin,
                                         .replica = replica,
                                         .write = { .payload = command, .done = on_applied },
-                                        .is_trim = step->action == HISTORY_TRIM };
+                                        .is_trim = step->action != HISTORY_SWEEP };
     list_append(&admin->trimmer.proposals, &proposal->link);
     replica_write(replica, &proposal->write);
 }
@@ -167,133 +173,59 @@ static uint64_t age_horizon(const struct history_admin *admin, uint64_t keep_us,
     return is_old ? oldest + hlc_from_us(SECOND_US / 2) : 0;
 }
 
-/* --- For space */
+/* --- Rules that are too short */
 
-struct rule_totals {
-    uint64_t bytes, oldest;
-    uint32_t primaries;
-};
-
-/* Adds up what trimming could free in this node's primaries. */
-static struct rule_totals add_up_rules(const struct request_host *host)
+bool history_rule_is_short(const struct request_host *host, const struct history_rule_state *rule)
 {
-    struct rule_totals totals = { .oldest = UINT64_MAX };
-    for (uint32_t group = 1; group < host->groups->count; group++) {
-        struct replica *replica = find_primary(host, group);
-        const struct history_rule_state *rule;
-        totals.primaries += replica != NULL;
-        for (size_t i = 0; replica && (rule = store_history_rule(replica_store(replica), i)); i++) {
-            uint64_t oldest, wall_us;
-            struct err err;
-            if (rule->bytes > 0 &&
-                store_history_oldest(replica_store(replica), i, &oldest, &wall_us, &err) == 0 &&
-                oldest != UINT64_MAX) {
-                totals.bytes += rule->bytes;
-                totals.oldest = oldest < totals.oldest ? oldest : totals.oldest;
-            }
-        }
-    }
-    return totals;
+    return rule->cut != 0 &&
+           hlc_to_us(rule->cut) + rule->rule.keep_us > hlc_to_us(request_time(host));
 }
 
-/* The commit time that lies `parts` / TRIM_PARTS of the way from `oldest` to now. Where changes are
- * not spread evenly, a limit on the bytes prevents too much trimming, and further rounds make up
- * for too little. */
-static uint64_t guess_horizon(const struct request_host *host, uint64_t oldest, uint32_t parts)
+static void log_short_rule(const struct request_host *host, const struct history_rule_state *rule)
 {
-    uint64_t now = request_time(host);
-    return now > oldest ? oldest + (now - oldest) / TRIM_PARTS * parts : oldest;
-}
-
-static void age_spared(struct history_trimmer *trimmer, uint64_t now_us)
-{
-    uint64_t period = now_us / SPARED_US;
-    if (period != trimmer->spared_period) {
-        trimmer->spared[1] = period == trimmer->spared_period + 1 ? trimmer->spared[0] : UINT64_MAX;
-        trimmer->spared[0] = UINT64_MAX;
-        trimmer->spared_period = period;
-    }
-}
-
-void history_spare(struct requests *requests, const struct store_replica *store, uint64_t since)
-{
-    struct history_trimmer *trimmer = &requests->history->trimmer;
-    const struct history_snapshot_state *stored;
-    for (size_t i = 0; (stored = store_history_snapshot(store, i)); i++) {
-        if (stored->snapshot.time == since) {
-            return; /* a named snapshot keeps that state, and may be very old */
-        }
-    }
-    age_spared(trimmer, env_now_us(requests->host.env));
-    trimmer->spared[0] = since < trimmer->spared[0] ? since : trimmer->spared[0];
-}
-
-/* Returns the latest commit time that may be trimmed for space (T3). */
-static uint64_t space_horizon(struct history_admin *admin)
-{
-    struct history_trimmer *trimmer = &admin->trimmer;
-    uint64_t now_us = env_now_us(admin->requests->host.env);
-    age_spared(trimmer, now_us);
-    if (trimmer->short_us != 0 && now_us - trimmer->short_us >= SPARED_MOST_US) {
-        return UINT64_MAX;
-    }
-    return trimmer->spared[0] < trimmer->spared[1] ? trimmer->spared[0] : trimmer->spared[1];
-}
-
-static void look_at_space(struct history_admin *admin, const struct history_view *view)
-{
-    struct history_trimmer *trimmer = &admin->trimmer;
-    const struct request_host *host = &admin->requests->host;
-    uint64_t now_us = env_now_us(host->env);
-    trimmer->short_us = !view->is_full ? 0 : trimmer->short_us ? trimmer->short_us : now_us;
-    host->counters->history_trimmed_early =
-        trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_REPORTED_US;
-    if (trimmer->is_freeing) {
-        trimmer->flushes = view->flushes;
-        trimmer->freed_us = now_us;
-        return;
-    }
-    if (!view->is_full || (trimmer->freed_us != 0 && now_us - trimmer->freed_us < SPACE_WAIT_US &&
-                           view->flushes < trimmer->flushes + SPACE_FLUSHES)) {
-        return;
-    }
-    struct rule_totals totals = add_up_rules(host);
-    uint64_t bytes = totals.bytes;
-    if (bytes == 0 || totals.oldest > space_horizon(admin)) {
-        return;
-    }
-    uint64_t share =
-        bytes / SPACE_PARTS > SPACE_LEAST_BYTES ? bytes / SPACE_PARTS : (uint64_t)SPACE_LEAST_BYTES;
-    trimmer->is_freeing = true;
-    trimmer->goal_bytes = bytes > share ? bytes - share : 0;
-    trimmer->flushes = view->flushes;
-    trimmer->freed_us = now_us;
-    host->counters->history_trims_for_space++;
+    char prefix[ACCESS_TEXT_BYTES], date[DATE_TEXT_BYTES];
     LOG_WARN(host->logger,
-             "event=history_trimmed_for_space bytes=%llu left=%llu this node's disk or store is "
-             "nearly full, so the rules reach less far back in the whole cluster; named snapshots "
-             "are kept",
-             (unsigned long long)(bytes - trimmer->goal_bytes),
-             (unsigned long long)trimmer->goal_bytes);
+             "event=history_rule_short prefix=\"%s\" since=%s keep_s=%llu trimming by size or for "
+             "space has removed changes that are younger than the rule's retention time",
+             access_escape_quoted(rule->rule.prefix, prefix),
+             date_format(hlc_to_us(rule->cut), date),
+             (unsigned long long)(rule->rule.keep_us / SECOND_US));
 }
 
-/* Returns this round's trimming for space, with the time 0 if there is none. */
-static struct history_step plan_space(struct history_admin *admin)
+/* Counts the short rules of the newest policy in this node's primaries, and logs the new ones. */
+static void note_short_rules(struct history_admin *admin)
 {
     struct history_trimmer *trimmer = &admin->trimmer;
     const struct request_host *host = &admin->requests->host;
-    struct rule_totals totals =
-        trimmer->is_freeing ? add_up_rules(host) : (struct rule_totals){ 0 };
-    struct history_step step = { .action = HISTORY_TRIM };
-    uint64_t horizon = space_horizon(admin);
-    trimmer->is_freeing =
-        totals.bytes > trimmer->goal_bytes && totals.primaries > 0 && totals.oldest <= horizon;
-    if (trimmer->is_freeing) {
-        step.time = guess_horizon(host, totals.oldest, TRIM_PARTS / SPACE_PARTS);
-        step.time = step.time < horizon ? step.time : horizon;
-        step.number = (totals.bytes - trimmer->goal_bytes) / totals.primaries + 1;
+    const struct history_rule_state *found[HISTORY_RULES_MAX] = { 0 }, *rule;
+    uint64_t generation = history_newest_generation(host);
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = history_find_primary(host, group);
+        if (!replica || store_history_generation(replica_store(replica)) != generation) {
+            continue;
+        }
+        for (size_t i = 0; (rule = store_history_rule(replica_store(replica), i)); i++) {
+            found[i] = history_rule_is_short(host, rule) ? rule : found[i];
+        }
     }
-    return step;
+    uint64_t known[HISTORY_RULES_MAX];
+    size_t known_count = trimmer->short_count, count = 0;
+    memcpy(known, trimmer->short_rules, known_count * sizeof *known);
+    for (size_t i = 0; i < HISTORY_RULES_MAX; i++) {
+        if (!found[i]) {
+            continue;
+        }
+        uint64_t hash = hash_key(0, found[i]->rule.prefix);
+        size_t at = 0;
+        while (at < known_count && known[at] != hash) {
+            at++;
+        }
+        if (at == known_count) {
+            log_short_rule(host, found[i]);
+        }
+        trimmer->short_rules[count++] = hash;
+    }
+    host->counters->history_rules_short = trimmer->short_count = count;
 }
 
 /* --- Rounds */
@@ -304,20 +236,25 @@ static void trim_partition(struct history_admin *admin, struct replica *replica,
     struct store_replica *store = replica_store(replica);
     const struct history_rule_state *rule;
     size_t count = 0;
+    uint64_t oldest, wall_us;
+    struct err err;
+    bool frees = for_space->time != 0 && for_space->generation == store_history_generation(store);
     admin->trimmer.has_read |= store_history_bytes(store) > 0;
     if (store_history_has_garbage(store)) {
         propose(admin, replica, &(struct history_step){ .action = HISTORY_SWEEP });
     }
+    if (frees && admin->space.consumer == SPACE_LINKED &&
+        store_history_oldest_unshed(store, &oldest, &err) == 0 && oldest <= for_space->time) {
+        propose(admin, replica, for_space);
+    }
     for (size_t i = 0; count < ROUND_RULES_MAX && (rule = store_history_rule(store, i)); i++) {
-        uint64_t oldest, wall_us;
-        struct err err;
         if (store_history_oldest(store, i, &oldest, &wall_us, &err) != 0 || oldest == UINT64_MAX) {
             continue;
         }
         struct history_step step = { .action = HISTORY_TRIM,
                                      .time =
                                          age_horizon(admin, rule->rule.keep_us, oldest, wall_us) };
-        step = step.time == 0 ? *for_space : step;
+        step = step.time == 0 && frees && admin->space.consumer == i ? *for_space : step;
         step.bytes = rule->rule.prefix;
         step.generation = store_history_generation(store);
         if (step.time >= oldest) {
@@ -335,9 +272,9 @@ static void run_round(struct env_timer *timer)
         return;
     }
     admin->trimmer.has_failed = false;
-    struct history_step for_space = plan_space(admin);
+    struct history_step for_space = history_space_plan(admin);
     for (uint32_t group = 1; group < host->groups->count; group++) {
-        struct replica *replica = find_primary(host, group);
+        struct replica *replica = history_find_primary(host, group);
         if (replica) {
             trim_partition(admin, replica, &for_space);
         }
@@ -352,7 +289,7 @@ static uint64_t mark_sizes(const struct request_host *host)
 {
     uint64_t mark = 0;
     for (uint32_t group = 1; group < host->groups->count; group++) {
-        struct replica *replica = find_primary(host, group);
+        struct replica *replica = history_find_primary(host, group);
         const struct history_rule_state *rule;
         for (size_t i = 0; replica && (rule = store_history_rule(replica_store(replica), i)); i++) {
             mark += rule->rule.max_bytes > 0 ? history_rule_bytes(rule) * (2 * (i + group) + 1) : 0;
@@ -437,7 +374,7 @@ static void measured(struct broadcast *broadcast)
     message.id = limited->generation;
     message.key = rule->prefix;
     message.parts = (uint32_t)((1 - kept) * TRIM_PARTS);
-    message.time = guess_horizon(&admin->requests->host, rule->oldest, message.parts);
+    message.time = history_guess_horizon(&admin->requests->host, rule->oldest, message.parts);
     broadcast->done = trimmed;
     broadcast_begin(broadcast, admin->requests,
                     &(struct broadcast_plan){ .message = &message, .timeout_us = BROADCAST_US });
@@ -483,7 +420,7 @@ void history_trim_init(struct history_admin *admin)
 {
     list_init(&admin->trimmer.proposals);
     admin->trimmer.timer.fire = run_round;
-    admin->trimmer.spared[0] = admin->trimmer.spared[1] = UINT64_MAX;
+    history_space_init(&admin->space);
 }
 
 /* All partitions get the same policy, so a cluster without history pays for one look per tick. */
@@ -508,7 +445,8 @@ void history_trim(struct history_admin *admin, const struct history_view *view)
     if (admin->requests->refusal != 0 || !is_needed(admin)) {
         return;
     }
-    look_at_space(admin, view);
+    history_space_look(admin, view);
+    note_short_rules(admin);
     run_round(&admin->trimmer.timer);
     report_growth(admin);
     if (admin->sizer.is_due && !admin->sizer.limited) {

@@ -207,7 +207,8 @@ static void read_when_final(struct request *request)
     int status = journal_page_read(request, journal->asked, replica_store(replica), &page, &err);
     if (status == 0) {
         if (journal->asked->since != 0 && !is_internal_scope(journal->asked)) {
-            history_spare(request_owner(request), replica_store(replica), journal->asked->since);
+            history_spare(request_owner(request), replica_store(replica),
+                          span_of_field(journal->asked->key), journal->asked->since);
         }
         answer(request, &page);
     } else if (store_replica_is_damaged(replica_store(replica)) &&

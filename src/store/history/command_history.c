@@ -110,6 +110,7 @@ bool history_step_unpack(struct span value, struct history_step *out)
         return size > 0 && size <= LIMIT_KEY_BYTES;
     case HISTORY_SWEEP:
     case HISTORY_GAP:
+    case HISTORY_SHED:
         return size == 0;
     case HISTORY_OFFER:
         return size % CHUNK_KEY_BYTES == 0;

@@ -30,7 +30,8 @@ enum history_action {
     HISTORY_POLICY = 1,
     /* Gives up the oldest changes of the rule whose prefix is `bytes`: those up to the commit time
      * `time`, but no more once the rule has lost `number` bytes (0: no such limit). The result's
-     * version is the number of bytes that the rule has lost. An unknown rule is ignored. */
+     * version is the number of bytes that the rule has lost. An unknown rule is ignored. Only
+     * trimming by age has no `number`. */
     HISTORY_TRIM,
     /* Removes entries that a removed rule or snapshot has left; see store_history_has_garbage. */
     HISTORY_SWEEP,
@@ -46,6 +47,9 @@ enum history_action {
      * `number` is 1 if they are offered to all partitions. Bit i of the result's version says that
      * this partition has adopted chunk i. With the status ERR_BUSY, offer them again later. */
     HISTORY_OFFER,
+    /* From LEVEL_0_3. Purges the oldest values of linked inodes and extended attributes, except those
+     * that snapshots need. `time`, `number` and the result are as for HISTORY_TRIM. */
+    HISTORY_SHED,
 };
 
 /* Keeps every change of the keys with a prefix. The store only remembers the two limits: it trims

@@ -82,6 +82,12 @@ bool history_entry_unpack(struct span position, struct span packed, struct histo
 /* The bytes that a rule is charged for the entry. */
 uint64_t history_entry_cost(const struct history_entry *entry);
 
+/* The part of them that a purge frees. */
+static inline uint64_t history_entry_value_cost(const struct history_entry *entry)
+{
+    return entry->old.value.size + entry->chunk_bytes;
+}
+
 /* Whether the entry keeps the chunks of a large value from being freed. */
 static inline bool history_entry_has_chunks(const struct history_entry *entry)
 {

@@ -4,7 +4,10 @@
  *   generation 8, bytes 8, newest 8, gap 8 + 8, end of the sweep 8, start of the next sweep 8,
  *   rule count 4, snapshot count 4, position of the sweep
  *   each rule: keep_us 8, max_bytes 8, prefix, bytes 8, shared bytes 8, position
- *   each snapshot: id 8, time 8, prefix, bytes 8, time of installation 8 */
+ *   each snapshot: id 8, time 8, prefix, bytes 8, time of installation 8
+ * The *extension* follows only if it is not empty, which needs LEVEL_0_3:
+ *   position of shedding
+ *   each rule: cut 8 */
 #include "store/history/history_table.h"
 
 #include <stdlib.h>
@@ -255,6 +258,10 @@ static bool change_rules(struct builder *builder, const struct history_table *ol
         } else {
             history_position_after(time, &rule.trimmed);
         }
+        if (given.keep_us != rule.state.rule.keep_us ||
+            given.max_bytes != rule.state.rule.max_bytes) {
+            rule.state.cut = 0;
+        }
         rule.state.rule = given;
         if (!add_rule(builder, &rule)) {
             return false;
@@ -356,6 +363,7 @@ int history_table_change(const struct history_table *old, struct span value, uin
     table->gap_after = old->gap_after;
     table->gap_before = old->gap_before;
     table->sweep = old->sweep;
+    table->shed = old->shed;
     if (!change_rules(&builder, old, &reader, rules, time) ||
         !change_snapshots(&builder, old, &reader, snapshots, base != 0, time) || reader.bad ||
         reader.left != 0) {
@@ -394,9 +402,43 @@ static uint8_t *write_sized(uint8_t *at, struct span bytes)
     return at + SIZE_BYTES + bytes.size;
 }
 
+static bool has_extension(const struct history_table *table)
+{
+    for (size_t i = 0; i < table->rule_count; i++) {
+        if (table->rules[i].state.cut != 0) {
+            return true;
+        }
+    }
+    return table->shed.size > 0;
+}
+
+static size_t extension_size(const struct history_table *table)
+{
+    return SIZE_BYTES + table->shed.size + 8 * table->rule_count;
+}
+
+static uint8_t *write_extension(uint8_t *at, const struct history_table *table)
+{
+    at = write_sized(at, history_position_span(&table->shed));
+    for (size_t i = 0; i < table->rule_count; i++) {
+        at = write_u64(at, table->rules[i].state.cut);
+    }
+    return at;
+}
+
+static void read_extension(struct builder *builder, struct reader *reader)
+{
+    struct history_table *table = builder->table;
+    history_position_copy(read_sized(reader, HISTORY_POSITION_BYTES_MAX), &table->shed);
+    for (size_t i = 0; i < table->rule_count; i++) {
+        table->rules[i].state.cut = reader_u64(reader);
+    }
+}
+
 struct blob *history_table_pack(const struct history_table *table, struct mem_gate *gate)
 {
     size_t size = TABLE_HEAD_BYTES + SIZE_BYTES + table->sweep.at.size;
+    size += has_extension(table) ? extension_size(table) : 0;
     for (size_t i = 0; i < table->rule_count; i++) {
         const struct table_rule *rule = &table->rules[i];
         size +=
@@ -428,6 +470,7 @@ struct blob *history_table_pack(const struct history_table *table, struct mem_ga
         at = write_u64(write_sized(at, state->snapshot.prefix), state->bytes);
         at = write_u64(at, table->snapshots[i].installed);
     }
+    at = has_extension(table) ? write_extension(at, table) : at;
     CHECK(at == blob->data + size);
     return blob;
 }
@@ -451,6 +494,9 @@ static bool unpack_items(struct builder *builder, struct reader *reader, size_t 
         if (!add_snapshot(builder, &snapshot)) {
             return false;
         }
+    }
+    if (reader->left > 0) {
+        read_extension(builder, reader);
     }
     return !reader->bad && reader->left == 0;
 }
@@ -503,6 +549,13 @@ uint64_t history_table_digest(const struct history_table *table)
         const struct table_snapshot *snapshot = &table->snapshots[i];
         digest = hash_u64(digest + snapshot->state.snapshot.time) + snapshot->installed +
                  snapshot->state.bytes;
+    }
+    if (!has_extension(table)) {
+        return digest; /* as in 0.2.0 */
+    }
+    digest = hash_key(digest, history_position_span(&table->shed));
+    for (size_t i = 0; i < table->rule_count; i++) {
+        digest = hash_u64(digest) + table->rules[i].state.cut;
     }
     return digest;
 }

@@ -50,6 +50,7 @@ struct history_table {
     uint64_t newest;                /* the latest time that was ever recorded */
     uint64_t gap_after, gap_before; /* the times between these are lost; 0 and 0: none */
     struct history_sweep sweep;
+    struct history_position shed; /* the last change that HISTORY_SHED examined; size 0: none */
     bool is_dirty; /* local: it has changed since the last freeze */
 };
 

@@ -205,7 +205,11 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
     }
     switch (step.action) {
     case HISTORY_TRIM:
-        return history_apply_trim(replica, index, &step, result, err);
+        return history_apply_trim(replica, index, &step,
+                                  step.number != 0 && command->feature_level >= LEVEL_0_3, result,
+                                  err);
+    case HISTORY_SHED:
+        return history_apply_shed(replica, index, &step, result, err);
     case HISTORY_SWEEP:
         return history_apply_sweep(replica, index, err);
     case HISTORY_PURGE:

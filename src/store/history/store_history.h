@@ -36,6 +36,9 @@ struct history_rule_state {
     uint64_t since; /* the earliest time that this rule can answer */
     uint64_t bytes; /* of the changes that it keeps, with the chunks that they replaced */
     uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
+    /* The `since` that trimming by size or for space has left; 0 if there was none since the rule's
+     * limits were last changed. */
+    uint64_t cut;
 };
 
 struct history_snapshot_state {
@@ -63,6 +66,8 @@ int store_history_admit_delete(const struct store_replica *replica, const struct
  * UINT64_MAX if there is nothing to trim. *wall_us is the date of that change. */
 int store_history_oldest(struct store_replica *replica, size_t rule_index, uint64_t *time,
                          uint64_t *wall_us, struct err *err);
+/* The same for HISTORY_SHED. */
+int store_history_oldest_unshed(struct store_replica *replica, uint64_t *time, struct err *err);
 /* Whether HISTORY_SWEEP has work to do. */
 bool store_history_has_garbage(const struct store_replica *replica);
 /* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else

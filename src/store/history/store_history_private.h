@@ -102,7 +102,11 @@ int history_deleted_tidy(struct state_seeker *seeker, struct span key, struct sp
 
 /* --- store_history_trim.c: these apply one step */
 
+/* `is_cut`: the changes may be younger than the rule's retention time. */
 int history_apply_trim(struct store_replica *replica, uint64_t index,
+                       const struct history_step *step, bool is_cut, struct store_result *result,
+                       struct err *err);
+int history_apply_shed(struct store_replica *replica, uint64_t index,
                        const struct history_step *step, struct store_result *result,
                        struct err *err);
 int history_apply_sweep(struct store_replica *replica, uint64_t index, struct err *err);

@@ -455,26 +455,36 @@ int store_journal_walk(struct store_replica *replica, const struct journal_query
     return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
-int store_history_oldest(struct store_replica *replica, size_t rule_index, uint64_t *time,
-                         uint64_t *wall_us, struct err *err)
+static int find_next_time(struct store_replica *replica, const struct history_position *after,
+                          uint64_t *time, uint64_t *wall_us, struct err *err)
 {
-    const struct table_rule *rule = &replica->history->rules[rule_index];
-    *time = UINT64_MAX;
-    *wall_us = 0;
-    if (rule->state.bytes == 0) {
-        return 0;
-    }
     struct state_seeker seeker;
     struct history_found found;
     int rc = store_state_seeker_open(replica, false, &seeker, err);
     if (rc != 0) {
         return rc;
     }
-    rc = history_journal_next(&seeker, history_position_span(&rule->trimmed), false, &found, err);
+    rc = history_journal_next(&seeker, history_position_span(after), false, &found, err);
     store_state_seeker_close(&seeker);
     if (rc == 0) {
         *time = found.entry.change.origin.time;
         *wall_us = found.entry.change.origin.wall_us;
     }
     return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+int store_history_oldest(struct store_replica *replica, size_t rule_index, uint64_t *time,
+                         uint64_t *wall_us, struct err *err)
+{
+    const struct table_rule *rule = &replica->history->rules[rule_index];
+    *time = UINT64_MAX;
+    *wall_us = 0;
+    return rule->state.bytes == 0 ? 0 : find_next_time(replica, &rule->trimmed, time, wall_us, err);
+}
+
+int store_history_oldest_unshed(struct store_replica *replica, uint64_t *time, struct err *err)
+{
+    uint64_t wall_us;
+    *time = UINT64_MAX;
+    return find_next_time(replica, &replica->history->shed, time, &wall_us, err);
 }

@@ -1,5 +1,5 @@
 /* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and snapshots have
- * left, and HISTORY_PURGE for the old values of one key.
+ * left, HISTORY_PURGE for the old values of one key, and HISTORY_SHED for those of linked inodes.
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
  * allocates all memory, and then changes them. It goes from old to new, which keeps H2. The bounds
@@ -87,6 +87,31 @@ static int step_add(struct step *step, const struct history_found *found, bool s
                : rc;
 }
 
+static struct history_entry purged_entry(const struct history_entry *entry)
+{
+    struct history_entry purged = *entry;
+    purged.flags |= ENTRY_PURGED;
+    purged.chunk_bytes = 0;
+    purged.old.value = span_of(NULL, 0);
+    return purged;
+}
+
+static int add_purged(struct step *step, const struct history_found *found, struct err *err)
+{
+    int rc = step_add(step, found, false, err);
+    if (rc != 0) {
+        return rc;
+    }
+    struct history_entry purged = purged_entry(&found->entry);
+    struct blob *packed = blob_try_new(history_gate(step->replica), history_entry_size(&purged));
+    if (!packed) {
+        return history_refuse_starved(err);
+    }
+    history_entry_pack(&purged, packed->data);
+    step->victims[step->count - 1].purged = packed;
+    return 0;
+}
+
 /* After this, the step needs no more memory. */
 static int step_reserve(struct step *step, struct err *err)
 {
@@ -96,16 +121,33 @@ static int step_reserve(struct step *step, struct err *err)
                                                                    : rc;
 }
 
-/* Fails only if the replica is damaged, which stops it. */
-static int step_remove(struct step *step, struct err *err)
+static void install_purged(struct store_replica *replica, struct victim *victim)
+{
+    const struct state_item *item = &victim->found.item;
+    struct history_entry purged = purged_entry(&victim->found.entry);
+    struct history_cover cover = history_table_cover(replica->history, purged.change.key);
+    uint64_t freed = victim->cost - history_entry_cost(&purged);
+    history_rules_charge(&cover, purged.change.position, -(int64_t)freed);
+    replica->history->bytes -= freed;
+    store_state_drop(replica, item->key, item->checksum);
+    store_state_add(replica, item->key, blob_span(victim->purged), victim->purged);
+    victim->purged = NULL;
+}
+
+/* Removes or purges the victims. Fails only if the replica is damaged, which stops it. */
+static int step_install(struct step *step, struct err *err)
 {
     struct store_replica *replica = step->replica;
     int rc = 0;
     replica->history->is_dirty = true;
     history_refcounts_install(replica, &step->refcounts, step->index);
     for (size_t i = 0; i < step->count && rc == 0; i++) {
-        const struct victim *victim = &step->victims[i];
+        struct victim *victim = &step->victims[i];
         const struct history_change *change = &victim->found.entry.change;
+        if (victim->purged) {
+            install_purged(replica, victim);
+            continue;
+        }
         if (victim->stays) {
             continue;
         }
@@ -175,7 +217,7 @@ static int collect_trimmed(struct step *step, struct table_rule *rule,
 }
 
 int history_apply_trim(struct store_replica *replica, uint64_t index,
-                       const struct history_step *asked, struct store_result *result,
+                       const struct history_step *asked, bool is_cut, struct store_result *result,
                        struct err *err)
 {
     struct table_rule *rule = find_rule(replica->history, asked->bytes);
@@ -196,8 +238,9 @@ int history_apply_trim(struct store_replica *replica, uint64_t index,
         rule->state.bytes -= bytes;
         rule->state.shared_bytes -= shared_bytes;
         rule->state.since = history_position_time(history_position_span(&rule->trimmed));
+        rule->state.cut = is_cut && step.examined > 0 ? rule->state.since : rule->state.cut;
         result->version = bytes;
-        rc = step_remove(&step, err);
+        rc = step_install(&step, err);
     } else {
         rule->trimmed = before;
     }
@@ -237,38 +280,13 @@ int history_apply_sweep(struct store_replica *replica, uint64_t index, struct er
         if (is_done) {
             history_table_next_sweep(table);
         }
-        rc = step_remove(&step, err);
+        rc = step_install(&step, err);
     }
     step_end(&step);
     return rc;
 }
 
 /* --- Purging */
-
-static struct history_entry purged_entry(const struct history_entry *entry)
-{
-    struct history_entry purged = *entry;
-    purged.flags |= ENTRY_PURGED;
-    purged.chunk_bytes = 0;
-    purged.old.value = span_of(NULL, 0);
-    return purged;
-}
-
-static int add_purged(struct step *step, const struct history_found *found, struct err *err)
-{
-    int rc = step_add(step, found, false, err);
-    if (rc != 0) {
-        return rc;
-    }
-    struct history_entry purged = purged_entry(&found->entry);
-    struct blob *packed = blob_try_new(history_gate(step->replica), history_entry_size(&purged));
-    if (!packed) {
-        return history_refuse_starved(err);
-    }
-    history_entry_pack(&purged, packed->data);
-    step->victims[step->count - 1].purged = packed;
-    return 0;
-}
 
 /* Returns ERR_NOT_FOUND if it has reached `until`. */
 static int collect_purged(struct step *step, const struct history_cover *cover, uint64_t until,
@@ -291,24 +309,6 @@ static int collect_purged(struct step *step, const struct history_cover *cover, 
     return rc;
 }
 
-static void install_purged(struct step *step, const struct history_cover *cover)
-{
-    struct store_replica *replica = step->replica;
-    replica->history->is_dirty = true;
-    history_refcounts_install(replica, &step->refcounts, step->index);
-    for (size_t i = 0; i < step->count; i++) {
-        struct victim *victim = &step->victims[i];
-        const struct state_item *item = &victim->found.item;
-        struct history_entry purged = purged_entry(&victim->found.entry);
-        uint64_t freed = victim->cost - history_entry_cost(&purged);
-        history_rules_charge(cover, purged.change.position, -(int64_t)freed);
-        replica->history->bytes -= freed;
-        store_state_drop(replica, item->key, item->checksum);
-        store_state_add(replica, item->key, blob_span(victim->purged), victim->purged);
-        victim->purged = NULL;
-    }
-}
-
 int history_apply_purge(struct store_replica *replica, uint64_t index,
                         const struct history_step *asked, struct store_result *result,
                         struct err *err)
@@ -325,9 +325,45 @@ int history_apply_purge(struct store_replica *replica, uint64_t index,
     bool is_done = rc == ERR_NOT_FOUND;
     rc = rc == 0 || is_done ? step_reserve(&step, err) : rc;
     if (rc == 0) {
-        install_purged(&step, &cover);
         result->version = step.count;
         result->time = is_done ? 0 : history_position_time(history_position_span(&step.at));
+        rc = step_install(&step, err);
+    }
+    step_end(&step);
+    return rc;
+}
+
+/* --- Shedding */
+
+int history_apply_shed(struct store_replica *replica, uint64_t index,
+                       const struct history_step *asked, struct store_result *result,
+                       struct err *err)
+{
+    struct history_table *table = replica->history;
+    struct step step;
+    int rc = step_begin(&step, replica, index, &table->shed, err);
+    if (rc != 0) {
+        return rc;
+    }
+    uint64_t bytes = 0;
+    while (rc == 0 && !step_is_full(&step) && (asked->number == 0 || bytes < asked->number)) {
+        struct history_found found;
+        rc = step_next(&step, asked->time, &found, err);
+        if (rc != 0) {
+            break;
+        }
+        struct history_cover cover = history_table_cover(table, found.entry.change.key);
+        if (cover.last && history_entry_value_cost(&found.entry) > 0 &&
+            !is_in_snapshot(&cover, &found.entry)) {
+            bytes += history_entry_value_cost(&found.entry);
+            rc = add_purged(&step, &found, err);
+        }
+    }
+    rc = rc == 0 || rc == ERR_NOT_FOUND ? step_reserve(&step, err) : rc;
+    if (rc == 0) {
+        table->shed = step.at;
+        result->version = bytes;
+        rc = step_install(&step, err);
     }
     step_end(&step);
     return rc;

@@ -468,7 +468,9 @@ const struct ctl_command ctl_commands[] = {
         .arguments_max = 1,
         .run = ctl_history_stop,
         .has_literal_prefix = true,
-        .details = "Current values and named snapshots stay. Needs an administrator.",
+        .options = { { "yes", 0, NULL, "do not ask for confirmation" } },
+        .details = "On a terminal, it asks first. Current values and named snapshots stay. Needs "
+                   "an administrator.",
         .examples = { "cairn history stop config/" },
     },
     {

@@ -2,6 +2,8 @@
  * ctl_purge.c. */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <strings.h>
+#include <unistd.h>
 
 #include "base/units.h"
 #include "tools/history/ctl_past.h"
@@ -92,7 +94,7 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
     return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
 }
 
-/* Copies the limits of the rule that `request` changes; all zero if there is none. */
+/* Copies the rule that `request` changes; all zero if there is none. */
 static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
                      struct cairn_history_rule *out)
 {
@@ -107,8 +109,8 @@ static int find_rule(struct ctl *ctl, const struct cairn_history_request *reques
         const struct cairn_history_rule *rule = &catalog->rules[i];
         if (span_equal(span_of(rule->prefix, rule->prefix_size),
                        span_of(request->prefix, request->prefix_size))) {
-            out->keep_us = rule->keep_us;
-            out->max_bytes = rule->max_bytes;
+            *out = *rule;
+            out->prefix = request->prefix;
         }
     }
     free(catalog);
@@ -200,12 +202,40 @@ int ctl_history_list(struct ctl *ctl)
     return 0;
 }
 
+/* Asks only on a terminal, so that scripts work as before. Returns 0 or an exit code. */
+static int confirm_stop(struct ctl *ctl, const struct cairn_history_request *request)
+{
+    struct cairn_history_rule rule;
+    char prefix[PAST_KEY_TEXT_BYTES], size[UNITS_TEXT_BYTES], date[PAST_DATE_BYTES], line[16];
+    if (ctl_flag(ctl, "yes") || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
+        return 0;
+    }
+    int exit_code = find_rule(ctl, request, &rule);
+    if (exit_code || rule.keep_us == 0) {
+        return exit_code; /* the request will report that there is no such rule */
+    }
+    fprintf(stderr,
+            "This discards the history of %s (%s, since %s), and cannot be undone.\n"
+            "Remove the rule? [y/N] ",
+            past_prefix(request->prefix, request->prefix_size, prefix),
+            units_format_bytes(rule.bytes, size), past_date_since(rule.since_us, date));
+    if (fgets(line, sizeof line, stdin) &&
+        (strcasecmp(line, "y\n") == 0 || strcasecmp(line, "yes\n") == 0)) {
+        return 0;
+    }
+    return ctl_fail(CAIRN_CANCELLED, "the rule and its history stay");
+}
+
 int ctl_history_stop(struct ctl *ctl)
 {
     struct cairn_history_request request = request_for(CAIRN_HISTORY_STOP, ctl->argv[0]);
     struct cairn_history_report *report;
     char room[PAST_KEY_TEXT_BYTES];
     const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
+    int exit_code = confirm_stop(ctl, &request);
+    if (exit_code) {
+        return exit_code;
+    }
     int status = cairn_history_call(ctl_open(ctl), &request, &report);
     if (status == CAIRN_NOT_FOUND) {
         return ctl_fail(status, "there is no rule for %s; `cairn history list` shows the rules",
