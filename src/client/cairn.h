@@ -1742,6 +1742,56 @@ typedef void (*cairn_history_done)(void *arg, int status, struct cairn_history_r
 int cairn_history_submit(struct cairn *cairn, const struct cairn_history_request *request,
                          cairn_history_done done, void *arg);
 
+/* What a rule leaves out. A KEEP through cairn_history_call does not change it. */
+struct cairn_rule_filter {
+    /* Patterns as in .gitignore, relative to the directory of the prefix. The rule keeps no history
+     * of a key that matches one: a get of its past fails with CAIRN_NO_HISTORY, and scans, logs,
+     * differences and undo skip it. Named snapshots and other rules may still keep it. */
+    const char *const *exclusions;
+    size_t exclusion_count;
+    /* The rule keeps this many old values of each key, at most 100, and purges older ones. Appends
+     * and changes of attributes do not count. 0: no limit. */
+    uint32_t max_versions;
+};
+
+struct cairn_key_usage {
+    const void *key;
+    size_t key_size;
+    uint64_t bytes, changes;
+};
+
+struct cairn_rule_details {
+    struct cairn_rule_filter filter;
+    uint64_t linked_bytes; /* of hard-linked files and extended attributes; not part of `bytes` */
+    uint64_t lifted_us;    /* the date at which an exclusion was last removed; 0: never */
+    bool is_short; /* trimming by size or for space has removed changes younger than keep_us */
+    const struct cairn_key_usage *largest; /* the keys with the most history, largest first */
+    size_t largest_count;
+    bool is_largest_partial; /* the search ran out of time, so other keys may be larger */
+};
+
+/* Blocking. Like cairn_history_call for a KEEP, but it also replaces the rule's filter. Adding an
+ * exclusion to a rule, or adding or lowering max_versions, needs `is_forced`. A filter that is not
+ * empty needs Cairn 0.3.0 on all nodes, and gives CAIRN_UNSUPPORTED otherwise. */
+int cairn_history_keep(struct cairn *cairn, const struct cairn_history_request *request,
+                       const struct cairn_rule_filter *filter, struct cairn_history_report **out);
+
+struct cairn_rules_options {
+    bool is_unmeasured;     /* report only the settings, without asking the partitions */
+    uint32_t largest_count; /* find this many of each rule's largest keys, at most 100 */
+    uint32_t search_ms;     /* how long to search for them; 0: half of the timeout */
+    uint32_t timeout_ms;
+};
+
+/* Blocking. Like cairn_history_call for a LIST. The search for keys reads the index of all
+ * history. */
+int cairn_history_rules(struct cairn *cairn, const struct cairn_rules_options *options,
+                        struct cairn_history_report **out);
+
+/* Returns more about report->rules[index]. It is valid as long as the report. */
+const struct cairn_rule_details *cairn_rule_details(const struct cairn_history_report *report,
+                                                    size_t index);
+
 /* Creates a snapshot object that reads the state at a commit time, with gets, scans and queries
  * that have CAIRN_SNAPSHOT. It does not block, holds nothing in the cluster and does not expire.
  * Free it with cairn_snapshot_close. */

@@ -8,6 +8,7 @@
 #include "base/point.h"
 #include "client/client_private.h"
 #include "client/core_private.h"
+#include "client/history/history_admin.h"
 #include "client/transport/wall_clock.h"
 
 void cairn_use_zone(struct cairn *cairn, cairn_zone zone)
@@ -78,6 +79,36 @@ int cairn_history_call(struct cairn *cairn, const struct cairn_history_request *
     struct cairn_history_request fallback = fallback_of(request);
     int status = call(cairn, request, out);
     return status == ERR_NOT_FOUND && fallback.name ? call(cairn, &fallback, out) : status;
+}
+
+static int call_admin(struct cairn *cairn, const struct history_admin_request *request,
+                      struct cairn_history_report **out)
+{
+    struct waiting_report waiting = { 0 };
+    uint64_t id = 0;
+    int status =
+        history_admin_submit(cairn->core, request, report_done, &waiting, sockets_now_us(), &id);
+    status = status ? status : client_wait_for(cairn, &waiting.is_done, id);
+    *out = waiting.report;
+    return status ? status : waiting.status;
+}
+
+int cairn_history_keep(struct cairn *cairn, const struct cairn_history_request *request,
+                       const struct cairn_rule_filter *filter, struct cairn_history_report **out)
+{
+    struct history_admin_request keep = { .base = *request, .filter = filter };
+    keep.base.verb = CAIRN_HISTORY_KEEP;
+    return call_admin(cairn, &keep, out);
+}
+
+int cairn_history_rules(struct cairn *cairn, const struct cairn_rules_options *options,
+                        struct cairn_history_report **out)
+{
+    struct history_admin_request list = {
+        .base = { .verb = CAIRN_HISTORY_LIST, .timeout_ms = options->timeout_ms },
+        .listing = *options,
+    };
+    return call_admin(cairn, &list, out);
 }
 
 /* An event-driven request for a name that has a fallback. */

@@ -3,29 +3,89 @@
  * The nodes do all the work (request/history/verb_history.c). A request is repeated until its deadline. All
  * its attempts carry one random token, by which the nodes recognize a change that has already been
  * made. The report is one allocation, which the callback frees. */
+#include "client/history/history_admin.h"
+
 #include <stdio.h>
 
 #include "base/point.h"
 #include "client/core_private.h"
 #include "proto/history.pb-c.h"
 
-enum { MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + 64 };
+enum {
+    EXCLUSIONS_BYTES_MAX = 4096, /* more than nodes accept, so that they say what is wrong */
+    MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + EXCLUSIONS_BYTES_MAX + 128,
+};
 
 struct history_call {
     struct core *core;
     cairn_history_done done;
     void *arg;
+    bool is_filtered;
 };
 
-static const void *place(uint8_t **at, const void *bytes, size_t size)
+/* The rest of a report's allocation: first arrays, and then text. */
+struct room {
+    uint8_t *arrays, *text;
+};
+
+static void *take_array(struct room *room, size_t count, size_t size)
 {
-    uint8_t *copy = *at;
+    void *array = room->arrays;
+    room->arrays += count * size;
+    return array;
+}
+
+static const void *place(struct room *room, const void *bytes, size_t size)
+{
+    uint8_t *copy = room->text;
     if (size > 0) {
         memcpy(copy, bytes, size);
     }
     copy[size] = '\0';
-    *at += size + 1;
+    room->text += size + 1;
     return copy;
+}
+
+static size_t count_exclusions(const Cairn__V1__HistoryRule *rule)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < rule->exclusions.len; i++) {
+        count += rule->exclusions.data[i] == '\0';
+    }
+    return count;
+}
+
+static struct cairn_rule_details make_details(struct room *room, const Cairn__V1__HistoryRule *rule)
+{
+    size_t count = count_exclusions(rule);
+    const char **exclusions = (const char **)take_array(room, count, sizeof *exclusions);
+    struct cairn_key_usage *largest = take_array(room, rule->n_largest, sizeof *largest);
+    const char *text = place(room, rule->exclusions.data, rule->exclusions.len);
+    for (size_t i = 0; i < count; i++, text += strlen(text) + 1) {
+        exclusions[i] = text;
+    }
+    for (size_t i = 0; i < rule->n_largest; i++) {
+        const Cairn__V1__KeyUsage *usage = rule->largest[i];
+        largest[i] = (struct cairn_key_usage){ .key = place(room, usage->key.data, usage->key.len),
+                                               .key_size = usage->key.len,
+                                               .bytes = usage->bytes,
+                                               .changes = usage->changes };
+    }
+    return (struct cairn_rule_details){ .filter = { exclusions, count, rule->max_versions },
+                                        .linked_bytes = rule->linked_bytes,
+                                        .lifted_us = rule->lifted_us,
+                                        .is_short = rule->is_short,
+                                        .largest = largest,
+                                        .largest_count = rule->n_largest,
+                                        .is_largest_partial = rule->is_largest_partial };
+}
+
+/* The details follow the report, so that its released structs need not grow. */
+const struct cairn_rule_details *cairn_rule_details(const struct cairn_history_report *report,
+                                                    size_t index)
+{
+    CHECK(index < report->rule_count);
+    return (const struct cairn_rule_details *)(report + 1) + index;
 }
 
 /* `packed_size` bounds the total size of the message's strings. Returns NULL if out of memory. */
@@ -33,17 +93,25 @@ static struct cairn_history_report *
 make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t packed_size)
 {
     struct cairn_history_report *report;
+    struct cairn_rule_details *details;
     struct cairn_history_rule *rules;
     struct cairn_named_snapshot *snapshots;
-    report =
-        mem_try_alloc(core->gate, sizeof *report + from->n_rules * (sizeof *rules + 1) +
-                                      from->n_snapshots * (sizeof *snapshots + 3) + packed_size);
+    size_t array_bytes = from->n_rules * (sizeof *details + sizeof *rules) +
+                         from->n_snapshots * sizeof *snapshots;
+    size_t string_count = 2 * from->n_rules + 3 * from->n_snapshots;
+    for (size_t i = 0; i < from->n_rules; i++) {
+        array_bytes += count_exclusions(from->rules[i]) * sizeof(char *) +
+                       from->rules[i]->n_largest * sizeof(struct cairn_key_usage);
+        string_count += from->rules[i]->n_largest;
+    }
+    report = mem_try_alloc(core->gate, sizeof *report + array_bytes + packed_size + string_count);
     if (!report) {
         return NULL;
     }
-    rules = (struct cairn_history_rule *)(report + 1);
-    snapshots = (struct cairn_named_snapshot *)(rules + from->n_rules);
-    uint8_t *at = (uint8_t *)(snapshots + from->n_snapshots);
+    struct room room = { (uint8_t *)(report + 1), (uint8_t *)(report + 1) + array_bytes };
+    details = take_array(&room, from->n_rules, sizeof *details);
+    rules = take_array(&room, from->n_rules, sizeof *rules);
+    snapshots = take_array(&room, from->n_snapshots, sizeof *snapshots);
     *report =
         (struct cairn_history_report){ rules,      from->n_rules, snapshots, from->n_snapshots,
                                        from->time, from->purged };
@@ -55,7 +123,8 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
                                                 .bytes = rule->bytes,
                                                 .since = rule->since,
                                                 .since_us = rule->since_us };
-        rules[i].prefix = place(&at, rule->prefix.data, rule->prefix.len);
+        rules[i].prefix = place(&room, rule->prefix.data, rule->prefix.len);
+        details[i] = make_details(&room, rule);
     }
     for (size_t i = 0; i < from->n_snapshots; i++) {
         const Cairn__V1__NamedSnapshot *snapshot = from->snapshots[i];
@@ -64,9 +133,9 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
                                                       .created_us = snapshot->created_us,
                                                       .bytes = snapshot->bytes,
                                                       .is_incomplete = snapshot->is_incomplete };
-        snapshots[i].name = place(&at, snapshot->name, strlen(snapshot->name));
-        snapshots[i].user = place(&at, snapshot->user, strlen(snapshot->user));
-        snapshots[i].prefix = place(&at, snapshot->prefix.data, snapshot->prefix.len);
+        snapshots[i].name = place(&room, snapshot->name, strlen(snapshot->name));
+        snapshots[i].user = place(&room, snapshot->user, strlen(snapshot->user));
+        snapshots[i].prefix = place(&room, snapshot->prefix.data, snapshot->prefix.len);
     }
     return report;
 }
@@ -95,6 +164,10 @@ static void history_answered(void *arg, int status, const struct frame *frame)
     } else if (status == ERR_UNKNOWN_VERB) {
         status = ERR_UNSUPPORTED;
         core_set_error(call->core, status, "history needs Cairn 0.2.0 on all nodes");
+    } else if (status == ERR_BAD_REQUEST && call->is_filtered) {
+        status = ERR_UNSUPPORTED;
+        core_set_error(call->core, status,
+                       "exclusions and limits on versions need Cairn 0.3.0 on all nodes");
     }
     call->done(call->arg, status, report);
 }
@@ -118,16 +191,51 @@ static int check_request(struct core *core, const struct cairn_history_request *
     return status;
 }
 
+/* message->exclusions then points into `room`. */
+static int pack_filter(struct core *core, const struct cairn_rule_filter *filter,
+                       Cairn__V1__HistoryRequest *message, uint8_t room[EXCLUSIONS_BYTES_MAX])
+{
+    message->has_filter = true;
+    message->max_versions = filter->max_versions;
+    message->exclusions.data = room;
+    for (size_t i = 0; i < filter->exclusion_count; i++) {
+        size_t size = strlen(filter->exclusions[i]) + 1;
+        if (size > EXCLUSIONS_BYTES_MAX - message->exclusions.len) {
+            core_set_error(core, ERR_USAGE, "the patterns to exclude are too long");
+            return ERR_USAGE;
+        }
+        memcpy(room + message->exclusions.len, filter->exclusions[i], size);
+        message->exclusions.len += size;
+    }
+    return 0;
+}
+
 int core_history_submit(struct core *core, const struct cairn_history_request *request,
                         cairn_history_done done, void *arg, uint64_t now_us, uint64_t *id)
 {
+    return history_admin_submit(core, &(struct history_admin_request){ .base = *request }, done,
+                                arg, now_us, id);
+}
+
+int history_admin_submit(struct core *core, const struct history_admin_request *whole,
+                         cairn_history_done done, void *arg, uint64_t now_us, uint64_t *id)
+{
+    const struct cairn_history_request *request = &whole->base;
+    Cairn__V1__HistoryRequest message = CAIRN__V1__HISTORY_REQUEST__INIT;
+    uint8_t packed[MESSAGE_BYTES_MAX], exclusions[EXCLUSIONS_BYTES_MAX];
     int status = check_request(core, request);
+    if (status == 0 && whole->filter && request->verb == CAIRN_HISTORY_KEEP) {
+        status = pack_filter(core, whole->filter, &message, exclusions);
+    }
     if (status != 0) {
         return status;
     }
-    Cairn__V1__HistoryRequest message = CAIRN__V1__HISTORY_REQUEST__INIT;
-    uint8_t packed[MESSAGE_BYTES_MAX];
-    message.action = (Cairn__V1__HistoryRequest__Action)request->verb;
+    bool is_filtered = message.exclusions.len > 0 || message.max_versions > 0;
+    message.action = is_filtered ? CAIRN__V1__HISTORY_REQUEST__ACTION__KEEP_FILTERED
+                                 : (Cairn__V1__HistoryRequest__Action)request->verb;
+    message.is_unmeasured = whole->listing.is_unmeasured;
+    message.largest_count = whole->listing.largest_count;
+    message.search_ms = whole->listing.search_ms;
     message.prefix = (ProtobufCBinaryData){ request->prefix_size, (uint8_t *)request->prefix };
     message.name = (char *)(request->name ? request->name : "");
     message.keep_us = request->keep_us;
@@ -136,7 +244,7 @@ int core_history_submit(struct core *core, const struct cairn_history_request *r
     message.token = core_random(core) | 1;
     message.claim = core->claim;
     CHECK(message_size(&message.base) <= sizeof packed);
-    struct history_call call = { core, done, arg };
+    struct history_call call = { core, done, arg, is_filtered };
     struct ask_control asked = {
         .verb = VERB_HISTORY,
         .message = span_of(packed, message_pack(&message.base, packed)),

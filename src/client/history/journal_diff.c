@@ -63,6 +63,7 @@ struct core_diff {
 };
 
 static int advance(struct cursor *cursor);
+static int restart_with_snapshot(struct core_diff *diff);
 
 static const struct cursor_kind diff_kind = { .advance = advance };
 
@@ -188,7 +189,13 @@ static int collect_keys(struct core_diff *diff)
     int status = diff->log ? 0 : core_log_open(core, &diff->options, core->now_us, &diff->log);
     struct cairn_log_entry entry;
     while (status == 0 && (status = core_log_try(diff->log, &entry)) == 1) {
-        status = add_key(diff, span_of(entry.key, entry.key_size));
+        bool is_unreadable = diff->sides[1].is_past && core_log_is_excluded_at_end(diff->log);
+        if (is_unreadable && diff->is_to_now) {
+            core_log_close(diff->log);
+            diff->log = NULL;
+            return restart_with_snapshot(diff);
+        }
+        status = is_unreadable ? 0 : add_key(diff, span_of(entry.key, entry.key_size));
     }
     if (status == ERR_BUSY) {
         status = cursor_fetch(core_log_cursor(diff->log), on_journal, diff, core->now_us);

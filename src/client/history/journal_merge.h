@@ -46,4 +46,8 @@ static inline int journal_final_status(int status)
     return status == ERR_BUSY ? ERR_TIMEOUT : status == ERR_UNKNOWN_VERB ? ERR_UNSUPPORTED : status;
 }
 
+/* Of a log that allows gaps (journal_read.c): whether a rule excludes the key of the last entry at
+ * the log's end, although a named snapshot has it at the beginning. */
+bool core_log_is_excluded_at_end(const struct core_log *log);
+
 #endif

@@ -32,6 +32,7 @@ struct core_log {
     const struct journal_referrer *referrer;
     struct cairn_log_entry next; /* if has_next */
     bool has_next;
+    bool is_excluded_at_end; /* the key of `next` */
     const Cairn__V1__JournalEntry *source; /* of the entry that was found last; or NULL */
     char by[AUTHOR_CLAIM_BYTES_MAX + 1];
     uint8_t key_bytes[LIMIT_KEY_BYTES];
@@ -300,6 +301,7 @@ static int find_entry(struct core_log *log)
         if (status != 1) {
             return status;
         }
+        log->is_excluded_at_end = entry->is_excluded_at_end;
         if (tag) {
             log->shared = entry;
             log->referrer = ((const struct journal_record *)tag)->referrers;
@@ -371,4 +373,9 @@ uint64_t core_log_since(const struct core_log *log)
 uint64_t core_log_until(const struct core_log *log)
 {
     return log->options.request.until;
+}
+
+bool core_log_is_excluded_at_end(const struct core_log *log)
+{
+    return log->is_excluded_at_end;
 }

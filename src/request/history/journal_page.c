@@ -18,6 +18,7 @@ enum {
 struct filling {
     struct request *request;
     const Cairn__V1__JournalRequest *asked;
+    const struct store_replica *store;
     Cairn__V1__JournalResponse *page;
     size_t bytes, bytes_max, entries_max;
     bool is_starved;
@@ -73,6 +74,9 @@ static int find_since(const Cairn__V1__JournalRequest *asked, const struct journ
         is_complete = is_key ? store_history_covers_key(store, keys->key, *since)
                              : store_history_covers(store, keys->from, keys->to, *since);
     }
+    if (!is_complete && store_history_excludes(store, keys->key, UINT64_MAX - 1)) {
+        return store_history_refuse_excluded(err);
+    }
     if (!is_complete && earliest == UINT64_MAX) {
         return err_set(err, ERR_NO_HISTORY,
                        "no history rule covers all of these keys (list the prefixes that are "
@@ -116,13 +120,30 @@ static bool matches(const Cairn__V1__JournalRequest *asked, const struct history
            AUTHOR_DIFFERS;
 }
 
+/* A reader of the log goes on to read the key: at `since` if it allows gaps, and else just before the
+ * change. So the log has nothing about a key that is excluded at that time, not even as the other key
+ * of a rename. The undo of every release then leaves it alone. */
+static bool is_excluded(const struct filling *filling, const struct history_change *change,
+                        struct span key)
+{
+    const Cairn__V1__JournalRequest *asked = filling->asked;
+    uint64_t time =
+        asked->allows_gaps && asked->since != 0 ? asked->since : change->origin.time - 1;
+    return store_history_excludes(filling->store, key, time);
+}
+
 static void describe(struct filling *filling, const struct history_change *change,
                      Cairn__V1__JournalEntry *entry)
 {
     const struct attributes *old = &change->old_attributes;
     entry->kind = change->kind;
-    entry->other_key =
-        (ProtobufCBinaryData){ change->other_key.size, copy(filling, change->other_key) };
+    if (!is_excluded(filling, change, change->other_key)) {
+        entry->other_key =
+            (ProtobufCBinaryData){ change->other_key.size, copy(filling, change->other_key) };
+    }
+    entry->is_excluded_at_end =
+        filling->asked->allows_gaps &&
+        store_history_excludes(filling->store, change->key, filling->asked->until);
     entry->home = change->origin.home;
     entry->date_us = change->origin.wall_us;
     entry->user = (char *)copy(filling, change->origin.user);
@@ -150,7 +171,7 @@ static bool add_change(void *ctx, const struct history_change *change)
 {
     struct filling *filling = ctx;
     Cairn__V1__JournalResponse *page = filling->page;
-    if (!matches(filling->asked, change)) {
+    if (!matches(filling->asked, change) || is_excluded(filling, change, change->key)) {
         return true;
     }
     Cairn__V1__JournalEntry *entry = request_try_alloc(filling->request, sizeof *entry);
@@ -265,6 +286,7 @@ int journal_page_read(struct request *request, const Cairn__V1__JournalRequest *
     struct filling filling = {
         .request = request,
         .asked = asked,
+        .store = store,
         .page = page,
         .bytes_max = bytes_max,
         .entries_max = entries_max < PAGE_ENTRIES_MAX ? entries_max : PAGE_ENTRIES_MAX,

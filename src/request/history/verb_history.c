@@ -59,25 +59,30 @@ bool history_may_see(const struct history_request *history, struct span prefix)
 
 /* --- LIST, and the report of KEEP */
 
+void history_answer_listed(struct history_request *history)
+{
+    HistoryReport report = CAIRN__V1__HISTORY_REPORT__INIT;
+    report.rules = history->listed->rules;
+    report.n_rules = history->listed->n_rules;
+    report.snapshots = history->listed->snapshots;
+    report.n_snapshots = history->listed->n_snapshots;
+    history_answer(history->request, &report);
+}
+
 /* Answers even if some partition has not reported, because a user needs the names most when the
  * cluster is in trouble. The sizes are then too low, and how far back a rule reaches is unknown. */
 static void measured(struct broadcast *broadcast)
 {
     struct history_request *history = container_of(broadcast, struct history_request, broadcast);
     HistoryCatalog *listed = history->listed;
-    HistoryReport report = CAIRN__V1__HISTORY_REPORT__INIT;
     uint64_t date_us = history_date_us(history->request->host);
     history_add_usage(listed, broadcast);
-    report.rules = listed->rules;
-    report.n_rules = listed->n_rules;
-    report.snapshots = listed->snapshots;
-    report.n_snapshots = listed->n_snapshots;
-    for (size_t i = 0; i < report.n_rules; i++) {
-        report.rules[i]->since = broadcast->is_complete ? report.rules[i]->since : 0;
-        uint64_t since_us = hlc_to_us(report.rules[i]->since);
-        report.rules[i]->since_us = since_us < date_us ? since_us : date_us;
+    for (size_t i = 0; i < listed->n_rules; i++) {
+        HistoryRule *rule = listed->rules[i];
+        rule->since = broadcast->is_complete ? rule->since : 0;
+        rule->since_us = hlc_to_us(rule->since) < date_us ? hlc_to_us(rule->since) : date_us;
     }
-    history_answer(history->request, &report);
+    history_answer_listed(history);
 }
 
 /* Leaves in `listed` only what the request asks for and its user may see. */
@@ -117,8 +122,9 @@ void history_list(struct history_request *history)
                      "the rule was created, and another request has removed it since");
         return;
     }
-    if (listed->n_rules + listed->n_snapshots == 0) {
-        history_answer(request, &(HistoryReport)CAIRN__V1__HISTORY_REPORT__INIT);
+    history->listed = listed;
+    if (listed->n_rules + listed->n_snapshots == 0 || history->asked->is_unmeasured) {
+        history_answer_listed(history);
         return;
     }
     uint64_t now_us = env_now_us(request->host->env);
@@ -128,7 +134,6 @@ void history_list(struct history_request *history)
     struct broadcast_plan plan = { .message = &message,
                                    .catalog = listed,
                                    .timeout_us = half_us < BROADCAST_US ? half_us : BROADCAST_US };
-    history->listed = listed;
     history->broadcast.done = measured;
     broadcast_begin(&history->broadcast, request_owner(request), &plan);
 }
@@ -371,6 +376,30 @@ static void history_lost(struct forward *forward)
 
 /* --- Arrival */
 
+/* Turns KEEP_FILTERED into a KEEP, which all nodes then understand with its filter. */
+static int validate_filter(const struct request *request, HistoryRequest *asked, struct err *err)
+{
+    char text[ACCESS_TEXT_BYTES];
+    struct span bad;
+    asked->action =
+        asked->action == HISTORY_ACTION(KEEP_FILTERED) ? HISTORY_ACTION(KEEP) : asked->action;
+    if (asked->exclusions.len == 0 && asked->max_versions == 0) {
+        return 0;
+    }
+    if (!request->origin->is_node && request->host->groups->topology->feature_level < LEVEL_0_3) {
+        return err_set(err, ERR_UNSUPPORTED,
+                       "exclusions and limits on versions need Cairn 0.3.0 on all nodes");
+    }
+    if (asked->max_versions > HISTORY_VERSIONS_MAX) {
+        return err_set(err, ERR_USAGE, "the limit on versions can be at most %d",
+                       HISTORY_VERSIONS_MAX);
+    }
+    const char *problem = history_patterns_check(span_of_field(asked->exclusions), &bad);
+    return problem ? err_set(err, ERR_USAGE, "cannot exclude \"%.70s\": %s",
+                             access_escape_quoted(bad, text), problem)
+                   : 0;
+}
+
 static int validate(const HistoryRequest *asked, struct err *err)
 {
     char text[ACCESS_TEXT_BYTES];
@@ -452,7 +481,7 @@ static void history_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (validate(asked, &err) != 0 ||
+    if (validate_filter(request, asked, &err) != 0 || validate(asked, &err) != 0 ||
         (!request->origin->is_node && authorize(request, asked, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;

@@ -352,7 +352,7 @@ static bool edit(struct history_admin *admin)
     {
         const HistoryRequest *asked = container_of(link, struct history_request, link)->asked;
         if (catalog_judge(&admin->catalog, asked, &err) == CATALOG_APPLIES && count++ < EDITS_MAX &&
-            !catalog_apply(&admin->catalog, asked)) {
+            !catalog_apply(&admin->catalog, asked, history_date_us(&admin->requests->host))) {
             return false;
         }
     }

@@ -135,7 +135,12 @@ static bool lowers_limits(const HistoryRule *rule, const HistoryRequest *asked)
 {
     bool is_smaller =
         asked->max_bytes != 0 && (rule->max_bytes == 0 || asked->max_bytes < rule->max_bytes);
-    return asked->action == HISTORY_ACTION(KEEP) && (is_smaller || asked->keep_us < rule->keep_us);
+    bool has_fewer = asked->max_versions != 0 &&
+                     (rule->max_versions == 0 || asked->max_versions < rule->max_versions);
+    bool excludes_more =
+        history_patterns_exceed(span_of_field(asked->exclusions), span_of_field(rule->exclusions));
+    return asked->action == HISTORY_ACTION(KEEP) &&
+           (is_smaller || has_fewer || excludes_more || asked->keep_us < rule->keep_us);
 }
 
 static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
@@ -255,7 +260,7 @@ static bool add_token(struct catalog *catalog, uint64_t token)
                   sizeof token);
 }
 
-static bool keep(struct catalog *catalog, const HistoryRequest *asked)
+static bool keep(struct catalog *catalog, const HistoryRequest *asked, uint64_t date_us)
 {
     HistoryCatalog *all = catalog->message;
     struct span prefix = span_of_field(asked->prefix);
@@ -272,6 +277,13 @@ static bool keep(struct catalog *catalog, const HistoryRequest *asked)
     }
     rule->keep_us = asked->keep_us;
     rule->max_bytes = asked->max_bytes;
+    if (asked->has_filter) {
+        bool lifts = history_patterns_exceed(span_of_field(rule->exclusions),
+                                             span_of_field(asked->exclusions));
+        rule->lifted_us = lifts ? date_us : rule->lifted_us;
+        rule->exclusions = asked->exclusions;
+        rule->max_versions = asked->max_versions;
+    }
     return true;
 }
 
@@ -304,7 +316,7 @@ void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snaps
     next_generation(catalog);
 }
 
-bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked)
+bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked, uint64_t date_us)
 {
     CHECK(!catalog_has_token(catalog, asked->token)); /* C2 */
     HistoryCatalog *all = catalog->message;
@@ -317,7 +329,7 @@ bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked)
         erase((void *)all->rules, &all->n_rules, locate_rule(catalog, span_of_field(asked->prefix)),
               sizeof(void *));
         next_generation(catalog);
-    } else if (!keep(catalog, asked)) {
+    } else if (!keep(catalog, asked, date_us)) {
         return false;
     }
     return add_token(catalog, asked->token);
@@ -345,7 +357,10 @@ bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
         asked.prefix = field_of_span(rule->rule.prefix);
         asked.keep_us = rule->rule.keep_us;
         asked.max_bytes = rule->rule.max_bytes;
-        if (!keep(catalog, &asked)) {
+        asked.has_filter = true;
+        asked.exclusions = field_of_span(rule->rule.exclusions);
+        asked.max_versions = rule->rule.max_versions;
+        if (!keep(catalog, &asked, 0)) {
             return false;
         }
     }

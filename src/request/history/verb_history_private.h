@@ -107,7 +107,7 @@ enum { CATALOG_APPLIES = 0, CATALOG_WAITS = 1 };
 int catalog_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
 
 /* The edits return false if out of memory. The catalog must then be loaded again. */
-bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked);
+bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked, uint64_t date_us);
 bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
                              uint64_t date_us);
 void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snapshot);
@@ -159,6 +159,7 @@ struct history_trimmer {
     struct list proposals; /* of the current round */
     bool has_read;         /* a round has looked into a store since the last tick */
     bool has_failed;       /* one of them has, so the next round waits for the tick */
+    bool has_ticked;       /* since the last round */
     struct env_timer timer;
     uint64_t date_us;   /* the earliest that the date could be at the last tick; 0: unknown */
     uint64_t latest_us; /* the latest that it could be */
@@ -237,6 +238,7 @@ static inline struct history_admin *history_of(const struct request *request)
 /* Answers with the report, or with nothing but this rule or snapshot. They free the request. */
 void history_answer(struct request *request, const HistoryReport *report);
 void history_answer_snapshot(struct request *request, const NamedSnapshot *snapshot);
+void history_answer_listed(struct history_request *history); /* with history->listed */
 /* Measures the partitions and answers with the rules and snapshots that the request asks for. */
 void history_list(struct history_request *history);
 /* Whether the request's user may see a rule or snapshot with this prefix. */

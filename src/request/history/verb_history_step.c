@@ -188,8 +188,14 @@ static bool pack_policy(const struct step_work *work, const struct store_replica
     bool is_packed = policy.rules && policy.snapshots;
     for (size_t i = 0; is_packed && i < catalog->n_rules; i++) {
         const HistoryRule *rule = catalog->rules[i];
-        policy.rules[i] =
-            (struct history_rule){ span_of_field(rule->prefix), rule->keep_us, rule->max_bytes };
+        policy.rules[i] = (struct history_rule){ .prefix = span_of_field(rule->prefix),
+                                                 .keep_us = rule->keep_us,
+                                                 .max_bytes = rule->max_bytes,
+                                                 .exclusions = span_of_field(rule->exclusions),
+                                                 .max_versions = rule->max_versions };
+        /* The new topology may still be on its way here. */
+        is_packed = !history_rule_has_filter(&policy.rules[i]) ||
+                    work->request->host->groups->topology->feature_level >= LEVEL_0_3;
     }
     if (is_packed && (policy.base == 0 || !list_differences(work, store, &policy))) {
         policy.base = 0;
@@ -250,7 +256,7 @@ static bool make_usage(struct step_work *work)
 {
     StepResponse *out = &work->response;
     size_t rule_count = work->catalog->n_rules, snapshot_count = work->catalog->n_snapshots;
-    uint64_t *numbers = request_try_alloc(work->request, (3 * rule_count + 2 * snapshot_count + 1) *
+    uint64_t *numbers = request_try_alloc(work->request, (5 * rule_count + 2 * snapshot_count + 1) *
                                                              sizeof *numbers);
     if (!numbers) {
         return false;
@@ -260,7 +266,10 @@ static bool make_usage(struct step_work *work)
     out->rule_bytes = numbers;
     out->rule_since = out->rule_bytes + rule_count;
     out->rule_oldest = out->rule_since + rule_count;
-    out->hold_bytes = out->rule_oldest + rule_count;
+    out->n_rule_linked = out->n_rule_shorts = rule_count;
+    out->rule_linked = out->rule_oldest + rule_count;
+    out->rule_shorts = out->rule_linked + rule_count;
+    out->hold_bytes = out->rule_shorts + rule_count;
     out->hold_losses = out->hold_bytes + snapshot_count;
     memset(out->rule_oldest, 0xff, rule_count * sizeof *numbers);
     return true;
@@ -283,6 +292,8 @@ static void measure_rules(struct step_work *work, struct store_replica *store)
         struct err err;
         out->rule_since[i] = since > out->rule_since[i] ? since : out->rule_since[i];
         out->rule_bytes[i] += is_found ? history_rule_bytes(found) : 0;
+        out->rule_linked[i] += is_found ? found->bytes - history_rule_bytes(found) : 0;
+        out->rule_shorts[i] += is_found && history_rule_is_short(work->request->host, found);
         if (is_found && found->bytes > 0 && found->rule.max_bytes > 0 &&
             store_history_oldest(store, at, &oldest, &wall_us, &err) == 0 &&
             oldest < out->rule_oldest[i]) {
@@ -324,6 +335,8 @@ void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcas
         for (size_t j = 0; j < rule_count; j++) {
             HistoryRule *rule = catalog->rules[j];
             rule->bytes += from->rule_bytes[j];
+            rule->linked_bytes += j < from->n_rule_linked ? from->rule_linked[j] : 0;
+            rule->is_short |= j < from->n_rule_shorts && from->rule_shorts[j] > 0;
             rule->since = from->rule_since[j] > rule->since ? from->rule_since[j] : rule->since;
             if (rule->oldest == 0 || from->rule_oldest[j] < rule->oldest) {
                 rule->oldest = from->rule_oldest[j];

@@ -240,7 +240,8 @@ static void trim_partition(struct history_admin *admin, struct replica *replica,
     struct err err;
     bool frees = for_space->time != 0 && for_space->generation == store_history_generation(store);
     admin->trimmer.has_read |= store_history_bytes(store) > 0;
-    if (store_history_has_garbage(store)) {
+    if (store_history_has_garbage(store) ||
+        (admin->trimmer.has_ticked && store_history_awaits_sweep(store))) {
         propose(admin, replica, &(struct history_step){ .action = HISTORY_SWEEP });
     }
     if (frees && admin->space.consumer == SPACE_LINKED &&
@@ -279,6 +280,7 @@ static void run_round(struct env_timer *timer)
             trim_partition(admin, replica, &for_space);
         }
     }
+    admin->trimmer.has_ticked = false;
 }
 
 /* --- By size, on each node */
@@ -447,6 +449,7 @@ void history_trim(struct history_admin *admin, const struct history_view *view)
     }
     history_space_look(admin, view);
     note_short_rules(admin);
+    admin->trimmer.has_ticked = true;
     run_round(&admin->trimmer.timer);
     report_growth(admin);
     if (admin->sizer.is_due && !admin->sizer.limited) {

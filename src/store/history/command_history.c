@@ -7,13 +7,13 @@
 #include "base/check.h"
 #include "base/reference.h"
 
-enum { POLICY_HEAD_BYTES = 25, ITEM_HEAD_BYTES = 18 };
+enum { POLICY_HEAD_BYTES = 25, ITEM_HEAD_BYTES = 18, FILTER_HEAD_BYTES = 6 };
 
 _Static_assert(HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES ==
                    HISTORY_OFFER_CHUNKS * CHUNK_KEY_BYTES,
                "an offer is the largest step");
 _Static_assert(POLICY_HEAD_BYTES + (HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX) *
-                                       (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) <=
+                                       (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) + HISTORY_RULES_MAX * (FILTER_HEAD_BYTES + HISTORY_PATTERNS_BYTES_MAX) <=
                    LIMIT_VALUE_BYTES,
                "a policy fits one entry");
 
@@ -40,13 +40,25 @@ static void pack_item(struct buf *out, uint64_t first, uint64_t second, struct s
     buf_append_span(out, prefix);
 }
 
+static void pack_filter(struct buf *out, const struct history_rule *rule)
+{
+    CHECK(rule->exclusions.size <= HISTORY_PATTERNS_BYTES_MAX);
+    uint8_t *head = buf_extend(out, FILTER_HEAD_BYTES);
+    put_u32(head, rule->max_versions);
+    put_u16(head + 4, (uint16_t)rule->exclusions.size);
+    buf_append_span(out, rule->exclusions);
+}
+
 bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, struct buf *out)
 {
     CHECK(policy->rule_count <= HISTORY_RULES_MAX &&
           policy->snapshot_count <= HISTORY_SNAPSHOTS_MAX);
     size_t size = POLICY_HEAD_BYTES;
+    bool has_filters = false;
     for (size_t i = 0; i < policy->rule_count; i++) {
-        size += ITEM_HEAD_BYTES + policy->rules[i].prefix.size;
+        const struct history_rule *rule = &policy->rules[i];
+        size += ITEM_HEAD_BYTES + rule->prefix.size + FILTER_HEAD_BYTES + rule->exclusions.size;
+        has_filters = has_filters || history_rule_has_filter(rule);
     }
     for (size_t i = 0; i < policy->snapshot_count; i++) {
         size += ITEM_HEAD_BYTES + policy->snapshots[i].prefix.size;
@@ -62,7 +74,7 @@ bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, s
               compare_snapshots);
     }
     uint8_t *head = buf_extend(out, POLICY_HEAD_BYTES);
-    head[0] = HISTORY_POLICY;
+    head[0] = has_filters ? HISTORY_FILTERED_POLICY : HISTORY_POLICY;
     put_u64(head + 1, policy->generation);
     put_u64(head + 9, policy->base);
     put_u32(head + 17, (uint32_t)policy->rule_count);
@@ -70,6 +82,9 @@ bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, s
     for (size_t i = 0; i < policy->rule_count; i++) {
         const struct history_rule *rule = &policy->rules[i];
         pack_item(out, rule->keep_us, rule->max_bytes, rule->prefix);
+        if (has_filters) {
+            pack_filter(out, rule);
+        }
     }
     for (size_t i = 0; i < policy->snapshot_count; i++) {
         const struct history_snapshot *snapshot = &policy->snapshots[i];
@@ -80,7 +95,7 @@ bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, s
 
 struct span history_step_pack(const struct history_step *step, uint8_t room[HISTORY_STEP_BYTES_MAX])
 {
-    CHECK(step->action != HISTORY_POLICY);
+    CHECK(step->action != HISTORY_POLICY && step->action != HISTORY_FILTERED_POLICY);
     CHECK(step->bytes.size <= HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES);
     room[0] = (uint8_t)step->action;
     put_u64(room + 1, step->time);

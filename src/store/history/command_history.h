@@ -7,16 +7,21 @@
  *                   prefix, and the snapshots sorted by prefix and id
  *                   a rule: keep_us 8, max_bytes 8, size of the prefix 2, prefix
  *                   a snapshot: id 8, time 8, size of the prefix 2, prefix
+ *   HISTORY_FILTERED_POLICY
+ *                   the same, but each rule continues with max_versions 4, size of the
+ *                   exclusions 2, exclusions
  *   all others      time 8, number 8, generation 8, bytes to the end */
 #ifndef STORE_COMMAND_HISTORY_H
 #define STORE_COMMAND_HISTORY_H
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "store/history/history_pattern.h"
 
 enum {
     HISTORY_RULES_MAX = 256,
     HISTORY_SNAPSHOTS_MAX = 4096,
+    HISTORY_VERSIONS_MAX = 100, /* each change costs this many searches to enforce the limit */
     HISTORY_OFFER_CHUNKS = 64, /* one bit each in the result */
     HISTORY_STEP_HEAD_BYTES = 25,
     HISTORY_STEP_BYTES_MAX = HISTORY_STEP_HEAD_BYTES + 1280,
@@ -33,7 +38,8 @@ enum history_action {
      * version is the number of bytes that the rule has lost. An unknown rule is ignored. Only
      * trimming by age has no `number`. */
     HISTORY_TRIM,
-    /* Removes entries that a removed rule or snapshot has left; see store_history_has_garbage. */
+    /* Removes entries that a removed rule or snapshot has left, and purges the values that the
+     * rules' filters leave out; see store_history_has_garbage. */
     HISTORY_SWEEP,
     /* Erases the values that the changes of the key `bytes` in (number, time] replaced, except those
      * that snapshots need. Begin with `number` 0, and continue with the result's time until that is
@@ -50,6 +56,8 @@ enum history_action {
     /* From LEVEL_0_3. Purges the oldest values of linked inodes and extended attributes, except those
      * that snapshots need. `time`, `number` and the result are as for HISTORY_TRIM. */
     HISTORY_SHED,
+    /* From LEVEL_0_3. HISTORY_POLICY for a policy in which some rule has a filter. */
+    HISTORY_FILTERED_POLICY,
 };
 
 /* Keeps every change of the keys with a prefix. The store only remembers the two limits: it trims
@@ -57,7 +65,15 @@ enum history_action {
 struct history_rule {
     struct span prefix;
     uint64_t keep_us, max_bytes;
+    /* The *filter*, which the store enforces itself. */
+    struct span exclusions; /* a list of patterns (history_pattern.h) */
+    uint32_t max_versions;  /* of old values of one key; 0: no limit */
 };
+
+static inline bool history_rule_has_filter(const struct history_rule *rule)
+{
+    return rule->exclusions.size > 0 || rule->max_versions > 0;
+}
 
 /* Keeps the state of a prefix at one commit time. A snapshot is identified by its prefix and id,
  * and its time changes only once, from 0. Policies are applied fastest if later snapshots have
@@ -82,11 +98,11 @@ struct history_policy {
     size_t snapshot_count;
 };
 
-/* Sorts the policy's arrays, and appends the value of HISTORY_POLICY to *out. Returns false if out
- * of memory. `gate` may be NULL. */
+/* Sorts the policy's arrays, and appends the value of HISTORY_POLICY or HISTORY_FILTERED_POLICY to
+ * *out. Returns false if out of memory. `gate` may be NULL. */
 bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, struct buf *out);
 
-/* Any action but HISTORY_POLICY. Fields that the action does not name are zero. */
+/* Any action but a policy. Fields that the action does not name are zero. */
 struct history_step {
     enum history_action action;
     uint64_t time, number;

@@ -7,7 +7,8 @@
  *   each snapshot: id 8, time 8, prefix, bytes 8, time of installation 8
  * The *extension* follows only if it is not empty, which needs LEVEL_0_3:
  *   position of shedding
- *   each rule: cut 8 */
+ *   each rule: cut 8, max_versions 4, list of exclusions, count of table_exclusion 2
+ *   each of these: added 8, lifted 8, pattern */
 #include "store/history/history_table.h"
 
 #include <stdlib.h>
@@ -24,16 +25,17 @@ enum { TABLE_HEAD_BYTES = 64, ITEM_HEAD_BYTES = 18, SIZE_BYTES = 2 };
 struct builder {
     struct history_table *table;
     struct table_snapshot **listed; /* room for the scopes' lists of snapshots */
-    uint8_t *text;              /* room for prefixes */
+    struct table_exclusion *exclusions; /* room for the rules' exclusions */
+    uint8_t *text;              /* room for prefixes and patterns */
 };
 
 static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t rules,
-                          size_t snapshots, size_t text_bytes)
+                          size_t snapshots, size_t exclusions, size_t text_bytes)
 {
     struct history_table *table = mem_try_alloc(
         gate, sizeof *table + rules * sizeof *table->rules + snapshots * sizeof *table->snapshots +
                   (rules + snapshots) * sizeof *table->scopes +
-                  snapshots * sizeof(struct table_snapshot *) + text_bytes);
+                  snapshots * sizeof(struct table_snapshot *) + exclusions * sizeof *builder->exclusions + text_bytes);
     if (!table) {
         return false;
     }
@@ -43,18 +45,33 @@ static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t
     table->scopes = (struct history_scope *)(table->snapshots + snapshots);
     builder->table = table;
     builder->listed = (struct table_snapshot **)(table->scopes + rules + snapshots);
-    builder->text = (uint8_t *)(builder->listed + snapshots);
+    builder->exclusions = (struct table_exclusion *)(builder->listed + snapshots);
+    builder->text = (uint8_t *)(builder->exclusions + exclusions);
     return true;
 }
 
-static struct span copy_prefix(struct builder *builder, struct span prefix)
+static struct span copy_text(struct builder *builder, struct span text)
 {
-    struct span copy = span_of(builder->text, prefix.size);
-    if (prefix.size > 0) {
-        memcpy(builder->text, prefix.data, prefix.size);
+    struct span copy = span_of(builder->text, text.size);
+    if (text.size > 0) {
+        memcpy(builder->text, text.data, text.size);
     }
-    builder->text += prefix.size;
+    builder->text += text.size;
     return copy;
+}
+
+/* A rule's exclusions must be added without those of another in between. */
+static void add_exclusion(struct builder *builder, struct table_rule *rule,
+                          struct table_exclusion exclusion)
+{
+    rule->exclusions = rule->exclusion_count++ == 0 ? builder->exclusions : rule->exclusions;
+    exclusion.pattern = copy_text(builder, exclusion.pattern);
+    *builder->exclusions++ = exclusion;
+}
+
+static bool has_filter(const struct table_rule *rule)
+{
+    return rule->exclusion_count > 0 || rule->state.rule.max_versions > 0;
 }
 
 static int compare_snapshots(const struct history_snapshot *a, const struct history_snapshot *b)
@@ -69,7 +86,8 @@ static bool add_rule(struct builder *builder, const struct table_rule *rule)
     struct history_table *table = builder->table;
     struct table_rule *added = &table->rules[table->rule_count++];
     *added = *rule;
-    added->state.rule.prefix = copy_prefix(builder, rule->state.rule.prefix);
+    added->state.rule.prefix = copy_text(builder, rule->state.rule.prefix);
+    added->state.rule.exclusions = copy_text(builder, rule->state.rule.exclusions);
     added->state.since = history_position_time(history_position_span(&rule->trimmed));
     return table->rule_count == 1 ||
            span_compare(added[-1].state.rule.prefix, added->state.rule.prefix) < 0;
@@ -80,7 +98,7 @@ static bool add_snapshot(struct builder *builder, const struct table_snapshot *s
     struct history_table *table = builder->table;
     struct table_snapshot *added = &table->snapshots[table->snapshot_count++];
     *added = *snapshot;
-    added->state.snapshot.prefix = copy_prefix(builder, snapshot->state.snapshot.prefix);
+    added->state.snapshot.prefix = copy_text(builder, snapshot->state.snapshot.prefix);
     return table->snapshot_count == 1 ||
            compare_snapshots(&added[-1].state.snapshot, &added->state.snapshot) < 0;
 }
@@ -177,6 +195,7 @@ static void builder_finish(struct builder *builder)
         while (snapshot < snapshots_end && span_equal(snapshot->state.snapshot.prefix, prefix)) {
             snapshot++;
         }
+        table->has_filters = table->has_filters || (has_rule && has_filter(scope->rule));
         list_snapshots(builder, scope, first, (size_t)(snapshot - first));
         mark_first_byte(table, prefix);
         mark_first_byte(table, span_of_string(INTERNAL_PREFIX));
@@ -187,7 +206,7 @@ static void builder_finish(struct builder *builder)
 struct history_table *history_table_new(struct mem_gate *gate)
 {
     struct builder builder;
-    return builder_begin(&builder, gate, 0, 0, 0) ? builder.table : NULL;
+    return builder_begin(&builder, gate, 0, 0, 0, 0) ? builder.table : NULL;
 }
 
 /* --- Changing the policy */
@@ -201,11 +220,23 @@ static struct span read_sized(struct reader *reader, size_t size_max)
 
 static struct history_rule read_rule(struct reader *reader)
 {
-    struct history_rule rule;
+    struct history_rule rule = { 0 };
     rule.keep_us = reader_u64(reader);
     rule.max_bytes = reader_u64(reader);
     rule.prefix = read_sized(reader, LIMIT_KEY_BYTES);
     return rule;
+}
+
+static void read_filter(struct reader *reader, struct history_rule *rule)
+{
+    struct span bad;
+    rule->max_versions = reader_u32(reader);
+    rule->exclusions = read_sized(reader, HISTORY_PATTERNS_BYTES_MAX);
+    if (rule->max_versions > HISTORY_VERSIONS_MAX ||
+        history_patterns_check(rule->exclusions, &bad)) {
+        reader->bad = true;
+        rule->exclusions.size = 0;
+    }
 }
 
 static struct history_snapshot read_snapshot(struct reader *reader)
@@ -228,41 +259,101 @@ void history_table_next_sweep(struct history_table *table)
     }
 }
 
+void history_table_request_sweep(struct history_table *table, uint64_t time)
+{
+    if (time < table->newest && time < table->sweep.next_after) {
+        table->sweep.next_after = time;
+    }
+}
+
 /* Changes of the prefix after `time` may have become garbage. */
 static void request_sweep(struct history_table *table, struct span prefix, uint64_t time)
 {
-    if (table->newest <= time || table->sweep.next_after <= time) {
-        return;
-    }
     for (size_t i = 0; i < table->rule_count; i++) {
         const struct history_rule_state *rule = &table->rules[i].state;
-        if (rule->since <= time && span_has_prefix(prefix, rule->rule.prefix)) {
+        if (rule->since <= time && span_has_prefix(prefix, rule->rule.prefix) &&
+            !has_filter(&table->rules[i])) {
             return; /* that rule still needs them, and its trimming will examine them */
         }
     }
-    table->sweep.next_after = time;
+    history_table_request_sweep(table, time);
+}
+
+/* Returns the exclusion as it is after the policy. */
+static struct table_exclusion carry_exclusion(struct table_exclusion exclusion, struct span list,
+                                              uint64_t time)
+{
+    if (exclusion.lifted == UINT64_MAX && !history_patterns_have(list, exclusion.pattern)) {
+        exclusion.lifted = time;
+    }
+    return exclusion;
+}
+
+static size_t count_lifted(const struct table_rule *known, struct span list, uint64_t time)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < known->exclusion_count; i++) {
+        uint64_t lifted = carry_exclusion(known->exclusions[i], list, time).lifted;
+        count += lifted != UINT64_MAX && lifted >= known->state.since;
+    }
+    return count;
+}
+
+/* Returns the rule that `given` makes of `known`, which may be NULL. */
+static struct table_rule change_rule(struct builder *builder, const struct table_rule *known,
+                                     const struct history_rule *given, uint64_t time)
+{
+    struct table_rule rule = { .state.rule = *given };
+    history_position_after(time, &rule.trimmed);
+    if (known && count_lifted(known, given->exclusions, time) > HISTORY_LIFTED_MAX) {
+        history_table_request_sweep(builder->table, known->state.since - 1);
+        rule.state.cut = time;
+        known = NULL;
+    }
+    struct history_rule before = known ? known->state.rule : (struct history_rule){ 0 };
+    if (known) {
+        bool is_same_filter = before.max_versions == given->max_versions &&
+                              span_equal(before.exclusions, given->exclusions);
+        bool is_same = is_same_filter && before.keep_us == given->keep_us &&
+                       before.max_bytes == given->max_bytes;
+        rule.trimmed = known->trimmed;
+        rule.state.bytes = known->state.bytes;
+        rule.state.shared_bytes = known->state.shared_bytes;
+        rule.state.cut = is_same ? known->state.cut : 0;
+        if (!is_same_filter) {
+            history_table_request_sweep(builder->table, known->state.since - 1);
+        }
+    }
+    for (size_t i = 0; known && i < known->exclusion_count; i++) {
+        struct table_exclusion kept =
+            carry_exclusion(known->exclusions[i], given->exclusions, time);
+        if (kept.lifted >= known->state.since) {
+            add_exclusion(builder, &rule, kept);
+        }
+    }
+    struct span list = given->exclusions, pattern;
+    while (history_patterns_next(&list, &pattern)) {
+        if (!history_patterns_have(before.exclusions, pattern)) {
+            add_exclusion(builder, &rule, (struct table_exclusion){ pattern, time, UINT64_MAX });
+        }
+    }
+    return rule;
 }
 
 static bool change_rules(struct builder *builder, const struct history_table *old,
-                         struct reader *reader, size_t count, uint64_t time)
+                         struct reader *reader, size_t count, bool has_filters, uint64_t time)
 {
     const struct table_rule *known = old->rules, *end = known + old->rule_count;
     for (size_t i = 0; i < count; i++) {
         struct history_rule given = read_rule(reader);
-        struct table_rule rule = { 0 };
+        if (has_filters) {
+            read_filter(reader, &given);
+        }
         while (known < end && span_compare(known->state.rule.prefix, given.prefix) < 0) {
             known++;
         }
-        if (known < end && span_equal(known->state.rule.prefix, given.prefix)) {
-            rule = *known;
-        } else {
-            history_position_after(time, &rule.trimmed);
-        }
-        if (given.keep_us != rule.state.rule.keep_us ||
-            given.max_bytes != rule.state.rule.max_bytes) {
-            rule.state.cut = 0;
-        }
-        rule.state.rule = given;
+        bool is_known = known < end && span_equal(known->state.rule.prefix, given.prefix);
+        struct table_rule rule = change_rule(builder, is_known ? known++ : NULL, &given, time);
         if (!add_rule(builder, &rule)) {
             return false;
         }
@@ -336,7 +427,7 @@ int history_table_change(const struct history_table *old, struct span value, uin
         return rc;
     }
     struct reader reader = reader_of(value);
-    reader_u8(&reader);
+    bool has_filters = reader_u8(&reader) == HISTORY_FILTERED_POLICY;
     uint64_t generation = reader_u64(&reader);
     uint64_t base = reader_u64(&reader);
     size_t rules = reader_u32(&reader);
@@ -352,8 +443,15 @@ int history_table_change(const struct history_table *old, struct span value, uin
     for (size_t i = 0; base != 0 && i < old->snapshot_count; i++, snapshots_max++) {
         text_bytes += old->snapshots[i].state.snapshot.prefix.size;
     }
+    size_t exclusions_max = has_filters ? rules * HISTORY_PATTERNS_MAX : 0;
+    text_bytes += has_filters ? reader.left : 0; /* a pattern is copied with its list, and alone */
+    for (size_t i = 0; i < old->rule_count; i++) {
+        for (size_t j = 0; j < old->rules[i].exclusion_count; j++, exclusions_max++) {
+            text_bytes += old->rules[i].exclusions[j].pattern.size;
+        }
+    }
     struct builder builder;
-    if (!builder_begin(&builder, gate, rules, snapshots_max, text_bytes)) {
+    if (!builder_begin(&builder, gate, rules, snapshots_max, exclusions_max, text_bytes)) {
         return ERR_NO_MEMORY;
     }
     struct history_table *table = builder.table;
@@ -364,7 +462,7 @@ int history_table_change(const struct history_table *old, struct span value, uin
     table->gap_before = old->gap_before;
     table->sweep = old->sweep;
     table->shed = old->shed;
-    if (!change_rules(&builder, old, &reader, rules, time) ||
+    if (!change_rules(&builder, old, &reader, rules, has_filters, time) ||
         !change_snapshots(&builder, old, &reader, snapshots, base != 0, time) || reader.bad ||
         reader.left != 0) {
         mem_free(table);
@@ -398,7 +496,9 @@ static uint8_t *write_u64(uint8_t *at, uint64_t value)
 static uint8_t *write_sized(uint8_t *at, struct span bytes)
 {
     put_u16(at, (uint16_t)bytes.size);
-    memcpy(at + SIZE_BYTES, bytes.data, bytes.size);
+    if (bytes.size > 0) {
+        memcpy(at + SIZE_BYTES, bytes.data, bytes.size);
+    }
     return at + SIZE_BYTES + bytes.size;
 }
 
@@ -409,19 +509,37 @@ static bool has_extension(const struct history_table *table)
             return true;
         }
     }
-    return table->shed.size > 0;
+    return table->shed.size > 0 || table->has_filters;
 }
 
 static size_t extension_size(const struct history_table *table)
 {
-    return SIZE_BYTES + table->shed.size + 8 * table->rule_count;
+    size_t size = SIZE_BYTES + table->shed.size;
+    for (size_t i = 0; i < table->rule_count; i++) {
+        const struct table_rule *rule = &table->rules[i];
+        size += 12 + SIZE_BYTES + rule->state.rule.exclusions.size + SIZE_BYTES;
+        for (size_t j = 0; j < rule->exclusion_count; j++) {
+            size += ITEM_HEAD_BYTES + rule->exclusions[j].pattern.size;
+        }
+    }
+    return size;
 }
 
 static uint8_t *write_extension(uint8_t *at, const struct history_table *table)
 {
     at = write_sized(at, history_position_span(&table->shed));
     for (size_t i = 0; i < table->rule_count; i++) {
-        at = write_u64(at, table->rules[i].state.cut);
+        const struct table_rule *rule = &table->rules[i];
+        at = write_u64(at, rule->state.cut);
+        put_u32(at, rule->state.rule.max_versions);
+        at = write_sized(at + 4, rule->state.rule.exclusions);
+        put_u16(at, (uint16_t)rule->exclusion_count);
+        at += SIZE_BYTES;
+        for (size_t j = 0; j < rule->exclusion_count; j++) {
+            const struct table_exclusion *exclusion = &rule->exclusions[j];
+            at = write_u64(write_u64(at, exclusion->added), exclusion->lifted);
+            at = write_sized(at, exclusion->pattern);
+        }
     }
     return at;
 }
@@ -431,7 +549,18 @@ static void read_extension(struct builder *builder, struct reader *reader)
     struct history_table *table = builder->table;
     history_position_copy(read_sized(reader, HISTORY_POSITION_BYTES_MAX), &table->shed);
     for (size_t i = 0; i < table->rule_count; i++) {
-        table->rules[i].state.cut = reader_u64(reader);
+        struct table_rule *rule = &table->rules[i];
+        rule->state.cut = reader_u64(reader);
+        read_filter(reader, &rule->state.rule);
+        rule->state.rule.exclusions = copy_text(builder, rule->state.rule.exclusions);
+        for (size_t count = reader_u16(reader); count > 0 && !reader->bad; count--) {
+            struct table_exclusion exclusion;
+            exclusion.added = reader_u64(reader);
+            exclusion.lifted = reader_u64(reader);
+            exclusion.pattern = read_sized(reader, HISTORY_PATTERN_BYTES_MAX);
+            reader->bad = reader->bad || exclusion.pattern.size == 0;
+            add_exclusion(builder, rule, exclusion);
+        }
     }
 }
 
@@ -512,7 +641,7 @@ int history_table_unpack(struct span packed, struct history_table **out)
         return ERR_CORRUPT;
     }
     struct builder builder;
-    if (!builder_begin(&builder, NULL, rules, snapshots, packed.size)) {
+    if (!builder_begin(&builder, NULL, rules, snapshots, packed.size / ITEM_HEAD_BYTES, packed.size)) {
         return ERR_NO_MEMORY;
     }
     struct history_table *table = builder.table;
@@ -555,7 +684,12 @@ uint64_t history_table_digest(const struct history_table *table)
     }
     digest = hash_key(digest, history_position_span(&table->shed));
     for (size_t i = 0; i < table->rule_count; i++) {
-        digest = hash_u64(digest) + table->rules[i].state.cut;
+        const struct table_rule *rule = &table->rules[i];
+        digest = hash_u64(digest + rule->state.rule.max_versions) + rule->state.cut;
+        for (size_t j = 0; j < rule->exclusion_count; j++) {
+            const struct table_exclusion *exclusion = &rule->exclusions[j];
+            digest = hash_key(digest + exclusion->added, exclusion->pattern) + exclusion->lifted;
+        }
     }
     return digest;
 }
@@ -604,7 +738,7 @@ static struct history_cover all_scopes(const struct history_table *table)
 {
     return table->scope_count == 0
                ? (struct history_cover){ 0 }
-               : (struct history_cover){ table->scopes, &table->scopes[table->scope_count - 1] };
+               : (struct history_cover){ .first = table->scopes, .last = &table->scopes[table->scope_count - 1] };
 }
 
 struct history_cover history_table_cover(const struct history_table *table, struct span key)
@@ -616,7 +750,7 @@ struct history_cover history_table_cover(const struct history_table *table, stru
     }
     return first == '.' && shared_directory(key).size > 0
                ? all_scopes(table)
-               : (struct history_cover){ .first = innermost(table, key) };
+               : (struct history_cover){ .first = innermost(table, key), .key = key };
 }
 
 /* Whether all keys below `to` are at most those with the prefix. An empty `to` is open. */
@@ -716,22 +850,117 @@ bool history_table_covers(const struct history_table *table, struct span from, s
     return history_snapshots_need(&cover, time, time + 1);
 }
 
+/* --- Exclusions */
+
+static bool matches(const struct history_cover *cover, const struct table_rule *rule,
+                    const struct table_exclusion *exclusion)
+{
+    return cover->key.size > 0 &&
+           history_pattern_matches(exclusion->pattern, rule->state.rule.prefix, cover->key);
+}
+
+bool history_rule_skips(const struct history_cover *cover, const struct table_rule *rule,
+                        uint64_t time)
+{
+    for (size_t i = 0; i < rule->exclusion_count; i++) {
+        const struct table_exclusion *exclusion = &rule->exclusions[i];
+        if (exclusion->added < time && time <= exclusion->lifted &&
+            matches(cover, rule, exclusion)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the earliest time, not before `time`, from which the rule's exclusions let it answer for
+ * the key. UINT64_MAX: it is excluded now. */
+static uint64_t included_from(const struct history_cover *cover, const struct table_rule *rule,
+                              uint64_t time)
+{
+    for (size_t i = 0; i < rule->exclusion_count; i++) {
+        const struct table_exclusion *exclusion = &rule->exclusions[i];
+        time = exclusion->lifted > time && matches(cover, rule, exclusion) ? exclusion->lifted : time;
+    }
+    return time;
+}
+
+uint64_t history_table_key_since(const struct history_table *table, struct span key)
+{
+    struct history_cover cover = shared_directory(key).size > 0
+                                     ? all_scopes(table)
+                                     : (struct history_cover){ .first = innermost(table, key), .key = key };
+    uint64_t since = UINT64_MAX;
+    FOR_SCOPES(scope, &cover)
+    {
+        uint64_t own =
+            scope->rule ? included_from(&cover, scope->rule, scope->rule->state.since) : UINT64_MAX;
+        since = own < since ? own : since;
+    }
+    return since;
+}
+
+bool history_table_excludes(const struct history_table *table, struct span key, uint64_t time)
+{
+    if (!table->has_filters) {
+        return false;
+    }
+    struct history_cover cover = history_table_cover(table, key);
+    bool is_excluded = false;
+    FOR_SCOPES(scope, &cover)
+    {
+        if (scope->rule && included_from(&cover, scope->rule, time) > time) {
+            is_excluded = true;
+        } else if (scope->rule && scope->rule->state.since <= time) {
+            return false;
+        }
+    }
+    return is_excluded && !history_snapshots_need(&cover, time, time + 1);
+}
+
 /* --- What a change is needed for */
 
-static bool rule_needs(const struct table_rule *rule, struct span position)
+static bool rule_needs(const struct history_cover *cover, const struct table_rule *rule,
+                       struct span position)
 {
-    return rule && span_compare(position, history_position_span(&rule->trimmed)) > 0;
+    return rule && span_compare(position, history_position_span(&rule->trimmed)) > 0 &&
+           !history_rule_skips(cover, rule, history_position_time(position));
 }
 
 bool history_rules_need(const struct history_cover *cover, struct span position)
 {
     FOR_SCOPES(scope, cover)
     {
-        if (rule_needs(scope->rule, position)) {
+        if (rule_needs(cover, scope->rule, position)) {
             return true;
         }
     }
     return false;
+}
+
+uint32_t history_rules_versions(const struct history_cover *cover, struct span position)
+{
+    uint64_t before = history_position_time(position) - 1;
+    uint32_t versions = 0;
+    FOR_SCOPES(scope, cover)
+    {
+        if (rule_needs(cover, scope->rule, position) &&
+            included_from(cover, scope->rule, before) == before) {
+            uint32_t limit = scope->rule->state.rule.max_versions;
+            versions = limit == 0 ? UINT32_MAX : limit > versions ? limit : versions;
+        }
+    }
+    return versions;
+}
+
+uint32_t history_cover_versions_max(const struct history_cover *cover)
+{
+    uint32_t versions = 0;
+    FOR_SCOPES(scope, cover)
+    {
+        uint32_t limit = scope->rule ? scope->rule->state.rule.max_versions : 0;
+        versions = limit > versions ? limit : versions;
+    }
+    return versions;
 }
 
 bool history_cover_has_snapshots(const struct history_cover *cover)
@@ -749,7 +978,7 @@ void history_rules_charge(const struct history_cover *cover, struct span positio
 {
     FOR_SCOPES(scope, cover)
     {
-        if (rule_needs(scope->rule, position)) {
+        if (rule_needs(cover, scope->rule, position)) {
             scope->rule->state.bytes += (uint64_t)bytes;
             scope->rule->state.shared_bytes += cover->last ? (uint64_t)bytes : 0;
         }

@@ -3,17 +3,32 @@
  * log entries change it, and each flush stores it in the replica's state (store_history.c).
  *
  * A *scope* is a prefix that has a rule, snapshots, or both. A change is needed by
- *   a rule              if its position is after the rule's;
+ *   a rule              if its position is after the rule's, and no exclusion was then in effect
+ *                       for its key;
  *   a pending snapshot  if it is later than the snapshot's installation;
- *   any other snapshot  if the version that it replaces was current at the snapshot's time. */
+ *   any other snapshot  if the version that it replaces was current at the snapshot's time.
+ *
+ * So whether a rule needs a change never depends on later policies, and its bytes stay exact. Its
+ * filter only decides whether the change keeps its old *value* (history_rules_versions). */
 #ifndef STORE_HISTORY_TABLE_H
 #define STORE_HISTORY_TABLE_H
 
 #include "store/history/history_entry.h"
 
+enum { HISTORY_LIFTED_MAX = 256 }; /* with more lifted exclusions, a rule's history starts anew */
+
+/* The rule lacks the changes of the matching keys in (added, lifted], so it cannot answer for them
+ * at any time before `lifted`. The exclusion is forgotten when the rule is trimmed beyond that. */
+struct table_exclusion {
+    struct span pattern;
+    uint64_t added, lifted; /* lifted is UINT64_MAX while it is in effect */
+};
+
 struct table_rule {
     struct history_rule_state state;
     struct history_position trimmed; /* the last change that it has given up */
+    struct table_exclusion *exclusions;
+    size_t exclusion_count;
 };
 
 struct table_snapshot {
@@ -51,12 +66,13 @@ struct history_table {
     uint64_t gap_after, gap_before; /* the times between these are lost; 0 and 0: none */
     struct history_sweep sweep;
     struct history_position shed; /* the last change that HISTORY_SHED examined; size 0: none */
+    bool has_filters;             /* some rule has a filter, or a lifted exclusion */
     bool is_dirty; /* local: it has changed since the last freeze */
 };
 
 /* Tables are single allocations; free them with mem_free. Returns NULL if out of memory. */
 struct history_table *history_table_new(struct mem_gate *gate);
-/* Builds the table that results from the value of a HISTORY_POLICY entry with the timestamp `time`.
+/* Builds the table that results from the value of a policy's entry with the timestamp `time`.
  * `old` may be NULL. *out is NULL if the entry is to be ignored. Returns 0, ERR_BAD_REQUEST or
  * ERR_NO_MEMORY. */
 int history_table_change(const struct history_table *old, struct span value, uint64_t time,
@@ -70,6 +86,8 @@ uint64_t history_table_digest(const struct history_table *table);
 
 /* Adds the times between the two to the gap. */
 void history_table_add_gap(struct history_table *table, uint64_t after, uint64_t before);
+/* Makes a pass of the sweep examine the changes after `time`. */
+void history_table_request_sweep(struct history_table *table, uint64_t time);
 /* Ends the running pass of the sweep, and begins the next one if there is any. */
 void history_table_next_sweep(struct history_table *table);
 
@@ -78,6 +96,7 @@ void history_table_next_sweep(struct history_table *table);
 struct history_cover {
     const struct history_scope *first; /* NULL: the key is not kept */
     const struct history_scope *last;  /* NULL: follow the parents */
+    struct span key;                   /* borrowed; empty if exclusions do not apply */
 };
 
 struct history_cover history_table_cover(const struct history_table *table, struct span key);
@@ -93,7 +112,20 @@ uint64_t history_table_since(const struct history_table *table, struct span from
 bool history_table_covers(const struct history_table *table, struct span from, struct span to,
                           uint64_t time);
 
+/* Those two ignore exclusions. This is history_table_since for one key, with them. */
+uint64_t history_table_key_since(const struct history_table *table, struct span key);
+/* Whether a rule excludes the key at `time`, and nothing else can answer for it. */
+bool history_table_excludes(const struct history_table *table, struct span key, uint64_t time);
+
+/* Whether the rule's exclusions leave out the key's change at `time`. */
+bool history_rule_skips(const struct history_cover *cover, const struct table_rule *rule,
+                        uint64_t time);
 bool history_rules_need(const struct history_cover *cover, struct span position);
+/* The rules need the value that the change replaced while the key has fewer than this many newer
+ * old values. 0: they do not need it. UINT32_MAX: they do in any case. */
+uint32_t history_rules_versions(const struct history_cover *cover, struct span position);
+/* The greatest max_versions of the rules. */
+uint32_t history_cover_versions_max(const struct history_cover *cover);
 /* `began` is when the replaced version became current, and `time` is that of the change. */
 bool history_snapshots_need(const struct history_cover *cover, uint64_t began, uint64_t time);
 bool history_cover_has_snapshots(const struct history_cover *cover);

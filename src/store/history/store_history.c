@@ -54,6 +54,17 @@ bool store_history_keeps(const struct store_replica *replica, struct span key)
     return replica->history && key.size > 0 && history_table_cover(replica->history, key).first;
 }
 
+/* Whether a change of the key would be recorded now, as far as the key alone decides that. */
+static bool records(const struct store_replica *replica, struct span key)
+{
+    if (!store_history_keeps(replica, key)) {
+        return false;
+    }
+    struct history_cover cover = history_table_cover(replica->history, key);
+    return history_cover_has_snapshots(&cover) ||
+           !history_table_excludes(replica->history, key, UINT64_MAX - 1);
+}
+
 const struct history_rule_state *store_history_rule(const struct store_replica *replica,
                                                     size_t index)
 {
@@ -78,13 +89,18 @@ bool store_history_has_garbage(const struct store_replica *replica)
     return replica->history && replica->history->sweep.at.size > 0;
 }
 
+bool store_history_awaits_sweep(const struct store_replica *replica)
+{
+    return replica->history && replica->history->sweep.next_after != UINT64_MAX;
+}
+
 int store_history_admit_delete(const struct store_replica *replica, const struct blob *command)
 {
     const struct store *store = replica->store;
     struct session_id session;
     struct span key;
     return store->stats.used_bytes > store->config.map_bytes &&
-                   command_peek(command, &session, &key) && store_history_keeps(replica, key)
+                   command_peek(command, &session, &key) && records(replica, key)
                ? ERR_STORE_FULL
                : 0;
 }
@@ -186,7 +202,8 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
 {
     struct history_step step;
     result->version = 0;
-    if (command->value.data[0] == HISTORY_POLICY) {
+    if (command->value.data[0] == HISTORY_POLICY ||
+        command->value.data[0] == HISTORY_FILTERED_POLICY) {
         return apply_policy(replica, command, result, err);
     }
     if (!history_step_unpack(command->value, &step)) {
@@ -405,7 +422,7 @@ static int plan_entry(struct recording *recording, struct store_planned *planned
     int rc = 0;
     if (history_entry_has_chunks(&entry)) {
         /* A value that moves to a kept key is charged when it leaves that key. */
-        bool stays_kept = planned->is_moved && store_history_keeps(replica, entry.change.other_key);
+        bool stays_kept = planned->is_moved && records(replica, entry.change.other_key);
         entry.chunk_bytes = stays_kept ? 0 : store_large_replaced_bytes(old, new);
         rc = history_refcounts_add(replica, &history->refcounts, old->value, err);
         rc = rc == 0 ? history_refcounts_plan(replica, &history->refcounts, 1, planned->entry.index,
@@ -539,5 +556,10 @@ void store_history_install(struct store_replica *replica, struct store_planned *
     }
     table->bytes += history->cost;
     table->newest = time > table->newest ? time : table->newest;
+    if (table->has_filters && !history->is_abbreviated && history->old.value.size > 0 &&
+        (history_cover_versions_max(&history->cover) > 0 ||
+         history_rules_versions(&history->cover, position) == 0)) {
+        history_table_request_sweep(table, time - 1); /* a filter may leave out some value now */
+    }
     table->is_dirty = true;
 }

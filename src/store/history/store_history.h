@@ -37,7 +37,7 @@ struct history_rule_state {
     uint64_t bytes; /* of the changes that it keeps, with the chunks that they replaced */
     uint64_t shared_bytes; /* the part of them below .cairn-links/ and .cairn-xattrs/ */
     /* The `since` that trimming by size or for space has left; 0 if there was none since the rule's
-     * limits were last changed. */
+     * settings were last changed. */
     uint64_t cut;
 };
 
@@ -70,6 +70,9 @@ int store_history_oldest(struct store_replica *replica, size_t rule_index, uint6
 int store_history_oldest_unshed(struct store_replica *replica, uint64_t *time, struct err *err);
 /* Whether HISTORY_SWEEP has work to do. */
 bool store_history_has_garbage(const struct store_replica *replica);
+/* Whether HISTORY_SWEEP would begin a new pass. Under a limit on versions every change asks for
+ * one, so it is best left until some have accumulated. */
+bool store_history_awaits_sweep(const struct store_replica *replica);
 /* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else
  * 0. */
 int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index,
@@ -78,7 +81,8 @@ int store_history_snapshot_has_value(struct store_replica *replica, size_t snaps
 /* --- Completeness
  *
  * A range is [from, to), and an empty bound is open. It must lie within the prefix of one rule or
- * snapshot. Every rule and snapshot also covers .cairn-links/ and .cairn-xattrs/. */
+ * snapshot. Every rule and snapshot also covers .cairn-links/ and .cairn-xattrs/. A range counts as
+ * complete without its excluded keys, but a single key does not. */
 
 /* The earliest time from which a rule has all changes of the range; UINT64_MAX: there is no rule.
  * The journal is complete for (since, until] if `since` is at least that and there is no gap. */
@@ -92,6 +96,10 @@ bool store_history_has_gap(const struct store_replica *replica, uint64_t since, 
 bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,
                           uint64_t time);
 bool store_history_covers_key(const struct store_replica *replica, struct span key, uint64_t time);
+/* Whether the key cannot be read at `time` because a rule excludes it, or did so after that time. */
+bool store_history_excludes(const struct store_replica *replica, struct span key, uint64_t time);
+/* Fills *err with the reason why such a key has no history, and returns ERR_NO_HISTORY. */
+int store_history_refuse_excluded(struct err *err);
 
 /* --- Reading the past
  *
@@ -105,7 +113,8 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
 
 /* Like store_cursor_open, at `time`. Returns ERR_NO_HISTORY unless the range is covered.
  * store_cursor_next fails with ERR_PURGED at a purged value, except after store_cursor_keys_only;
- * values may then have only a size. store_cursor_hide_due has no effect. */
+ * values may then have only a size. Excluded keys are absent. store_cursor_hide_due has no
+ * effect. */
 int store_history_cursor(struct store_replica *replica, uint64_t time, struct span from,
                          struct span to, bool reverse, struct store_cursor **out, struct err *err);
 /* Makes that cursor also return the keys that it examines and finds absent at its time, with a

@@ -11,7 +11,8 @@
  *       entry has one key in HISTORY_WHOLE or HISTORY_ABBREVIATED.
  *   H2  The old value of an abbreviated entry is the beginning of that of the key's next whole
  *       entry, or else of its present value. No snapshot needs an abbreviated entry, and a rule
- *       that needs one also needs all later ones, so that value is never removed first.
+ *       that needs one also needs all later ones, so that value is never removed first. It may be
+ *       purged first. An exclusion may leave out later ones, and the entry is then never read.
  *   H3  A kept key that has a whole entry, and is absent or a lock, is in HISTORY_DELETED. A key
  *       leaves that index with its last whole entry.
  *   H4  A chunk's refcount counts the whole, unpurged entries whose reference names it. */

@@ -32,8 +32,18 @@ uint64_t store_history_since(const struct store_replica *replica, struct span fr
 
 uint64_t store_history_key_since(const struct store_replica *replica, struct span key)
 {
-    uint8_t room[LIMIT_KEY_BYTES + 1];
-    return is_key(key) ? store_history_since(replica, key, key_end(key, room)) : UINT64_MAX;
+    return is_key(key) && replica->history ? history_table_key_since(replica->history, key)
+                                           : UINT64_MAX;
+}
+
+bool store_history_excludes(const struct store_replica *replica, struct span key, uint64_t time)
+{
+    return is_key(key) && replica->history && history_table_excludes(replica->history, key, time);
+}
+
+int store_history_refuse_excluded(struct err *err)
+{
+    return err_set(err, ERR_NO_HISTORY, "the history rule excludes this key, or did so then");
 }
 
 bool store_history_has_gap(const struct store_replica *replica, uint64_t since, uint64_t until)
@@ -51,7 +61,8 @@ bool store_history_covers(const struct store_replica *replica, struct span from,
 bool store_history_covers_key(const struct store_replica *replica, struct span key, uint64_t time)
 {
     uint8_t room[LIMIT_KEY_BYTES + 1];
-    return is_key(key) && store_history_covers(replica, key, key_end(key, room), time);
+    return is_key(key) && store_history_covers(replica, key, key_end(key, room), time) &&
+           !store_history_excludes(replica, key, time);
 }
 
 /* `since` is that of the keys. The text names no prefix, because the user may not be allowed to see
@@ -199,7 +210,7 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
         return rc;
     }
     if (!store_history_covers_key(replica, key, time)) {
-        return refuse_uncovered(replica, store_history_key_since(replica, key), time, err);
+        return store_history_excludes(replica, key, time) ? store_history_refuse_excluded(err) : refuse_uncovered(replica, store_history_key_since(replica, key), time, err);
     }
     struct state_seeker seeker;
     struct lookup lookup = { &seeker, key, time, wants_value, rc == 0 ? &present : NULL };
@@ -359,7 +370,7 @@ int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool 
         if (rc != 1) {
             return rc;
         }
-        rc = find_version(&lookup, &version, err);
+        rc = store_history_excludes(past->seeker.replica, lookup.key, past->time) ? ERR_NOT_FOUND : find_version(&lookup, &version, err);
     } while (rc == ERR_NOT_FOUND && !past->shows_absent);
     if (rc != 0 && rc != ERR_NOT_FOUND) {
         return rc;
@@ -419,6 +430,22 @@ static int walk_next(struct state_seeker *seeker, const struct journal_query *qu
     return time > query->since && time <= query->until ? 0 : ERR_NOT_FOUND;
 }
 
+/* Filters and shedding purge only whole values, and an abbreviated one is lost with its base. */
+static int note_purged_base(struct state_seeker *seeker, struct history_entry *entry,
+                            struct err *err)
+{
+    const struct history_table *table = seeker->replica->history;
+    if (entry->flags != ENTRY_ABBREVIATED || (!table->has_filters && table->shed.size == 0)) {
+        return 0;
+    }
+    struct history_position whole;
+    struct history_found base;
+    int rc = history_index_find(seeker, HISTORY_WHOLE, entry->change.position, false, &whole, err);
+    rc = rc == 0 ? history_journal_get(seeker, history_position_span(&whole), &base, err) : rc;
+    entry->change.is_purged = rc == 0 && base.entry.change.is_purged;
+    return rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
 static bool matches(const struct journal_query *query, struct span key)
 {
     return query->key.size > 0 ? span_equal(key, query->key)
@@ -444,6 +471,7 @@ int store_journal_walk(struct store_replica *replica, const struct journal_query
     for (size_t examined = 1; rc == 0; examined++) {
         struct history_found found;
         rc = walk_next(&seeker, query, &at, &found, err);
+        rc = rc == 0 ? note_purged_base(&seeker, &found.entry, err) : rc;
         const struct history_change *change = &found.entry.change;
         if (rc == 0 && ((matches(query, change->key) && !visit(ctx, change)) ||
                         examined == query->examine_max)) {

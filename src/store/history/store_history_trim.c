@@ -3,20 +3,24 @@
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
  * allocates all memory, and then changes them. It goes from old to new, which keeps H2. The bounds
- * are constants, because all replicas must stop at the same entry. */
+ * are constants, because all replicas must stop at the same entry.
+ *
+ * A rule's filter *thins* the history: trimming and sweeping purge the values that it leaves out. The
+ * entries stay, because without one a read would find the key's next entry, and return newer data. */
 #include "store/history/store_history_private.h"
 
 #include "base/check.h"
 
 enum {
     STEP_ENTRIES = 512, /* examined in one step */
+    WALK_ENTRIES = 1024, /* of one key, to count its versions; beyond that its values stay */
+    WALK_SHARE = 4,      /* this many of those count as one examined entry */
     STEP_CHUNKS = 4096, /* a step ends with the entry that brings it above this many refcounts */
 };
 
 struct victim {
     struct history_found found;
     uint64_t cost;
-    bool stays;          /* something else still needs it, so only the rule's bytes change */
     struct blob *purged; /* what replaces it in a purge; owned */
 };
 
@@ -25,7 +29,7 @@ struct step {
     uint64_t index;
     struct state_seeker seeker;
     struct victim *victims;
-    size_t count, capacity, examined;
+    size_t count, capacity, examined, walked;
     struct refcount_plan refcounts;
     struct history_position at; /* the last entry examined */
 };
@@ -49,7 +53,7 @@ static void step_end(struct step *step)
 
 static bool step_is_full(const struct step *step)
 {
-    return step->examined >= STEP_ENTRIES || step->refcounts.count >= STEP_CHUNKS;
+    return step->examined + step->walked / WALK_SHARE >= STEP_ENTRIES || step->refcounts.count >= STEP_CHUNKS;
 }
 
 /* Moves to the next journal entry. Returns ERR_NOT_FOUND if there is none up to `until`. */
@@ -66,8 +70,7 @@ static int step_next(struct step *step, uint64_t until, struct history_found *fo
     return 0;
 }
 
-static int step_add(struct step *step, const struct history_found *found, bool stays,
-                    struct err *err)
+static int step_add(struct step *step, const struct history_found *found, struct err *err)
 {
     size_t capacity = mem_try_grow(history_gate(step->replica), &step->victims, step->capacity,
                                    step->count + 1, sizeof *step->victims);
@@ -76,9 +79,8 @@ static int step_add(struct step *step, const struct history_found *found, bool s
     }
     step->capacity = capacity;
     step->victims[step->count++] = (struct victim){ .found = *found,
-                                                    .cost = history_entry_cost(&found->entry),
-                                                    .stays = stays };
-    if (stays || !history_entry_has_chunks(&found->entry)) {
+                                                    .cost = history_entry_cost(&found->entry) };
+    if (!history_entry_has_chunks(&found->entry)) {
         return 0;
     }
     int rc = store_state_verify_item(&step->seeker, &found->item, err);
@@ -98,7 +100,7 @@ static struct history_entry purged_entry(const struct history_entry *entry)
 
 static int add_purged(struct step *step, const struct history_found *found, struct err *err)
 {
-    int rc = step_add(step, found, false, err);
+    int rc = step_add(step, found, err);
     if (rc != 0) {
         return rc;
     }
@@ -148,9 +150,6 @@ static int step_install(struct step *step, struct err *err)
             install_purged(replica, victim);
             continue;
         }
-        if (victim->stays) {
-            continue;
-        }
         struct history_key room;
         bool is_whole = !(victim->found.entry.flags & ENTRY_ABBREVIATED);
         store_state_drop(replica, victim->found.item.key, victim->found.item.checksum);
@@ -166,6 +165,86 @@ static int step_install(struct step *step, struct err *err)
 static bool is_in_snapshot(const struct history_cover *cover, const struct history_entry *entry)
 {
     return history_snapshots_need(cover, entry->began, entry->change.origin.time);
+}
+
+/* --- Filters */
+
+/* Whether the entry counts against a limit on versions, even if it is purged. The others store no
+ * more than a purged one. */
+static bool is_version(const struct history_entry *entry)
+{
+    return !(entry->flags & ENTRY_ABBREVIATED) && entry->value_size > 0;
+}
+
+static bool may_be_thinned(const struct history_cover *cover, const struct history_entry *entry)
+{
+    return is_version(entry) && !(entry->flags & ENTRY_PURGED) && !is_in_snapshot(cover, entry);
+}
+
+/* Moves *found to the next or previous version of its key. *budget counts the entries passed. */
+static int step_walk(struct step *step, bool reverse, size_t *budget, struct history_found *found,
+                     struct err *err)
+{
+    int rc;
+    do {
+        struct history_position at;
+        if (*budget == 0) {
+            return ERR_NOT_FOUND;
+        }
+        --*budget;
+        step->walked++;
+        rc = history_index_find(&step->seeker, HISTORY_WHOLE, found->entry.change.position, reverse,
+                                &at, err);
+        rc = rc == 0 ? history_journal_get(&step->seeker, history_position_span(&at), found, err)
+                     : rc;
+    } while (rc == 0 && !is_version(&found->entry));
+    return rc;
+}
+
+/* Purges the entry's value if no snapshot needs it and the rules' filters leave it out. */
+static int thin_entry(struct step *step, const struct history_cover *cover,
+                      const struct history_found *found, struct err *err)
+{
+    uint32_t versions = history_rules_versions(cover, found->entry.change.position);
+    if (versions == UINT32_MAX || !may_be_thinned(cover, &found->entry)) {
+        return 0;
+    }
+    struct history_found newer = *found;
+    size_t budget = WALK_ENTRIES;
+    int rc = 0;
+    for (; versions > 0 && rc == 0; versions--) {
+        rc = step_walk(step, false, &budget, &newer, err);
+    }
+    return rc == 0 ? add_purged(step, found, err) : rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
+static bool step_has(const struct step *step, const struct history_found *found)
+{
+    for (size_t i = step->count; i > 0; i--) {
+        if (span_equal(step->victims[i - 1].found.item.key, found->item.key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Purges the older values that this version has pushed beyond the rules' limits. */
+static int thin_before(struct step *step, const struct history_cover *cover,
+                       const struct history_found *found, struct err *err)
+{
+    uint32_t limit = is_version(&found->entry) ? history_cover_versions_max(cover) : 0;
+    struct history_found older = *found;
+    size_t budget = WALK_ENTRIES;
+    int rc = 0;
+    for (uint32_t newer = 1; newer <= limit && rc == 0; newer++) {
+        rc = step_walk(step, true, &budget, &older, err);
+        if (rc == 0 && may_be_thinned(cover, &older.entry) &&
+            history_rules_versions(cover, older.entry.change.position) == newer &&
+            !step_has(step, &older)) {
+            rc = add_purged(step, &older, err);
+        }
+    }
+    return rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
 /* --- Trimming */
@@ -204,13 +283,15 @@ static int collect_trimmed(struct step *step, struct table_rule *rule,
         const struct history_change *change = &found.entry.change;
         struct history_cover cover = history_table_cover(step->replica->history, change->key);
         history_position_copy(change->position, &rule->trimmed);
-        if (cover_has_rule(&cover, rule)) {
-            *bytes += history_entry_cost(&found.entry);
-            *shared_bytes += cover.last ? history_entry_cost(&found.entry) : 0;
-            rc = step_add(step, &found,
-                          history_rules_need(&cover, change->position) ||
-                              is_in_snapshot(&cover, &found.entry),
-                          err);
+        if (!cover_has_rule(&cover, rule) || history_rule_skips(&cover, rule, change->origin.time)) {
+            continue;
+        }
+        *bytes += history_entry_cost(&found.entry);
+        *shared_bytes += cover.last ? history_entry_cost(&found.entry) : 0;
+        if (history_rules_need(&cover, change->position)) {
+            rc = thin_entry(step, &cover, &found, err); /* by the filters of the remaining rules */
+        } else if (!is_in_snapshot(&cover, &found.entry)) {
+            rc = step_add(step, &found, err);
         }
     }
     return rc == ERR_NOT_FOUND ? 0 : rc;
@@ -250,28 +331,42 @@ int history_apply_trim(struct store_replica *replica, uint64_t index,
 
 /* --- Sweeping */
 
+static int sweep_entry(struct step *step, const struct history_found *found, struct err *err)
+{
+    const struct history_table *table = step->replica->history;
+    const struct history_change *change = &found->entry.change;
+    struct history_cover cover = history_table_cover(table, change->key);
+    if (!history_rules_need(&cover, change->position)) {
+        return is_in_snapshot(&cover, &found->entry) ? 0 : step_add(step, found, err);
+    }
+    if (!table->has_filters) {
+        return 0;
+    }
+    return history_rules_versions(&cover, change->position) == 0
+               ? thin_entry(step, &cover, found, err)
+               : thin_before(step, &cover, found, err);
+}
+
 int history_apply_sweep(struct store_replica *replica, uint64_t index, struct err *err)
 {
     struct history_table *table = replica->history;
+    struct history_sweep before = table->sweep;
+    if (table->sweep.at.size == 0) {
+        history_table_next_sweep(table);
+    }
     if (table->sweep.at.size == 0) {
         return 0;
     }
     struct step step;
     int rc = step_begin(&step, replica, index, &table->sweep.at, err);
     if (rc != 0) {
+        table->sweep = before;
         return rc;
     }
     while (rc == 0 && !step_is_full(&step)) {
         struct history_found found;
         rc = step_next(&step, table->sweep.until, &found, err);
-        if (rc != 0) {
-            break;
-        }
-        struct history_cover cover = history_table_cover(table, found.entry.change.key);
-        if (!history_rules_need(&cover, found.entry.change.position) &&
-            !is_in_snapshot(&cover, &found.entry)) {
-            rc = step_add(&step, &found, false, err);
-        }
+        rc = rc == 0 ? sweep_entry(&step, &found, err) : rc;
     }
     bool is_done = rc == ERR_NOT_FOUND;
     rc = rc == 0 || is_done ? step_reserve(&step, err) : rc;
@@ -281,6 +376,8 @@ int history_apply_sweep(struct store_replica *replica, uint64_t index, struct er
             history_table_next_sweep(table);
         }
         rc = step_install(&step, err);
+    } else {
+        table->sweep = before;
     }
     step_end(&step);
     return rc;

@@ -32,6 +32,7 @@
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_batch.h"
 #include "tools/backup/ctl_fences.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
 #include "tools/history/ctl_past.h"
@@ -582,6 +583,9 @@ int ctl_backup(struct ctl *ctl)
         follow_until_signal();
         progress_begin(&run->progress, "backing up", "keys", count_keys(run->cluster));
         exit_code = take_backup(run);
+    }
+    if (exit_code == 0 && ctl->is_past_ruled) {
+        filter_note_skipped(ctl, span_of(NULL, 0));
     }
     backup_set_fini(&run->set);
     json_decref(run->cluster);

@@ -68,6 +68,8 @@ struct ctl {
     enum ctl_output output;
     struct cairn_snapshot *snapshot; /* NULL: none */
     struct cairn *cairn; /* opened at first use */
+    uint64_t past_us;    /* the earliest date that past_resolve has returned; 0: none */
+    bool is_past_ruled;  /* one of those points is not a named snapshot */
     bool lacks_history;  /* a read has failed with ERR_NO_HISTORY; see past_explain */
 };
 

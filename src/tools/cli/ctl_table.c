@@ -443,12 +443,19 @@ const struct ctl_command ctl_commands[] = {
             { "for", 0, "DURATION", "keep a version this long after it was replaced (required)" },
             { "bytes", 0, "SIZE",
               "remove the oldest versions beyond this size, such as 1GiB (default: no limit)" },
-            { "force", 0, NULL, "needed to lower a rule's limits, which discards history" },
+            { "versions", 0, "N",
+              "keep only the newest N old values of each key, at most 100 (default: no limit)" },
+            { "exclude", 0, "GLOB",
+              "keep no history of the keys that match, written as in .gitignore; may be repeated" },
+            { "force", 0, NULL,
+              "needed to lower a rule's limits or add exclusions, which discards history" },
         },
         .details =
             "Creates or changes the rule for PREFIX ('' for all keys). From then on, every change "
-            "is kept with its time, author and transaction. Needs an administrator.",
-        .examples = { "cairn history keep config/ --for 30d --bytes 1GiB" },
+            "is kept with its time, author and transaction. Options that you omit are removed from "
+            "an existing rule. Needs an administrator.",
+        .examples = { "cairn history keep config/ --for 30d --bytes 1GiB",
+                      "cairn history keep src/ --for 7d --versions 20 --exclude '*.o'" },
     },
     {
         .name = "history list",

@@ -8,6 +8,7 @@
 #include "base/hashtab.h"
 #include "base/mem.h"
 #include "client/history/undo.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_patch.h"
 
@@ -227,6 +228,9 @@ int ctl_diff(struct ctl *ctl)
         comparison.times[side] = point.time;
     }
     exit_code = exit_code ? exit_code : compare(&comparison, &scope);
+    if (exit_code == 0 && scope.key.size == 0) {
+        filter_note_skipped(ctl, scope.prefix);
+    }
     hashtab_fini(&comparison.deletions);
     arena_fini(&comparison.arena);
     if (!ctl_flag(ctl, "exit-code")) {

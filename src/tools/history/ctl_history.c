@@ -5,10 +5,12 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "base/units.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 
-enum { DURATION_BYTES = 24, LIMITS_BYTES = DURATION_BYTES + UNITS_TEXT_BYTES + 8 };
+enum { DURATION_BYTES = 24 };
 
 static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
 {
@@ -31,8 +33,10 @@ static json_t *date_json(uint64_t time_us)
     return json_string(date);
 }
 
-static json_t *rule_json(const struct cairn_history_rule *rule)
+static json_t *rule_json(const struct cairn_history_report *report, size_t index)
 {
+    const struct cairn_history_rule *rule = &report->rules[index];
+    const struct cairn_rule_details *details = cairn_rule_details(report, index);
     json_t *object = json_object();
     ctl_json_bytes(object, "prefix", rule->prefix, rule->prefix_size);
     json_object_set_new(object, "keep_ms", json_integer((json_int_t)(rule->keep_us / 1000)));
@@ -40,6 +44,9 @@ static json_t *rule_json(const struct cairn_history_rule *rule)
                         rule->max_bytes ? json_integer((json_int_t)rule->max_bytes) : json_null());
     json_object_set_new(object, "bytes", json_integer((json_int_t)rule->bytes));
     json_object_set_new(object, "since", rule->since_us ? date_json(rule->since_us) : json_null());
+    filter_add_json(&details->filter, object);
+    json_object_set_new(object, "linked_bytes", json_integer((json_int_t)details->linked_bytes));
+    json_object_set_new(object, "short", json_boolean(details->is_short));
     return object;
 }
 
@@ -63,13 +70,16 @@ static struct cairn_history_request request_for(enum cairn_history_verb verb, co
 
 /* --- Rules */
 
-/* Formats "30d" or "30d, up to 1 GiB". */
-static const char *format_limits(uint64_t keep_us, uint64_t max_bytes, char out[LIMITS_BYTES])
+/* Returns "30d" or "30d, up to 1 GiB, without *.o", to be freed with mem_free. */
+static char *describe_limits(uint64_t keep_us, uint64_t max_bytes,
+                             const struct cairn_rule_filter *filter)
 {
-    char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES];
-    snprintf(out, LIMITS_BYTES, "%s%s%s", format_duration(keep_us, kept),
-             max_bytes ? ", up to " : "", max_bytes ? units_format_bytes(max_bytes, size) : "");
-    return out;
+    char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES], *filtered = filter_describe(filter);
+    char *text = mem_printf("%s%s%s%s%s", format_duration(keep_us, kept), max_bytes ? ", up to " : "",
+                            max_bytes ? units_format_bytes(max_bytes, size) : "",
+                            filtered[0] ? ", " : "", filtered);
+    mem_free(filtered);
+    return text;
 }
 
 static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
@@ -94,9 +104,10 @@ static int read_limits(struct ctl *ctl, struct cairn_history_request *request)
     return bytes && request->max_bytes == 0 ? ctl_usage("--bytes must be above 0") : 0;
 }
 
-/* Copies the rule that `request` changes; all zero if there is none. */
+/* Copies the rule that `request` changes; all zero if there is none. If `limits` is not NULL, it
+ * gets the rule's describe_limits, or NULL. */
 static int find_rule(struct ctl *ctl, const struct cairn_history_request *request,
-                     struct cairn_history_rule *out)
+                     struct cairn_history_rule *out, char **limits)
 {
     struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST };
     struct cairn_history_report *catalog;
@@ -107,33 +118,31 @@ static int find_rule(struct ctl *ctl, const struct cairn_history_request *reques
     }
     for (size_t i = 0; i < catalog->rule_count; i++) {
         const struct cairn_history_rule *rule = &catalog->rules[i];
-        if (span_equal(span_of(rule->prefix, rule->prefix_size),
-                       span_of(request->prefix, request->prefix_size))) {
-            *out = *rule;
-            out->prefix = request->prefix;
+        if (!span_equal(span_of(rule->prefix, rule->prefix_size),
+                        span_of(request->prefix, request->prefix_size))) {
+            continue;
         }
+        *out = *rule;
+        out->prefix = request->prefix;
+        if (limits) {
+            *limits = describe_limits(rule->keep_us, rule->max_bytes,
+                                      &cairn_rule_details(catalog, i)->filter);
+        }
+        break;
     }
     free(catalog);
     return 0;
 }
 
-int ctl_history_keep(struct ctl *ctl)
+/* `before` is NULL for a new rule. */
+static int keep(struct ctl *ctl, const struct cairn_history_request *request,
+                const struct cairn_rule_filter *filter, const char *before, const char *after)
 {
-    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
-    struct cairn_history_rule old;
-    char room[PAST_KEY_TEXT_BYTES], before[LIMITS_BYTES], after[LIMITS_BYTES];
-    int exit_code = read_limits(ctl, &request);
-    exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old);
-    if (exit_code) {
-        return exit_code;
-    }
-    const char *prefix = past_prefix(request.prefix, request.prefix_size, room);
-    format_limits(old.keep_us, old.max_bytes, before);
-    format_limits(request.keep_us, request.max_bytes, after);
-    request.is_forced = ctl_flag(ctl, "force");
+    char room[PAST_KEY_TEXT_BYTES];
+    const char *prefix = past_prefix(request->prefix, request->prefix_size, room);
     struct cairn_history_report *report;
-    int status = cairn_history_call(ctl->cairn, &request, &report);
-    if (status == CAIRN_CONDITION_FAILED) {
+    int status = cairn_history_keep(ctl->cairn, request, filter, &report);
+    if (status == CAIRN_CONDITION_FAILED && before) {
         return ctl_fail(status,
                         "changing the rule for %s from \"%s\" to \"%s\" may discard history at "
                         "once; add --force to do that",
@@ -143,14 +152,47 @@ int ctl_history_keep(struct ctl *ctl)
         return ctl_fail_last(ctl, status);
     }
     if (ctl_is_json(ctl) && report->rule_count > 0) {
-        ctl_print_json(rule_json(&report->rules[0]), ctl->output == CTL_JSON);
-    } else if (old.keep_us != 0 && strcmp(before, after) != 0) {
+        ctl_print_json(rule_json(report, 0), ctl->output == CTL_JSON);
+    } else if (before && strcmp(before, after) != 0) {
         printf("keeping the history of %s for %s (before: %s)\n", prefix, after, before);
     } else {
         printf("keeping the history of %s for %s\n", prefix, after);
     }
     free(report);
     return 0;
+}
+
+int ctl_history_keep(struct ctl *ctl)
+{
+    struct cairn_history_request request = request_for(CAIRN_HISTORY_KEEP, ctl->argv[0]);
+    struct cairn_history_rule old;
+    struct cairn_rule_filter filter = { 0 };
+    char *before = NULL;
+    request.is_forced = ctl_flag(ctl, "force");
+    int exit_code = read_limits(ctl, &request);
+    exit_code = exit_code ? exit_code
+                          : filter_read(ctl, span_of(request.prefix, request.prefix_size), &filter);
+    exit_code = exit_code ? exit_code : find_rule(ctl, &request, &old, &before);
+    if (exit_code == 0) {
+        char *after = describe_limits(request.keep_us, request.max_bytes, &filter);
+        exit_code = keep(ctl, &request, &filter, before, after);
+        mem_free(after);
+    }
+    mem_free(before);
+    filter_fini(&filter);
+    return exit_code;
+}
+
+static void print_details(const struct cairn_rule_details *details)
+{
+    char *filtered = filter_describe(&details->filter);
+    if (filtered[0]) {
+        printf("%10s%s\n", "", filtered);
+    }
+    mem_free(filtered);
+    if (details->is_short) {
+        printf("%10sshorter than promised: it was trimmed by size or for space\n", "");
+    }
 }
 
 static void print_rules(const struct cairn_history_report *report)
@@ -164,6 +206,7 @@ static void print_rules(const struct cairn_history_report *report)
                rule->max_bytes ? units_format_bytes(rule->max_bytes, limit) : "-",
                units_format_bytes(rule->bytes, used), past_date_since(rule->since_us, since),
                past_prefix(rule->prefix, rule->prefix_size, prefix));
+        print_details(cairn_rule_details(report, i));
     }
 }
 
@@ -189,7 +232,7 @@ int ctl_history_list(struct ctl *ctl)
     if (ctl_is_json(ctl)) {
         uint64_t count = 0;
         for (size_t i = 0; i < report->rule_count; i++) {
-            past_json_add(ctl, rule_json(&report->rules[i]), &count);
+            past_json_add(ctl, rule_json(report, i), &count);
         }
         past_json_end(ctl, count);
     } else if (report->rule_count > 0) {
@@ -210,7 +253,7 @@ static int confirm_stop(struct ctl *ctl, const struct cairn_history_request *req
     if (ctl_flag(ctl, "yes") || !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO)) {
         return 0;
     }
-    int exit_code = find_rule(ctl, request, &rule);
+    int exit_code = find_rule(ctl, request, &rule, NULL);
     if (exit_code || rule.keep_us == 0) {
         return exit_code; /* the request will report that there is no such rule */
     }

@@ -9,6 +9,7 @@
 
 #include "base/hlc.h"
 #include "client/history/undo.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_patch.h"
 
@@ -479,5 +480,8 @@ int ctl_log(struct ctl *ctl)
     listing->shows_all = shows_all || ctl_flag(ctl, "patch") || ctl_flag(ctl, "follow");
     exit_code = list(listing, &options);
     free(listing);
+    if (exit_code == 0 && ctl->argc > 0 && scope.key.size == 0) {
+        filter_note_skipped(ctl, scope.prefix);
+    }
     return exit_code;
 }

@@ -32,6 +32,8 @@ int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
         out->date_us = snapshot->created_us;
         ctl_escape(snapshot->prefix, snapshot->prefix_size, out->prefix, sizeof out->prefix);
     }
+    ctl->past_us = ctl->past_us && ctl->past_us < out->date_us ? ctl->past_us : out->date_us;
+    ctl->is_past_ruled = ctl->is_past_ruled || report->snapshot_count == 0;
     free(report);
     return 0;
 }

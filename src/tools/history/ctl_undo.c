@@ -3,6 +3,7 @@
 
 #include "base/internal_key.h"
 #include "base/mem.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/history/ctl_undo_files.h"
@@ -426,6 +427,9 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
         }
     }
     fflush(stdout);
+    if (report && options.to != 0 && options.key_size == 0) {
+        filter_note_skipped(ctl, span_of(options.prefix, options.prefix_size));
+    }
     int exit_code = status ? fail(ctl, status, job, report) : 0;
     job->has_undone |= status == 0;
     free(report);

@@ -6,6 +6,7 @@
 
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_warnings.h"
+#include "tools/history/ctl_filter.h"
 
 enum {
     FOLD_STEPS_MAX = 512
@@ -238,7 +239,11 @@ int ctl_ls(struct ctl *ctl)
     if (ctl->output == CTL_JSON) {
         listing.list = json_array();
     }
-    return is_recursive ? list_all(&listing, &options, NULL) : list_folded(&listing, options);
+    exit_code = is_recursive ? list_all(&listing, &options, NULL) : list_folded(&listing, options);
+    if (exit_code == 0 && ctl->is_past_ruled) {
+        filter_note_skipped(ctl, span_of_string(prefix));
+    }
+    return exit_code;
 }
 
 /* Prints the line of the filter that has the byte at `offset`, and a caret below that byte. Of a
@@ -301,6 +306,9 @@ int ctl_scan(struct ctl *ctl)
         listing.list = json_array();
     }
     exit_code = list_all(&listing, &options, where);
+    if (exit_code == 0 && ctl->is_past_ruled) {
+        filter_note_skipped(ctl, span_of_string(prefix));
+    }
     if (exit_code == 0 && listing.lines == 0) {
         warnings_check_empty_scan(ctl, &options, where);
     }

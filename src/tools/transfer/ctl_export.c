@@ -23,6 +23,7 @@
 #include "base/mem.h"
 #include "client/files/names.h"
 #include "tools/cli/ctl.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/cli/ctl_outage.h"
 #include "tools/history/ctl_past.h"
@@ -344,6 +345,9 @@ int ctl_export(struct ctl *ctl)
     describe_settings(&export);
     follow_until_signal();
     exit_code = run(&export);
+    if (exit_code == 0 && ctl->is_past_ruled) {
+        filter_note_skipped(ctl, span_of_string(export.prefix));
+    }
     if (export.writer.formulas > 0) {
         fprintf(stderr,
                 "cairn: warning: a spreadsheet would run %llu cell%s of this file as a formula "
