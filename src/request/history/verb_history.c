@@ -82,7 +82,12 @@ static void measured(struct broadcast *broadcast)
         rule->since = broadcast->is_complete ? rule->since : 0;
         rule->since_us = hlc_to_us(rule->since) < date_us ? hlc_to_us(rule->since) : date_us;
     }
-    history_answer_listed(history);
+    if (history->asked->largest_count > 0 && listed->n_rules > 0 && broadcast->is_complete &&
+        history->request->host->groups->topology->feature_level >= LEVEL_0_3) {
+        history_find_largest(history);
+    } else {
+        history_answer_listed(history);
+    }
 }
 
 /* Leaves in `listed` only what the request asks for and its user may see. */
@@ -505,6 +510,7 @@ static void history_drop(struct request *request)
     }
     list_remove(&history->link);
     broadcast_stop(&history->broadcast);
+    pager_stop(&history->pager);
     buf_fini(&history->purging->inodes);
     buf_fini(&history->purging->lists);
     buf_fini(&history->purging->snapshots);

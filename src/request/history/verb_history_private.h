@@ -8,6 +8,10 @@
  *   verb_history_broadcast.c  sends one step to all nodes and collects the answers
  *   verb_history_step.c       a node's part in such a step
  *   verb_history_trim.c       each primary trims its own partition's history
+ *   verb_history_pager.c      performs a long job one step at a time
+ *   verb_history_survey.c     a node's part in a survey
+ *   verb_history_largest.c    finds the largest keys of the rules
+ *   verb_history_links.c      frees the history of linked inodes that belong to no kept name
  *   verb_history_space.c      chooses what a full node gives up
  *
  * The *coordinator* is the node that has the primary of the control group. */
@@ -23,6 +27,7 @@ typedef Cairn__V1__HistoryRequest HistoryRequest;
 typedef Cairn__V1__HistoryReport HistoryReport;
 typedef Cairn__V1__HistoryCatalog HistoryCatalog;
 typedef Cairn__V1__HistoryRule HistoryRule;
+typedef Cairn__V1__KeyUsage KeyUsage;
 typedef Cairn__V1__NamedSnapshot NamedSnapshot;
 typedef Cairn__V1__HistoryStepRequest StepRequest;
 typedef Cairn__V1__HistoryStepResponse StepResponse;
@@ -74,6 +79,75 @@ void broadcast_begin(struct broadcast *broadcast, struct requests *requests,
                      const struct broadcast_plan *plan);
 /* Must be called before the broadcast's memory is freed. It is harmless on an idle broadcast. */
 void broadcast_stop(struct broadcast *broadcast);
+
+/* --- verb_history_pager.c */
+
+/* Sends steps to one partition at a time. Its owner embeds it, and sets the first four fields. */
+struct pager {
+    struct requests *requests;
+    /* Called from a timer, once for each pager_send that is not stopped. `answer` is NULL if the step
+     * has failed for too long, or the time is up. It is valid until the call returns. */
+    void (*heard)(struct pager *pager, const StepResponse *answer);
+    StepRequest message; /* message.group chooses the partition */
+    uint64_t until_us;
+    size_t partition; /* of a survey: its index in the topology */
+    struct history_place place;
+    unsigned failures;
+    struct env_timer timer;
+    struct broadcast broadcast;
+};
+
+void pager_send(struct pager *pager);
+/* For a survey of all partitions: go to the first page, and to the one after `answer`. pager_turn
+ * returns false at the end. */
+void pager_rewind(struct pager *pager);
+bool pager_turn(struct pager *pager, const StepResponse *answer);
+/* Must be called before the pager's memory is freed. It is harmless on a zeroed pager. */
+void pager_stop(struct pager *pager);
+
+/* --- verb_history_links.c */
+
+enum { LINK_TARGETS_MAX = 4096, LINK_TARGET_BYTES = 9, LINK_REFERENCE_BYTES = 11 };
+
+void link_target_pack(struct internal_id id, uint8_t out[LINK_TARGET_BYTES]);
+int link_target_compare(const void *a, const void *b);
+
+/* Releases some linked inodes and attribute lists. Its owner embeds it, zeroed, and sets the first
+ * three fields. */
+struct link_release {
+    struct buf targets; /* packed; at least one, and at most LINK_TARGETS_MAX */
+    bool is_purge;      /* only snapshots can keep a value */
+    void (*done)(struct link_release *release, bool is_complete);
+    /* The results. */
+    uint64_t purged;
+    struct buf holds; /* for a purge: the ids of the snapshots that still have a value */
+    /* Private. */
+    struct pager pager;
+    struct buf searched, scopes; /* sorted targets, and for each a bitmap of `width` bytes */
+    struct buf edges;
+    size_t width, searches, at;
+    char key[INTERNAL_KEY_BYTES];
+};
+
+struct history_admin;
+
+/* Returns false, and does not call `done`, if this node cannot do it now. */
+bool link_release_begin(struct link_release *release, struct history_admin *admin,
+                        uint64_t until_us);
+/* Stops it, and leaves it zeroed. */
+void link_release_fini(struct link_release *release);
+
+struct link_collector {
+    bool is_due, is_running;
+    bool is_midway; /* the survey continues at the pager's place */
+    uint64_t began_us, next_us;
+    struct pager pager;
+    struct link_release release;
+};
+
+/* Begins a run on the coordinator if one is due. Call it at each tick. */
+void link_collector_tend(struct history_admin *admin);
+void link_collector_fini(struct link_collector *collector);
 
 /* --- verb_history_catalog.c */
 
@@ -172,7 +246,7 @@ struct history_trimmer {
     size_t short_count;
     struct broadcast broadcast; /* of GROWN */
     bool is_reporting;
-    uint64_t mark, reported_mark;
+    uint64_t mark, reported_mark, churn, reported_churn;
 };
 
 /* Enforces the rules' limits on size. */
@@ -198,6 +272,7 @@ struct history_admin {
     /* The rest is used only on the coordinator. */
     struct list changes; /* the struct history_request that change the catalog, oldest first */
     struct history_sizer sizer;
+    struct link_collector collector;
     enum admin_phase phase;
     struct env_timer timer;
     struct replica *control; /* while WRITING */
@@ -225,6 +300,7 @@ struct history_request {
     struct broadcast broadcast;
     uint32_t missing;       /* a group that has kept it waiting; 0: none */
     HistoryCatalog *listed; /* what is being measured */
+    struct pager pager;     /* finds the largest keys of those rules */
     struct purging *purging;
 };
 
@@ -271,6 +347,17 @@ uint64_t history_rule_bytes(const struct history_rule_state *rule);
 void history_add_usage(HistoryCatalog *catalog, const struct broadcast *broadcast);
 void history_pause_init(struct history_admin *admin);
 void history_pause_fini(struct history_admin *admin);
+
+/* --- verb_history_survey.c */
+
+/* Reads a page of the confirmed primary into *out. Returns false if that is not possible now. */
+bool history_survey(struct request *request, const StepRequest *asked, struct replica *replica,
+                    StepResponse *out);
+
+/* --- verb_history_largest.c */
+
+/* Adds the largest keys to the rules of history->listed, which has some, and answers. */
+void history_find_largest(struct history_request *history);
 
 /* --- verb_history_trim.c */
 

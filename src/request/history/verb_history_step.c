@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "base/name.h"
+#include "request/history/past_read.h"
 #include "request/history/verb_history_private.h"
 
 enum {
@@ -452,7 +453,7 @@ static bool list_holders(struct step_work *work, struct store_replica *store)
     out->holds = request_try_alloc(work->request, HISTORY_SNAPSHOTS_MAX * sizeof *out->holds);
     for (size_t i = 0; out->holds && (found = store_history_snapshot(store, i)); i++) {
         int has_value =
-            store_history_snapshot_has_value(store, i, span_of_field(work->asked->key), &err);
+            store_history_snapshot_has_value(store, i, span_of_field(work->asked->key), span_of_field(work->asked->scopes), &err);
         if (has_value < 0) {
             return false;
         }
@@ -468,6 +469,10 @@ static bool report_purge(struct step_work *work, struct store_replica *store,
 {
     work->response.purged = result->version;
     work->response.time = result->time;
+    if (work->asked->scopes.len > 0) { /* under another generation, the entry was ignored */
+        return store_history_generation(store) == work->asked->id &&
+               (result->time != 0 || work->asked->spares_rules || list_holders(work, store));
+    }
     return list_targets(work, store, result->time ? result->time : UINT64_MAX) &&
            (result->time != 0 || list_holders(work, store));
 }
@@ -480,9 +485,25 @@ static void purge(struct step_work *work, struct replica *replica)
                                  .time = UINT64_MAX,
                                  .number = work->asked->time,
                                  .bytes = span_of_field(work->asked->key) };
-    if (!store_is_locked(replica_store(replica), step.bytes, false, UINT64_MAX)) {
-        write_part(work, replica, history_make_command(work->request->host, &step));
+    struct history_release release = { .key = step.bytes,
+                                       .scopes = span_of_field(work->asked->scopes),
+                                       .spares_rules = work->asked->spares_rules };
+    uint8_t room[HISTORY_STEP_BYTES_MAX];
+    if (!release.spares_rules &&
+        store_is_locked(replica_store(replica), step.bytes, false, UINT64_MAX)) {
+        return;
     }
+    if (release.scopes.size > 0) {
+        if (release.key.size >= INTERNAL_KEY_BYTES || release.scopes.size > HISTORY_SCOPES_BYTES_MAX ||
+            work->request->host->groups->topology->feature_level < LEVEL_0_3) {
+            return;
+        }
+        step.action = HISTORY_RELEASE;
+        step.time = work->asked->until;
+        step.generation = work->asked->id;
+        step.bytes = history_release_pack(&release, room);
+    }
+    write_part(work, replica, history_make_command(work->request->host, &step));
 }
 
 /* --- The pause */
@@ -604,6 +625,10 @@ static void on_read(struct replica_read *read, int status)
     part->replica = NULL;
     if (status == 0 && work->asked->step == HISTORY_STEP(PURGE)) {
         purge(work, replica);
+    } else if (status == 0 && work->asked->group != 0) {
+        if (history_survey(work->request, work->asked, replica, &work->response)) {
+            cover(work, replica_group(replica));
+        }
     } else if (status == 0) {
         uint64_t time = store_replica_time(replica_store(replica));
         work->response.time = time > work->response.time ? time : work->response.time;
@@ -623,7 +648,7 @@ static void visit_primaries(struct step_work *work)
 {
     const struct request_host *host = work->request->host;
     const struct topology *topology = host->groups->topology;
-    uint32_t only_group = 0;
+    uint32_t only_group = work->asked->group;
     if (work->asked->step == HISTORY_STEP(PURGE)) {
         size_t partition = topology_locate(topology, span_of_field(work->asked->key));
         only_group = topology->partitions[partition].group;
@@ -635,6 +660,23 @@ static void visit_primaries(struct step_work *work)
             trim(work, replica);
         } else if (replica) {
             read_part(work, replica);
+        }
+    }
+}
+
+/* The first page of a search makes all idle primaries catch up with its time, so that the later
+ * pages need not wait one after another. */
+static void advance_primaries(struct step_work *work)
+{
+    const struct request_host *host = work->request->host;
+    if (work->asked->place.len > 0 ||
+        work->asked->group != host->groups->topology->partitions[1].group) {
+        return;
+    }
+    for (uint32_t group = 1; group < work->part_count; group++) {
+        struct replica *replica = find_primary(host, group);
+        if (replica) {
+            past_advance(work->request, replica, work->asked->until);
         }
     }
 }
@@ -654,6 +696,12 @@ static void perform(struct step_work *work, struct span payload)
             visit_primaries(work);
         }
         break;
+    case HISTORY_STEP(REFERENCES):
+        advance_primaries(work);
+        visit_primaries(work);
+        break;
+    case HISTORY_STEP(KEYS):
+    case HISTORY_STEP(LINKED):
     case HISTORY_STEP(CONFIRM):
     case HISTORY_STEP(PURGE):
     case HISTORY_STEP(TRIM):
@@ -674,6 +722,7 @@ static void perform(struct step_work *work, struct span payload)
     case HISTORY_STEP(GROWN):
         if (find_primary(work->request->host, 0)) {
             admin->sizer.is_due = true;
+            admin->collector.is_due |= work->asked->has_churn;
             cover(work, 0);
         }
         break;

@@ -18,12 +18,14 @@
  *    monotonic clock. All changes from before the jump are then old enough in any case. */
 #include "base/date.h"
 #include "base/hash.h"
+#include "base/level.h"
 #include "request/history/verb_history_private.h"
 
 enum {
     SECOND_US = 1000 * 1000,
     JUMP_US = 2 * SECOND_US,
     ROUND_RULES_MAX = 8, /* entries of one round in one partition */
+    CHURN_BYTES = 64 << 10,
     BROADCAST_US = 2 * SECOND_US,
 };
 
@@ -300,10 +302,24 @@ static uint64_t mark_sizes(const struct request_host *host)
     return mark;
 }
 
+/* Returns a number that changes when the collector (verb_history_links.c) may find more to free. */
+static uint64_t mark_churn(const struct request_host *host)
+{
+    uint64_t churn = 0;
+    for (uint32_t group = 1; group < host->groups->count; group++) {
+        struct replica *replica = history_find_primary(host, group);
+        churn += replica ? store_history_churn(replica_store(replica)) : 0;
+    }
+    return host->groups->topology->feature_level >= LEVEL_0_3 ? churn / CHURN_BYTES : 0;
+}
+
 static void growth_reported(struct broadcast *broadcast)
 {
     struct history_trimmer *trimmer = container_of(broadcast, struct history_trimmer, broadcast);
-    trimmer->reported_mark = broadcast->answer_count > 0 ? trimmer->mark : trimmer->reported_mark;
+    if (broadcast->answer_count > 0) {
+        trimmer->reported_mark = trimmer->mark;
+        trimmer->reported_churn = trimmer->churn;
+    }
     trimmer->is_reporting = false;
     broadcast_stop(broadcast);
 }
@@ -315,9 +331,12 @@ static void report_growth(struct history_admin *admin)
         return;
     }
     trimmer->mark = mark_sizes(&admin->requests->host);
-    if (trimmer->mark != 0 && trimmer->mark != trimmer->reported_mark) {
+    trimmer->churn = mark_churn(&admin->requests->host);
+    bool has_churn = trimmer->churn != 0 && trimmer->churn != trimmer->reported_churn;
+    if (has_churn || (trimmer->mark != 0 && trimmer->mark != trimmer->reported_mark)) {
         StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
         message.step = HISTORY_STEP(GROWN);
+        message.has_churn = has_churn;
         trimmer->is_reporting = true;
         trimmer->broadcast.done = growth_reported;
         broadcast_begin(
@@ -438,7 +457,7 @@ static bool is_needed(struct history_admin *admin)
             break;
         }
     }
-    return trimmer->is_needed || admin->sizer.is_due;
+    return trimmer->is_needed || admin->sizer.is_due || admin->collector.is_due;
 }
 
 void history_trim(struct history_admin *admin, const struct history_view *view)
@@ -452,6 +471,7 @@ void history_trim(struct history_admin *admin, const struct history_view *view)
     admin->trimmer.has_ticked = true;
     run_round(&admin->trimmer.timer);
     report_growth(admin);
+    link_collector_tend(admin);
     if (admin->sizer.is_due && !admin->sizer.limited) {
         measure(admin);
     }
@@ -467,5 +487,6 @@ void history_trim_fini(struct history_admin *admin)
     }
     env_timer_stop(admin->requests->host.env, &admin->trimmer.timer);
     broadcast_stop(&admin->trimmer.broadcast);
+    link_collector_fini(&admin->collector);
     stop_sizing(&admin->sizer);
 }

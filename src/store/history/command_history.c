@@ -93,6 +93,26 @@ bool history_policy_pack(struct history_policy *policy, struct mem_gate *gate, s
     return true;
 }
 
+struct span history_release_pack(const struct history_release *release,
+                                 uint8_t room[HISTORY_STEP_BYTES_MAX])
+{
+    CHECK(release->key.size <= UINT8_MAX && release->scopes.size <= HISTORY_SCOPES_BYTES_MAX);
+    room[0] = release->spares_rules;
+    room[1] = (uint8_t)release->key.size;
+    memcpy(room + 2, release->key.data, release->key.size);
+    memcpy(room + 2 + release->key.size, release->scopes.data, release->scopes.size);
+    return span_of(room, 2 + release->key.size + release->scopes.size);
+}
+
+bool history_release_unpack(struct span packed, struct history_release *out)
+{
+    struct reader reader = reader_of(packed);
+    out->spares_rules = reader_u8(&reader) != 0;
+    out->key = reader_span(&reader, reader_u8(&reader));
+    out->scopes = reader_span(&reader, reader.left);
+    return !reader.bad && out->key.size > 0 && out->scopes.size <= HISTORY_SCOPES_BYTES_MAX;
+}
+
 struct span history_step_pack(const struct history_step *step, uint8_t room[HISTORY_STEP_BYTES_MAX])
 {
     CHECK(step->action != HISTORY_POLICY && step->action != HISTORY_FILTERED_POLICY);
@@ -127,6 +147,9 @@ bool history_step_unpack(struct span value, struct history_step *out)
     case HISTORY_GAP:
     case HISTORY_SHED:
         return size == 0;
+    case HISTORY_RELEASE:
+        return out->generation != 0 &&
+               history_release_unpack(out->bytes, &(struct history_release){ 0 });
     case HISTORY_OFFER:
         return size % CHUNK_KEY_BYTES == 0;
     default:

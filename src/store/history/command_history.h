@@ -58,6 +58,10 @@ enum history_action {
     HISTORY_SHED,
     /* From LEVEL_0_3. HISTORY_POLICY for a policy in which some rule has a filter. */
     HISTORY_FILTERED_POLICY,
+    /* From LEVEL_0_3. HISTORY_PURGE for a linked inode or an attribute list, as if the policy had only
+     * the scopes whose names refer to it. `bytes` is a packed struct history_release. It needs a
+     * generation. */
+    HISTORY_RELEASE,
 };
 
 /* Keeps every change of the keys with a prefix. The store only remembers the two limits: it trims
@@ -111,6 +115,22 @@ struct history_step {
      * policy that has raised the limit which it enforces. */
     uint64_t generation;
 };
+
+/* A *scope* is a prefix of the policy's rules and snapshots. Scopes are numbered in the order of
+ * their prefixes, and scope i is bit i % 8 of byte i / 8 of a bitmap. */
+enum { HISTORY_SCOPES_BYTES_MAX = (HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX) / 8 + 1 };
+
+/* Packed: spares_rules 1, size of the key 1, key, scopes. */
+struct history_release {
+    struct span key, scopes;
+    bool spares_rules; /* it leaves the values that the rules of those scopes need */
+};
+
+/* The result points into `room`. */
+struct span history_release_pack(const struct history_release *release,
+                                 uint8_t room[HISTORY_STEP_BYTES_MAX]);
+/* Returns false if it is malformed. */
+bool history_release_unpack(struct span packed, struct history_release *out);
 
 /* Returns the command's value, which is written to `room`. */
 struct span history_step_pack(const struct history_step *step,

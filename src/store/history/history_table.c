@@ -18,6 +18,7 @@
 #include "base/internal_key.h"
 
 enum { TABLE_HEAD_BYTES = 64, ITEM_HEAD_BYTES = 18, SIZE_BYTES = 2 };
+enum { CHURN_UNKNOWN = 1 << 20 }; /* after a start or a new policy, any linked value may be free */
 
 /* --- Building */
 
@@ -462,6 +463,7 @@ int history_table_change(const struct history_table *old, struct span value, uin
     table->gap_before = old->gap_before;
     table->sweep = old->sweep;
     table->shed = old->shed;
+    table->churn = old->churn + (old->churn > 0 ? CHURN_UNKNOWN : 0);
     if (!change_rules(&builder, old, &reader, rules, has_filters, time) ||
         !change_snapshots(&builder, old, &reader, snapshots, base != 0, time) || reader.bad ||
         reader.left != 0) {
@@ -648,6 +650,7 @@ int history_table_unpack(struct span packed, struct history_table **out)
     struct reader reader = reader_of(packed);
     table->generation = reader_u64(&reader);
     table->bytes = reader_u64(&reader);
+    table->churn = table->bytes > 0 ? CHURN_UNKNOWN : 0;
     table->newest = reader_u64(&reader);
     table->gap_after = reader_u64(&reader);
     table->gap_before = reader_u64(&reader);
@@ -751,6 +754,24 @@ struct history_cover history_table_cover(const struct history_table *table, stru
     return first == '.' && shared_directory(key).size > 0
                ? all_scopes(table)
                : (struct history_cover){ .first = innermost(table, key), .key = key };
+}
+
+struct history_cover history_table_cover_some(const struct history_table *table, struct span key,
+                                              struct span scopes, bool room[HISTORY_SCOPES_MAX])
+{
+    struct history_cover cover = history_table_cover(table, key);
+    if (!cover.last) {
+        return cover;
+    }
+    cover.first = NULL;
+    cover.is_member = room;
+    for (size_t i = table->scope_count; i-- > 0;) {
+        const struct history_scope *scope = &table->scopes[i];
+        room[cover.last - scope] = i / 8 >= scopes.size || (scopes.data[i / 8] >> (i % 8) & 1) ||
+                                   span_has_prefix(key, scope->prefix);
+        cover.first = room[cover.last - scope] ? scope : cover.first;
+    }
+    return cover;
 }
 
 /* Whether all keys below `to` are at most those with the prefix. An empty `to` is open. */
@@ -919,7 +940,7 @@ bool history_table_excludes(const struct history_table *table, struct span key, 
 
 /* --- What a change is needed for */
 
-static bool rule_needs(const struct history_cover *cover, const struct table_rule *rule,
+bool history_rule_needs(const struct history_cover *cover, const struct table_rule *rule,
                        struct span position)
 {
     return rule && span_compare(position, history_position_span(&rule->trimmed)) > 0 &&
@@ -930,7 +951,7 @@ bool history_rules_need(const struct history_cover *cover, struct span position)
 {
     FOR_SCOPES(scope, cover)
     {
-        if (rule_needs(cover, scope->rule, position)) {
+        if (history_rule_needs(cover, scope->rule, position)) {
             return true;
         }
     }
@@ -943,7 +964,7 @@ uint32_t history_rules_versions(const struct history_cover *cover, struct span p
     uint32_t versions = 0;
     FOR_SCOPES(scope, cover)
     {
-        if (rule_needs(cover, scope->rule, position) &&
+        if (history_rule_needs(cover, scope->rule, position) &&
             included_from(cover, scope->rule, before) == before) {
             uint32_t limit = scope->rule->state.rule.max_versions;
             versions = limit == 0 ? UINT32_MAX : limit > versions ? limit : versions;
@@ -978,7 +999,7 @@ void history_rules_charge(const struct history_cover *cover, struct span positio
 {
     FOR_SCOPES(scope, cover)
     {
-        if (rule_needs(cover, scope->rule, position)) {
+        if (history_rule_needs(cover, scope->rule, position)) {
             scope->rule->state.bytes += (uint64_t)bytes;
             scope->rule->state.shared_bytes += cover->last ? (uint64_t)bytes : 0;
         }
@@ -1000,6 +1021,19 @@ void history_snapshots_charge(const struct history_cover *cover, uint64_t began,
         for (size_t i = first_snapshot_before(scope, time);
              i < scope->snapshot_count && scope->snapshots[i]->state.snapshot.time >= began; i++) {
             scope->snapshots[i]->state.bytes += bytes;
+        }
+    }
+}
+
+void history_snapshots_refund(const struct history_cover *cover, uint64_t began, uint64_t time,
+                              uint64_t bytes)
+{
+    FOR_SCOPES(scope, cover)
+    {
+        for (size_t i = first_snapshot_before(scope, time);
+             i < scope->snapshot_count && scope->snapshots[i]->state.snapshot.time >= began; i++) {
+            uint64_t *own = &scope->snapshots[i]->state.bytes;
+            *own -= bytes < *own ? bytes : *own; /* they are approximate */
         }
     }
 }

@@ -67,6 +67,7 @@ struct history_table {
     struct history_sweep sweep;
     struct history_position shed; /* the last change that HISTORY_SHED examined; size 0: none */
     bool has_filters;             /* some rule has a filter, or a lifted exclusion */
+    uint64_t churn; /* local: see store_history_churn */
     bool is_dirty; /* local: it has changed since the last freeze */
 };
 
@@ -97,14 +98,30 @@ struct history_cover {
     const struct history_scope *first; /* NULL: the key is not kept */
     const struct history_scope *last;  /* NULL: follow the parents */
     struct span key;                   /* borrowed; empty if exclusions do not apply */
+    const bool *is_member; /* with `last`: by distance from it, the scopes that count; NULL: all */
 };
 
 struct history_cover history_table_cover(const struct history_table *table, struct span key);
 
+enum { HISTORY_SCOPES_MAX = HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX };
+
+/* The same for the key of a HISTORY_RELEASE: the scopes in its bitmap, and those that contain the key
+ * itself. The result points to `room`. */
+struct history_cover history_table_cover_some(const struct history_table *table, struct span key,
+                                              struct span scopes, bool room[HISTORY_SCOPES_MAX]);
+
 static inline const struct history_scope *history_cover_next(const struct history_cover *cover,
                                                              const struct history_scope *scope)
 {
-    return !cover->last ? scope->parent : scope == cover->last ? NULL : scope + 1;
+    if (!cover->last) {
+        return scope->parent;
+    }
+    while (scope++ != cover->last) {
+        if (!cover->is_member || cover->is_member[cover->last - scope]) {
+            return scope;
+        }
+    }
+    return NULL;
 }
 
 /* The earliest time from which a rule has all changes of [from, to), or UINT64_MAX. */
@@ -120,6 +137,9 @@ bool history_table_excludes(const struct history_table *table, struct span key, 
 /* Whether the rule's exclusions leave out the key's change at `time`. */
 bool history_rule_skips(const struct history_cover *cover, const struct table_rule *rule,
                         uint64_t time);
+/* `rule` may be NULL. */
+bool history_rule_needs(const struct history_cover *cover, const struct table_rule *rule,
+                        struct span position);
 bool history_rules_need(const struct history_cover *cover, struct span position);
 /* The rules need the value that the change replaced while the key has fewer than this many newer
  * old values. 0: they do not need it. UINT32_MAX: they do in any case. */
@@ -132,6 +152,9 @@ bool history_cover_has_snapshots(const struct history_cover *cover);
 /* Add to the bytes of the rules, and of the snapshots, that need the change. */
 void history_rules_charge(const struct history_cover *cover, struct span position, int64_t bytes);
 void history_snapshots_charge(const struct history_cover *cover, uint64_t began, uint64_t time,
+                              uint64_t bytes);
+/* Takes them from the snapshots that have a time, when a release has purged the value. */
+void history_snapshots_refund(const struct history_cover *cover, uint64_t began, uint64_t time,
                               uint64_t bytes);
 
 #endif

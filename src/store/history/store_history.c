@@ -84,6 +84,11 @@ uint64_t store_history_bytes(const struct store_replica *replica)
     return replica->history ? replica->history->bytes : 0;
 }
 
+uint64_t store_history_churn(const struct store_replica *replica)
+{
+    return replica->history ? replica->history->churn : 0;
+}
+
 bool store_history_has_garbage(const struct store_replica *replica)
 {
     return replica->history && replica->history->sweep.at.size > 0;
@@ -215,7 +220,7 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
             step.number != 0 && replica->partition.version_base + index >= step.number;
         return is_repeated ? 0 : apply_gap(replica, step.time, command->time, err);
     }
-    result->time = step.action == HISTORY_PURGE ? 0 : result->time;
+    result->time = step.action == HISTORY_PURGE || step.action == HISTORY_RELEASE ? 0 : result->time;
     if (!replica->history ||
         (step.generation != 0 && step.generation != store_history_generation(replica))) {
         return 0;
@@ -230,6 +235,7 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
     case HISTORY_SWEEP:
         return history_apply_sweep(replica, index, err);
     case HISTORY_PURGE:
+    case HISTORY_RELEASE:
         return history_apply_purge(replica, index, &step, result, err);
     default:
         CHECK(step.action == HISTORY_OFFER);
@@ -555,6 +561,7 @@ void store_history_install(struct store_replica *replica, struct store_planned *
         history_snapshots_charge(&history->cover, history->began, time, history->snapshot_bytes);
     }
     table->bytes += history->cost;
+    table->churn += history->cover.last ? history->cost : 0;
     table->newest = time > table->newest ? time : table->newest;
     if (table->has_filters && !history->is_abbreviated && history->old.value.size > 0 &&
         (history_cover_versions_max(&history->cover) > 0 ||

@@ -11,6 +11,7 @@
 #ifndef STORE_STORE_HISTORY_H
 #define STORE_STORE_HISTORY_H
 
+#include "base/internal_key.h"
 #include "store/history/command_history.h"
 #include "store/store.h"
 
@@ -74,9 +75,12 @@ bool store_history_has_garbage(const struct store_replica *replica);
  * one, so it is best left until some have accumulated. */
 bool store_history_awaits_sweep(const struct store_replica *replica);
 /* Returns 1 if this snapshot keeps an old value of the key, which a purge does not erase, else
- * 0. */
+ * 0. `scopes` is empty, or the bitmap of a HISTORY_RELEASE. */
 int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index,
-                                     struct span key, struct err *err);
+                                     struct span key, struct span scopes, struct err *err);
+/* Returns a local number that grows by the bytes of linked inodes and attribute lists which
+ * HISTORY_RELEASE may have become able to free. */
+uint64_t store_history_churn(const struct store_replica *replica);
 
 /* --- Completeness
  *
@@ -164,5 +168,45 @@ struct journal_query {
 int store_journal_walk(struct store_replica *replica, const struct journal_query *query,
                        bool (*visit)(void *ctx, const struct history_change *change), void *ctx,
                        struct span *last, struct err *err);
+
+/* --- Surveys
+ *
+ * Each call reads one page, and advances *place, which is empty at first. It returns 1 if more is
+ * left, 0 at the end, or an error. A place is valid on every replica of the partition. */
+
+struct history_place {
+    size_t size;
+    uint8_t bytes[1 + LIMIT_KEY_BYTES];
+};
+
+/* The history of a key that lies on several pages is reported in parts. */
+struct history_usage {
+    struct span key;
+    size_t prefix_size; /* of the rule */
+    uint64_t bytes, changes;
+};
+
+typedef void history_usage_fn(void *ctx, const struct history_usage *usage);
+
+/* Reports what each rule keeps of each key with its prefix. */
+int store_history_survey_keys(struct store_replica *replica, struct history_place *place,
+                              history_usage_fn *visit, void *ctx, struct err *err);
+/* Reports the bytes of the old values of each linked inode and attribute list that has any. A page
+ * has at most 2048. */
+int store_history_survey_linked(struct store_replica *replica, struct history_place *place,
+                                history_usage_fn *visit, void *ctx, struct err *err);
+
+struct history_reference {
+    struct internal_id target;
+    struct internal_id inode; /* the linked inode that refers to it, or INTERNAL_NONE for a name */
+    size_t scope;             /* for a name: a scope that keeps it */
+};
+
+/* Reports the references of all present and past records of the kept keys and linked inodes. It may
+ * omit those of a scope that contains the targets themselves. `visit` returns false if it wants no
+ * further scopes of that record. */
+int store_history_survey_references(struct store_replica *replica, struct history_place *place,
+                                    bool (*visit)(void *ctx, const struct history_reference *),
+                                    void *ctx, struct err *err);
 
 #endif

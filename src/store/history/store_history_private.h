@@ -3,6 +3,7 @@
  *   store_history.c         records changes, applies the policy, loads and stores the table
  *   store_history_read.c    gets, cursors and the journal
  *   store_history_trim.c    trimming, sweeping and purging
+ *   store_history_survey.c  the space of each key, and the names of linked inodes
  *   store_history_index.c   finds a key's changes, and the deleted keys in order
  *   store_history_chunks.c  keeps the chunks of old large values
  *

@@ -227,10 +227,11 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
 }
 
 int store_history_snapshot_has_value(struct store_replica *replica, size_t snapshot_index,
-                                     struct span key, struct err *err)
+                                     struct span key, struct span scopes, struct err *err)
 {
     const struct table_snapshot *snapshot = &replica->history->snapshots[snapshot_index];
-    struct history_cover cover = history_table_cover(replica->history, key);
+    bool room[HISTORY_SCOPES_MAX];
+    struct history_cover cover = scopes.size > 0 ? history_table_cover_some(replica->history, key, scopes, room) : history_table_cover(replica->history, key);
     const struct history_scope *scope = cover.first;
     while (scope && !span_equal(scope->prefix, snapshot->state.snapshot.prefix)) {
         scope = history_cover_next(&cover, scope);
@@ -251,7 +252,7 @@ int store_history_snapshot_has_value(struct store_replica *replica, size_t snaps
     rc = history_index_find(&seeker, HISTORY_WHOLE, history_position_span(&at), false, &at, err);
     rc = rc == 0 ? history_journal_get(&seeker, history_position_span(&at), &found, err) : rc;
     store_state_seeker_close(&seeker);
-    return rc == 0 ? found.entry.old.version != 0 : rc == ERR_NOT_FOUND ? 0 : rc;
+    return rc == 0 ? found.entry.old.version != 0 && !found.entry.change.is_purged : rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
 /* --- Ranges: the present keys merged with the deleted ones (H3) */

@@ -1,5 +1,5 @@
 /* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and snapshots have
- * left, HISTORY_PURGE for the old values of one key, and HISTORY_SHED for those of linked inodes.
+ * left, HISTORY_PURGE and HISTORY_RELEASE for the old values of one key, and HISTORY_SHED for those of linked inodes.
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
  * allocates all memory, and then changes them. It goes from old to new, which keeps H2. The bounds
@@ -130,6 +130,7 @@ static void install_purged(struct store_replica *replica, struct victim *victim)
     struct history_cover cover = history_table_cover(replica->history, purged.change.key);
     uint64_t freed = victim->cost - history_entry_cost(&purged);
     history_rules_charge(&cover, purged.change.position, -(int64_t)freed);
+    history_snapshots_refund(&cover, purged.began, purged.change.origin.time, purged.change.old_size);
     replica->history->bytes -= freed;
     store_state_drop(replica, item->key, item->checksum);
     store_state_add(replica, item->key, blob_span(victim->purged), victim->purged);
@@ -320,6 +321,7 @@ int history_apply_trim(struct store_replica *replica, uint64_t index,
         rule->state.shared_bytes -= shared_bytes;
         rule->state.since = history_position_time(history_position_span(&rule->trimmed));
         rule->state.cut = is_cut && step.examined > 0 ? rule->state.since : rule->state.cut;
+        replica->history->churn += shared_bytes;
         result->version = bytes;
         rc = step_install(&step, err);
     } else {
@@ -387,7 +389,7 @@ int history_apply_sweep(struct store_replica *replica, uint64_t index, struct er
 
 /* Returns ERR_NOT_FOUND if it has reached `until`. */
 static int collect_purged(struct step *step, const struct history_cover *cover, uint64_t until,
-                          struct err *err)
+                          bool spares_rules, struct err *err)
 {
     int rc = 0;
     for (; rc == 0 && !step_is_full(step); step->examined++) {
@@ -398,7 +400,9 @@ static int collect_purged(struct step *step, const struct history_cover *cover, 
             return rc != 0 ? rc : ERR_NOT_FOUND;
         }
         rc = history_journal_get(&step->seeker, history_position_span(&step->at), &found, err);
-        if (rc == 0 && found.entry.old.version != 0 && !(found.entry.flags & ENTRY_PURGED) &&
+        if (rc == 0 && spares_rules) {
+            rc = thin_entry(step, cover, &found, err);
+        } else if (rc == 0 && found.entry.old.version != 0 && !(found.entry.flags & ENTRY_PURGED) &&
             !is_in_snapshot(cover, &found.entry)) {
             rc = add_purged(step, &found, err);
         }
@@ -410,15 +414,21 @@ int history_apply_purge(struct store_replica *replica, uint64_t index,
                         const struct history_step *asked, struct store_result *result,
                         struct err *err)
 {
-    struct history_cover cover = history_table_cover(replica->history, asked->bytes);
+    struct history_release release = { .key = asked->bytes }; /* without a bitmap, all scopes count */
+    if (asked->action == HISTORY_RELEASE) {
+        history_release_unpack(asked->bytes, &release); /* history_step_unpack has checked it */
+    }
+    bool room[HISTORY_SCOPES_MAX];
+    struct history_cover cover =
+        history_table_cover_some(replica->history, release.key, release.scopes, room);
     struct history_position after;
-    history_position_make(asked->number, UINT32_MAX, asked->bytes, &after);
+    history_position_make(asked->number, UINT32_MAX, release.key, &after);
     struct step step;
     int rc = step_begin(&step, replica, index, &after, err);
     if (rc != 0) {
         return rc;
     }
-    rc = collect_purged(&step, &cover, asked->time, err);
+    rc = collect_purged(&step, &cover, asked->time, release.spares_rules, err);
     bool is_done = rc == ERR_NOT_FOUND;
     rc = rc == 0 || is_done ? step_reserve(&step, err) : rc;
     if (rc == 0) {

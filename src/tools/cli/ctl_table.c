@@ -463,8 +463,14 @@ const struct ctl_command ctl_commands[] = {
         .summary = "list the rules, their space and how far back they reach",
         .arguments = "",
         .run = ctl_history_list,
-        .details = "USED is the space in one replica.",
-        .examples = { "cairn history list" },
+        .options = {
+            { "keys", 0, "N",
+              "show the N keys with the most history in each rule (default: 3, as far as one "
+              "second finds them; none with -o json)" },
+        },
+        .details = "USED is the space in one replica. Hard-linked files and extended attributes "
+                   "are shown separately, and do not count toward LIMIT.",
+        .examples = { "cairn history list", "cairn history list --keys 20" },
     },
     {
         .name = "history stop",

@@ -10,7 +10,12 @@
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 
-enum { DURATION_BYTES = 24 };
+enum {
+    DURATION_BYTES = 24,
+    LARGEST_DEFAULT = 3,
+    LARGEST_MAX = 100,
+    SEARCH_DEFAULT_MS = 1000, /* for the largest keys, without --keys */
+};
 
 static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
 {
@@ -48,6 +53,21 @@ static json_t *rule_json(const struct cairn_history_report *report, size_t index
     json_object_set_new(object, "linked_bytes", json_integer((json_int_t)details->linked_bytes));
     json_object_set_new(object, "short", json_boolean(details->is_short));
     return object;
+}
+
+static void add_largest_json(const struct cairn_rule_details *details, json_t *object)
+{
+    json_t *keys = json_array();
+    for (size_t i = 0; i < details->largest_count; i++) {
+        const struct cairn_key_usage *usage = &details->largest[i];
+        json_t *item = json_object();
+        ctl_json_bytes(item, "key", usage->key, usage->key_size);
+        json_object_set_new(item, "bytes", json_integer((json_int_t)usage->bytes));
+        json_object_set_new(item, "changes", json_integer((json_int_t)usage->changes));
+        json_array_append_new(keys, item);
+    }
+    json_object_set_new(object, "largest", keys);
+    json_object_set_new(object, "largest_partial", json_boolean(details->is_largest_partial));
 }
 
 static json_t *snapshot_json(const struct cairn_named_snapshot *snapshot)
@@ -193,6 +213,20 @@ static void print_details(const struct cairn_rule_details *details)
     if (details->is_short) {
         printf("%10sshorter than promised: it was trimmed by size or for space\n", "");
     }
+    char size[UNITS_TEXT_BYTES], key[PAST_KEY_TEXT_BYTES];
+    if (details->linked_bytes > 0) {
+        printf("%19s %10s  more for hard-linked files and extended attributes\n", "",
+               units_format_bytes(details->linked_bytes, size));
+    }
+    for (size_t i = 0; i < details->largest_count; i++) {
+        const struct cairn_key_usage *usage = &details->largest[i];
+        printf("%19s %10s  in %" PRIu64 " change%s of %s\n", "",
+               units_format_bytes(usage->bytes, size), usage->changes, past_plural(usage->changes),
+               ctl_escape(usage->key, usage->key_size, key, sizeof key));
+    }
+    if (details->is_largest_partial) {
+        printf("%32sother keys may be larger; pass --keys N and a longer --timeout\n", "");
+    }
 }
 
 static void print_rules(const struct cairn_history_report *report)
@@ -223,16 +257,29 @@ static void warn_if_partial(const struct cairn_history_report *report)
 
 int ctl_history_list(struct ctl *ctl)
 {
-    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    const char *keys = ctl_option(ctl, "keys");
+    uint64_t largest = ctl_is_json(ctl) ? 0 : LARGEST_DEFAULT;
+    if (keys && !ctl_parse_u64("--keys", keys, &largest)) {
+        return CTL_USAGE_EXIT;
+    }
+    if (largest > LARGEST_MAX) {
+        return ctl_usage("--keys can be at most %d", LARGEST_MAX);
+    }
+    struct cairn_rules_options options = { .largest_count = (uint32_t)largest,
+                                           .search_ms = keys ? 0 : SEARCH_DEFAULT_MS };
     struct cairn_history_report *report;
-    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    int status = cairn_history_rules(ctl_open(ctl), &options, &report);
     if (status != 0) {
         return ctl_fail_last(ctl, status);
     }
     if (ctl_is_json(ctl)) {
         uint64_t count = 0;
         for (size_t i = 0; i < report->rule_count; i++) {
-            past_json_add(ctl, rule_json(report, i), &count);
+            json_t *object = rule_json(report, i);
+            if (largest > 0) {
+                add_largest_json(cairn_rule_details(report, i), object);
+            }
+            past_json_add(ctl, object, &count);
         }
         past_json_end(ctl, count);
     } else if (report->rule_count > 0) {

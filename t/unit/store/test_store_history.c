@@ -278,9 +278,9 @@ static void a_snapshot_records_only_first_changes(void **state)
     assert_int_equal(store_history_bytes(fixture->replica), bytes);
     expect(fixture, "k", time, "held");
     assert_int_equal(
-        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("k"), NULL), 1);
+        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("k"), span_of(NULL, 0), NULL), 1);
     assert_int_equal(
-        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("new"), NULL), 0);
+        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("new"), span_of(NULL, 0), NULL), 0);
 }
 
 static void each_of_many_snapshots_keeps_its_version(void **state)
