@@ -24,7 +24,7 @@ enum {
     FILLER = UINT32_MAX, /* the group number of a filler */
 };
 
-enum place { PLACE_RING, PLACE_BLOB }; /* where a value is stored */
+enum place { PLACE_RING, PLACE_BLOB, PLACE_NONE }; /* where a value is stored */
 
 struct slot {
     uint32_t size;   /* of the whole slot; a multiple of ALIGNMENT */
@@ -262,6 +262,25 @@ void changes_note(struct changes *changes, uint32_t number, enum change_kind kin
     changes->head += size;
 }
 
+void changes_drop_values(struct changes *changes, uint32_t number, struct span key)
+{
+    CHECK(number < changes->group_count);
+    const struct group_state *group = &changes->groups[number];
+    const struct slot *slot;
+    bool is_replaced = false;
+    for (uint64_t last = group->last; (slot = slot_of_group(changes, group, last));
+         last = slot->before) {
+        size_t attributes_size = slot->has_attributes ? sizeof(struct attributes) : 0;
+        if (!span_equal(span_of(slot->rest + attributes_size, slot->key_size), key)) {
+            continue;
+        }
+        if (is_replaced) {
+            ((struct slot *)(uintptr_t)slot)->place = PLACE_NONE;
+        }
+        is_replaced = true;
+    }
+}
+
 /* --- Reading */
 
 uint64_t changes_end(const struct changes *changes)
@@ -312,7 +331,7 @@ static struct span value_of(const struct changes *changes, const struct slot *sl
         bool is_referenced = slot->value_at >= changes->blob_first;
         return span_of(is_referenced ? slot->value : NULL, is_referenced ? slot->value_size : 0);
     }
-    if (changes->values_head - slot->value_at > changes->value_bytes) {
+    if (slot->place == PLACE_NONE || changes->values_head - slot->value_at > changes->value_bytes) {
         return span_of(NULL, 0);
     }
     return span_of(changes->values + (slot->value_at & (changes->value_bytes - 1)),

@@ -89,6 +89,16 @@ static int scan_open(struct client_cursor *base, const void *given, uint64_t now
     return 0;
 }
 
+static void name_purged_key(const struct cairn_scan *scan)
+{
+    char text[160] = "";
+    const uint8_t *key = scan->entry.key;
+    for (size_t i = 0; i < scan->entry.key_size && i + 1 < sizeof text; i++) {
+        text[i] = (char)(key[i] >= ' ' && key[i] < 0x7f ? key[i] : '?');
+    }
+    core_set_error(scan->base.inner->core, ERR_PURGED, text);
+}
+
 /* Completes the entry of a hard link with the value and metadata of its inode. Returns 1 on
  * success, 0 if the file has been deleted meanwhile, ERR_BUSY, or another error. */
 static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
@@ -100,6 +110,9 @@ static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
     }
     if (result->status != 0) {
         int status = result->status == ERR_NOT_FOUND ? 0 : result->status;
+        if (status == ERR_PURGED) { /* the caller does not know the key yet */
+            name_purged_key(scan);
+        }
         client_cursor_end_inode(&scan->base);
         return status;
     }

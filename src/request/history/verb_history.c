@@ -147,7 +147,8 @@ void history_list(struct history_request *history)
  *
  * Each step purges some versions of one key in its partition, and says where to continue. It also
  * names the linked inodes and attribute lists to which those versions referred, which are purged
- * afterwards. */
+ * afterwards. Every snapshot keeps those, so if one still has a value, a release (verb_history_links.c)
+ * follows. It leaves the value only to the snapshots whose names refer to it. */
 
 struct purging {
     struct buf inodes, lists; /* their numbers, 8 bytes each */
@@ -155,6 +156,11 @@ struct purging {
     uint64_t resume;
     uint64_t purged;
     struct buf snapshots; /* ids of the snapshots that still have a value, 8 bytes each */
+    struct history_request *history;
+    /* The packed targets of which snapshots have kept a value, and the ids of those snapshots. */
+    struct buf held, holders;
+    size_t released; /* bytes of `held` */
+    struct link_release release;
 };
 
 static bool has_number(const struct buf *set, uint64_t number)
@@ -237,6 +243,70 @@ static struct internal_id target_at(const struct purging *purging, size_t index)
                                        get_u64(purging->lists.data + at - lists_at) };
 }
 
+static void release_held(struct history_request *history);
+
+static bool add_ids(struct buf *set, struct mem_gate *gate, const struct buf *ids)
+{
+    return add_numbers(set, gate, (const uint64_t *)(const void *)ids->data,
+                       ids->size / sizeof(uint64_t));
+}
+
+/* If the release has failed, the answer names every snapshot that may have a value. */
+static void released(struct link_release *release, bool is_complete)
+{
+    struct purging *purging = container_of(release, struct purging, release);
+    struct request *request = purging->history->request;
+    purging->purged += release->purged;
+    if (!add_ids(&purging->snapshots, env_gate(request->host->env, MEM_REQUEST),
+                 is_complete ? &release->holds : &purging->holders)) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+        return;
+    }
+    purging->released = is_complete ? purging->released + release->targets.size : purging->held.size;
+    release_held(purging->history);
+}
+
+static void release_held(struct history_request *history)
+{
+    struct request *request = history->request;
+    struct purging *purging = history->purging;
+    struct link_release *release = &purging->release;
+    size_t size = purging->held.size - purging->released;
+    size_t size_max = (size_t)LINK_TARGETS_MAX * LINK_TARGET_BYTES;
+    uint64_t now_us = env_now_us(request->host->env);
+    uint64_t left_us = request->deadline_us > now_us ? request->deadline_us - now_us : 0;
+    link_release_fini(release);
+    if (size == 0) {
+        answer_purge(history);
+        return;
+    }
+    size = size < size_max ? size : size_max;
+    release->is_purge = true;
+    release->done = released;
+    if (buf_try_reserve(&release->targets, env_gate(request->host->env, MEM_REQUEST), size)) {
+        buf_append(&release->targets, purging->held.data + purging->released, size);
+    }
+    if (release->targets.size == 0 ||
+        !link_release_begin(release, history_of(request), now_us + left_us / 4 * 3)) {
+        released(release, false);
+    }
+}
+
+/* Notes the snapshots that have a value of the key that was just purged. */
+static bool add_holders(struct purging *purging, struct mem_gate *gate, const StepResponse *answer)
+{
+    if (purging->done == 0 || answer->n_holds == 0) {
+        return add_numbers(&purging->snapshots, gate, answer->holds, answer->n_holds);
+    }
+    if (!add_numbers(&purging->holders, gate, answer->holds, answer->n_holds) ||
+        !buf_try_reserve(&purging->held, gate, LINK_TARGET_BYTES)) {
+        return false;
+    }
+    link_target_pack(target_at(purging, purging->done - 1),
+                     buf_extend(&purging->held, LINK_TARGET_BYTES));
+    return true;
+}
+
 static void purged(struct broadcast *broadcast);
 
 static void purge(struct history_request *history)
@@ -247,7 +317,7 @@ static void purge(struct history_request *history)
     char room[INTERNAL_KEY_BYTES];
     struct span key = span_of_field(history->asked->prefix);
     if (purging->done > count_targets(purging)) {
-        answer_purge(history);
+        release_held(history);
         return;
     }
     if (purging->done > 0) {
@@ -277,7 +347,7 @@ static void purged(struct broadcast *broadcast)
     purging->purged += answer ? answer->purged : 0;
     if (!answer || !add_numbers(&purging->inodes, gate, answer->inodes, answer->n_inodes) ||
         !add_lists(&purging->lists, gate, answer) ||
-        !add_numbers(&purging->snapshots, gate, answer->holds, answer->n_holds)) {
+        !add_holders(purging, gate, answer)) {
         request_park(history->request);
         return;
     }
@@ -495,6 +565,7 @@ static void history_start(struct request *request, const struct frame *frame)
         asked->claim = (char *)(uintptr_t)protobuf_c_empty_string;
     }
     *history = (struct history_request){ .request = request, .asked = asked, .purging = purging };
+    purging->history = history;
     request->history = history;
     route(request);
 }
@@ -514,6 +585,9 @@ static void history_drop(struct request *request)
     buf_fini(&history->purging->inodes);
     buf_fini(&history->purging->lists);
     buf_fini(&history->purging->snapshots);
+    buf_fini(&history->purging->held);
+    buf_fini(&history->purging->holders);
+    link_release_fini(&history->purging->release);
     request->history = NULL;
 }
 

@@ -444,6 +444,10 @@ static void scan_forward_answered(struct forward *forward, const struct frame *f
     struct scan_source *source = forward->source;
     if (request_is_elsewhere(frame->status)) {
         scan_forward_lost(forward);
+    } else if (past_is_refusal(frame->status)) { /* its text names the purged key */
+        const Cairn__V1__ErrorInfo *info =
+            message_unpack(&cairn__v1__error_info__descriptor, &request->allocator, frame->message);
+        request_fail(request, frame->status, info ? info->text : NULL);
     } else if (frame->status != 0) {
         request_fail(request, frame->status, frame->status == ERR_USAGE ? past_future_text : NULL);
     } else if (!take_page(request, source, frame)) {

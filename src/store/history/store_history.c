@@ -16,6 +16,7 @@
 #include "base/batch_note.h"
 #include "base/check.h"
 #include "base/file_id.h"
+#include "store/changes.h"
 
 enum {
     /* An entry that copies more than this many bytes of old values waits for the flush if the
@@ -221,6 +222,9 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
         return is_repeated ? 0 : apply_gap(replica, step.time, command->time, err);
     }
     result->time = step.action == HISTORY_PURGE || step.action == HISTORY_RELEASE ? 0 : result->time;
+    if (step.action == HISTORY_PURGE && step.number == 0) { /* watches replay values without a rule */
+        changes_drop_values(replica->store->changes, replica->group, step.bytes);
+    }
     if (!replica->history ||
         (step.generation != 0 && step.generation != store_history_generation(replica))) {
         return 0;

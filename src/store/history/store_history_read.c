@@ -6,6 +6,8 @@
  * versions the key has. */
 #include "store/history/store_history_private.h"
 
+#include <stdio.h>
+
 #include "base/check.h"
 #include "base/date.h"
 #include "base/hlc.h"
@@ -102,9 +104,17 @@ struct lookup {
     const struct record *present; /* with its commit time; NULL: absent */
 };
 
-static int refuse_purged(struct err *err)
+/* The text names the key, which a scan's caller does not know. It is escaped, and may be cut. */
+static int refuse_purged(struct span key, struct err *err)
 {
-    return err_set(err, ERR_PURGED, "%s", err_info(ERR_PURGED)->text);
+    char text[200] = "";
+    size_t size = 0, at = 0;
+    for (; at < key.size && size + sizeof "\\xff" <= sizeof text; at++) {
+        bool is_plain = key.data[at] >= ' ' && key.data[at] < 0x7f && key.data[at] != '\\';
+        size += (size_t)snprintf(text + size, sizeof text - size, is_plain ? "%c" : "\\x%02x",
+                                 key.data[at]);
+    }
+    return err_set(err, ERR_PURGED, "%s%s", text, at < key.size ? "..." : "");
 }
 
 static int get_verified(const struct lookup *lookup, const struct history_position *position,
@@ -118,7 +128,7 @@ static int get_verified(const struct lookup *lookup, const struct history_positi
         return rc;
     }
     return out->entry.flags & ENTRY_PURGED
-               ? refuse_purged(err)
+               ? refuse_purged(lookup->key, err)
                : store_state_verify_item(lookup->seeker, &out->item, err);
 }
 

@@ -203,6 +203,11 @@ static int add_fetched(struct run *run, struct cairn_result *results)
             continue;
         }
         const struct cairn_result *result = &results[at++];
+        if (result->status == CAIRN_PURGED) {
+            char key[PAST_KEY_TEXT_BYTES];
+            return local(run, err_set(&run->err, ERR_PURGED, "%s: %s", err_info(ERR_PURGED)->text,
+                                      ctl_escape(change->key.data, change->key.size, key, sizeof key)));
+        }
         status = result->status ? result->status
                                 : add_value(run, change->key, &result->meta, result->value,
                                             result->value_size);
@@ -229,7 +234,7 @@ static int fetch(struct run *run)
         }
     }
     int status = count ? cairn_call_many(ctl_open(run->ctl), requests, count, results) : 0;
-    status = status ? status : add_fetched(run, results);
+    status = status == 0 || status == CAIRN_PURGED ? add_fetched(run, results) : status;
     for (size_t i = 0; i < count; i++) {
         cairn_result_free(&results[i]);
     }

@@ -266,6 +266,9 @@ static int write_rows(struct export *export, int *exit_code)
             continue; /* its transaction has not committed */
         }
         status = add_row(export, &entry);
+        if (status == CAIRN_PURGED) {
+            *exit_code = ctl_fail_key(export->ctl, status, entry.key, entry.key_size);
+        }
         if (status != 0) {
             break;
         }
