@@ -236,6 +236,7 @@ static void history_begin(struct part *part)
     past->has_purges = past_draw(past, 100) < 40;
     past->has_undos = past_draw(past, 100) < 70;
     past->ends_by_age = past_draw(past, 100) < 50;
+    past->has_filters = past->has_purges && (past->ends_by_age || past->has_ttls);
     past_draw_slots(past);
     for (uint32_t i = 0; i < part->workload->config.clients; i++) {
         caller_set_log_page(&part->workload->callers[i], past_draw(past, 2) == 0 ? 600 : 0);

@@ -54,6 +54,7 @@ struct past {
         bool is_set, is_busy;
     } slots[PAST_PREFIXES]; /* one for each possible rule */
     bool has_links, has_ttls, has_purges, has_undos;
+    bool has_filters;                   /* rules exclude keys and limit their versions */
     bool ends_by_age;                   /* at the end rules are shortened, not removed */
     uint64_t now_time;                  /* the latest answer to "now"; 0: none */
     uint64_t values;                    /* how many were made */
@@ -148,7 +149,14 @@ bool past_rule_recorded(const struct past *past, struct past_range range, uint64
 /* Whether a named snapshot guarantees the range at `time`, for the whole call. */
 bool past_snapshot_covers(const struct past *past, const struct past_call *call,
                           struct past_range range, uint64_t time);
+/* Whether a rule that was asked for before the call ended excludes the key. */
+bool past_may_be_excluded(const struct past *past, const struct past_call *call, struct span key);
+/* The least limit on versions among such rules for the range's keys; UINT32_MAX: there is none. */
+uint32_t past_least_versions(const struct past *past, const struct past_call *call,
+                             struct past_range range);
 /* Whether a purge that began before the call ended can have erased a value in the range. */
+bool past_has_purge(const struct past *past, const struct past_call *call, struct past_range range);
+/* The same for a purge or a limit on versions. */
 bool past_may_be_purged(const struct past *past, const struct past_call *call,
                         struct past_range range);
 /* Whether a purge that ended before the call must have erased this version. */

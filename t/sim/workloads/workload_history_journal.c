@@ -215,7 +215,7 @@ static bool is_selected(const struct journal_call *journal, const struct ledger_
 }
 
 /* Returns what is wrong with an entry, or NULL. */
-static const char *find_flaw(const struct journal_call *journal, const struct journal_seen *seen)
+static const char *find_flaw(const struct past *past, const struct journal_call *journal, const struct journal_seen *seen)
 {
     const struct cairn_log_entry *entry = &seen->entry;
     const struct ledger_change *change =
@@ -237,6 +237,10 @@ static const char *find_flaw(const struct journal_call *journal, const struct jo
         entry->size != change->value.size ||
         entry->old_size != (change->previous ? change->previous->value.size : 0)) {
         return "its kind, version or size is wrong";
+    }
+    if (change->other && !seen->other &&
+        past_may_be_excluded(past, &journal->call, change->other->name)) {
+        return NULL;
     }
     return change->other && change->other != seen->other ? "the rename's other key is wrong" : NULL;
 }
@@ -297,7 +301,7 @@ static void judge_entries(struct past *past, const struct journal_call *journal,
     uint64_t now = find_least_now(past, &journal->call);
     for (size_t i = 0; i < journal->count; i++) {
         const struct journal_seen *seen = &journal->seen[i];
-        const char *flaw = find_flaw(journal, seen);
+        const char *flaw = find_flaw(past, journal, seen);
         if (i > 0 && compare_commits(journal, seen[-1].entry.commit, seen->entry.commit) > 0) {
             flaw = "it is out of order";
         }
@@ -315,7 +319,8 @@ static void judge_entries(struct past *past, const struct journal_call *journal,
             continue;
         }
         size_t count = count_entries(journal, change);
-        if (count > 1 || (count == 0 && is_due(journal, change, now, has_gaps))) {
+        if (count > 1 || (count == 0 && is_due(journal, change, now, has_gaps) &&
+                          !past_may_be_excluded(past, &journal->call, change->key->name))) {
             past_fail(past, &journal->call, "a log since %016lx has %zu entries for %s at %016lx",
                       journal->since, count, ledger_name(change->key->name), change->commit.time);
             return;
@@ -355,7 +360,7 @@ static bool is_right(struct past *past, const struct diff_call *diff, const stru
         past_may_be_purged(past, &diff->call, (struct past_range){ key->name, true })) {
         kind = CAIRN_LOG_UPDATE; /* a purged value counts as different */
     }
-    return !seen ? kind == 0
+    return !seen ? kind == 0 || past_may_be_excluded(past, &diff->call, key->name)
                  : seen->kind == kind && seen->from_version == (before ? before->version : 0) &&
                        seen->to_version == (after ? after->version : 0);
 }
@@ -412,6 +417,10 @@ static void judge_diff(struct past *past, const struct diff_call *diff)
         uint64_t time = i == 0 ? diff->from : diff->to;
         is_covered = is_covered && (time == 0 || past_rule_covers(past, call, diff->range, time) ||
                                     past_snapshot_covers(past, call, diff->range, time));
+    }
+    for (size_t i = 0; i < PAST_KEYS; i++) { /* it may be excluded between its log and its read */
+        is_covered = is_covered && !(past_range_has(diff->range, past->keys[i]) &&
+                                     past_may_be_excluded(past, call, past->keys[i]->name));
     }
     if (call->status == CAIRN_NO_HISTORY && is_covered) {
         past_fail(past, call, "the difference of %s from %016lx to %016lx finds no history",

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "client/history/history_admin.h"
 
 enum {
     SECOND_US = 1000 * 1000,
@@ -21,11 +22,18 @@ enum {
     SNAPSHOTS_ALIVE = 5,
 };
 
+/* A pattern, and the first letters of the files that it matches in every directory. */
+static const struct exclusion {
+    const char *pattern, *letters;
+} exclusions[] = { { "e", "e" }, { "[bf]", "bf" }, { "**/g", "g" }, { "j*", "j" } };
+
 /* A KEEP, or a STOP if keep_us is 0. */
 struct rule {
     struct past_call call;
     struct past_slot *slot;
     uint64_t keep_us, max_bytes, since;
+    const struct exclusion *exclusion; /* may be NULL */
+    uint32_t max_versions;
 };
 
 struct purge {
@@ -56,18 +64,28 @@ static void on_report(void *arg, int status, struct cairn_history_report *report
     free(report);
 }
 
+static void submit_admin(struct session *session, struct history_admin_request request,
+                         struct span prefix, heard_fn *heard)
+{
+    ((struct past_session *)session->own)->heard = heard;
+    request.base.timeout_ms = REQUEST_MS;
+    request.base.prefix = prefix.data;
+    request.base.prefix_size = prefix.size;
+    uint64_t now_us = session_begin(session);
+    int status =
+        history_admin_submit(session->caller->core, &request, on_report, session, now_us, NULL);
+    CHECK(status == 0);
+    session_submitted(session);
+}
+
 static void submit(struct session *session, struct cairn_history_request request,
                    struct span prefix, heard_fn *heard)
 {
-    ((struct past_session *)session->own)->heard = heard;
-    request.timeout_ms = REQUEST_MS;
-    request.prefix = prefix.data;
-    request.prefix_size = prefix.size;
-    uint64_t now_us = session_begin(session);
-    int status =
-        core_history_submit(session->caller->core, &request, on_report, session, now_us, NULL);
-    CHECK(status == 0);
-    session_submitted(session);
+    bool finds_keys = request.verb == CAIRN_HISTORY_LIST && past_of(session)->has_filters;
+    submit_admin(session,
+                 (struct history_admin_request){ .base = request,
+                                                 .listing.largest_count = finds_keys ? 3 : 0 },
+                 prefix, heard);
 }
 
 void past_draw_slots(struct past *past)
@@ -114,13 +132,23 @@ static void ask_rule(struct session *session, struct past_slot *slot, uint64_t k
     rule->keep_us = keep_us;
     rule->max_bytes = max_bytes;
     slot->is_busy = true;
-    submit(
-        session,
-        (struct cairn_history_request){ .verb = keep_us ? CAIRN_HISTORY_KEEP : CAIRN_HISTORY_STOP,
-                                        .keep_us = keep_us,
-                                        .max_bytes = max_bytes,
-                                        .is_forced = true },
-        slot->prefix, hear_rule);
+    struct past *past = past_of(session);
+    struct cairn_rule_filter filter = { 0 };
+    if (past->has_filters && keep_us != 0 && past_draw(past, 3) == 0) {
+        rule->exclusion = &exclusions[past_draw(past, sizeof exclusions / sizeof *exclusions)];
+        filter.exclusions = &rule->exclusion->pattern;
+        filter.exclusion_count = 1;
+    }
+    if (past->has_filters && keep_us != 0 && past_draw(past, 3) == 0) {
+        filter.max_versions = rule->max_versions = 1 + (uint32_t)past_draw(past, 4);
+    }
+    struct cairn_history_request request = { .verb =
+                                                 keep_us ? CAIRN_HISTORY_KEEP : CAIRN_HISTORY_STOP,
+                                             .keep_us = keep_us,
+                                             .max_bytes = max_bytes,
+                                             .is_forced = true };
+    submit_admin(session, (struct history_admin_request){ .base = request, .filter = &filter },
+                 slot->prefix, hear_rule);
 }
 
 static void ask_keep(struct session *session, struct past_slot *slot)
@@ -375,7 +403,8 @@ bool past_rule_covers(const struct past *past, const struct past_call *call,
                       struct past_range range, uint64_t time)
 {
     uint64_t age_us = call->end_us - ledger_reached_us(past->ledger, time);
-    if (call->end_us >= past->part->workload->squeezed_us) {
+    if (call->end_us >= past->part->workload->squeezed_us ||
+        (range.is_key && past_may_be_excluded(past, call, range.text))) {
         return false;
     }
     for (size_t i = 0; i < past->rules.count; i++) {
@@ -414,8 +443,44 @@ bool past_snapshot_covers(const struct past *past, const struct past_call *call,
     return false;
 }
 
+bool past_may_be_excluded(const struct past *past, const struct past_call *call, struct span key)
+{
+    size_t letter_at = strlen(LEDGER_PREFIX "0/");
+    for (size_t i = 0; key.size > letter_at && i < past->rules.count; i++) {
+        const struct rule *rule = past->rules.items[i];
+        if (rule->exclusion && rule->call.begin_us <= call->end_us &&
+            span_has_prefix(key, rule->slot->prefix) &&
+            strchr(rule->exclusion->letters, key.data[letter_at])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+uint32_t past_least_versions(const struct past *past, const struct past_call *call,
+                             struct past_range range)
+{
+    uint32_t least = UINT32_MAX;
+    for (size_t i = 0; i < past->rules.count; i++) {
+        const struct rule *rule = past->rules.items[i];
+        if (rule->max_versions != 0 && rule->max_versions < least &&
+            rule->call.begin_us <= call->end_us &&
+            (span_has_prefix(range.text, rule->slot->prefix) ||
+             span_has_prefix(rule->slot->prefix, range.text))) {
+            least = rule->max_versions;
+        }
+    }
+    return least;
+}
+
 bool past_may_be_purged(const struct past *past, const struct past_call *call,
                         struct past_range range)
+{
+    return past_has_purge(past, call, range) ||
+           past_least_versions(past, call, range) != UINT32_MAX;
+}
+
+bool past_has_purge(const struct past *past, const struct past_call *call, struct past_range range)
 {
     bool has_links = range.is_key && ledger_key(past->ledger, range.text)->was_link;
     for (size_t i = 0; i < past->purges.count; i++) {

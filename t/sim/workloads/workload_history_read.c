@@ -2,8 +2,10 @@
  *
  *   H3  A read of the past returns the ledger's records at that time: version, mode and value. A scan
  *       that fails has returned a beginning of them.
- *   H4  A read fails for lack of history only if no rule and no named snapshot covers it.
- *   H5  A read fails with ERR_PURGED only after a purge, and never at a named snapshot. Once all
+ *   H4  A read fails for lack of history only if no rule and no named snapshot covers it. A scan
+ *       skips a key only if a rule excludes it, and never at a named snapshot.
+ *   H5  A read fails with ERR_PURGED only after a purge or beyond a limit on versions, and never at
+ *       a named snapshot. The history of a hard link is kept as long as its name's. Once all
  *       replicas have applied a purge, the values that it erased cannot be read. */
 #include "sim/workloads/workload_history.h"
 
@@ -149,6 +151,10 @@ static void judge_records(struct past *past, const struct read *read)
         if (at == read->count && read->call.status != 0) {
             return;
         }
+        if (!seen && !read->range.is_key && past_may_be_excluded(past, &read->call, key->name) &&
+            !past_snapshot_covers(past, &read->call, read->range, read->at.id)) {
+            continue;
+        }
         if (!seen != !record || (seen && !is_same(read, seen, record))) {
             past_fail(past, &read->call,
                       "%s at %016lx shows %s as version %lu with %lu bytes, but it was version %lu "
@@ -170,13 +176,33 @@ static void judge_records(struct past *past, const struct read *read)
     }
 }
 
+/* Whether anything but an administrator may have purged a value that the read needs. */
+static bool may_be_thinned(struct past *past, const struct read *read)
+{
+    uint32_t versions = past_least_versions(past, &read->call, read->range);
+    if (!read->range.is_key) {
+        return versions != UINT32_MAX;
+    }
+    const struct ledger_key *key = ledger_key(past->ledger, read->range.text);
+    if (key->was_link && !past_rule_covers(past, &read->call, read->range, read->at.id)) {
+        return true; /* the name's history may have ended before its inode was read */
+    }
+    const struct ledger_change *change = ledger_file_at(past->ledger, key, read->at.id);
+    uint32_t newer = 0;
+    for (change = change ? change->next : NULL; change && change->next; change = change->next) {
+        newer += change->stored.size > 0 && change->next->decided_us <= read->call.end_us;
+    }
+    return newer >= versions;
+}
+
 /* H4, H5. ERR_SNAPSHOT_LOST says that the chunks of a large value have been freed. */
 static void judge_status(struct past *past, const struct read *read)
 {
     const struct past_call *call = &read->call;
     bool is_in_snapshot = past_snapshot_covers(past, call, read->range, read->at.id);
     bool may_be_purged =
-        !is_in_snapshot && read->has_values && past_may_be_purged(past, call, read->range);
+        !is_in_snapshot && read->has_values &&
+        (past_has_purge(past, call, read->range) || may_be_thinned(past, read));
     bool is_missing =
         call->status == CAIRN_NO_HISTORY || (call->status == CAIRN_SNAPSHOT_LOST && !may_be_purged);
     if ((is_missing &&

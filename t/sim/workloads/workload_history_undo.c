@@ -340,7 +340,7 @@ static void judge_commits(struct past *past, const struct undo_call *undo)
 static void judge_undo(struct past *past, const struct undo_call *undo)
 {
     const struct past_call *call = &undo->call;
-    bool may_conflict = false;
+    bool may_conflict = false, has_excluded = false;
     judge_commits(past, undo);
     for (size_t i = 0; i < PAST_KEYS; i++) {
         const struct ledger_key *key = past->keys[i];
@@ -356,6 +356,10 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
         if (key->was_link) {
             continue; /* H13 judges these */
         }
+        if (past_may_be_excluded(past, call, key->name)) {
+            has_excluded = true; /* its log may lack some of the ledger's changes */
+            continue;
+        }
         if (plan.written) {
             judge_written(past, undo, &plan);
         } else if (plan.first && call->status == 0 && !undo->options.is_dry_run &&
@@ -367,7 +371,7 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
         past_fail(past, call, "%s reports a conflict, and there is none", undo->claim);
     }
     uint64_t since = undo->options.to ? undo->options.to : undo->options.commit.time - 1;
-    if (call->status == CAIRN_NO_HISTORY && !past->has_links && !undo->range.is_key &&
+    if (call->status == CAIRN_NO_HISTORY && !past->has_links && !has_excluded && !undo->range.is_key &&
         past_rule_covers(past, call, (struct past_range){ past->prefixes[PAST_DIRECTORIES], false },
                          since)) {
         past_fail(past, call, "%s finds no history at %016lx, although a rule covers it",
