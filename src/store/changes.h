@@ -58,7 +58,8 @@ void changes_begin(struct changes *changes, uint32_t group, uint64_t index);
  * from the ring. */
 void changes_note(struct changes *changes, uint32_t group, enum change_kind kind, struct span key,
                   const struct overlay_entry *entry, const struct attributes *attributes);
-/* Drops the values of all but the newest of the key's changes. It visits all changes of the group. */
+/* Drops the values of all but the newest of the key's changes. It visits all changes of the
+ * group. */
 void changes_drop_values(struct changes *changes, uint32_t group, struct span key);
 
 /* Returns the offset of the next change. Offsets only grow. */

@@ -13,7 +13,8 @@
 
 enum {
     EXCLUSIONS_BYTES_MAX = 4096, /* more than nodes accept, so that they say what is wrong */
-    MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + EXCLUSIONS_BYTES_MAX + 128,
+    MESSAGE_BYTES_MAX =
+        LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + EXCLUSIONS_BYTES_MAX + 128,
 };
 
 struct history_call {
@@ -96,8 +97,8 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
     struct cairn_rule_details *details;
     struct cairn_history_rule *rules;
     struct cairn_named_snapshot *snapshots;
-    size_t array_bytes = from->n_rules * (sizeof *details + sizeof *rules) +
-                         from->n_snapshots * sizeof *snapshots;
+    size_t array_bytes =
+        from->n_rules * (sizeof *details + sizeof *rules) + from->n_snapshots * sizeof *snapshots;
     size_t string_count = 2 * from->n_rules + 3 * from->n_snapshots;
     for (size_t i = 0; i < from->n_rules; i++) {
         array_bytes += count_exclusions(from->rules[i]) * sizeof(char *) +

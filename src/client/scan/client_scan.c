@@ -5,6 +5,8 @@
 #include <string.h>
 
 #include "client/client_cursor.h"
+#include "client/core_private.h"
+#include "client/cursor.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_query.h"
 

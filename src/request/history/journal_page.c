@@ -120,9 +120,9 @@ static bool matches(const Cairn__V1__JournalRequest *asked, const struct history
            AUTHOR_DIFFERS;
 }
 
-/* A reader of the log goes on to read the key: at `since` if it allows gaps, and else just before the
- * change. So the log has nothing about a key that is excluded at that time, not even as the other key
- * of a rename. The undo of every release then leaves it alone. */
+/* A reader of the log goes on to read the key: at `since` if it allows gaps, and else just before
+ * the change. So the log has nothing about a key that is excluded at that time, not even as the
+ * other key of a rename. The undo of every release then leaves it alone. */
 static bool is_excluded(const struct filling *filling, const struct history_change *change,
                         struct span key)
 {

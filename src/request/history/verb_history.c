@@ -147,8 +147,9 @@ void history_list(struct history_request *history)
  *
  * Each step purges some versions of one key in its partition, and says where to continue. It also
  * names the linked inodes and attribute lists to which those versions referred, which are purged
- * afterwards. Every snapshot keeps those, so if one still has a value, a release (verb_history_links.c)
- * follows. It leaves the value only to the snapshots whose names refer to it. */
+ * afterwards. Every snapshot keeps those, so if one still has a value, a release
+ * (verb_history_links.c) follows. It leaves the value only to the snapshots whose names refer to
+ * it. */
 
 struct purging {
     struct buf inodes, lists; /* their numbers, 8 bytes each */
@@ -262,7 +263,8 @@ static void released(struct link_release *release, bool is_complete)
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    purging->released = is_complete ? purging->released + release->targets.size : purging->held.size;
+    purging->released =
+        is_complete ? purging->released + release->targets.size : purging->held.size;
     release_held(purging->history);
 }
 
@@ -346,8 +348,7 @@ static void purged(struct broadcast *broadcast)
     history->missing = broadcast->missing;
     purging->purged += answer ? answer->purged : 0;
     if (!answer || !add_numbers(&purging->inodes, gate, answer->inodes, answer->n_inodes) ||
-        !add_lists(&purging->lists, gate, answer) ||
-        !add_holders(purging, gate, answer)) {
+        !add_lists(&purging->lists, gate, answer) || !add_holders(purging, gate, answer)) {
         request_park(history->request);
         return;
     }

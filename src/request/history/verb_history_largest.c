@@ -1,7 +1,8 @@
 /* Finds the keys with the most history in each listed rule, on the coordinator.
  *
  * It surveys the partitions one after another, so the parts of one key's sum arrive in a row. Each
- * rule has one place more than it reports. A new key replaces the smallest, so it can grow there. */
+ * rule has one place more than it reports. A new key replaces the smallest, so it can grow
+ * there. */
 #include <stdlib.h>
 
 #include "request/history/verb_history_private.h"
@@ -10,7 +11,8 @@ enum { LARGEST_MAX = 100, LARGEST_ALL_MAX = 4096 /* in all rules together */ };
 
 static size_t count_wanted(const struct history_request *history)
 {
-    size_t count = history->asked->largest_count, share = LARGEST_ALL_MAX / history->listed->n_rules;
+    size_t count = history->asked->largest_count,
+           share = LARGEST_ALL_MAX / history->listed->n_rules;
     count = count < LARGEST_MAX ? count : LARGEST_MAX;
     return count < share ? count : share;
 }
@@ -104,7 +106,8 @@ static void heard(struct pager *pager, const StepResponse *answer)
 void history_find_largest(struct history_request *history)
 {
     struct request *request = history->request;
-    uint64_t now_us = env_now_us(request->host->env), asked_us = history->asked->search_ms * 1000ull;
+    uint64_t now_us = env_now_us(request->host->env),
+             asked_us = history->asked->search_ms * 1000ull;
     uint64_t half_us = request->deadline_us > now_us ? (request->deadline_us - now_us) / 2 : 0;
     history->pager = (struct pager){
         .requests = request_owner(request),

@@ -2,17 +2,19 @@
  * needs, on the coordinator.
  *
  * A partition cannot know the names of a target, so it records its changes for every scope
- * (store/history/history_table.h). A *release* searches all partitions for the present and past names
- * that refer to some targets. It then has each target's values purged, unless one of those names'
- * scopes needs them. The *collector* does that in the background, and a purge for its own targets.
+ * (store/history/history_table.h). A *release* searches all partitions for the present and past
+ * names that refer to some targets. It then has each target's values purged, unless one of those
+ * names' scopes needs them. The *collector* does that in the background, and a purge for its own
+ * targets.
  *
  * Invariants
  *
  * L1 Only values that were replaced up to a time `until` are released, and a partition is searched
- *    only when its state at that time is final. A name that appears later never showed those values.
+ *    only when its state at that time is final. A name that appears later never showed those
+ *    values.
  * L2 The search and the release happen under one generation of the policy, or they fail.
- * L3 An attribute list has all the scopes of an inode that refers to it. That inode becomes a target
- *    of a second search. A list whose inode cannot be followed has every scope. */
+ * L3 An attribute list has all the scopes of an inode that refers to it. That inode becomes a
+ *    target of a second search. A list whose inode cannot be followed has every scope. */
 #include <stdlib.h>
 
 #include "base/check.h"
@@ -167,9 +169,9 @@ static bool search(struct link_release *release)
     }
     size_t count = all->size / LINK_TARGET_BYTES, kept = 1;
     buf_clear(&release->scopes);
-    if (!has_memory || !buf_try_reserve(&release->scopes,
-                                        env_gate(pager->requests->host.env, MEM_REQUEST),
-                                        count * release->width)) {
+    if (!has_memory ||
+        !buf_try_reserve(&release->scopes, env_gate(pager->requests->host.env, MEM_REQUEST),
+                         count * release->width)) {
         return false;
     }
     qsort(all->data, count, LINK_TARGET_BYTES, link_target_compare);
@@ -232,7 +234,7 @@ bool link_release_begin(struct link_release *release, struct history_admin *admi
     release->pager = (struct pager){ .requests = admin->requests,
                                      .message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT,
                                      .until_us = until_us };
-    release->pager.message.id = catalog->generation;                      /* L2 */
+    release->pager.message.id = catalog->generation;                     /* L2 */
     release->pager.message.until = request_time(&admin->requests->host); /* L1 */
     release->pager.message.spares_rules = !release->is_purge;
     release->width = (catalog->n_rules + catalog->n_snapshots) / 8 + 1;
@@ -266,7 +268,8 @@ static void rest(struct link_collector *collector, bool is_complete)
     link_release_fini(&collector->release);
     collector->is_running = false;
     collector->is_due = collector->is_due || !is_complete;
-    collector->next_us = now_us + (is_complete && rest_us > REST_LEAST_US ? rest_us : REST_LEAST_US);
+    collector->next_us =
+        now_us + (is_complete && rest_us > REST_LEAST_US ? rest_us : REST_LEAST_US);
 }
 
 static void collected(struct link_release *release, bool is_complete)
@@ -288,8 +291,9 @@ static bool add_targets(struct link_collector *collector, const StepResponse *an
         }
         uint8_t target[LINK_TARGET_BYTES];
         link_target_pack(internal_key_parse(span_of_field(answer->usages[i]->key)), target);
-        bool is_known = targets->size > 0 &&
-                        link_target_compare(targets->data + targets->size - sizeof target, target) == 0;
+        bool is_known =
+            targets->size > 0 &&
+            link_target_compare(targets->data + targets->size - sizeof target, target) == 0;
         if (target[0] != INTERNAL_CONTENT && target[0] != INTERNAL_XATTR_LIST) {
             return false;
         }

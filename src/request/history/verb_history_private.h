@@ -85,8 +85,8 @@ void broadcast_stop(struct broadcast *broadcast);
 /* Sends steps to one partition at a time. Its owner embeds it, and sets the first four fields. */
 struct pager {
     struct requests *requests;
-    /* Called from a timer, once for each pager_send that is not stopped. `answer` is NULL if the step
-     * has failed for too long, or the time is up. It is valid until the call returns. */
+    /* Called from a timer, once for each pager_send that is not stopped. `answer` is NULL if the
+     * step has failed for too long, or the time is up. It is valid until the call returns. */
     void (*heard)(struct pager *pager, const StepResponse *answer);
     StepRequest message; /* message.group chooses the partition */
     uint64_t until_us;
@@ -224,8 +224,8 @@ struct history_space {
     uint64_t stuck_bytes;       /* of SPACE_LINKED: what shedding could not free */
     uint64_t flushes, freed_us; /* the count of flushes and the time when that was last seen */
     uint64_t short_us;          /* since when the node has been short of space; 0: it is not */
-    /* For each consumer in spared_generation: the earliest `since` of the logs of its keys that were
-     * read in this period of time and in the last. Every log counts for SPACE_LINKED. */
+    /* For each consumer in spared_generation: the earliest `since` of the logs of its keys that
+     * were read in this period of time and in the last. Every log counts for SPACE_LINKED. */
     uint64_t spared[2][SPACE_LINKED + 1], spared_period, spared_generation;
 };
 

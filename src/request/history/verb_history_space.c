@@ -1,8 +1,8 @@
 /* Chooses what history a node gives up when its disk or store is full. The rounds of
  * verb_history_trim.c carry that out.
  *
- * The node takes an eighth of the largest consumer in its primaries, oldest first. It then waits for
- * a flush, which shows how much room that has made, and chooses again.
+ * The node takes an eighth of the largest consumer in its primaries, oldest first. It then waits
+ * for a flush, which shows how much room that has made, and chooses again.
  *
  * Invariants
  *
@@ -10,10 +10,10 @@
  *    large enough to matter. A node that is full of present data keeps its little history.
  * S2 From LEVEL_0_3, linked inodes and extended attributes are a consumer of their own. Every rule
  *    has their changes, so counting them would trim a rule for the files of others.
- * S3 The period of a log that was read in the last SPARED_US is spared in its rules, unless the node has been
- *    short of space for SPARED_MOST_US. Every undo begins with a log. One that does not fit fills
- *    the store until its staged writes expire, and must not thereby destroy the versions that it was
- *    to restore. */
+ * S3 The period of a log that was read in the last SPARED_US is spared in its rules, unless the
+ *    node has been short of space for SPARED_MOST_US. Every undo begins with a log. One that does
+ *    not fit fills the store until its staged writes expire, and must not thereby destroy the
+ *    versions that it was to restore. */
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
 

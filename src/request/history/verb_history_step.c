@@ -452,8 +452,8 @@ static bool list_holders(struct step_work *work, struct store_replica *store)
     struct err err;
     out->holds = request_try_alloc(work->request, HISTORY_SNAPSHOTS_MAX * sizeof *out->holds);
     for (size_t i = 0; out->holds && (found = store_history_snapshot(store, i)); i++) {
-        int has_value =
-            store_history_snapshot_has_value(store, i, span_of_field(work->asked->key), span_of_field(work->asked->scopes), &err);
+        int has_value = store_history_snapshot_has_value(store, i, span_of_field(work->asked->key),
+                                                         span_of_field(work->asked->scopes), &err);
         if (has_value < 0) {
             return false;
         }
@@ -494,7 +494,8 @@ static void purge(struct step_work *work, struct replica *replica)
         return;
     }
     if (release.scopes.size > 0) {
-        if (release.key.size >= INTERNAL_KEY_BYTES || release.scopes.size > HISTORY_SCOPES_BYTES_MAX ||
+        if (release.key.size >= INTERNAL_KEY_BYTES ||
+            release.scopes.size > HISTORY_SCOPES_BYTES_MAX ||
             work->request->host->groups->topology->feature_level < LEVEL_0_3) {
             return;
         }

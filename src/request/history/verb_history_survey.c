@@ -42,9 +42,9 @@ static bool add_reference(void *ctx, const struct history_reference *reference)
     struct page *page = ctx;
     uint8_t target[LINK_TARGET_BYTES];
     link_target_pack(reference->target, target);
-    const uint8_t *found = bsearch(target, page->asked->targets.data,
-                                   page->asked->targets.len / LINK_TARGET_BYTES, LINK_TARGET_BYTES,
-                                   link_target_compare);
+    const uint8_t *found =
+        bsearch(target, page->asked->targets.data, page->asked->targets.len / LINK_TARGET_BYTES,
+                LINK_TARGET_BYTES, link_target_compare);
     uint8_t *packed = found ? extend(page, LINK_REFERENCE_BYTES) : NULL;
     if (packed) {
         bool is_inode = reference->inode.kind != INTERNAL_NONE;
@@ -88,7 +88,8 @@ bool history_survey(struct request *request, const StepRequest *asked, struct re
     if (place.size > 0) {
         memcpy(place.bytes, asked->place.data, place.size);
     }
-    int status = is_search ? store_history_survey_references(store, &place, add_reference, &page, &err)
+    int status = is_search
+                     ? store_history_survey_references(store, &place, add_reference, &page, &err)
                  : asked->step == HISTORY_STEP(KEYS)
                      ? store_history_survey_keys(store, &place, add_usage, &page, &err)
                      : store_history_survey_linked(store, &place, add_usage, &page, &err);

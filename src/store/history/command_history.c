@@ -12,8 +12,10 @@ enum { POLICY_HEAD_BYTES = 25, ITEM_HEAD_BYTES = 18, FILTER_HEAD_BYTES = 6 };
 _Static_assert(HISTORY_STEP_BYTES_MAX - HISTORY_STEP_HEAD_BYTES ==
                    HISTORY_OFFER_CHUNKS * CHUNK_KEY_BYTES,
                "an offer is the largest step");
-_Static_assert(POLICY_HEAD_BYTES + (HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX) *
-                                       (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) + HISTORY_RULES_MAX * (FILTER_HEAD_BYTES + HISTORY_PATTERNS_BYTES_MAX) <=
+_Static_assert(POLICY_HEAD_BYTES +
+                       (HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX) *
+                           (ITEM_HEAD_BYTES + LIMIT_KEY_BYTES) +
+                       HISTORY_RULES_MAX * (FILTER_HEAD_BYTES + HISTORY_PATTERNS_BYTES_MAX) <=
                    LIMIT_VALUE_BYTES,
                "a policy fits one entry");
 

@@ -53,14 +53,14 @@ enum history_action {
      * `number` is 1 if they are offered to all partitions. Bit i of the result's version says that
      * this partition has adopted chunk i. With the status ERR_BUSY, offer them again later. */
     HISTORY_OFFER,
-    /* From LEVEL_0_3. Purges the oldest values of linked inodes and extended attributes, except those
-     * that snapshots need. `time`, `number` and the result are as for HISTORY_TRIM. */
+    /* From LEVEL_0_3. Purges the oldest values of linked inodes and extended attributes, except
+     * those that snapshots need. `time`, `number` and the result are as for HISTORY_TRIM. */
     HISTORY_SHED,
     /* From LEVEL_0_3. HISTORY_POLICY for a policy in which some rule has a filter. */
     HISTORY_FILTERED_POLICY,
-    /* From LEVEL_0_3. HISTORY_PURGE for a linked inode or an attribute list, as if the policy had only
-     * the scopes whose names refer to it. `bytes` is a packed struct history_release. It needs a
-     * generation. */
+    /* From LEVEL_0_3. HISTORY_PURGE for a linked inode or an attribute list, as if the policy had
+     * only the scopes whose names refer to it. `bytes` is a packed struct history_release. It needs
+     * a generation. */
     HISTORY_RELEASE,
 };
 

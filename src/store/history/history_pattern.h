@@ -7,8 +7,8 @@
  *   - A pattern that ends in a slash matches only directories.
  *   - A match of a directory excludes its marker and all keys below it.
  *
- * A *list* is a span of patterns, each followed by a NUL. Replicas must agree on every match, so the
- * meaning of a pattern must never change. */
+ * A *list* is a span of patterns, each followed by a NUL. Replicas must agree on every match, so
+ * the meaning of a pattern must never change. */
 #ifndef STORE_HISTORY_PATTERN_H
 #define STORE_HISTORY_PATTERN_H
 

@@ -27,7 +27,7 @@ struct builder {
     struct history_table *table;
     struct table_snapshot **listed; /* room for the scopes' lists of snapshots */
     struct table_exclusion *exclusions; /* room for the rules' exclusions */
-    uint8_t *text;              /* room for prefixes and patterns */
+    uint8_t *text;                      /* room for prefixes and patterns */
 };
 
 static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t rules,
@@ -36,7 +36,8 @@ static bool builder_begin(struct builder *builder, struct mem_gate *gate, size_t
     struct history_table *table = mem_try_alloc(
         gate, sizeof *table + rules * sizeof *table->rules + snapshots * sizeof *table->snapshots +
                   (rules + snapshots) * sizeof *table->scopes +
-                  snapshots * sizeof(struct table_snapshot *) + exclusions * sizeof *builder->exclusions + text_bytes);
+                  snapshots * sizeof(struct table_snapshot *) +
+                  exclusions * sizeof *builder->exclusions + text_bytes);
     if (!table) {
         return false;
     }
@@ -643,7 +644,8 @@ int history_table_unpack(struct span packed, struct history_table **out)
         return ERR_CORRUPT;
     }
     struct builder builder;
-    if (!builder_begin(&builder, NULL, rules, snapshots, packed.size / ITEM_HEAD_BYTES, packed.size)) {
+    if (!builder_begin(&builder, NULL, rules, snapshots, packed.size / ITEM_HEAD_BYTES,
+                       packed.size)) {
         return ERR_NO_MEMORY;
     }
     struct history_table *table = builder.table;
@@ -741,7 +743,8 @@ static struct history_cover all_scopes(const struct history_table *table)
 {
     return table->scope_count == 0
                ? (struct history_cover){ 0 }
-               : (struct history_cover){ .first = table->scopes, .last = &table->scopes[table->scope_count - 1] };
+               : (struct history_cover){ .first = table->scopes,
+                                         .last = &table->scopes[table->scope_count - 1] };
 }
 
 struct history_cover history_table_cover(const struct history_table *table, struct span key)
@@ -900,16 +903,18 @@ static uint64_t included_from(const struct history_cover *cover, const struct ta
 {
     for (size_t i = 0; i < rule->exclusion_count; i++) {
         const struct table_exclusion *exclusion = &rule->exclusions[i];
-        time = exclusion->lifted > time && matches(cover, rule, exclusion) ? exclusion->lifted : time;
+        time =
+            exclusion->lifted > time && matches(cover, rule, exclusion) ? exclusion->lifted : time;
     }
     return time;
 }
 
 uint64_t history_table_key_since(const struct history_table *table, struct span key)
 {
-    struct history_cover cover = shared_directory(key).size > 0
-                                     ? all_scopes(table)
-                                     : (struct history_cover){ .first = innermost(table, key), .key = key };
+    struct history_cover cover =
+        shared_directory(key).size > 0
+            ? all_scopes(table)
+            : (struct history_cover){ .first = innermost(table, key), .key = key };
     uint64_t since = UINT64_MAX;
     FOR_SCOPES(scope, &cover)
     {
@@ -941,7 +946,7 @@ bool history_table_excludes(const struct history_table *table, struct span key, 
 /* --- What a change is needed for */
 
 bool history_rule_needs(const struct history_cover *cover, const struct table_rule *rule,
-                       struct span position)
+                        struct span position)
 {
     return rule && span_compare(position, history_position_span(&rule->trimmed)) > 0 &&
            !history_rule_skips(cover, rule, history_position_time(position));

@@ -105,8 +105,8 @@ struct history_cover history_table_cover(const struct history_table *table, stru
 
 enum { HISTORY_SCOPES_MAX = HISTORY_RULES_MAX + HISTORY_SNAPSHOTS_MAX };
 
-/* The same for the key of a HISTORY_RELEASE: the scopes in its bitmap, and those that contain the key
- * itself. The result points to `room`. */
+/* The same for the key of a HISTORY_RELEASE: the scopes in its bitmap, and those that contain the
+ * key itself. The result points to `room`. */
 struct history_cover history_table_cover_some(const struct history_table *table, struct span key,
                                               struct span scopes, bool room[HISTORY_SCOPES_MAX]);
 

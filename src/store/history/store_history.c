@@ -221,8 +221,10 @@ int store_history_apply(struct store_replica *replica, uint64_t index,
             step.number != 0 && replica->partition.version_base + index >= step.number;
         return is_repeated ? 0 : apply_gap(replica, step.time, command->time, err);
     }
-    result->time = step.action == HISTORY_PURGE || step.action == HISTORY_RELEASE ? 0 : result->time;
-    if (step.action == HISTORY_PURGE && step.number == 0) { /* watches replay values without a rule */
+    result->time =
+        step.action == HISTORY_PURGE || step.action == HISTORY_RELEASE ? 0 : result->time;
+    if (step.action == HISTORY_PURGE &&
+        step.number == 0) { /* watches replay values without a rule */
         changes_drop_values(replica->store->changes, replica->group, step.bytes);
     }
     if (!replica->history ||

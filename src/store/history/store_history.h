@@ -100,7 +100,8 @@ bool store_history_has_gap(const struct store_replica *replica, uint64_t since, 
 bool store_history_covers(const struct store_replica *replica, struct span from, struct span to,
                           uint64_t time);
 bool store_history_covers_key(const struct store_replica *replica, struct span key, uint64_t time);
-/* Whether the key cannot be read at `time` because a rule excludes it, or did so after that time. */
+/* Whether the key cannot be read at `time` because a rule excludes it, or did so after that
+ * time. */
 bool store_history_excludes(const struct store_replica *replica, struct span key, uint64_t time);
 /* Fills *err with the reason why such a key has no history, and returns ERR_NO_HISTORY. */
 int store_history_refuse_excluded(struct err *err);

@@ -220,7 +220,9 @@ int store_history_get(struct store_replica *replica, struct span key, uint64_t t
         return rc;
     }
     if (!store_history_covers_key(replica, key, time)) {
-        return store_history_excludes(replica, key, time) ? store_history_refuse_excluded(err) : refuse_uncovered(replica, store_history_key_since(replica, key), time, err);
+        return store_history_excludes(replica, key, time)
+                   ? store_history_refuse_excluded(err)
+                   : refuse_uncovered(replica, store_history_key_since(replica, key), time, err);
     }
     struct state_seeker seeker;
     struct lookup lookup = { &seeker, key, time, wants_value, rc == 0 ? &present : NULL };
@@ -241,7 +243,9 @@ int store_history_snapshot_has_value(struct store_replica *replica, size_t snaps
 {
     const struct table_snapshot *snapshot = &replica->history->snapshots[snapshot_index];
     bool room[HISTORY_SCOPES_MAX];
-    struct history_cover cover = scopes.size > 0 ? history_table_cover_some(replica->history, key, scopes, room) : history_table_cover(replica->history, key);
+    struct history_cover cover = scopes.size > 0
+                                     ? history_table_cover_some(replica->history, key, scopes, room)
+                                     : history_table_cover(replica->history, key);
     const struct history_scope *scope = cover.first;
     while (scope && !span_equal(scope->prefix, snapshot->state.snapshot.prefix)) {
         scope = history_cover_next(&cover, scope);
@@ -262,7 +266,9 @@ int store_history_snapshot_has_value(struct store_replica *replica, size_t snaps
     rc = history_index_find(&seeker, HISTORY_WHOLE, history_position_span(&at), false, &at, err);
     rc = rc == 0 ? history_journal_get(&seeker, history_position_span(&at), &found, err) : rc;
     store_state_seeker_close(&seeker);
-    return rc == 0 ? found.entry.old.version != 0 && !found.entry.change.is_purged : rc == ERR_NOT_FOUND ? 0 : rc;
+    return rc == 0               ? found.entry.old.version != 0 && !found.entry.change.is_purged
+           : rc == ERR_NOT_FOUND ? 0
+                                 : rc;
 }
 
 /* --- Ranges: the present keys merged with the deleted ones (H3) */
@@ -381,7 +387,9 @@ int store_past_next(struct past_cursor *past, struct store_cursor *cursor, bool 
         if (rc != 1) {
             return rc;
         }
-        rc = store_history_excludes(past->seeker.replica, lookup.key, past->time) ? ERR_NOT_FOUND : find_version(&lookup, &version, err);
+        rc = store_history_excludes(past->seeker.replica, lookup.key, past->time)
+                 ? ERR_NOT_FOUND
+                 : find_version(&lookup, &version, err);
     } while (rc == ERR_NOT_FOUND && !past->shows_absent);
     if (rc != 0 && rc != ERR_NOT_FOUND) {
         return rc;

@@ -1,21 +1,23 @@
 /* Removes history: HISTORY_TRIM for a rule, HISTORY_SWEEP for what removed rules and snapshots have
- * left, HISTORY_PURGE and HISTORY_RELEASE for the old values of one key, and HISTORY_SHED for those of linked inodes.
+ * left, HISTORY_PURGE and HISTORY_RELEASE for the old values of one key, and HISTORY_SHED for those
+ * of linked inodes.
  *
  * Each log entry is one *step*. A step first collects a bounded number of journal entries and
  * allocates all memory, and then changes them. It goes from old to new, which keeps H2. The bounds
  * are constants, because all replicas must stop at the same entry.
  *
- * A rule's filter *thins* the history: trimming and sweeping purge the values that it leaves out. The
- * entries stay, because without one a read would find the key's next entry, and return newer data. */
+ * A rule's filter *thins* the history: trimming and sweeping purge the values that it leaves out.
+ * The entries stay, because without one a read would find the key's next entry, and return newer
+ * data. */
 #include "store/history/store_history_private.h"
 
 #include "base/check.h"
 
 enum {
-    STEP_ENTRIES = 512, /* examined in one step */
+    STEP_ENTRIES = 512,  /* examined in one step */
     WALK_ENTRIES = 1024, /* of one key, to count its versions; beyond that its values stay */
     WALK_SHARE = 4,      /* this many of those count as one examined entry */
-    STEP_CHUNKS = 4096, /* a step ends with the entry that brings it above this many refcounts */
+    STEP_CHUNKS = 4096,  /* a step ends with the entry that brings it above this many refcounts */
 };
 
 struct victim {
@@ -53,7 +55,8 @@ static void step_end(struct step *step)
 
 static bool step_is_full(const struct step *step)
 {
-    return step->examined + step->walked / WALK_SHARE >= STEP_ENTRIES || step->refcounts.count >= STEP_CHUNKS;
+    return step->examined + step->walked / WALK_SHARE >= STEP_ENTRIES ||
+           step->refcounts.count >= STEP_CHUNKS;
 }
 
 /* Moves to the next journal entry. Returns ERR_NOT_FOUND if there is none up to `until`. */
@@ -78,8 +81,8 @@ static int step_add(struct step *step, const struct history_found *found, struct
         return history_refuse_starved(err);
     }
     step->capacity = capacity;
-    step->victims[step->count++] = (struct victim){ .found = *found,
-                                                    .cost = history_entry_cost(&found->entry) };
+    step->victims[step->count++] =
+        (struct victim){ .found = *found, .cost = history_entry_cost(&found->entry) };
     if (!history_entry_has_chunks(&found->entry)) {
         return 0;
     }
@@ -130,7 +133,8 @@ static void install_purged(struct store_replica *replica, struct victim *victim)
     struct history_cover cover = history_table_cover(replica->history, purged.change.key);
     uint64_t freed = victim->cost - history_entry_cost(&purged);
     history_rules_charge(&cover, purged.change.position, -(int64_t)freed);
-    history_snapshots_refund(&cover, purged.began, purged.change.origin.time, purged.change.old_size);
+    history_snapshots_refund(&cover, purged.began, purged.change.origin.time,
+                             purged.change.old_size);
     replica->history->bytes -= freed;
     store_state_drop(replica, item->key, item->checksum);
     store_state_add(replica, item->key, blob_span(victim->purged), victim->purged);
@@ -284,7 +288,8 @@ static int collect_trimmed(struct step *step, struct table_rule *rule,
         const struct history_change *change = &found.entry.change;
         struct history_cover cover = history_table_cover(step->replica->history, change->key);
         history_position_copy(change->position, &rule->trimmed);
-        if (!cover_has_rule(&cover, rule) || history_rule_skips(&cover, rule, change->origin.time)) {
+        if (!cover_has_rule(&cover, rule) ||
+            history_rule_skips(&cover, rule, change->origin.time)) {
             continue;
         }
         *bytes += history_entry_cost(&found.entry);
@@ -403,7 +408,7 @@ static int collect_purged(struct step *step, const struct history_cover *cover, 
         if (rc == 0 && spares_rules) {
             rc = thin_entry(step, cover, &found, err);
         } else if (rc == 0 && found.entry.old.version != 0 && !(found.entry.flags & ENTRY_PURGED) &&
-            !is_in_snapshot(cover, &found.entry)) {
+                   !is_in_snapshot(cover, &found.entry)) {
             rc = add_purged(step, &found, err);
         }
     }
@@ -414,7 +419,8 @@ int history_apply_purge(struct store_replica *replica, uint64_t index,
                         const struct history_step *asked, struct store_result *result,
                         struct err *err)
 {
-    struct history_release release = { .key = asked->bytes }; /* without a bitmap, all scopes count */
+    struct history_release release = { .key =
+                                           asked->bytes }; /* without a bitmap, all scopes count */
     if (asked->action == HISTORY_RELEASE) {
         history_release_unpack(asked->bytes, &release); /* history_step_unpack has checked it */
     }

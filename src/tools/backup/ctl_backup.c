@@ -205,8 +205,9 @@ static int add_fetched(struct run *run, struct cairn_result *results)
         const struct cairn_result *result = &results[at++];
         if (result->status == CAIRN_PURGED) {
             char key[PAST_KEY_TEXT_BYTES];
-            return local(run, err_set(&run->err, ERR_PURGED, "%s: %s", err_info(ERR_PURGED)->text,
-                                      ctl_escape(change->key.data, change->key.size, key, sizeof key)));
+            return local(run,
+                         err_set(&run->err, ERR_PURGED, "%s: %s", err_info(ERR_PURGED)->text,
+                                 ctl_escape(change->key.data, change->key.size, key, sizeof key)));
         }
         status = result->status ? result->status
                                 : add_value(run, change->key, &result->meta, result->value,

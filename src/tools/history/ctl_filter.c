@@ -18,8 +18,9 @@ static void warn_of_repeated_prefix(struct span prefix, const char *pattern)
     char shown[PAST_KEY_TEXT_BYTES];
     if (prefix.size > 0 && prefix.data[prefix.size - 1] == '/' && strlen(pattern) > prefix.size &&
         span_has_prefix(span_of_string(pattern), prefix)) {
-        ctl_warn("--exclude %s: a pattern is relative to the rule's prefix, so it need not repeat it",
-                 ctl_escape(pattern, strlen(pattern), shown, sizeof shown));
+        ctl_warn(
+            "--exclude %s: a pattern is relative to the rule's prefix, so it need not repeat it",
+            ctl_escape(pattern, strlen(pattern), shown, sizeof shown));
     }
 }
 
@@ -100,10 +101,11 @@ static void note_rule(const struct ctl *ctl, const struct cairn_history_rule *ru
     bool is_recent = details->lifted_us + rule->keep_us > (uint64_t)time(NULL) * 1000 * 1000;
     if (details->lifted_us != 0 &&
         (ctl->past_us != 0 ? ctl->past_us < details->lifted_us + LIFTING_US : is_recent)) {
-        fprintf(stderr,
-                "cairn: until %s the rule for %s excluded other keys, which are skipped for earlier "
-                "times\n",
-                past_date_since(details->lifted_us, date), prefix);
+        fprintf(
+            stderr,
+            "cairn: until %s the rule for %s excluded other keys, which are skipped for earlier "
+            "times\n",
+            past_date_since(details->lifted_us, date), prefix);
     }
 }
 

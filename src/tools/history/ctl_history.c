@@ -95,9 +95,9 @@ static char *describe_limits(uint64_t keep_us, uint64_t max_bytes,
                              const struct cairn_rule_filter *filter)
 {
     char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES], *filtered = filter_describe(filter);
-    char *text = mem_printf("%s%s%s%s%s", format_duration(keep_us, kept), max_bytes ? ", up to " : "",
-                            max_bytes ? units_format_bytes(max_bytes, size) : "",
-                            filtered[0] ? ", " : "", filtered);
+    char *text = mem_printf(
+        "%s%s%s%s%s", format_duration(keep_us, kept), max_bytes ? ", up to " : "",
+        max_bytes ? units_format_bytes(max_bytes, size) : "", filtered[0] ? ", " : "", filtered);
     mem_free(filtered);
     return text;
 }

@@ -215,7 +215,8 @@ static bool is_selected(const struct journal_call *journal, const struct ledger_
 }
 
 /* Returns what is wrong with an entry, or NULL. */
-static const char *find_flaw(const struct past *past, const struct journal_call *journal, const struct journal_seen *seen)
+static const char *find_flaw(const struct past *past, const struct journal_call *journal,
+                             const struct journal_seen *seen)
 {
     const struct cairn_log_entry *entry = &seen->entry;
     const struct ledger_change *change =

@@ -200,9 +200,8 @@ static void judge_status(struct past *past, const struct read *read)
 {
     const struct past_call *call = &read->call;
     bool is_in_snapshot = past_snapshot_covers(past, call, read->range, read->at.id);
-    bool may_be_purged =
-        !is_in_snapshot && read->has_values &&
-        (past_has_purge(past, call, read->range) || may_be_thinned(past, read));
+    bool may_be_purged = !is_in_snapshot && read->has_values &&
+                         (past_has_purge(past, call, read->range) || may_be_thinned(past, read));
     bool is_missing =
         call->status == CAIRN_NO_HISTORY || (call->status == CAIRN_SNAPSHOT_LOST && !may_be_purged);
     if ((is_missing &&

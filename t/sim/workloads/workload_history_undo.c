@@ -371,7 +371,8 @@ static void judge_undo(struct past *past, const struct undo_call *undo)
         past_fail(past, call, "%s reports a conflict, and there is none", undo->claim);
     }
     uint64_t since = undo->options.to ? undo->options.to : undo->options.commit.time - 1;
-    if (call->status == CAIRN_NO_HISTORY && !past->has_links && !has_excluded && !undo->range.is_key &&
+    if (call->status == CAIRN_NO_HISTORY && !past->has_links && !has_excluded &&
+        !undo->range.is_key &&
         past_rule_covers(past, call, (struct past_range){ past->prefixes[PAST_DIRECTORIES], false },
                          since)) {
         past_fail(past, call, "%s finds no history at %016lx, although a rule covers it",

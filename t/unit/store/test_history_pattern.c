@@ -21,21 +21,36 @@ static void test_matches(void **state)
         const char *pattern, *key;
         bool matches;
     } cases[] = {
-        { "*.o", "p/a.o", true },         { "*.o", "p/x/y/.o", true },
-        { "*.o", "p/a.o/b", true },       { "*.o", "p/a.old", false },
-        { "*", "p/", false },             { "p", "p/a", false },
-        { "build/", "p/build", false },   { "build/", "p/build/", true },
-        { "build/", "p/x/build/y", true }, { "/build", "p/build/y", true },
-        { "/build", "p/x/build", false }, { "a/b", "p/a/b", true },
-        { "a/b", "p/x/a/b", false },      { "a/*.c", "p/a/b/c.c", false },
-        { "a/**/c", "p/a/c", true },      { "a/**/c", "p/a/x/y/c", true },
-        { "a/**/c", "p/a/x/cc", false },  { "**/a/b", "p/a/a/b", true },
-        { "a/**", "p/a/", false },        { "a/**", "p/a/x/y", true },
-        { "a*b*c", "p/abbcbc", true },    { "a*b", "p/a/b", false },
-        { "?.c", "p/ab.c", false },       { "[a-c]?", "p/bx", true },
-        { "[!a-c]x", "p/bx", false },     { "[]-]", "p/-", true },
-        { "\\*", "p/a", false },          { "\\*", "p/*", true },
-        { "b", "p/a//b", true },          { "a/b/", "p/a/b/c", true },
+        { "*.o", "p/a.o", true },
+        { "*.o", "p/x/y/.o", true },
+        { "*.o", "p/a.o/b", true },
+        { "*.o", "p/a.old", false },
+        { "*", "p/", false },
+        { "p", "p/a", false },
+        { "build/", "p/build", false },
+        { "build/", "p/build/", true },
+        { "build/", "p/x/build/y", true },
+        { "/build", "p/build/y", true },
+        { "/build", "p/x/build", false },
+        { "a/b", "p/a/b", true },
+        { "a/b", "p/x/a/b", false },
+        { "a/*.c", "p/a/b/c.c", false },
+        { "a/**/c", "p/a/c", true },
+        { "a/**/c", "p/a/x/y/c", true },
+        { "a/**/c", "p/a/x/cc", false },
+        { "**/a/b", "p/a/a/b", true },
+        { "a/**", "p/a/", false },
+        { "a/**", "p/a/x/y", true },
+        { "a*b*c", "p/abbcbc", true },
+        { "a*b", "p/a/b", false },
+        { "?.c", "p/ab.c", false },
+        { "[a-c]?", "p/bx", true },
+        { "[!a-c]x", "p/bx", false },
+        { "[]-]", "p/-", true },
+        { "\\*", "p/a", false },
+        { "\\*", "p/*", true },
+        { "b", "p/a//b", true },
+        { "a/b/", "p/a/b/c", true },
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         assert_null(check(cases[i].pattern));
@@ -51,12 +66,13 @@ static void test_matches(void **state)
 static void test_refusals(void **state)
 {
     (void)state;
-    static const char *const bad[] = { "",   "/",    "a//b", "./a",   "a/..",       "!a",
-                                       "[a", "[a-",  "[]",   "a\\/b", "[[:digit:]]", "a\\" };
+    static const char *const bad[] = { "",   "/",   "a//b", "./a",   "a/..",        "!a",
+                                       "[a", "[a-", "[]",   "a\\/b", "[[:digit:]]", "a\\" };
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
         assert_non_null(check(bad[i]));
     }
-    char list[2 * (HISTORY_PATTERNS_MAX + 1)] = { 0 }, pattern[HISTORY_PATTERN_BYTES_MAX + 2] = { 0 };
+    char list[2 * (HISTORY_PATTERNS_MAX + 1)] = { 0 },
+                                          pattern[HISTORY_PATTERN_BYTES_MAX + 2] = { 0 };
     struct span found;
     for (size_t i = 0; i <= HISTORY_PATTERNS_MAX; i++) {
         list[2 * i] = (char)('0' + i);

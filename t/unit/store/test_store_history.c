@@ -205,7 +205,8 @@ static void a_range_must_lie_within_a_prefix(void **state)
 static void old_and_malformed_policies_change_nothing(void **state)
 {
     struct fixture *fixture = *state;
-    struct history_rule rules[] = { { span_of_string("a"), 1, 0 }, { span_of_string("a"), 2, 0 } };
+    struct history_rule rules[] = { { .prefix = span_of_string("a"), .keep_us = 1 },
+                                    { .prefix = span_of_string("a"), .keep_us = 2 } };
     struct history_policy policy = { .generation = 5, .rules = rules, .rule_count = 1 };
     assert_int_equal(set_policy(fixture, policy).version, 5);
     uint64_t digest = store_replica_sessions_digest(fixture->replica);
@@ -277,10 +278,12 @@ static void a_snapshot_records_only_first_changes(void **state)
     }
     assert_int_equal(store_history_bytes(fixture->replica), bytes);
     expect(fixture, "k", time, "held");
-    assert_int_equal(
-        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("k"), span_of(NULL, 0), NULL), 1);
-    assert_int_equal(
-        store_history_snapshot_has_value(fixture->replica, 0, span_of_string("new"), span_of(NULL, 0), NULL), 0);
+    assert_int_equal(store_history_snapshot_has_value(fixture->replica, 0, span_of_string("k"),
+                                                      span_of(NULL, 0), NULL),
+                     1);
+    assert_int_equal(store_history_snapshot_has_value(fixture->replica, 0, span_of_string("new"),
+                                                      span_of(NULL, 0), NULL),
+                     0);
 }
 
 static void each_of_many_snapshots_keeps_its_version(void **state)

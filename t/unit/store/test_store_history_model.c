@@ -328,7 +328,8 @@ static void push_policy(struct model *model, struct history_snapshot *changed)
     struct history_policy policy = { .rules = rules, .snapshots = snapshots };
     for (size_t i = 0; i < PREFIXES; i++) {
         if (model->rule_since[i] != 0) {
-            rules[policy.rule_count++] = (struct history_rule){ span_of_string(prefixes[i]), 1, 0 };
+            rules[policy.rule_count++] =
+                (struct history_rule){ .prefix = span_of_string(prefixes[i]), .keep_us = 1 };
         }
     }
     for (size_t i = 0; i < model->snapshot_count; i++) {
