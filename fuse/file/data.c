@@ -27,7 +27,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "pause.h"
-#include "writeback.h"
+#include "background.h"
 
 enum {
     BUDGET_BYTES = 256 << 20,
@@ -84,7 +84,7 @@ static struct data *make(struct mount *mount, struct inode *inode)
     list_append(&mount->pool.all, &data->link);
     data_follow_inode(data);
     data->meta = inode->meta;
-    writeback_note_open(mount);
+    background_note_open(mount);
     return data;
 }
 
@@ -278,7 +278,7 @@ void data_create(struct data *data, const struct creator *creator)
     data->writer = creator->uid;
     data->is_created = data->is_new = true;
     data->is_exclusive = creator->flags & O_EXCL;
-    writeback_note_change(data);
+    background_note_change(data);
 }
 
 void data_take_name(struct data *data)
@@ -569,7 +569,7 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
     }
     data->changed_us = clock_wall_us(data->mount);
     data->is_time_shown = false;
-    writeback_note_change(data);
+    background_note_change(data);
 }
 
 void data_note_label(struct data *data, const struct label *label)
@@ -695,7 +695,7 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
     if (data->task != NULL && data->task->is_sending) {
         data_merge_attributes(&data->task->recent.attributes, attributes); /* I2 */
     }
-    writeback_note_change(data);
+    background_note_change(data);
 }
 
 void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version)

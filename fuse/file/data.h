@@ -74,8 +74,8 @@ struct data {
     uid_t writer;           /* the user who changed it last, for the claim of its puts */
     struct label label;     /* that user's, for writes that store no changes of their own */
     uint32_t append_holds;  /* reads during which appends get EAGAIN (ops/io.c) */
-    uint64_t due_us;        /* when writeback.c stores the changes; 0: not before the close */
-    bool is_writing_back, has_writeback_failed;
+    uint64_t due_us;        /* when background.c stores the changes; 0: not before the close */
+    bool is_in_background, has_background_failed;
 
     struct creator creator; /* of a new file or a replacement */
     bool is_created;    /* not in the cluster yet */

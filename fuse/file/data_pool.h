@@ -10,7 +10,7 @@ struct data_pool {
     struct buffer_budget budget;
     uint64_t last_serial;
     struct list pauses;        /* struct file_pause */
-    uint64_t due_us;           /* no file is due for writeback earlier; monotonic */
+    uint64_t due_us;           /* no file is due for a commit earlier; monotonic */
     uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
     unsigned background_count; /* commits that no operation waits for */
 };

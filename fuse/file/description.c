@@ -9,7 +9,7 @@
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
  *     A lock brings any description up to date, but never to a file that took the name.
  * O5  Attributes and lookups do not wait for unstored data (ops/attr.c), and appends are stored
- *     within 100 ms (writeback.c).
+ *     within 100 ms (background.c).
  *
  * Versions that are open at once need separate knodes; pages.c says what happens if they share one. */
 #include "description.h"

@@ -13,7 +13,7 @@
 #include "file_lock.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/writeback.h"
+#include "fuse/file/background.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
 
@@ -144,7 +144,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     description_close(description);
     if (data_is_dirty(data) && (has_written || data->writers == 0)) {
         if (data_can_be_stored(data) && !may_be_stored) {
-            writeback_start(data);
+            background_start(data);
         } else if (data->writers == 0) {
             data_abandon(data);
         }

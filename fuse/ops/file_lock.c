@@ -25,7 +25,7 @@
 #include "fsformat/xattr_list.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/writeback.h"
+#include "fuse/file/background.h"
 #include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/locate.h"
@@ -368,7 +368,7 @@ static void take_confirmed(struct op *op, int error)
     if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
         op_data(op, self->data, DATA_COMMIT, take_stored);
     } else {
-        writeback_note_change(data);
+        background_note_change(data);
         take_stored(op, 0);
     }
 }

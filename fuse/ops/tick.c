@@ -6,7 +6,7 @@
 #include "client/file_access.h"
 #include "file_lock.h"
 #include "fsformat/xattr_list.h"
-#include "fuse/file/writeback.h"
+#include "fuse/file/background.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/dir_time.h"
@@ -50,7 +50,7 @@ void mount_tick(struct mount *mount)
     revoke_tick(mount, now_us);
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
-    writeback_tick(mount, now_us);
+    background_tick(mount, now_us);
     refusal_tick(mount, now_us);
 }
 
@@ -86,6 +86,6 @@ int mount_timeout_ms(const struct mount *mount)
 bool mount_commit_all(struct mount *mount)
 {
     bool is_writing = dir_time_flush(mount, UINT64_MAX);
-    return writeback_finish(mount) || is_writing ||
+    return background_finish(mount) || is_writing ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }

@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "fuse/file/writeback.h"
+#include "fuse/file/background.h"
 
 /* The mount does not know all names of a file with hard links, so any of them may be below. */
 static bool may_be_below(const struct inode *inode, const struct past_inode *directory)
@@ -23,7 +23,7 @@ void past_flush_init(struct past_flush *flush, struct mount *mount,
     LIST_FOR(link, &mount->pool.all)
     {
         struct data *data = container_of(link, struct data, link);
-        if (writeback_is_due_for_snapshot(data) && may_be_below(data->inode, directory)) {
+        if (background_is_due_for_snapshot(data) && may_be_below(data->inode, directory)) {
             flush->files = reallocarray(flush->files, flush->count + 1, sizeof(struct data *));
             CHECK(flush->files != NULL);
             flush->files[flush->count++] = data_ref(data);
@@ -35,7 +35,7 @@ bool past_flush_next(struct past_flush *flush, struct op *op, op_step step)
 {
     while (flush->next < flush->count) {
         struct data *data = flush->files[flush->next++];
-        if (writeback_is_due_for_snapshot(data)) {
+        if (background_is_due_for_snapshot(data)) {
             op_data(op, data, DATA_COMMIT, step);
             return true;
         }

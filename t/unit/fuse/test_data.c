@@ -15,7 +15,7 @@
 #include "fuse/file/data.h"
 #include "fuse/file/description.h"
 #include "fuse/file/ranges.h"
-#include "fuse/file/writeback.h"
+#include "fuse/file/background.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
 #include "fuse/sys/spill.h"
@@ -648,9 +648,9 @@ static void test_idle_files_are_located_every_minute(void **state)
     struct world *world = *state;
     hold(world, "log", "1\n");
     rename_theirs(world, "log", "log.1", true);
-    writeback_tick(&world->mount, clock_now_us() + 30000000);
+    background_tick(&world->mount, clock_now_us() + 30000000);
     assert_int_equal(fake_cairn_pending(world->cairn), 0);
-    writeback_tick(&world->mount, clock_now_us() + 60000000);
+    background_tick(&world->mount, clock_now_us() + 60000000);
     while (fake_cairn_pending(world->cairn) > 0) {
         cairn_step(world->cairn);
     }

@@ -5,7 +5,7 @@
  * replacement is not, except a pid file: it is locked, short, and no longer being written.
  *
  * Open files are also located once a minute, because a forwarding note lasts only ten. */
-#include "writeback.h"
+#include "background.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -24,7 +24,7 @@ enum {
     CHECK_EVERY_US = 60 * 1000 * 1000,
 };
 
-void writeback_note_open(struct mount *mount)
+void background_note_open(struct mount *mount)
 {
     if (mount->pool.check_us == 0) {
         mount->pool.check_us = clock_now_us() + CHECK_EVERY_US;
@@ -68,24 +68,24 @@ static void schedule(struct data *data, uint64_t append_after_us)
     }
 }
 
-void writeback_note_change(struct data *data)
+void background_note_change(struct data *data)
 {
-    schedule(data, data->has_writeback_failed ? STORE_AFTER_US : APPEND_AFTER_US);
+    schedule(data, data->has_background_failed ? STORE_AFTER_US : APPEND_AFTER_US);
 }
 
 static void committed(void *arg, int error)
 {
     struct data *data = arg;
-    data->is_writing_back = false;
-    data->has_writeback_failed = error != 0 && error != ESTALE;
-    if (data->has_writeback_failed && data->writers > 0) {
+    data->is_in_background = false;
+    data->has_background_failed = error != 0 && error != ESTALE;
+    if (data->has_background_failed && data->writers > 0) {
         host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
                  strerror(error));
-        writeback_note_change(data);
+        background_note_change(data);
     } else if (error != 0) {
         host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
     }
-    if (data->has_writeback_failed && data->writers == 0) {
+    if (data->has_background_failed && data->writers == 0) {
         data_abandon(data);
     } else if (data->due_us == 0 && data_is_dirty(data)) {
         schedule(data, 0); /* its time came during this commit */
@@ -94,19 +94,19 @@ static void committed(void *arg, int error)
     data_close(data);
 }
 
-void writeback_start(struct data *data)
+void background_start(struct data *data)
 {
     data->mount->pool.background_count++;
-    data->is_writing_back = true;
+    data->is_in_background = true;
     data_request(data_ref(data), DATA_COMMIT, committed, data);
 }
 
 /* Edits under a lock are left to the unlock, because the lock says that they are not complete. */
-bool writeback_is_due_for_snapshot(const struct data *data)
+bool background_is_due_for_snapshot(const struct data *data)
 {
     bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
                      !description_has_locking_writer(data) && !description_has_lost_lock(data);
-    return (data_can_be_stored(data) || data->is_writing_back) &&
+    return (data_can_be_stored(data) || data->is_in_background) &&
            (may_be_partial(data) || is_pid_file(data) || is_edited);
 }
 
@@ -145,22 +145,22 @@ static void commit_if_due(struct data *data)
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {
         data->due_us = 0;
-        if (!data->is_writing_back && data_can_be_stored(data) &&
+        if (!data->is_in_background && data_can_be_stored(data) &&
             (may_be_partial(data) || is_pid_file(data))) {
-            writeback_start(data);
+            background_start(data);
         }
     }
 }
 
 static void check_if_named(struct data *data)
 {
-    writeback_note_open(data->mount);
+    background_note_open(data->mount);
     if (!data->is_local && !data_is_current(data)) {
         start_check(data);
     }
 }
 
-void writeback_tick(struct mount *mount, uint64_t now_us)
+void background_tick(struct mount *mount, uint64_t now_us)
 {
     struct data_pool *pool = &mount->pool;
     if (now_us >= pool->due_us) {
@@ -178,11 +178,11 @@ void writeback_tick(struct mount *mount, uint64_t now_us)
 static void commit_if_dirty(struct data *data)
 {
     if (data_can_be_stored(data)) {
-        writeback_start(data);
+        background_start(data);
     }
 }
 
-bool writeback_finish(struct mount *mount)
+bool background_finish(struct mount *mount)
 {
     if (mount->pool.background_count == 0) {
         data_visit_all(mount, commit_if_dirty);
