@@ -24,6 +24,7 @@
 
 #include "base/point.h"
 #include "base/version.h"
+#include "fuse/file/writeback.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 #include "handshake.h"
@@ -278,6 +279,7 @@ static int start(struct daemon *daemon)
     daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
     daemon->mount.is_inplace = daemon->options.is_inplace;
+    daemon->mount.pool.writeback.is_on = daemon->options.writes_back;
     set_defaults(&daemon->mount, &daemon->options);
     code = open_past(daemon);
     if (code != 0) {
@@ -586,7 +588,7 @@ static int serve(struct daemon *daemon)
     notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */
     unmount(daemon);
     cache_end(daemon->mount.cache);
-    return 0;
+    return writeback_end(&daemon->mount) ? 0 : EXIT_FAILED;
 }
 
 /* The parent leaves with the child's code, and only when the mount stands. */

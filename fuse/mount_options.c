@@ -42,6 +42,8 @@ const char mount_options_usage[] =
     "  -o inplace       truncate files in place, as a disk does (default: a rewritten file "
     "appears\n"
     "                   whole when it is closed); other processes can then see it half written\n"
+    "  -o writeback     in a directory that this mount made in the last minute, close returns\n"
+    "                   before a new file is stored; a crash can then lose closed files\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
@@ -347,6 +349,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     }
     if (strcmp(option, "inplace") == 0) {
         out->is_inplace = true;
+        return true;
+    }
+    if (strcmp(option, "writeback") == 0) {
+        out->writes_back = true;
         return true;
     }
     if (strcmp(option, "nlink") == 0) {

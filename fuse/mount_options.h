@@ -30,6 +30,7 @@ struct mount_options {
     char label[CAIRN_LABEL_BYTES_MAX + 1]; /* of writes outside `cairn run`; "" for none */
     bool counts_links; /* of folders */
     bool is_inplace;
+    bool writes_back;
     enum mount_caching caching;
     uid_t uid;
     gid_t gid;

@@ -490,6 +490,9 @@ static void meet_first_creator(struct data *data, struct cairn_result *result)
         send(data);
     } else if (data->is_exclusive) {
         task_end(data, EEXIST);
+    } else if (data->must_be_first && result->meta.id != data->inode->id) {
+        data_refuse_creator(data, EEXIST);
+        task_end(data, EEXIST);
     } else if (data_is_blank(data) && meta_type(&result->meta) == 0) {
         if (data_may_join(data, &result->meta)) {
             data_yield(data, &result->meta);
@@ -527,6 +530,7 @@ static void create_again(struct data *data)
     }
     data_succeed(data, &meta);
     data->is_created = true;
+    data->is_covered = data->must_be_first = false;
     send(data);
 }
 

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "background.h"
 #include "base/check.h"
 #include "base/mem.h"
 #include "description.h"
@@ -27,7 +28,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "pause.h"
-#include "background.h"
+#include "writeback.h"
 
 enum {
     BUDGET_BYTES = 256 << 20,
@@ -50,6 +51,8 @@ void data_pool_init(struct data_pool *pool)
     *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES, .due_us = UINT64_MAX };
     list_init(&pool->all);
     list_init(&pool->pauses);
+    list_init(&pool->writeback.turns);
+    list_init(&pool->writeback.losses);
 }
 
 uint64_t data_bytes_max(const struct mount *mount)
@@ -301,7 +304,8 @@ bool data_may_join(const struct data *data, const struct cairn_meta *theirs)
     struct stat file;
     mount_stat(data->mount, data->inode, theirs, &file);
     return theirs->id == data->inode->id ||
-           (creator_may_adopt(&data->creator, &file) && openers_may_follow(data, theirs));
+           (!data->must_be_first && creator_may_adopt(&data->creator, &file) &&
+            openers_may_follow(data, theirs));
 }
 
 void data_yield(struct data *data, const struct cairn_meta *theirs)
@@ -696,6 +700,7 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
         data_merge_attributes(&data->task->recent.attributes, attributes); /* I2 */
     }
     background_note_change(data);
+    writeback_note_attributes(data);
 }
 
 void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version)

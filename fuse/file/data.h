@@ -90,6 +90,11 @@ struct data {
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
     uint64_t torn_offset; /* ...unless this offset is written again */
 
+    /* writeback.c */
+    bool is_covered;     /* with is_created: its close need not wait */
+    bool must_be_first;  /* with is_created: it is lost if another client has taken the name */
+    unsigned writebacks; /* its stores that have not ended */
+
     /* Private: task.h. */
     struct waiter *waiters;
     struct task *task;

@@ -5,6 +5,14 @@
 #include "base/list.h"
 #include "buffer.h"
 
+/* writeback.c */
+struct writeback {
+    bool is_on;
+    struct list turns, losses;
+    unsigned store_count, loss_count;
+    uint64_t store_bytes;
+};
+
 struct data_pool {
     struct list all; /* struct data */
     struct buffer_budget budget;
@@ -13,6 +21,7 @@ struct data_pool {
     uint64_t due_us;           /* no file is due for a commit earlier; monotonic */
     uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
     unsigned background_count; /* commits that no operation waits for */
+    struct writeback writeback;
 };
 
 void data_pool_init(struct data_pool *pool);

@@ -62,6 +62,7 @@ struct inode {
     /* A directory's last change of entries that its record lacks, by the host's clock; or 0. */
     uint64_t modified_us;
     struct dir_time *dir_time; /* names/dir_time.c */
+    uint64_t new_until_us;     /* a directory that this mount has made (file/writeback.c); or 0 */
     char *target;              /* of a symbolic link, as read by the last lookup; or NULL */
     uint64_t target_version, target_time_us;
     /* While the file is open (file/data.h). These are no references. */

@@ -184,7 +184,8 @@ static void change(struct op *op, int error)
 }
 
 /* tar sets the time, the owner and the mode in a row, mostly to what they are. All that such a change
- * would do is advance a ctime that was set a moment ago. */
+ * would do is advance a ctime that was set a moment ago. Under -o writeback, that moment lasts for as
+ * long as a directory counts as new. */
 static bool is_needless(struct mount *mount, const struct inode *inode,
                         const struct cairn_attributes *set)
 {
@@ -193,7 +194,8 @@ static bool is_needless(struct mount *mount, const struct inode *inode,
     data_merge_attributes(&changed.attributes, set);
     if ((set->mask & (CAIRN_ATTR_MTIME | CAIRN_ATTR_FLAGS)) ||
         !meta_has_same_rights(&changed, &inode->meta) || inode->meta.ctime_us != 0 ||
-        clock_wall_us(mount) > inode->meta.time_us + CTIME_GRAIN_US ||
+        (clock_wall_us(mount) > inode->meta.time_us + CTIME_GRAIN_US &&
+         clock_now_us() >= inode->new_until_us) ||
         inode_key(&mount->inodes, inode, &target) != 0) {
         return false;
     }

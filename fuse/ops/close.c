@@ -11,9 +11,10 @@
 #include <errno.h>
 
 #include "file_lock.h"
+#include "fuse/file/background.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/background.h"
+#include "fuse/file/writeback.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
 
@@ -34,24 +35,46 @@ static void committed(struct op *op, int error)
     }
 }
 
-static void commit(fuse_req_t request, const struct description *description, bool is_close)
+/* Returns the result if there is nothing to store, else -1. */
+static int known_result(const struct description *description, bool is_close)
 {
-    struct data *data = description->data;
+    const struct data *data = description->data;
     if (description->is_stale) {
-        fuse_reply_err(request, ESTALE);
-        return;
+        return ESTALE;
     }
     /* fsync may come through any descriptor, but only a writer's finishes a draft. */
     bool may_store = description_may_store(description) ||
                      (!is_close && (description->can_write || data->role != DATA_DRAFT));
-    if (!data_is_dirty(data) || !may_store) {
-        fuse_reply_err(request, data->lost_error);
+    return data_is_dirty(data) && may_store ? -1 : data->lost_error;
+}
+
+static void commit_in_turn(struct op *op, int error)
+{
+    const struct description *description = OP_STATE(struct sync, op)->description;
+    error = error != 0 ? error : known_result(description, op->is_close);
+    if (error >= 0) {
+        op_fail(op, error);
+    } else {
+        op_data(op, description->data, DATA_COMMIT, committed);
+    }
+}
+
+static void commit(fuse_req_t request, const struct description *description, bool is_close)
+{
+    struct data *data = description->data;
+    int result = is_close ? known_result(description, true) : -1;
+    if (result >= 0 || (is_close && writeback_start(data))) {
+        fuse_reply_err(request, result >= 0 ? result : 0);
         return;
     }
     struct sync *self = OP_START(struct sync, request, NULL);
     self->op.is_close = is_close;
     self->description = description;
-    op_data(&self->op, data, DATA_COMMIT, committed);
+    if (is_close && data->is_created && data->is_covered) {
+        commit_in_turn(&self->op, 0);
+    } else {
+        (is_close ? op_await_writeback : op_check_writeback)(&self->op, commit_in_turn);
+    }
 }
 
 void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)

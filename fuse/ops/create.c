@@ -2,7 +2,7 @@
  *
  * A new file exists on this host at once. It is stored at its close or after five seconds, so that
  * other hosts do not see an empty file where a full one is meant. With O_EXCL it is stored empty
- * before the reply, because exactly one host may win the name.
+ * before the reply, because exactly one host may win the name. file/writeback.c has the exception.
  *
  * The kernel holds the directory's lock until the reply, so no other request sees the name early. */
 #include <errno.h>
@@ -11,6 +11,7 @@
 
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/dir_name.h"
 #include "fuse/names/dir_time.h"
@@ -22,7 +23,8 @@ struct create {
     struct op op;
     struct name name;
     struct creator creator;
-    bool opens; /* CREATE, not MKNOD or LINK */
+    bool opens;      /* CREATE, not MKNOD or LINK */
+    bool is_covered; /* by -o writeback */
     struct fuse_file_info file;
     struct data *data;
     struct knode *knode; /* of a file of O_TMPFILE that gets a name; else NULL */
@@ -131,6 +133,7 @@ static void create_name(struct op *op, int error)
     struct data *data = self->data;
     inode_move(table, data->inode, name->directory, name->text);
     data_take_name(data);
+    writeback_note_create(data, self->is_covered);
     if (data->is_exclusive) {
         op_data(op, data, DATA_COMMIT, create_stored);
     } else {
@@ -149,7 +152,13 @@ static struct create *create_start(fuse_req_t request, int flags, mode_t mode)
 static void create_at(struct create *self, fuse_ino_t parent, const char *name)
 {
     int error = name_init_locked(&self->name, &self->op, parent, name);
-    create_name(&self->op, error == ENOENT ? EINVAL : error);
+    self->is_covered = error == 0 && self->opens &&
+                       writeback_covers(self->op.mount, self->name.directory, &self->creator);
+    if (error != 0 || self->is_covered || !(self->creator.flags & O_EXCL)) {
+        create_name(&self->op, error == ENOENT ? EINVAL : error);
+    } else {
+        (self->knode != NULL ? op_check_writeback : op_await_writeback)(&self->op, create_name);
+    }
 }
 
 void ops_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,

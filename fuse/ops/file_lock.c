@@ -23,9 +23,10 @@
 #include "base/mem.h"
 #include "client/file_access.h"
 #include "fsformat/xattr_list.h"
+#include "fuse/file/background.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/background.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/locate.h"
@@ -442,7 +443,7 @@ static void release_stored(struct op *op, int error)
     ask(self, wake, released);
 }
 
-static void release(struct op *op, int error)
+static void release_in_turn(struct op *op, int error)
 {
     const struct description *description = OP_STATE(struct locking, op)->description;
     struct data *data = description->data;
@@ -451,6 +452,12 @@ static void release(struct op *op, int error)
     } else {
         release_stored(op, 0);
     }
+}
+
+/* The next holder must also find the files that this one has closed. */
+static void release(struct op *op, int error)
+{
+    op_await_writeback(op, release_in_turn);
 }
 
 /* --- Requests */
@@ -606,9 +613,6 @@ static bool has_locked_again(const struct last_release *last)
 static void release_last(void *arg, int error)
 {
     struct last_release *last = arg;
-    if (error != 0) {
-        data_forbid_merge(last->data);
-    }
     for (int is_flock = 0; is_flock < 2; is_flock++) {
         struct lock_wish wish = { .file = last->place, .verb = LOCK_RELEASE };
         wish.lock = (struct lock){ .owner = is_flock ? last->flock_owner : last->range_owner,
@@ -620,6 +624,15 @@ static void release_last(void *arg, int error)
     }
     data_close(last->data);
     free(last);
+}
+
+static void release_last_stored(void *arg, int error)
+{
+    struct last_release *last = arg;
+    if (error != 0) {
+        data_forbid_merge(last->data);
+    }
+    writeback_await(last->data->mount, release_last, last);
 }
 
 void lock_release(const struct fuse_file_info *file)
@@ -639,9 +652,9 @@ void lock_release(const struct fuse_file_info *file)
                                    file->flock_release ? flock_owner(description) : 0,
                                    data->mount->pool.last_serial };
     if (description_may_store(description)) {
-        data_request(data, DATA_COMMIT, release_last, last);
+        data_request(data, DATA_COMMIT, release_last_stored, last);
     } else {
-        release_last(last, 0);
+        release_last_stored(last, 0);
     }
 }
 

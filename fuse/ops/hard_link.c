@@ -7,6 +7,7 @@
 #include <errno.h>
 
 #include "fuse/file/pages.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/dir_time.h"
 #include "fuse/names/refresh.h"
@@ -163,5 +164,7 @@ void ops_link(fuse_req_t request, fuse_ino_t number, fuse_ino_t parent, const ch
     self->knode = knode;
     self->file.inode = knode->inode;
     int error = name_init_locked(&self->name, &self->op, parent, name);
-    link_enter(&self->op, error == ENOENT ? EINVAL : error);
+    if (!op_failed(&self->op, error == ENOENT ? EINVAL : error)) {
+        op_check_writeback(&self->op, link_enter);
+    }
 }

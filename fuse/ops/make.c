@@ -10,6 +10,7 @@
 #include <sys/sysmacros.h>
 
 #include "base/check.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
@@ -37,6 +38,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
         mount_set_virtual(mount, inode, true);
     } else if (inode->is_directory) {
         dir_time_created(mount, inode);
+        writeback_note_mkdir(mount, inode);
     } else if (type_is_device(self->mode)) {
         inode->device = meta_device(self->value, meta->size);
     }
@@ -188,7 +190,9 @@ static void make(fuse_req_t request, fuse_ino_t parent, const char *text, mode_t
     self->mode = mode;
     memcpy(self->value, value, size);
     int error = name_init_locked(&self->name, op, parent, text);
-    if (error != 0 || !S_ISDIR(mode) || !await_tree_lease(self)) {
+    if (error == 0 && S_ISLNK(mode)) {
+        op_check_writeback(op, make_send);
+    } else if (error != 0 || !S_ISDIR(mode) || !await_tree_lease(self)) {
         make_send(op, error == ENOENT ? EINVAL : error);
     }
 }

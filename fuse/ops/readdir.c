@@ -14,6 +14,7 @@
 
 #include "base/check.h"
 #include "fsformat/xattr_list.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/lock/locks.h"
@@ -68,10 +69,26 @@ void ops_releasedir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info
     fuse_reply_err(request, 0);
 }
 
-/* Changes to a directory are durable when they return. */
+struct fsyncdir {
+    struct op op;
+    const struct inode *directory;
+};
+
+static void fsyncdir_reply(struct op *op, int error)
+{
+    const struct inode *directory = OP_STATE(struct fsyncdir, op)->directory;
+    op_fail(op, error != 0 ? error : writeback_report(op->mount, directory));
+}
+
+/* Changes to a directory are durable when they return, except new files under -o writeback. */
 void ops_fsyncdir(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse_file_info *file)
 {
-    fuse_reply_err(request, 0);
+    const struct knode *knode = mount_knode(request, number);
+    if (knode != NULL) {
+        struct fsyncdir *self = OP_START(struct fsyncdir, request, NULL);
+        self->directory = knode->inode;
+        op_await_writeback(&self->op, fsyncdir_reply);
+    }
 }
 
 /* --- Writing the reply */

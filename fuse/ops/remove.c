@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "dentry_change.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
@@ -180,8 +181,9 @@ void ops_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init_locked(&self->name, &self->op, parent, name);
-    if (error != 0 || !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
-        unlink_enter(&self->op, error);
+    if (!op_failed(&self->op, error) &&
+        !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
+        op_check_writeback(&self->op, unlink_enter);
     }
 }
 
@@ -263,14 +265,22 @@ static void rmdir_found(struct op *op, int error)
     }
 }
 
+static void rmdir_enter(struct op *op, int error)
+{
+    struct removal *self = OP_STATE(struct removal, op);
+    if (!op_failed(op, error)) {
+        const struct inode *known = inode_find(&op->mount->inodes, self->name.known);
+        self->had_unstored = known != NULL && file_has_unstored_below(op->mount, known);
+        op_find_name(op, &self->name, rmdir_found);
+    }
+}
+
 void ops_rmdir(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     struct removal *self = OP_START(struct removal, request, removal_finish);
     int error = name_init_locked(&self->name, &self->op, parent, name);
     if (!op_failed(&self->op, error) &&
         !op_refuse_timed_names(&self->op, &self->name, NULL, false)) {
-        const struct inode *known = inode_find(&self->op.mount->inodes, self->name.known);
-        self->had_unstored = known != NULL && file_has_unstored_below(self->op.mount, known);
-        op_find_name(&self->op, &self->name, rmdir_found);
+        op_check_writeback(&self->op, rmdir_enter);
     }
 }

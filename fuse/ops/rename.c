@@ -15,6 +15,7 @@
 
 #include "base/check.h"
 #include "dentry_change.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/dir_time.h"
@@ -567,6 +568,20 @@ static void enter(struct op *op, int error)
     }
 }
 
+static bool is_incomplete(struct mount *mount, const struct side *side)
+{
+    const struct name *name = &side->name;
+    return writeback_is_incomplete(mount, inode_child(&mount->inodes, name->directory, name->text));
+}
+
+static void written_back(struct op *op, int error)
+{
+    struct rename *self = OP_STATE(struct rename, op);
+    bool moves_loss = is_incomplete(op->mount, &self->from) ||
+                      (is_exchange(self) && is_incomplete(op->mount, &self->to));
+    enter(op, error == 0 && moves_loss ? EIO : error);
+}
+
 void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_ino_t new_parent,
                 const char *new_name, unsigned flags)
 {
@@ -586,5 +601,7 @@ void ops_rename(fuse_req_t request, fuse_ino_t parent, const char *name, fuse_in
         (error == 0 && (target->kind == MAPPING_PIECE || target->key_size == 0))) {
         error = EINVAL;
     }
-    enter(&self->op, error != 0 ? error : source_error);
+    if (!op_failed(&self->op, error != 0 ? error : source_error)) {
+        op_check_writeback(&self->op, written_back);
+    }
 }

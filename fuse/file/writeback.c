@@ -1,0 +1,328 @@
+/* `-o writeback`. The last close of a new file in a new directory starts its commit, a *store*, and
+ * returns at once. A store that fails is a *loss*.
+ *
+ * W1  The option covers a file that is created, without O_APPEND, in a directory that this mount
+ *     made in the last minute. Other hosts are unlikely to use such a directory yet. Lock files in
+ *     older directories, and logs, keep all their guarantees.
+ * W2  A store never replaces or joins another host's file. Neither does a covered file of O_EXCL,
+ *     which is not stored at its open.
+ * W3  Whatever can announce that files are complete first waits for all earlier stores: rename,
+ *     link, symlink, removals, fsync, unlocks, and the close or exclusive create of a file that is
+ *     not covered.
+ * W4  After a loss, its user's renames, links, symlinks, removals and fsyncs fail with EIO, until an
+ *     fsync of a directory above the file has reported it. One failure would not be enough: any
+ *     other process could use it up, and `rm -r` goes on after an error.
+ * W5  A directory above a lost file cannot be renamed or synced, until the file is created again
+ *     or its directory is gone.
+ *
+ * Nothing here depends on a lease. The kernel's lookup has just found the name absent, and W2 makes
+ * it safe if that is no longer true. The store begins at FLUSH, because RELEASE can arrive after the
+ * program's next call. A close that would exceed a bound waits for its own commit instead. */
+#include "writeback.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "task.h"
+
+enum {
+    NEW_FOR_US = 60 * 1000 * 1000,
+    STORES_MAX = 256,
+    STORE_BYTES_MAX = 16 << 20, /* of all stores together */
+    LOSSES_MAX = 256,           /* then no store begins; those under way can still add theirs */
+};
+
+/* A store, or a wait for all stores before it. */
+struct turn {
+    struct list link;  /* in pool.writeback.turns, oldest first; the first is always a store */
+    struct data *data; /* a reference; NULL in a wait */
+    uint64_t bytes;
+    uid_t user;
+    data_done done;
+    void *arg;
+};
+
+struct loss {
+    struct list link;        /* in pool.writeback.losses */
+    struct inode *directory; /* a reference */
+    uid_t user;
+    bool is_reported, is_created_again;
+    char name[];
+};
+
+#define TURN(link_) container_of(link_, struct turn, link)
+#define LOSS(link_) container_of(link_, struct loss, link)
+
+/* --- Losses */
+
+static void note_loss(struct data *data, uid_t user, int error)
+{
+    struct writeback *self = &data->mount->pool.writeback;
+    const struct inode *inode = data->inode;
+    size_t size = strlen(inode->name) + 1;
+    struct loss *loss = mem_zalloc(sizeof *loss + size);
+    loss->directory = inode_ref(inode->parent);
+    loss->user = user;
+    memcpy(loss->name, inode->name, size);
+    list_append(&self->losses, &loss->link);
+    self->loss_count++;
+    host_log(
+        LOG_ERR,
+        "a closed file was not stored path=%s uid=%u error=\"%s\" advice=\"this user's renames "
+        "and removals fail until `sync MOUNTPOINT` has reported it; then write the file again "
+        "or remove its directory\"",
+        inode->path, (unsigned)user, strerror(error));
+}
+
+static bool is_missed(const struct loss *loss)
+{
+    return !loss->is_created_again && inode_path_error(loss->directory) == 0;
+}
+
+static void forget_settled(struct mount *mount)
+{
+    LIST_FOR_SAFE(link, &mount->pool.writeback.losses)
+    {
+        struct loss *loss = LOSS(link);
+        if (loss->is_reported && !is_missed(loss)) {
+            list_remove(link);
+            mount->pool.writeback.loss_count--;
+            inode_unref(&mount->inodes, loss->directory);
+            free(loss);
+        }
+    }
+}
+
+static bool has_unreported(const struct mount *mount, uid_t user)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        if (!LOSS(link)->is_reported && LOSS(link)->user == user) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool writeback_is_incomplete(struct mount *mount, const struct inode *directory)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        if (is_missed(LOSS(link)) && inode_is_within(LOSS(link)->directory, directory)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int writeback_report(struct mount *mount, const struct inode *directory)
+{
+    int error = 0;
+    forget_settled(mount);
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        if (inode_is_within(LOSS(link)->directory, directory)) {
+            LOSS(link)->is_reported = true;
+            error = EIO;
+        }
+    }
+    forget_settled(mount);
+    return error;
+}
+
+/* --- Which files */
+
+void writeback_note_mkdir(struct mount *mount, struct inode *directory)
+{
+    if (mount->pool.writeback.is_on) {
+        directory->new_until_us = clock_now_us() + NEW_FOR_US;
+        forget_settled(mount);
+    }
+}
+
+/* After a loss, programs should see further errors themselves. */
+static bool may_risk(const struct mount *mount, uid_t user)
+{
+    return mount->pool.writeback.loss_count < LOSSES_MAX && !has_unreported(mount, user);
+}
+
+bool writeback_covers(const struct mount *mount, const struct inode *directory,
+                      const struct creator *creator)
+{
+    return directory->new_until_us != 0 && clock_now_us() < directory->new_until_us &&
+           !(creator->flags & O_APPEND) && may_risk(mount, creator->uid);
+}
+
+void writeback_note_create(struct data *data, bool is_covered)
+{
+    const struct inode *inode = data->inode;
+    if (is_covered) {
+        data->is_covered = true;
+        data->must_be_first = data->is_exclusive; /* W2 */
+        data->is_exclusive = false;
+    }
+    LIST_FOR(link, &data->mount->pool.writeback.losses)
+    {
+        struct loss *loss = LOSS(link);
+        loss->is_created_again |=
+            loss->directory == inode->parent && strcmp(loss->name, inode->name) == 0;
+    }
+}
+
+/* --- Stores */
+
+static void end_waits(struct writeback *self)
+{
+    while (!list_is_empty(&self->turns) && TURN(self->turns.next)->data == NULL) {
+        struct turn *first = TURN(list_take_first(&self->turns));
+        CHECK(self->turns.next != &first->link);
+        struct turn wait = *first;
+        free(first);
+        wait.done(wait.arg, 0);
+    }
+}
+
+static void store_ended(void *arg, int error)
+{
+    struct turn *store = arg;
+    struct data *data = store->data;
+    struct writeback *self = &data->mount->pool.writeback;
+    CHECK(self->store_count > 0 && self->store_bytes >= store->bytes && data->writebacks > 0);
+    list_remove(&store->link);
+    self->store_count--;
+    self->store_bytes -= store->bytes;
+    data->writebacks--;
+    data->mount->pool.background_count--;
+    if (error != 0) {
+        note_loss(data, store->user, error);
+    }
+    /* A put with an unknown outcome is not repeated, because it could undo a later removal. */
+    if (error != 0 && data->is_created) {
+        data_abandon(data);
+        data_refuse_creator(data, EIO);
+    }
+    free(store);
+    data_close(data);
+    end_waits(self);
+}
+
+static void begin_store(struct data *data, uint64_t bytes)
+{
+    struct writeback *self = &data->mount->pool.writeback;
+    struct turn *store = mem_alloc(sizeof *store);
+    *store = (struct turn){ .data = data_ref(data), .bytes = bytes, .user = data->creator.uid };
+    list_append(&self->turns, &store->link);
+    self->store_count++;
+    self->store_bytes += bytes;
+    data->writebacks++;
+    data->mount->pool.background_count++; /* unmounting waits */
+    data_request(data, DATA_COMMIT, store_ended, store);
+}
+
+bool writeback_start(struct data *data)
+{
+    const struct writeback *self = &data->mount->pool.writeback;
+    /* The failure of an earlier commit could drop the changes, and this one would then succeed. */
+    bool is_first_commit = data->is_created && data->waiters == NULL && data->unknown_count == 0;
+    if (!data->is_covered || !is_first_commit || !data_can_be_stored(data) ||
+        data->changes.appends.count > 0 || !may_risk(data->mount, data->creator.uid) ||
+        self->store_count >= STORES_MAX || self->store_bytes + data_size(data) > STORE_BYTES_MAX) {
+        return false;
+    }
+    data->must_be_first |= !data_is_blank(data); /* W2; a blank file gives way */
+    data->is_time_shown = true;                  /* a stat may come before the put's reply */
+    begin_store(data, data_size(data));
+    return true;
+}
+
+/* No close will store them. A second store has not begun yet, so it takes all further ones along. */
+void writeback_note_attributes(struct data *data)
+{
+    if (data->writebacks == 1) {
+        begin_store(data, 0);
+    }
+}
+
+bool writeback_end(struct mount *mount)
+{
+    const struct writeback *self = &mount->pool.writeback;
+    bool is_complete = self->store_count == 0;
+    LIST_FOR(link, &self->turns)
+    {
+        if (TURN(link)->data != NULL) {
+            host_log(LOG_ERR,
+                     "a closed file may not be stored path=%s error=\"the mount has ended\"",
+                     TURN(link)->data->inode->path);
+        }
+    }
+    LIST_FOR(link, &self->losses)
+    {
+        is_complete &= LOSS(link)->is_reported;
+    }
+    return is_complete;
+}
+
+/* --- Order */
+
+static struct turn *add_wait(struct writeback *self, data_done done, void *arg)
+{
+    struct turn *wait = mem_alloc(sizeof *wait);
+    *wait = (struct turn){ .done = done, .arg = arg };
+    list_append(&self->turns, &wait->link);
+    return wait;
+}
+
+void writeback_await(struct mount *mount, data_done done, void *arg)
+{
+    if (mount->pool.writeback.store_count == 0) {
+        done(arg, 0);
+    } else {
+        add_wait(&mount->pool.writeback, done, arg);
+    }
+}
+
+static void cancel(struct op *op)
+{
+    struct turn *wait = op->awaited;
+    list_remove(&wait->link);
+    free(wait);
+    op_wake(op, EINTR);
+}
+
+/* The stores have time limits of their own, so the operation gets its whole time afterwards. */
+static void awaited(void *arg, int error)
+{
+    struct op *op = arg;
+    op->ends_us += clock_now_us() - op->started_us;
+    op_wake(op, error);
+}
+
+static void checked(void *arg, int error)
+{
+    struct op *op = arg;
+    awaited(op, has_unreported(op->mount, op->uid) ? EIO : error);
+}
+
+void op_await_writeback(struct op *op, op_step step)
+{
+    struct writeback *self = &op->mount->pool.writeback;
+    if (self->store_count == 0) {
+        step(op, 0);
+    } else {
+        op_wait(op, step, OP_UNTIL_KILLED, cancel, add_wait(self, awaited, op));
+    }
+}
+
+void op_check_writeback(struct op *op, op_step step)
+{
+    struct writeback *self = &op->mount->pool.writeback;
+    if (self->store_count == 0) {
+        step(op, has_unreported(op->mount, op->uid) ? EIO : 0);
+    } else {
+        op_wait(op, step, OP_UNTIL_KILLED, cancel, add_wait(self, checked, op));
+    }
+}

@@ -1,0 +1,40 @@
+/* `-o writeback`: close returns before a new file in a new directory is stored. */
+#ifndef FUSE_WRITEBACK_H
+#define FUSE_WRITEBACK_H
+
+#include "data.h"
+
+/* --- Which files */
+
+/* This mount has just made the directory. */
+void writeback_note_mkdir(struct mount *mount, struct inode *directory);
+/* Whether the option applies to a file that the creator opens in this directory now (W1). */
+bool writeback_covers(const struct mount *mount, const struct inode *directory,
+                      const struct creator *creator);
+/* A new file has got its name. If it `is_covered`, it is no longer to be stored at once. */
+void writeback_note_create(struct data *data, bool is_covered);
+/* At the last close: starts the store, and returns true if the close need not wait for it. */
+bool writeback_start(struct data *data);
+/* Attributes were set that go with the next commit. */
+void writeback_note_attributes(struct data *data);
+
+/* --- Order (W3) */
+
+/* Calls `done` with 0 when the stores that have begun so far have ended; at once if there are none. */
+void writeback_await(struct mount *mount, data_done done, void *arg);
+/* The same as a wait of an operation. The operation must not hold a pause (pause.h). */
+void op_await_writeback(struct op *op, op_step step);
+/* The same, but the step gets EIO while the caller's user has an unreported loss (W4). */
+void op_check_writeback(struct op *op, op_step step);
+
+/* --- Losses (W4, W5) */
+
+/* Whether a file below this directory is lost. Accepts NULL, and files. */
+bool writeback_is_incomplete(struct mount *mount, const struct inode *directory);
+/* For fsync of the directory: returns EIO and counts the losses below it as reported, or 0. */
+int writeback_report(struct mount *mount, const struct inode *directory);
+/* Before the process exits: logs the stores that have not ended. Returns false if there are any, or
+ * if a loss has not been reported. */
+bool writeback_end(struct mount *mount);
+
+#endif
