@@ -110,7 +110,9 @@ static void on_answer(void *arg, struct cairn_result *result)
     struct answer *answer = arg;
     answer->result = result->status == 0                 ? (int)result->value_size
                      : result->status == CAIRN_NOT_FOUND ? -ENOENT
+                     : result->status == CAIRN_EXISTS    ? -EEXIST
                                                          : -EIO;
+    answer->actor->got_mode = result->meta.attributes.mode;
     if (answer->out && answer->result > 0) {
         CHECK(result->value_size < VFS_FILE_BYTES);
         memcpy(answer->out, result->value, result->value_size);
@@ -118,8 +120,8 @@ static void on_answer(void *arg, struct cairn_result *result)
     fiber_wake(&answer->actor->process.fiber, 0);
 }
 
-int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, const void *value,
-                  size_t size, uint8_t *out)
+static int request_if(struct actor *actor, enum cairn_verb verb, enum cairn_condition condition,
+                      const char *path, const void *value, size_t size, uint8_t *out)
 {
     struct run *run = actor->run;
     struct caller *caller = &run->world->workload.callers[1];
@@ -131,7 +133,7 @@ int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, c
         .key_size = strlen(key),
         .value = value,
         .value_size = size,
-        .condition = verb == CAIRN_DELETE ? CAIRN_IF_PRESENT : CAIRN_ALWAYS,
+        .condition = condition,
         .timeout_ms = run->timeout_ms,
     };
     struct answer answer = { .actor = actor, .out = out };
@@ -149,4 +151,16 @@ int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, c
         run_fail(run, "failure without a fault: a plain client's request on %s", path);
     }
     return answer.result;
+}
+
+int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, const void *value,
+                  size_t size, uint8_t *out)
+{
+    enum cairn_condition condition = verb == CAIRN_DELETE ? CAIRN_IF_PRESENT : CAIRN_ALWAYS;
+    return request_if(actor, verb, condition, path, value, size, out);
+}
+
+int actor_create(struct actor *actor, const char *path, const void *value, size_t size)
+{
+    return request_if(actor, CAIRN_PUT, CAIRN_IF_ABSENT, path, value, size, NULL);
 }

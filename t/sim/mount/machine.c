@@ -124,6 +124,7 @@ void machine_mount(struct machine *machine)
                &daemon->options.mapping);
     mount->timeout_ms = daemon->options.timeout_ms;
     mount->is_inplace = daemon->options.is_inplace;
+    mount->pool.writeback.is_on = daemon->options.writes_back;
     mount->maps_direct = !machine->is_linux_6_1;
     mount->notifier = notifier_new(NULL, "");
     if (daemon->options.caching != MOUNT_CACHES_NEVER) {
@@ -152,8 +153,10 @@ const char *machine_find_leak(const struct machine *machine)
 {
     const struct machine_daemon *daemon = machine->daemon;
     const struct mount *mount = &daemon->mount;
-    return mount->ops                                        ? "an operation"
-           : !list_is_empty(&mount->pool.all)                ? "a file's data"
-           : mount->inodes.count > daemon->first_inode_count ? "an inode"
-                                                             : NULL;
+    /* A lost file keeps its directory, which is at most two levels deep. */
+    size_t inodes_max = daemon->first_inode_count + 2 * (size_t)mount->pool.writeback.loss_count;
+    return mount->ops                         ? "an operation"
+           : !list_is_empty(&mount->pool.all) ? "a file's data"
+           : mount->inodes.count > inodes_max ? "an inode"
+                                              : NULL;
 }

@@ -31,13 +31,14 @@ enum {
     SCRIPTED_EVERY = 100, /* seeds: 99, 199 and so on */
     FILES_EVERY = 10,     /* seeds: 5, 15 and so on */
     INPLACE_EVERY = 50,   /* seeds: 25, 75 and so on */
+    WRITEBACK_EVERY = 20, /* seeds: 20, 40 and so on */
     FILES_MAX_S = 3600,   /* with all replays */
     LINUX_6_1_EVERY = 3,  /* seeds: 2, 5 and so on */
 };
 
 static const struct mount_workload *const workloads[RUN_WORKLOADS] = { &mount_names, &mount_log,
-                                                                       &mount_counter,
-                                                                       &mount_rmdir };
+                                                                       &mount_counter, &mount_rmdir,
+                                                                       &mount_trees };
 
 /* A process runs one seed. Daemons cannot be freed, so the run stays reachable from here. */
 static struct run *the_run;
@@ -63,6 +64,7 @@ static void run_bend(struct world *world)
     run->is_linux_6_1 = like % LINUX_6_1_EVERY == LINUX_6_1_EVERY - 1;
     run->checks_files = like % FILES_EVERY == FILES_EVERY / 2;
     run->is_inplace = like % INPLACE_EVERY == INPLACE_EVERY / 2;
+    run->writes_back = like % WRITEBACK_EVERY == 0;
     run->is_calm = run->is_scripted || run->checks_files || random_percent(shape, CALM_PERCENT);
     bool strikes_nodes = !run->is_calm && random_percent(shape, 60);
     memset(world->may_strike, 0, sizeof world->may_strike);
@@ -104,10 +106,11 @@ static void draw_load(struct run *run)
     run->timeout_ms = run->is_calm || random_one_in(shape, 2) ? 5000 : 1000;
     run->burst_us =
         (uint32_t)(run->world->trouble_us * (BURST_STEPS_MAX + 1) / 2 / STEPS_PER_ACTOR);
-    if (run->is_scripted || run->checks_files) {
+    run->weights[RUN_TREES] = run->writes_back;
+    if (run->is_scripted || run->checks_files || run->writes_back) {
         return;
     }
-    for (int i = 1; i < RUN_WORKLOADS; i++) {
+    for (int i = 1; i < RUN_MIXED_WORKLOADS; i++) {
         run->weights[i] = random_percent(shape, 25) ? 1 : 0;
     }
     bool has_others = run->weights[1] + run->weights[2] + run->weights[3] > 0;
@@ -163,7 +166,9 @@ static void add_machine(struct run *run)
              run->prefix[0] ? "/" : "", run->prefix);
     snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s", run->timeout_ms,
              run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac",
-             run->is_inplace ? ",inplace" : "");
+             run->is_inplace    ? ",inplace"
+             : run->writes_back ? ",writeback"
+                                : "");
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
@@ -202,9 +207,9 @@ static void take_step(struct actor *actor)
     if (actor->machine && random_one_in(&actor->random, SHRINK_EVERY)) {
         vfs_shrink(actor->process.vfs, (uint32_t)random_between(&actor->random, 30, 100));
     }
-    int chosen = 0;
-    while (!actor->suggestion) {
-        chosen = (int)random_below(&actor->random, RUN_WORKLOADS);
+    int chosen = run->writes_back ? RUN_TREES : 0;
+    while (!actor->suggestion && !run->writes_back) {
+        chosen = (int)random_below(&actor->random, RUN_MIXED_WORKLOADS);
         if (random_below(&actor->random, 4) < run->weights[chosen]) {
             break;
         }

@@ -19,6 +19,7 @@ struct actor {
     void *suggestion; /* from actor_rouse, for the workload `names` */
     void *home;       /* the same workload's directory that is the working directory */
     uint32_t serial;  /* for unique names */
+    mode_t got_mode;  /* of the record that its last actor_request has read */
 };
 
 /* All hooks but `judge` run in an actor's fiber. */
@@ -33,8 +34,9 @@ struct mount_workload {
     void (*judge)(void *state, struct run *run); /* may be NULL */
 };
 
-extern const struct mount_workload mount_names, mount_log, mount_counter, mount_rmdir;
-enum { RUN_WORKLOADS = 4 };
+extern const struct mount_workload mount_names, mount_log, mount_counter, mount_rmdir, mount_trees;
+/* A run mixes the first four. The last runs alone, with -o writeback. */
+enum { RUN_MIXED_WORKLOADS = 4, RUN_TREES = 4, RUN_WORKLOADS = 5 };
 
 struct run {
     struct world *world;
@@ -55,6 +57,7 @@ struct run {
     bool is_scripted;     /* scripts.c takes the place of the workloads */
     bool checks_files;    /* files_sim.c does */
     bool is_inplace;      /* the hosts mount with -o inplace */
+    bool writes_back;     /* with -o writeback */
     bool is_linux_6_1;    /* on all hosts */
     bool is_ending;
     struct schedule_event strike, heal;
@@ -84,6 +87,8 @@ int actor_write_file(struct actor *actor, const char *path, int flags, const voi
  * VFS_FILE_BYTES bytes. Returns the value's size, -ENOENT, or -EIO for any other error. */
 int actor_request(struct actor *actor, enum cairn_verb verb, const char *path, const void *value,
                   size_t size, uint8_t *out);
+/* A plain client's put if the key is absent. Returns 0, -EEXIST or -EIO. */
+int actor_create(struct actor *actor, const char *path, const void *value, size_t size);
 
 /* --- scripts.c: the main functions of the first actor's fiber */
 

@@ -339,7 +339,8 @@ static int write_cached(struct vfs_file *file, const uint8_t *bytes, size_t size
 
 static int send_fsync(struct vfs_file *file)
 {
-    struct fuse_req request = request_for(file, VFS_FSYNC);
+    struct fuse_req request =
+        request_for(file, S_ISDIR(file->inode->attr.st_mode) ? VFS_FSYNCDIR : VFS_FSYNC);
     vfs_lock(&file->process->fiber, file->inode);
     int error = vfs_request(file->process, &request);
     vfs_unlock(file->inode);

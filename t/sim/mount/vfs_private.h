@@ -85,7 +85,7 @@ struct vfs_file {
     X(OPEN)                                                                                        \
     X(CREATE)                                                                                      \
     X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS) X(RELEASEDIR) X(SETLK) \
-        X(FLOCK) X(SYMLINK) X(READLINK)
+        X(FLOCK) X(SYMLINK) X(READLINK) X(FSYNCDIR)
 #define X(name) VFS_##name,
 enum vfs_opcode { VFS_OPCODES(X) };
 #undef X

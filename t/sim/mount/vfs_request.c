@@ -180,6 +180,9 @@ static void call_handler(struct fuse_req *request, const char *name, const char 
     case VFS_FSYNC:
         ops->fsync(request, number, 0, &info);
         break;
+    case VFS_FSYNCDIR:
+        ops->fsyncdir(request, number, 0, &info);
+        break;
     case VFS_RELEASE:
         ops->release(request, number, &info);
         break;
