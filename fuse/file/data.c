@@ -23,6 +23,7 @@
 #include "background.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "client/file_access.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -34,7 +35,7 @@ enum {
     BUDGET_BYTES = 256 << 20,
     BYTES_PER_MS = 2048, /* a request's timeout grows with its value at this rate */
     WHOLE_LOG_BYTES_MAX =
-        1 << 20, /* a longer log becomes large, so that appends send only their bytes */
+        1 << 20, /* a longer log becomes large, so that nodes need not rewrite it */
     FILE_BYTES_MAX_BITS = 40,
     YIELD_US = 10 * 1000,
 };
@@ -483,6 +484,14 @@ void task_end(struct data *data, int error)
     data_close(data);
 }
 
+/* Whether the request stores the base and what was appended to it, in place of the base. */
+static bool only_appends(const struct data *data, const struct cairn_request *request)
+{
+    return request->verb == CAIRN_PUT && data->changes.kind == DATA_APPENDED && !data->is_created &&
+           request->condition == CAIRN_IF_VERSION && request->version == data->base_version &&
+           request->value_size > data->base.size;
+}
+
 void task_submit(struct data *data, struct cairn_request request, cairn_done done)
 {
     uint64_t bytes = request.verb == CAIRN_GET ? data->meta.size : request.value_size;
@@ -498,11 +507,14 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
     if (request.verb == CAIRN_GET) {
         request.attributes.form = CAIRN_LARGE;
     }
+    uint64_t id = 0;
     int status = request.verb == CAIRN_PUT && data->buffer.content != NULL
                      ? cairn_content_submit(data->buffer.content, &request, done, data)
-                     : cache_submit(data->mount->cache, &request, done, data, NULL);
+                     : cache_submit(data->mount->cache, &request, done, data, &id);
     if (status != 0) {
         done(data, &(struct cairn_result){ .status = status });
+    } else if (only_appends(data, &request)) {
+        file_access_note_append(data->mount->cairn, id, request.value_size - data->base.size);
     }
 }
 

@@ -79,6 +79,24 @@ bool reference_unpack(struct span bytes, struct reference *out)
     return pieces_are_sound(out);
 }
 
+bool reference_append(struct span old, struct span bytes, uint8_t *out)
+{
+    struct reference reference;
+    if (!reference_unpack(old, &reference) || bytes.size > REFERENCE_TAIL_MAX) {
+        return false;
+    }
+    reference.size += bytes.size;
+    reference.tail.size += bytes.size;
+    reference.upload = NULL;
+    reference.used = 0;
+    memcpy(out, old.data, old.size);
+    reference_pack_head(out, &reference);
+    if (bytes.size > 0) {
+        memcpy(out + old.size, bytes.data, bytes.size);
+    }
+    return reference_unpack(span_of(out, old.size + bytes.size), &reference);
+}
+
 uint64_t reference_size(struct span bytes)
 {
     return bytes.size < REFERENCE_HEAD_BYTES ? 0 : get_u64(bytes.data + 8);

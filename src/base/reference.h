@@ -71,6 +71,9 @@ void reference_piece(const struct reference *reference, uint32_t index,
 /* Write the head of a reference (reference->upload may be NULL), and one piece, at `at`. */
 void reference_pack_head(uint8_t *at, const struct reference *reference);
 void reference_pack_piece(uint8_t *at, const struct reference_piece *piece);
+/* Writes the reference that results when `bytes` are added to the tail. It names no upload, and has
+ * old.size + bytes.size bytes. Returns false if `old` is malformed, or if the tail has no room. */
+bool reference_append(struct span old, struct span bytes, uint8_t *out);
 /* Returns whether the piece is a hole: zeroes without a chunk. */
 bool reference_piece_is_hole(const struct reference_piece *piece);
 /* Returns the size of the value. `bytes` must already have been validated as a reference. */

@@ -22,6 +22,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/internal_key.h"
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/cache/cache.h"
@@ -274,6 +275,16 @@ void call_skip_guard(struct core *core, uint64_t id)
     struct call *call = slots_find(&core->calls, id);
     CHECK(call && call->operations[0].state == OPERATION_READY);
     call->operations[0].is_unguarded = true;
+}
+
+void core_note_append(struct core *core, uint64_t id, size_t appended)
+{
+    struct call *call = slots_find(&core->calls, id);
+    CHECK(call && call->count == 1);
+    struct operation *put = &call->operations[0];
+    CHECK(put->verb == CAIRN_PUT && put->condition == CAIRN_IF_VERSION);
+    CHECK(appended <= put->value.size);
+    put->appended = internal_key_is_inside(put->key) ? 0 : (uint32_t)appended;
 }
 
 struct session_mark call_mark(struct core *core, uint64_t id)

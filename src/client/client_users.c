@@ -67,6 +67,11 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
     core_note_lock_place(cairn->core, span_of(place, place_size), sockets_now_us());
 }
 
+void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appended)
+{
+    core_note_append(cairn->core, request, appended);
+}
+
 void file_access_separate_links(struct cairn *cairn)
 {
     core_separate_links(cairn->core);

@@ -340,6 +340,7 @@ struct operation {
     int last_status; /* of the last attempt */
     int refusal;     /* a write was refused for good while other attempts were under way */
     struct span key, value;
+    uint32_t appended; /* see core_note_append; 0: the whole value is sent */
     uint64_t version;
     struct cairn_attributes attributes;
     uint64_t id, ctime_us;  /* as in struct cairn_request */

@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. The last four functions are no hints.
+ * base/internal_key.h defines the terms. The last five functions are no hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -20,6 +20,11 @@ void file_access_note_lock_place(struct cairn *cairn, const void *place, size_t 
  * FILE_ACCESS_KEEP_US for each internal key that may be needed without another lookup. */
 enum { FILE_ACCESS_KEEP_US = 60 * 1000 * 1000 };
 void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
+
+/* Call this right after submitting a put with CAIRN_IF_VERSION whose value is that version's value
+ * and `appended` more bytes. Only those are then sent, from feature level 14 on. The put stays whole
+ * if the key is internal, or turns out to be a hard link. A wrong claim stores a wrong value. */
+void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appended);
 
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
  * matches another file that takes the key (base/name.h). Such versions must not be shown to users.

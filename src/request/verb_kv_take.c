@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "base/file_id.h"
+#include "base/internal_key.h"
 #include "base/name.h"
 #include "request/history/past_read.h"
 #include "request/files/tickets.h"
@@ -28,6 +29,7 @@ static int make_command(struct operation *operation, const Operation *from, stru
         .feature_level = (uint16_t)operation->request->host->groups->topology->feature_level,
         .condition = (uint8_t)from->condition,
         .condition_version = from->condition == CAIRN__V1__CONDITION__VERSION ||
+                                     from->condition == CAIRN__V1__CONDITION__APPEND ||
                                      from->condition == CAIRN__V1__CONDITION__FILE_ID
                                  ? from->version
                                  : 0,
@@ -138,6 +140,18 @@ static int judge_follow(const Operation *from)
     return is_sound ? 0 : ERR_BAD_REQUEST;
 }
 
+/* Access to internal keys is judged by their whole values. A client appends only when it has seen the
+ * feature level, so this node is about to learn of it. */
+static int judge_append(const struct request *request, const Operation *from)
+{
+    if (from->kind != CAIRN__V1__OPERATION__KIND__PUT || from->space != CAIRN__V1__SPACE__KEYS ||
+        from->is_control || (from->attributes && from->attributes->form != FORM_INLINE) ||
+        internal_key_is_inside(span_of(from->key.data, from->key.len))) {
+        return ERR_BAD_REQUEST;
+    }
+    return request->host->groups->topology->feature_level < LEVEL_0_3 ? ERR_BUSY : 0;
+}
+
 static int judge_operation(const struct request *request, const Operation *from, struct span value)
 {
     if (from->is_control && kv_is_multi(request) && !request->origin->is_node) {
@@ -160,14 +174,15 @@ static int judge_operation(const struct request *request, const Operation *from,
     if (from->space == CAIRN__V1__SPACE__NOTES) {
         return judge_follow(from);
     }
-    if ((from->condition > CAIRN__V1__CONDITION__PRESENT &&
+    bool is_append = from->condition == CAIRN__V1__CONDITION__APPEND;
+    if ((from->condition > CAIRN__V1__CONDITION__PRESENT && !is_append &&
          from->condition != CAIRN__V1__CONDITION__FILE_ID) ||
         from->kind > CAIRN__V1__OPERATION__KIND__SETATTR || from->ack > CAIRN__V1__ACK__ALL ||
         (from->session && from->session->number != 0 &&
          from->session->lowest > from->session->number)) {
         return ERR_BAD_REQUEST;
     }
-    return judge_large(request, from, value);
+    return is_append ? judge_append(request, from) : judge_large(request, from, value);
 }
 
 /* A write is judged like an item of a transaction. */
@@ -186,6 +201,9 @@ static int judge_write(struct request *request, const Operation *from, struct sp
                                 .key = span_of(from->key.data, from->key.len),
                                 .value = value };
     attributes_message_unpack(from->attributes, &write.attributes);
+    if (from->condition == CAIRN__V1__CONDITION__APPEND) {
+        write.condition = BATCH_IF_VERSION;
+    }
     /* Uploads are for large values, which lists, sessions and lock tables never are. */
     if (from->space != CAIRN__V1__SPACE__KEYS) {
         write.attributes.form = FORM_REFERENCE;

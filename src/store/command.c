@@ -109,8 +109,13 @@ static bool is_known(uint8_t type)
  * (damage). */
 bool command_is_sound(const struct command *command)
 {
-    if (command->condition != CONDITION_VERSION && command->condition != CONDITION_ID &&
-        (command->condition > CONDITION_PRESENT || command->condition_version != 0)) {
+    if (command->condition == CONDITION_APPEND) {
+        if (command->type != COMMAND_PUT || command->feature_level < LEVEL_0_3 ||
+            command->attributes.form != FORM_INLINE) {
+            return false;
+        }
+    } else if (command->condition != CONDITION_VERSION && command->condition != CONDITION_ID &&
+               (command->condition > CONDITION_PRESENT || command->condition_version != 0)) {
         return false;
     }
     uint32_t of_put = command->type == COMMAND_PUT ? ATTRIBUTE_REPLACES : 0;
@@ -369,7 +374,7 @@ static bool unpack_condition(struct reader *reader, struct command *out)
 {
     uint64_t kind = reader_u64(reader);
     out->condition_version = reader_u64(reader);
-    if (kind == CONDITION_NONE || kind > CONDITION_ID) {
+    if (kind == CONDITION_NONE || kind > CONDITION_APPEND) {
         return false; /* also when one of the seven bytes isn't zero */
     }
     out->condition = (uint8_t)kind;

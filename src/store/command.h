@@ -84,6 +84,8 @@ enum condition_kind {
     CONDITION_VERSION,
     CONDITION_PRESENT,
     CONDITION_ID = 5, /* condition_version is a file id. From LEVEL_0_2 on */
+    /* Of a put, from LEVEL_0_3 on: as CONDITION_VERSION, and the value is appended to that version's. */
+    CONDITION_APPEND = 7,
 };
 
 struct session_id {

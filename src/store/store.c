@@ -363,6 +363,7 @@ static int check_condition(const struct command *command, const struct present *
     case CONDITION_PRESENT:
         return present->exists ? 0 : ERR_NOT_FOUND;
     case CONDITION_VERSION:
+    case CONDITION_APPEND:
         return present->exists && present->version == command->condition_version
                    ? 0
                    : ERR_CONDITION_FAILED;
@@ -757,6 +758,59 @@ static int apply_planned(struct store_replica *replica, uint64_t index,
     return rc;
 }
 
+static int apply_command(struct store_replica *replica, uint64_t index,
+                         const struct command *command, struct blob *payload,
+                         struct store_result *result, struct err *err);
+
+/* Turns a put that appends into the put of the whole value, and applies that. So records, history
+ * and watches never see a difference. */
+static int apply_append(struct store_replica *replica, uint64_t index,
+                        const struct command *command, struct store_result *result, struct err *err)
+{
+    struct overlay_place place;
+    struct present present;
+    replica->active = replica->active ? replica->active : overlay_new(replica->store->active);
+    int rc = replica->active ? find_present(replica, command, false, &place, &present, err)
+                             : refuse_starved(err);
+    if (rc != 0) {
+        return rc;
+    }
+    size_t size = present.value.size + command->value.size;
+    int status = check_condition(command, &present);
+    if (status != 0 || size > LIMIT_VALUE_BYTES) {
+        result->status = status != 0 ? status : ERR_VALUE_TOO_LARGE;
+        result->version = present.version;
+        return 0;
+    }
+    struct blob *value = blob_try_new(env_gate(replica->store->config.env, MEM_STORE), size);
+    if (!value) {
+        return refuse_starved(err);
+    }
+    struct command whole = *command;
+    bool fits = true;
+    if (present.attributes.form != FORM_INLINE) {
+        fits = reference_append(present.value, command->value, value->data);
+        attributes_carry_reference(&whole.attributes);
+    } else {
+        if (present.value.size > 0) {
+            memcpy(value->data, present.value.data, present.value.size);
+        }
+        memcpy(value->data + present.value.size, command->value.data, command->value.size);
+    }
+    if (fits) {
+        whole.condition = CONDITION_VERSION;
+        whole.value = blob_span(value);
+        whole.checksum =
+            hash_crc32c(hash_crc32c(0, whole.key.data, whole.key.size), value->data, size);
+        rc = apply_command(replica, index, &whole, value, result, err);
+    } else {
+        result->status = ERR_VALUE_TOO_LARGE;
+        result->version = present.version;
+    }
+    blob_unref(value);
+    return rc;
+}
+
 /* The command itself, without its session. Changes nothing unless it returns 0 with result->status 0. */
 static int apply_command(struct store_replica *replica, uint64_t index,
                          const struct command *command, struct blob *payload,
@@ -805,6 +859,9 @@ static int apply_command(struct store_replica *replica, uint64_t index,
             result->version = 0;
             return rc;
         }
+    }
+    if (command->condition == CONDITION_APPEND) {
+        return apply_append(replica, index, command, result, err);
     }
     if (store_expiry_concerns(replica, command) ||
         (replica->history && store_history_keeps(replica, command->key))) {

@@ -731,6 +731,11 @@ const char *cairn_last_error(const struct cairn *cairn)
     return cairn->last_error;
 }
 
+void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appended)
+{
+    (void)cairn; /* it has the whole value */
+}
+
 void file_access_separate_links(struct cairn *cairn)
 {
     (void)cairn; /* all its keys share one counter of versions */

@@ -31,6 +31,9 @@ int cairn_content_open(struct cairn *cairn, const void *key, size_t key_size,
             : core_content_open(cairn->core, span_of(key, key_size),
                                 from ? span_of(from->value, from->value_size) : span_of(NULL, 0),
                                 is_reference, &content->content);
+    if (status == 0 && is_reference) {
+        core_content_note_version(content->content, from->meta.version);
+    }
     if (status) {
         mem_free(content);
         return status;

@@ -62,6 +62,13 @@ struct transfer {
     bool is_stale_read;
 };
 
+/* Identifies the pieces and the tail of a reference. */
+struct body {
+    uint32_t count;
+    size_t size; /* 0: the value is no reference */
+    uint64_t sum;
+};
+
 struct core_content {
     struct core *core;
     uint32_t chunk_bytes;
@@ -76,6 +83,8 @@ struct core_content {
     uint32_t last_written;
     uint64_t base_sum,
         sent_sum; /* sum_value of the record that this is based on, and of the last put */
+    struct body base_body, sent_body; /* of the same two */
+    uint64_t base_version;            /* under `key`; 0: unknown */
     bool has_base; /* based on a stored value, so more appends are likely */
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
     uint32_t next_number, granted;
@@ -175,6 +184,21 @@ static uint64_t sum_value(struct span value, bool is_reference)
     return hash_key(is_reference, value) | 1;
 }
 
+/* Looks at the first `size_max` bytes after the head. */
+static struct body body_of(struct span value, size_t size_max)
+{
+    struct reference reference;
+    CHECK(reference_unpack(value, &reference));
+    size_t size = value.size - REFERENCE_HEAD_BYTES;
+    size = size < size_max ? size : size_max;
+    return (struct body){ reference.count, size, hash_bytes(reference.pieces, size) };
+}
+
+void core_content_note_version(struct core_content *content, uint64_t version)
+{
+    content->base_version = version;
+}
+
 int core_content_open(struct core *core, struct span key, struct span value, bool is_reference,
                       struct core_content **out)
 {
@@ -205,6 +229,9 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
     if (status != 0) {
         core_content_close(content);
         return status;
+    }
+    if (is_reference && key.size > 0) {
+        content->base_body = body_of(value, SIZE_MAX);
     }
     *out = content;
     return 0;
@@ -677,6 +704,8 @@ static void published(void *arg, struct cairn_result *result)
     if (result->status == 0) {
         content->has_base = true;
         content->base_sum = content->sent_sum;
+        content->base_body = content->sent_body;
+        content->base_version = result->meta.version;
         if (!is_chunked(content)) {
             give_up_upload(content); /* the value was truncated and stored inline */
         }
@@ -749,6 +778,21 @@ static bool pack_whole(const struct core_content *content, struct buf *out)
     return true;
 }
 
+/* Returns by how many bytes the put lengthens the tail of the version that it replaces, or 0 if it
+ * changes anything else. */
+static size_t count_appended(const struct core_content *content, const struct cairn_request *put)
+{
+    const struct body *base = &content->base_body;
+    if (put->condition != CAIRN_IF_VERSION || put->version != content->base_version ||
+        content->base_version == 0 || base->size == 0 || content->next_number > 0 ||
+        content->sent_body.size <= base->size) {
+        return 0;
+    }
+    struct body start = body_of(span_of(put->value, put->value_size), base->size);
+    bool is_same = start.count == base->count && start.sum == base->sum;
+    return is_same ? content->sent_body.size - base->size : 0;
+}
+
 static void publish(struct core_content *content)
 {
     struct buf value = { 0 };
@@ -777,6 +821,11 @@ static void publish(struct core_content *content)
                                        &content->publishing);
     content->is_publishing = status == 0;
     content->sent_sum = sum_value(buf_span(&value), has_chunks);
+    content->sent_body = has_chunks ? body_of(buf_span(&value), SIZE_MAX) : (struct body){ 0 };
+    size_t appended = status == 0 ? count_appended(content, &request) : 0;
+    if (appended > 0) {
+        core_note_append(content->core, content->publishing, appended);
+    }
     buf_fini(&value);
     if (status != 0) {
         fail(content, status);
@@ -861,6 +910,7 @@ int core_content_rename(struct core_content *content, struct span key)
     if (content->granted > 0 || content->is_asking || content->done) {
         return ERR_BUSY;
     }
+    content->base_version = 0;
     buf_clear(&content->key);
     buf_clear(&content->inode_key);
     if (!buf_try_reserve(&content->key, content->core->gate, key.size)) {

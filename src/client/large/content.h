@@ -22,6 +22,9 @@ struct core_content;
  * Both are copied. Returns 0, ERR_PROTOCOL for a malformed reference, or ERR_NO_MEMORY. */
 int core_content_open(struct core *core, struct span key, struct span value, bool is_reference,
                       struct core_content **out);
+/* Says which version of the key the content was opened from. A store that is conditional on it, and
+ * only adds to the tail, then sends just the added bytes. */
+void core_content_note_version(struct core_content *content, uint64_t version);
 /* Frees the content at any time, and discards changes that were not stored. Accepts NULL. */
 void core_content_close(struct core_content *content);
 uint64_t core_content_size(const struct core_content *content);

@@ -142,11 +142,17 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
     struct tickets_shown shown = show(core, link, operation);
     put.tickets = shown.tickets;
     put.lock_place = shown.lock_place;
+    struct span value = operation->value;
+    if (operation->appended > 0 && core->topology->feature_level >= LEVEL_0_3) {
+        put.condition = CAIRN__V1__CONDITION__APPEND;
+        write->attributes.form = FORM_INLINE; /* the record keeps its form */
+        value = span_of(value.data + value.size - operation->appended, operation->appended);
+    }
     /* Apart from those of variable size, about 30 fields of at most 11 bytes each. */
     enum { FIXED_BYTES_MAX = 1024 };
     size_t size_max = FIXED_BYTES_MAX + AUTHOR_TEXT_BYTES_MAX + put.key.len + put.ancestors.len +
                       put.tickets.len + put.lock_place.len;
-    link_send_bounded(core, link, frame, &put.base, size_max, operation->value);
+    link_send_bounded(core, link, frame, &put.base, size_max, value);
 }
 
 static void send_delete(struct core *core, struct link *link, struct frame *frame,

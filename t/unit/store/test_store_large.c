@@ -482,6 +482,59 @@ static void versions_are_lifted_over_large_values(void **state)
     store_turn_end(fixture->store);
 }
 
+static struct store_result append(struct fixture *fixture, const char *key, uint64_t version,
+                                  struct span bytes)
+{
+    return fixture_apply(fixture, (struct command){ .type = COMMAND_PUT,
+                                                    .feature_level = LEVEL_0_3,
+                                                    .condition = CONDITION_APPEND,
+                                                    .condition_version = version,
+                                                    .key = span_of_string(key),
+                                                    .value = bytes });
+}
+
+static void an_append_continues_its_version(void **state)
+{
+    struct fixture *fixture = *state;
+    struct span more = span_of_string("more"), too_much = { calloc(1, LIMIT_VALUE_BYTES), 0 };
+    too_much.size = LIMIT_VALUE_BYTES;
+    assert_int_equal(append(fixture, "k", 0, more).status, ERR_CONDITION_FAILED);
+    uint64_t first = fixture_put(fixture, "k", "some ").version;
+    uint64_t second = append(fixture, "k", first, more).version;
+    struct store_result late = append(fixture, "k", first, more);
+    assert_true(late.status == ERR_CONDITION_FAILED && late.version == second);
+    assert_int_equal(append(fixture, "k", second, too_much).status, ERR_VALUE_TOO_LARGE);
+    free((void *)too_much.data);
+    fixture_flush(fixture);
+    assert_int_equal(append(fixture, "k", second, span_of_string(".")).status, 0);
+    fixture_flush(fixture);
+    struct record record;
+    assert_int_equal(store_get(fixture->replica, span_of_string("k"), &record, NULL), 0);
+    assert_true(span_equal(record.value, span_of_string("some more.")));
+    store_turn_end(fixture->store);
+    assert_int_equal(fixture_scrub(fixture, 1 << 20), 0);
+}
+
+static void an_append_to_a_reference_fills_its_tail(void **state)
+{
+    struct fixture *fixture = *state;
+    upload(fixture, "k", 'a', 0, 9);
+    uint64_t version = put_guarded(fixture, "k", "a0 a1", 'a', 2, 0, 0).version;
+    version = append(fixture, "k", version, span_of_string("12345")).version;
+    version = append(fixture, "k", version, span_of_string("678")).version;
+    assert_int_equal(append(fixture, "k", version, span_of_string("9ab")).status,
+                     ERR_VALUE_TOO_LARGE); /* beyond the chunk */
+    struct record record;
+    struct reference reference;
+    assert_int_equal(store_get(fixture->replica, span_of_string("k"), &record, NULL), 0);
+    assert_true(record.attributes.form == FORM_REFERENCE && record.version == version);
+    assert_true(reference_unpack(record.value, &reference));
+    assert_true(reference.size == 2 * CHUNK + 8 && reference.count == 2 && reference.used == 0);
+    assert_true(span_equal(reference.tail, span_of_string("12345678")));
+    store_turn_end(fixture->store);
+    expect_freed(fixture, "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -497,6 +550,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_gets_another_end_keeps_its_chunks, setup, teardown),
         cmocka_unit_test_setup_teardown(who_is_fenced_frees_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(versions_are_lifted_over_large_values, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_append_continues_its_version, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_append_to_a_reference_fills_its_tail, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
