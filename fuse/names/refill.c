@@ -21,6 +21,7 @@ struct refill {
     cairn_done_transaction done_transaction;
     void *arg;
     enum cairn_verb verb;
+    uint64_t replaced;       /* the version that is the condition, or 0 */
     uint64_t turn;           /* 0: the name is not refilled */
     struct cache_name state; /* after the write, except for version and time */
     bool is_new_directory;
@@ -91,14 +92,14 @@ static bool predict(const struct cairn_request *request, bool is_marker, struct 
 static struct refill *refill_new(struct cache *cache, const struct cairn_request *request,
                                  void *arg)
 {
-    bool has_value = request->verb == CAIRN_PUT && request->attributes.form == 0 &&
-                     request->value_size <= VALUES_ONE_BYTES_MAX;
+    bool has_value = request->verb == CAIRN_PUT && request->attributes.form == 0;
     size_t value_size = has_value ? request->value_size : 0;
     struct refill *refill = mem_alloc(sizeof *refill + request->key_size + value_size);
     *refill = (struct refill){
         .cache = cache,
         .arg = arg,
         .verb = request->verb,
+        .replaced = request->condition == CAIRN_IF_VERSION ? request->version : 0,
         .key_size = request->key_size,
         .value_size = value_size,
         .has_value = has_value,
@@ -146,10 +147,12 @@ static void end_write(struct refill *refill, const struct cairn_meta *reply)
         cache_complete(cache, key, refill->turn);
     }
     if (refill->has_value) {
-        values_put(&cache->values, key, reply->version,
-                   span_of(key.data + key.size, refill->value_size));
+        values_put_written(&cache->values, key, reply->version,
+                           span_of(key.data + key.size, refill->value_size));
     } else if (refill->verb != CAIRN_SETATTR) {
         values_drop(&cache->values, key);
+    } else if (refill->replaced != 0) {
+        values_renew(&cache->values, key, refill->replaced, reply->version);
     }
 }
 

@@ -23,6 +23,7 @@ void values_init(struct values *values)
 static void evict(struct values *values, struct value *value)
 {
     values->bytes -= sizeof *value + value->key_size + value->size;
+    values->oversize = values->oversize == value ? NULL : values->oversize;
     hashtab_take(&values->by_key, value->hash);
     list_remove(&value->link);
     free(value);
@@ -43,9 +44,15 @@ void values_fini(struct values *values)
 
 void values_put(struct values *values, struct span key, uint64_t version, struct span bytes)
 {
+    if (bytes.size <= VALUES_ONE_BYTES_MAX) {
+        values_put_written(values, key, version, bytes);
+    }
+}
+
+void values_put_written(struct values *values, struct span key, uint64_t version, struct span bytes)
+{
     size_t weight = sizeof(struct value) + key.size + bytes.size;
-    bool fits = bytes.size <= VALUES_ONE_BYTES_MAX && hashtab_try_reserve(&values->by_key, NULL);
-    struct value *value = fits ? malloc(weight) : NULL;
+    struct value *value = hashtab_try_reserve(&values->by_key, NULL) ? malloc(weight) : NULL;
     if (value == NULL) {
         return;
     }
@@ -60,6 +67,12 @@ void values_put(struct values *values, struct span key, uint64_t version, struct
         memcpy(value->bytes + key.size, bytes.data, bytes.size);
     }
     values_drop(values, key);
+    if (bytes.size > VALUES_ONE_BYTES_MAX) {
+        if (values->oversize != NULL) {
+            evict(values, values->oversize);
+        }
+        values->oversize = value;
+    }
     hashtab_put(&values->by_key, value->hash, value);
     list_prepend(&values->used, &value->link);
     values->bytes += weight;
@@ -76,6 +89,14 @@ struct span values_find(struct values *values, struct span key, uint64_t version
     list_remove(&value->link);
     list_prepend(&values->used, &value->link);
     return span_of(value->bytes + value->key_size, value->size);
+}
+
+void values_renew(struct values *values, struct span key, uint64_t from, uint64_t to)
+{
+    if (values_find(values, key, from).data != NULL) {
+        struct value *value = hashtab_find(&values->by_key, hash_bytes(key.data, key.size));
+        value->version = to;
+    }
 }
 
 void values_drop(struct values *values, struct span key)
