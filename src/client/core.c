@@ -561,6 +561,11 @@ void core_separate_links(struct core *core)
     core->separates_links = true;
 }
 
+bool core_separates_links(const struct core *core)
+{
+    return core->separates_links;
+}
+
 void core_read_stale(struct core *core, bool is_on)
 {
     if (core->keep && core->reads_stale) {

@@ -173,6 +173,7 @@ const struct topology *core_topology(const struct core *core);
 void core_read_stale(struct core *core, bool is_on);
 /* As file_access_separate_links. */
 void core_separate_links(struct core *core);
+bool core_separates_links(const struct core *core);
 /* As file_access_note_append. In a reference, the bytes must have been added to the tail. */
 void core_note_append(struct core *core, uint64_t id, size_t appended);
 uint64_t core_value_bytes_max(const struct core *core);

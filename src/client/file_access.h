@@ -28,7 +28,8 @@ void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appen
 
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
  * matches another file that takes the key (base/name.h). Such versions must not be shown to users.
- * The handle's deletes also leave side records to file_access_remove. */
+ * The handle's deletes also leave side records to file_access_remove, and its watches report a
+ * hard link's own record. */
 void file_access_separate_links(struct cairn *cairn);
 
 /* From now on, a change of attributes alone calls `outdated` instead of dropping the entry. The

@@ -46,7 +46,8 @@ static int next_change(struct cairn_watch *watch, struct cairn_change *change)
     if (inode->state != INODE_READ) {
         client_cursor_end_inode(&watch->base);
         int status = core_watch_try(watch->watch, change);
-        if (status != 1 || change->meta.attributes.form != CAIRN_NAME) {
+        if (status != 1 || change->meta.attributes.form != CAIRN_NAME ||
+            core_separates_links(watch->base.cairn->core)) {
             return status;
         }
         watch->change = *change;
