@@ -33,6 +33,7 @@
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"
+#include "fuse/notify/notify.h"
 #include "fuse/ops/tick.h"
 #include "fuse/past/past.h"
 
@@ -193,8 +194,9 @@ static bool open_session(struct daemon *daemon)
     strcat(text, options->kernel);
     char *argv[] = { "cairn-fuse", "-o", text, "-d", NULL };
     struct fuse_args arguments = FUSE_ARGS_INIT(options->is_debug ? 4 : 3, argv);
-    daemon->session =
-        fuse_session_new(&arguments, &past_operations, sizeof past_operations, &daemon->mount);
+    struct fuse_lowlevel_ops operations = past_operations;
+    notify_route(&daemon->mount, &operations);
+    daemon->session = fuse_session_new(&arguments, &operations, sizeof operations, &daemon->mount);
     fuse_opt_free_args(&arguments);
     return daemon->session != NULL;
 }
@@ -262,6 +264,33 @@ static int open_past(struct daemon *daemon)
     return status != 0 ? cairn_error(status)->exit_code : 0;
 }
 
+/* The sooner of two; negative: never. */
+static int sooner_ms(int a, int b)
+{
+    return a < 0 || (b >= 0 && b < a) ? b : a;
+}
+
+/* Waits for the first listing, so that every change after the mount gets its event. Returns 0 or
+ * the exit code. */
+static int open_notify(struct daemon *daemon)
+{
+    struct mount *mount = &daemon->mount;
+    int status;
+    notify_init(mount, daemon->options.notify_directory);
+    while ((status = notify_start_status(mount)) == CAIRN_BUSY) {
+        struct pollfd fd = { .fd = cairn_fd(mount->cairn), .events = POLLIN };
+        poll(&fd, 1, sooner_ms(cairn_timeout_ms(mount->cairn), notify_timeout_ms(mount)));
+        cairn_step(mount->cairn);
+        notify_tick(mount);
+    }
+    if (status == 0 || daemon->starts_stale) {
+        return 0;
+    }
+    fprintf(stderr, "cairn-fuse: not mounted: notify: cannot watch /%s: %s (%s)\n",
+            daemon->options.notify_directory, cairn_error(status)->text, cairn_error(status)->name);
+    return cairn_error(status)->exit_code;
+}
+
 /* Returns 0 when the mount stands, else the exit code. */
 static int start(struct daemon *daemon)
 {
@@ -282,6 +311,7 @@ static int start(struct daemon *daemon)
     daemon->mount.pool.writeback.is_on = daemon->options.writes_back;
     set_defaults(&daemon->mount, &daemon->options);
     code = open_past(daemon);
+    code = code == 0 && daemon->options.notifies ? open_notify(daemon) : code;
     if (code != 0) {
         return code;
     }
@@ -300,7 +330,8 @@ static int start(struct daemon *daemon)
     int fd = fuse_session_fd(daemon->session);
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
     daemon->mount.notifier = notifier_new(daemon->session, daemon->mountpoint);
-    if (daemon->mount.notifier == NULL) {
+    if (daemon->mount.notifier == NULL ||
+        (daemon->options.notifies && !notifier_start_events(daemon->mount.notifier))) {
         fprintf(stderr, "cairn-fuse: cannot start a thread\n");
         fuse_session_unmount(daemon->session);
         return EXIT_FAILED;
@@ -351,6 +382,7 @@ static void begin_ending(struct daemon *daemon)
 {
     if (!daemon->is_ending) {
         daemon->is_ending = true;
+        notify_stop(&daemon->mount);
         daemon->end_us = clock_now_us() + (uint64_t)daemon->options.timeout_ms * 1000;
     }
 }
@@ -392,12 +424,6 @@ static bool may_end(struct daemon *daemon)
         begin_refusing(daemon);
     }
     return notifier_is_idle(mount->notifier);
-}
-
-/* The sooner of two; negative: never. */
-static int sooner_ms(int a, int b)
-{
-    return a < 0 || (b >= 0 && b < a) ? b : a;
 }
 
 /* What the loop waits for. The kernel remembers it: told anew each time, as for poll(2), it took a quarter of this process's time. */
@@ -471,6 +497,7 @@ static void loop(struct daemon *daemon)
     bool has_replied = false; /* in the last turn, and no operation is left */
     while (!may_end(daemon)) {
         int timeout_ms = sooner_ms(cairn_timeout_ms(cairn), mount_timeout_ms(&daemon->mount));
+        timeout_ms = sooner_ms(timeout_ms, notify_timeout_ms(&daemon->mount));
         if (daemon->is_ending) {
             timeout_ms = sooner_ms(timeout_ms, 100);
         }
@@ -496,6 +523,7 @@ static void loop(struct daemon *daemon)
         if ((sources & SOURCE_CLUSTER) || cairn_timeout_ms(cairn) == 0) {
             cairn_step(cairn);
         }
+        notify_tick(&daemon->mount);
         mount_tick(&daemon->mount);
         has_replied = had_requests && daemon->mount.ops == NULL;
         if (sources & SOURCE_SIGNAL) {

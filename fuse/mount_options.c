@@ -46,6 +46,8 @@ const char mount_options_usage[] =
     "                   before a new file is stored; a crash can then lose closed files\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
+    "  -o notify[=DIR]  raise inotify events for changes made by other hosts, SQL and HTTP, in\n"
+    "                   the whole mount or in its directory DIR\n"
     "  -o at=WHEN       show the past, read-only: a snapshot's name, a date in ISO 8601, or an\n"
     "                   age such as 10m\n"
     "  -o nohistory     hide the directories .cairn-snap and .cairn-history\n"
@@ -282,6 +284,37 @@ static bool take_file(const char *option, struct mount_options *out)
     return false;
 }
 
+static bool parse_notify(const char *directory, struct mount_options *out, char *error)
+{
+    directory += strspn(directory, "/");
+    size_t size = strlen(directory);
+    while (size > 0 && directory[size - 1] == '/') {
+        size--;
+    }
+    if (out->notifies || size >= sizeof out->notify_directory) {
+        return fail(error, "-o notify: %s",
+                    out->notifies ? "give it only once" : "the directory's path is too long");
+    }
+    out->notifies = true;
+    memcpy(out->notify_directory, directory, size);
+    return true;
+}
+
+/* Needs all options, and the prefix. */
+static bool check_notify(const struct mount_options *options, char *error)
+{
+    const char *path = options->notify_directory;
+    struct mapping_target target;
+    if (options->is_read_only) {
+        return fail(error, "-o notify cannot be used with ro or at=: the kernel raises no events "
+                           "on a read-only mount");
+    }
+    return (mapping_path_to_key(&options->mapping, path, strlen(path), &target) == 0 &&
+            target.kind != MAPPING_VALUE &&
+            mapping_directory_prefix(&target) <= CAIRN_KEY_BYTES_MAX) ||
+           fail(error, "notify=%.64s: not a directory's path relative to the mount point", path);
+}
+
 static bool parse_option(const char *option, struct mount_options *out, char *error)
 {
     static const char *const kernel[] = {
@@ -354,6 +387,9 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     if (strcmp(option, "writeback") == 0) {
         out->writes_back = true;
         return true;
+    }
+    if (strcmp(option, "notify") == 0 || strncmp(option, "notify=", 7) == 0) {
+        return parse_notify(option + 6 + (option[6] == '='), out, error);
     }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;
@@ -472,5 +508,6 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
         return fail(error, "MOUNTPOINT is missing");
     }
     out->mountpoint = words[word_count - 1];
-    return word_count == 1 || parse_source(words[0], out, error);
+    return (word_count == 1 || parse_source(words[0], out, error)) &&
+           (!out->notifies || check_notify(out, error));
 }

@@ -31,6 +31,8 @@ struct mount_options {
     bool counts_links; /* of folders */
     bool is_inplace;
     bool writes_back;
+    bool notifies;
+    char notify_directory[MAPPING_PATH_MAX]; /* in the mount, without a slash at either end */
     enum mount_caching caching;
     uid_t uid;
     gid_t gid;

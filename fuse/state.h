@@ -17,6 +17,7 @@
 #include "fuse/op/runs.h"
 
 struct op;
+struct own_change;
 
 enum { IN_VAIN_MAX = 8, REFUSED_NAME_SLOTS = 1024 };
 
@@ -27,6 +28,8 @@ struct mount {
     struct cache *cache;
     struct past *past;
     struct notifier *notifier;
+    struct notify *notify; /* this and the next are NULL without `-o notify` */
+    void (*note_own)(struct mount *mount, const struct own_change *change);
     struct list revocations; /* inode/revoke.c: in progress, with their waiters, oldest first */
     struct locks *locks;     /* NULL: nobody has locked anything yet */
     uint32_t lock_generation;

@@ -36,6 +36,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
+#include "fuse/op/own_change.h"
 
 enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
@@ -205,6 +206,8 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool has_moved = data_follow_inode(data);
     if (!has_moved) {
         inode_note(data->inode, meta);
+        /* Other processes could not read a draft when the kernel reported its writes. */
+        own_change_write(data->mount, data->inode, data->role == DATA_DRAFT ? 0 : meta->version);
     }
     description_note_stored(data, data->changes.kind);
     for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {

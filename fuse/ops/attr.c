@@ -14,6 +14,7 @@
 #include "fuse/names/dir.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/clock.h"
+#include "fuse/op/own_change.h"
 #include "fuse/sys/caller.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
@@ -277,6 +278,7 @@ static void setattr_done(struct op *op, int error)
         data_note_attributes(data, &self->set,
                              self->is_missing ? 0 : self->refresh.changed_version);
     }
+    own_change_write(op->mount, inode, self->is_missing ? 0 : self->refresh.changed_version);
     struct data *seen = find_seen(self);
     if (self->withheld_mode != 0 && (!is_replacement(seen) || seen->task != NULL)) {
         self->set.mode = self->withheld_mode; /* the replacement was finished meanwhile */

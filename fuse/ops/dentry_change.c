@@ -8,6 +8,7 @@
 #include "dentry_change.h"
 
 #include "fuse/inode/revoke.h"
+#include "fuse/op/own_change.h"
 #include "refusal.h"
 
 static struct dentry *first_of(const struct mount *mount, const struct name *name)
@@ -83,6 +84,7 @@ void dentry_change_removed(struct mount *mount, const struct name *name)
         dentry->knode->is_dead = dentry->knode->inode->is_directory;
     }
     remove_all(mount, name);
+    own_change_name(mount, name->directory, name->text, NULL);
 }
 
 void dentry_change_moved(struct mount *mount, const struct name *from, const struct name *to,
@@ -99,4 +101,6 @@ void dentry_change_moved(struct mount *mount, const struct name *from, const str
                     0); /* a late caller may have renewed the timeout */
     }
     remove_all(mount, from);
+    own_change_name(mount, from->directory, from->text, NULL);
+    own_change_name(mount, to->directory, to->text, inode);
 }

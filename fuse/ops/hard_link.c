@@ -12,6 +12,7 @@
 #include "fuse/names/dir_time.h"
 #include "fuse/names/refresh.h"
 #include "fuse/op/errors.h"
+#include "fuse/op/own_change.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "refusal.h"
@@ -43,6 +44,7 @@ static void link_read(struct op *op, int error)
     struct inode *inode = name_get(&self->name, op->mount);
     struct knode *knode =
         inode == self->knode->inode ? self->knode : reply_new_knode(op->mount, inode, &self->name);
+    own_change_name(op->mount, self->name.directory, self->name.text, inode);
     const struct description *owner = pages_owner(knode);
     reply_entry(op, knode, NULL, owner != NULL ? owner->data : inode->data);
 }

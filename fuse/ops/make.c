@@ -17,6 +17,7 @@
 #include "fuse/names/dir_time.h"
 #include "fuse/names/dir_name.h"
 #include "fuse/op/errors.h"
+#include "fuse/op/own_change.h"
 #include "handlers.h"
 #include "open_files.h"
 #include "reply.h"
@@ -45,6 +46,7 @@ static void make_reply(struct make *self, const struct cairn_meta *meta)
     dir_time_touch(mount, self->name.directory, self->op.uid, op_label(&self->op));
     struct knode *knode = reply_new_knode(mount, inode, &self->name);
     knode_prefer(knode);
+    own_change_write(mount, inode, meta != NULL ? meta->version : 0);
     reply_entry(&self->op, knode, NULL, NULL);
 }
 

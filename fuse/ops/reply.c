@@ -5,6 +5,7 @@
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "fuse/op/clock.h"
+#include "fuse/op/own_change.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 
@@ -101,5 +102,8 @@ struct knode *reply_new_knode(struct mount *mount, struct inode *inode, const st
 {
     struct knode *knode = knode_new(mount, inode);
     knode_place(knode, name->parent, name->text);
+    if (!inode->is_detached) { /* O_TMPFILE makes no name */
+        own_change_name(mount, name->directory, name->text, inode);
+    }
     return knode;
 }

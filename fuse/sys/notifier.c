@@ -1,5 +1,5 @@
-/* Pages, names and visits each have a thread, which works in the order of submission. So an open
- * never waits for the lock of some directory. */
+/* Pages, names, visits and events each have a thread, which works in the order of submission. So an
+ * open never waits for the lock of some directory, and a recall never waits for an event. */
 #include "notifier.h"
 
 #define FUSE_USE_VERSION 314
@@ -20,12 +20,15 @@
 
 #include "base/check.h"
 #include "base/list.h"
+#include "event_call.h"
 
 struct job {
     struct list link;
     uint64_t number; /* of the inode, or of the name's directory */
     notifier_done done;
     void *arg;
+    int error;
+    struct notifier_call call;
     uint64_t grows_to; /* not 0: `name` is the last byte of a file of this size */
     size_t size;       /* of the name or path */
     char name[];
@@ -35,17 +38,16 @@ struct worker {
     struct notifier *notifier;
     pthread_cond_t has_jobs;
     struct list jobs;
+    _Atomic pid_t child; /* 0: none */
+    struct job *_Atomic child_job;
 };
 
 struct notifier {
     struct fuse_session *session;
     int event_fd;
     pthread_mutex_t lock; /* protects the lists */
-    struct worker pages, names, visits;
+    struct worker pages, names, visits, events;
     const char *mountpoint;
-    _Atomic pid_t visitor; /* 0: none */
-    void *_Atomic visit_arg;
-    char visit_path[PATH_MAX];
     struct list finished;
     size_t job_count; /* submitted, and not yet taken from `finished` */
     bool is_unmounted;
@@ -66,29 +68,37 @@ static void expire_name(struct fuse_session *session, const struct job *job)
     }
 }
 
-static int run_visitor(void *arg)
+static int run_child(void *arg)
 {
-    struct notifier *notifier = arg;
+    struct worker *worker = arg;
+    const struct notifier *notifier = worker->notifier;
+    struct job *job = worker->child_job;
+    char path[PATH_MAX];
     struct stat found;
-    notifier->visitor = getpid();
+    worker->child = getpid();
     close(fuse_session_fd(notifier->session));
     syscall(SYS_close_range, 0, ~0U, 0); /* the sockets; this call needs Linux 5.9 */
-    return lstat(notifier->visit_path, &found) != 0;
+    if (worker == &notifier->events) {
+        return event_call_make(notifier->mountpoint, job->name, &job->call);
+    }
+    if (snprintf(path, sizeof path, "%s/%s", notifier->mountpoint, job->name) < PATH_MAX) {
+        lstat(path, &found);
+    }
+    return 0;
 }
 
-/* The visitor is a process that shares this one's memory, but not its descriptors. A thread would
+/* The child is a process that shares this one's memory, but not its descriptors. A thread would
  * keep /dev/fuse open while it waits for a reply, so that a killed mount would hang for ever. */
-static void visit(struct notifier *notifier, const struct job *job)
+static void call_in_child(struct worker *worker, struct job *job)
 {
     _Alignas(16) char stack[64 << 10];
-    notifier->visit_arg = job->arg;
-    int size = snprintf(notifier->visit_path, PATH_MAX, "%s/%s", notifier->mountpoint, job->name);
-    pid_t child = size < PATH_MAX ? clone(run_visitor, stack + sizeof stack,
-                                          CLONE_VM | CLONE_VFORK | SIGCHLD, notifier)
-                                  : -1;
-    notifier->visitor = 0;
-    if (child > 0) {
-        waitpid(child, NULL, 0);
+    int status = 0;
+    worker->child_job = job;
+    pid_t child = clone(run_child, stack + sizeof stack, CLONE_VM | CLONE_VFORK | SIGCHLD, worker);
+    worker->child = 0;
+    bool has_exited = child > 0 && waitpid(child, &status, 0) == child && WIFEXITED(status);
+    if (worker == &worker->notifier->events) {
+        job->error = has_exited ? WEXITSTATUS(status) : ECHILD;
     }
 }
 
@@ -120,8 +130,8 @@ static void *work(void *arg)
         struct job *job = await_job(worker);
         if (worker == &notifier->names) {
             expire_name(notifier->session, job);
-        } else if (worker == &notifier->visits) {
-            visit(notifier, job);
+        } else if (worker == &notifier->visits || worker == &notifier->events) {
+            call_in_child(worker, job);
         } else if (job->grows_to > 0) {
             struct fuse_bufvec last = FUSE_BUFVEC_INIT(1);
             last.buf[0].mem = job->name;
@@ -178,7 +188,7 @@ void notifier_step(struct notifier *notifier)
         struct job *job = container_of(link, struct job, link);
         notifier->job_count--;
         if (job->done != NULL) {
-            job->done(job->arg, 0);
+            job->done(job->arg, job->error);
         }
         free(job);
     }
@@ -202,8 +212,8 @@ int notifier_drop_attributes(struct notifier *notifier, uint64_t number)
                : fuse_lowlevel_notify_inval_inode(notifier->session, number, -1, 0);
 }
 
-static void submit(struct worker *worker, uint64_t number, uint64_t grows_to, const char *name,
-                   size_t size, notifier_done done, void *arg)
+static struct job *job_new(uint64_t number, uint64_t grows_to, const char *name, size_t size,
+                           notifier_done done, void *arg)
 {
     struct job *job = calloc(1, sizeof *job + size + 1);
     CHECK(job != NULL);
@@ -211,6 +221,11 @@ static void submit(struct worker *worker, uint64_t number, uint64_t grows_to, co
         .number = number, .grows_to = grows_to, .done = done, .arg = arg, .size = size
     };
     memcpy(job->name, name, size);
+    return job;
+}
+
+static void submit(struct worker *worker, struct job *job)
+{
     worker->notifier->job_count++;
     if (worker->notifier->is_unmounted) {
         finish_job(worker->notifier, job);
@@ -224,29 +239,49 @@ static void submit(struct worker *worker, uint64_t number, uint64_t grows_to, co
 
 void notifier_drop_pages(struct notifier *notifier, uint64_t number, notifier_done done, void *arg)
 {
-    submit(&notifier->pages, number, 0, "", 0, done, arg);
+    submit(&notifier->pages, job_new(number, 0, "", 0, done, arg));
 }
 
 void notifier_grow(struct notifier *notifier, uint64_t number, uint64_t size, uint8_t last,
                    notifier_done done, void *arg)
 {
     CHECK(size > 0);
-    submit(&notifier->pages, number, size, (const char *)&last, 1, done, arg);
+    submit(&notifier->pages, job_new(number, size, (const char *)&last, 1, done, arg));
 }
 
 void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char *name, size_t size,
                           notifier_done done, void *arg)
 {
     CHECK(size > 0);
-    submit(&notifier->names, parent, 0, name, size, done, arg);
+    submit(&notifier->names, job_new(parent, 0, name, size, done, arg));
 }
 
 void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
 {
-    submit(&notifier->visits, 0, 0, path, strlen(path), done, arg);
+    submit(&notifier->visits, job_new(0, 0, path, strlen(path), done, arg));
 }
 
 void *notifier_visit_of(const struct notifier *notifier, pid_t thread)
 {
-    return thread > 0 && thread == notifier->visitor ? notifier->visit_arg : NULL;
+    return thread > 0 && thread == notifier->visits.child ? notifier->visits.child_job->arg : NULL;
+}
+
+bool notifier_start_events(struct notifier *notifier)
+{
+    signal(SIGCHLD, SIG_DFL); /* if it is ignored, waitpid returns no status */
+    return start_worker(notifier, &notifier->events);
+}
+
+void notifier_raise(struct notifier *notifier, const char *path, const struct notifier_call *call,
+                    notifier_done done, void *arg)
+{
+    struct job *job = job_new(0, 0, path, strlen(path), done, arg);
+    CHECK(notifier->events.notifier != NULL);
+    job->call = *call;
+    submit(&notifier->events, job);
+}
+
+bool notifier_is_raising(const struct notifier *notifier, pid_t thread)
+{
+    return thread > 0 && thread == notifier->events.child;
 }

@@ -11,7 +11,7 @@
 struct fuse_session;
 struct notifier;
 
-/* Runs in notifier_step, with error 0. */
+/* Runs in notifier_step, with error 0 except for notifier_raise. */
 typedef void (*notifier_done)(void *arg, int error);
 
 /* Returns NULL if the threads cannot be started. They end with the process, which must not join
@@ -42,5 +42,31 @@ void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char
 void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg);
 /* The `arg` of the visit that this thread is making, or NULL. */
 void *notifier_visit_of(const struct notifier *notifier, pid_t thread);
+
+enum notifier_event {
+    NOTIFIER_CREATE,
+    NOTIFIER_DELETE,
+    NOTIFIER_ATTRIB,
+    NOTIFIER_MODIFY,
+    /* IN_MODIFY, and for a regular file also IN_CLOSE_WRITE. An executable file gets only the first,
+     * and the error ETXTBSY: nobody could start it while it is open for writing. */
+    NOTIFIER_WRITE,
+};
+
+struct notifier_call {
+    enum notifier_event event;
+    bool is_directory;
+    bool needs_lookup; /* of the last component, even if the kernel has cached it */
+    dev_t device;      /* of the mount */
+};
+
+/* Starts the thread for notifier_raise, and returns whether it could. */
+bool notifier_start_events(struct notifier *notifier);
+/* Has a child process make the system calls that raise an inotify event for a path below the mount
+ * point. `done` gets their errno, or ECHILD if the child was killed or could not be started. */
+void notifier_raise(struct notifier *notifier, const char *path, const struct notifier_call *call,
+                    notifier_done done, void *arg);
+/* Whether this thread is that child. */
+bool notifier_is_raising(const struct notifier *notifier, pid_t thread);
 
 #endif

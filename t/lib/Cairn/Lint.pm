@@ -30,7 +30,7 @@ my $HOST = qr/^(?:pthread_\w+|arc4random\w*|v?syslog|v?f?printf|f?puts|perror|ge
     ftruncate|unlink|mmap|syscall|fuse_session_\w+|fuse_lowlevel_notify_\w+)$/x;
 
 # From the lowest to the highest.
-my @MOUNT_LAYERS = qw(sys op inode names lock file ops past);
+my @MOUNT_LAYERS = qw(sys op inode names lock file ops past notify);
 
 # A directory should have about 25 C files at most. Divide it by concern before it has more than this.
 my $DIRECTORY_FILES_MAX = 28;

@@ -1,0 +1,74 @@
+#include "notify_private.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+
+void notify_init(struct mount *mount, const char *directory)
+{
+    struct notify *notify = mem_zalloc(sizeof *notify);
+    struct mapping_path *path = &notify->directory;
+    path->size = strlen(directory);
+    CHECK(path->size < sizeof path->text);
+    memcpy(path->text, directory, path->size + 1);
+    int status = mapping_path_to_key(&mount->mapping, path->text, path->size, &notify->prefix);
+    CHECK(status == 0);
+    notify->prefix.key_size = mapping_directory_prefix(&notify->prefix);
+    notify->mount = mount;
+    tree_init(&notify->tree);
+    notify->tree.is_silent = true;
+    notify->names.status = notify->links.status = CAIRN_BUSY;
+    mount->notify = notify;
+    mount->note_own = own_note;
+}
+
+int notify_start_status(const struct mount *mount)
+{
+    const struct notify *notify = mount->notify;
+    if (notify == NULL) {
+        return 0;
+    }
+    bool awaits_links = notify->names.status == 0 && notify->links.status == CAIRN_BUSY;
+    return awaits_links ? CAIRN_BUSY : notify->names.status;
+}
+
+void notify_tick(struct mount *mount)
+{
+    struct notify *notify = mount->notify;
+    if (notify != NULL && !notify->is_stopped) {
+        feed_tick(notify, &notify->names);
+        feed_tick(notify, &notify->links);
+        if (mount->notifier != NULL) {
+            deliver_tick(notify);
+        }
+    }
+}
+
+static uint64_t sooner(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+int notify_timeout_ms(const struct mount *mount)
+{
+    const struct notify *notify = mount->notify;
+    if (notify == NULL || notify->is_stopped) {
+        return -1;
+    }
+    const struct delivery *delivery = &notify->delivery;
+    bool has_work = delivery->name != NULL ? !delivery->is_waiting : notify->tree.queued_count > 0;
+    uint64_t due_us = has_work && mount->notifier != NULL ? delivery->due_us : UINT64_MAX;
+    if (notify->tree.queued_count < NOTIFY_QUEUED_MAX) {
+        due_us = sooner(due_us, sooner(notify->names.due_us, notify->links.due_us));
+    }
+    uint64_t now_us = clock_now_us();
+    return due_us == UINT64_MAX ? -1 : due_us <= now_us ? 0 : (int)((due_us - now_us) / 1000 + 1);
+}
+
+void notify_stop(struct mount *mount)
+{
+    if (mount->notify != NULL) {
+        mount->notify->is_stopped = true;
+    }
+}

@@ -1,0 +1,85 @@
+/* What the files of this directory share. */
+#ifndef FUSE_NOTIFY_PRIVATE_H
+#define FUSE_NOTIFY_PRIVATE_H
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "fuse/op/op.h"
+#include "fuse/op/own_change.h"
+#include "fuse/sys/notifier.h"
+#include "notify.h"
+#include "notify_tree.h"
+
+enum {
+    NOTIFY_QUEUED_MAX = 65536, /* then the watches are not read, and may fall behind */
+    NOTIFY_PER_TICK = 256,     /* changes or names, before the kernel has its turn */
+    NOTIFY_KNODES_MAX = 8,     /* of one file that get an event */
+    NOTIFY_OWN_SLOTS = 8192,
+    NOTIFY_FOREIGN = 1, /* as a stamp: a change that is not only this mount's */
+};
+
+struct feed {
+    struct cairn_watch *watch; /* NULL: to be opened at due_us */
+    uint64_t due_us;           /* UINT64_MAX while a fetch is pending */
+    int status;                /* CAIRN_BUSY at first, 0 when it is ready, else its last error */
+};
+
+/* One call of the child. */
+struct step {
+    enum notifier_event event;
+    uint64_t knode; /* to return for the name; 0: the latest one, or else the stand-in */
+    bool needs_stand_in;
+};
+
+/* The events of one name. */
+struct delivery {
+    struct tree_name *name; /* NULL: none is in progress */
+    enum delivery_phase { DELIVERY_TAKEN, DELIVERY_VERIFIED, DELIVERY_PLANNED } phase;
+    bool is_waiting;  /* for the cluster or the child */
+    bool is_outdated; /* the plan must be made again */
+    bool is_directory;
+    uint64_t taken_us, due_us;
+    uint64_t written, changed; /* taken from the name */
+    uint64_t stand_in;         /* the node id of an inode that only the child sees */
+    struct step steps[NOTIFY_KNODES_MAX + 2];
+    unsigned step_count, next_step, attempts;
+    struct resolve resolve;
+};
+
+struct notify {
+    struct mount *mount;
+    struct mapping_path directory;
+    struct mapping_target prefix; /* of its keys */
+    struct tree tree;
+    struct feed names, links;
+    uint32_t listing; /* counts the starts of `names` */
+    struct delivery delivery;
+    uint64_t own[NOTIFY_OWN_SLOTS];
+    bool is_stopped;
+};
+
+/* --- notify_feed.c: from the cluster's changes to the tree */
+
+void feed_tick(struct notify *notify, struct feed *feed);
+
+/* --- notify_own.c: this mount's changes */
+
+void own_note(struct mount *mount, const struct own_change *change);
+/* Identifies one change of a key. It is neither 0 nor NOTIFY_FOREIGN. */
+uint64_t own_stamp(struct span key, uint64_t version);
+/* Whether the stamp is that of a change which the kernel has not reported. False for 0. */
+bool own_is_news(const struct notify *notify, uint64_t stamp);
+/* One stamp for two changes. */
+uint64_t own_merge(const struct notify *notify, uint64_t a, uint64_t b);
+/* Whether this mount may have removed the name lately. */
+bool own_was_removed(const struct notify *notify, const struct mapping_path *path);
+
+/* --- notify_deliver.c: from the tree's queue to calls of the child */
+
+void deliver_tick(struct notify *notify);
+/* The inode that the mount has for the name, or NULL. */
+struct inode *deliver_inode(const struct notify *notify, const struct tree_name *name);
+/* The knode that a lookup has returned last, or NULL. Accepts NULL. */
+struct knode *deliver_latest_knode(const struct inode *inode);
+
+#endif

@@ -1,0 +1,89 @@
+/* These calls create and remove names, often as root, and others choose the paths. So they must
+ * never reach another file system: not through a symbolic link, a mount inside this one, or a mount
+ * point that has been unmounted or covered. */
+#include "event_call.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+static int open_beneath(int directory, const char *path, int flags)
+{
+    struct open_how how = { .flags = (unsigned)(O_PATH | flags),
+                            .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS | RESOLVE_NO_XDEV };
+    return (int)syscall(SYS_openat2, directory, path, &how, sizeof how);
+}
+
+/* Sends no request. */
+static int describe(int fd, struct statx *out)
+{
+    return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE | STATX_MODE, out);
+}
+
+/* Setting the modification time alone gives IN_MODIFY, and setting both times IN_ATTRIB. For a
+ * regular file fallocate is better, because its reply does not overwrite the kernel's size. */
+static int touch(int directory, const char *name, enum notifier_event event)
+{
+    struct statx found;
+    int fd = open_beneath(directory, name, O_NOFOLLOW);
+    if (fd < 0 || describe(fd, &found) != 0) {
+        return -1;
+    }
+    bool should_open = event == NOTIFIER_WRITE && S_ISREG(found.stx_mode);
+    bool is_program = should_open && (found.stx_mode & 0111);
+    if (should_open && !is_program) {
+        char again[sizeof "/proc/self/fd/2147483647"];
+        snprintf(again, sizeof again, "/proc/self/fd/%d", fd);
+        int writer = open(again, O_WRONLY | O_NONBLOCK);
+        if (writer >= 0) {
+            return fallocate(writer, FALLOC_FL_KEEP_SIZE, 0, 1) == 0 ? close(writer) : -1;
+        }
+    }
+    struct timespec times[2] = { { .tv_nsec = event == NOTIFIER_ATTRIB ? UTIME_NOW : UTIME_OMIT },
+                                 { .tv_nsec = UTIME_NOW } };
+    int status = utimensat(fd, "", times, AT_EMPTY_PATH);
+    if (status == 0 && is_program) {
+        errno = ETXTBSY;
+        return -1;
+    }
+    return status;
+}
+
+static int call_in(int directory, const char *name, const struct notifier_call *call)
+{
+    if (call->event == NOTIFIER_CREATE) {
+        return call->is_directory ? mkdirat(directory, name, 0700)
+                                  : mknodat(directory, name, S_IFREG | 0600, 0);
+    }
+    /* A call that creates a name ignores the kernel's cache. */
+    if (call->needs_lookup && mkdirat(directory, name, 0700) != 0 && errno != EEXIST) {
+        return -1;
+    }
+    return call->event == NOTIFIER_DELETE
+               ? unlinkat(directory, name, call->is_directory ? AT_REMOVEDIR : 0)
+               : touch(directory, name, call->event);
+}
+
+int event_call_make(const char *mountpoint, char *path, const struct notifier_call *call)
+{
+    struct statx found;
+    int directory = open(mountpoint, O_PATH | O_DIRECTORY);
+    if (directory < 0 || describe(directory, &found) != 0 ||
+        makedev(found.stx_dev_major, found.stx_dev_minor) != call->device) {
+        return EXDEV;
+    }
+    char *slash = strrchr(path, '/');
+    if (slash != NULL) {
+        *slash = 0;
+        directory = open_beneath(directory, path, O_DIRECTORY);
+    }
+    return directory >= 0 && call_in(directory, slash != NULL ? slash + 1 : path, call) == 0
+               ? 0
+               : errno;
+}
