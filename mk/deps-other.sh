@@ -31,12 +31,12 @@ missing_for_build() {
 
 missing_for_tests() {
     has_postgres_file --bindir postgres || echo 'the PostgreSQL server'
-    for program in psql fusermount3 curl prove getfattr ip ps valgrind; do
+    for program in psql fusermount3 curl prove getfattr ip ps valgrind inotifywait dnsmasq dig; do
         has_program $program || echo "the program $program"
     done
     has_library cmocka || echo 'development files of cmocka'
     has_header http_parser.h || echo 'development files of http_parser, to build the earlier releases'
-    python3 -c 'import grpc, google.protobuf, yaml' 2>/dev/null || echo 'Python 3 with grpcio, protobuf and PyYAML'
+    python3 -c 'import grpc, google.protobuf, yaml, watchdog' 2>/dev/null || echo 'Python 3 with grpcio, protobuf, PyYAML and watchdog'
 }
 
 report() { # PURPOSE LINES

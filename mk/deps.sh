@@ -17,7 +17,8 @@ fi
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
 libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libicu-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf
 python3-yaml python3-jsonschema nodejs perl valgrind
-zlib1g-dev iproute2 procps python3-django python3-sqlalchemy python3-psycopg2"
+zlib1g-dev iproute2 procps python3-django python3-sqlalchemy python3-psycopg2
+inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils"
 [ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck flake8 mypy eslint systemd"
 [ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-dev"
 [ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
