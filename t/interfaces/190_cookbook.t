@@ -9,7 +9,7 @@ use File::Temp qw(tempdir);
 use IPC::Open2 qw(open2);
 use Test::More;
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(run_command bin);
+use Cairn::Cluster qw(run_command bin free_ports);
 use Cairn::Postgres;
 
 my @pages = grep { basename($_) ne 'README.md' } glob 'docs/interfaces/cookbook/*.md';
@@ -23,7 +23,7 @@ $cairn = "$home/$cairn" if $cairn !~ m{^/};
 END {
     if ($$ == $owner) {
         my $status = $?;
-        run_command([$cairn, 'umount', $_], timeout => 60) for glob "$dir/web?";
+        run_command([$cairn, 'umount', $_], timeout => 60) for grep {-d} glob "$dir/{web?,dns}";
         run_command([$cairn, 'dev', 'destroy', '--dir', "$dir/.cairn"], timeout => 60);
         $_->destroy for grep { defined } $postgres, $doomed;
         chdir '/';
@@ -70,7 +70,7 @@ sub ask {
 }
 
 # Looking twice changes nothing.
-sub is_look { return $_[0] =~ /^(cat|ls|wc|cairn (ls|get)) / && $_[0] !~ />/ }
+sub is_look { return $_[0] =~ /^(cat|ls|wc|dig|cairn (ls|get)) / && $_[0] !~ />/ }
 
 # Versions, which put prints, are what they are.
 sub is_so {
@@ -84,6 +84,7 @@ my ($endpoints) = do { local (@ARGV, $/) = "$dir/.cairn/env"; <> } =~ /CAIRN_END
 $doomed   = Cairn::Postgres->new(endpoints => $endpoints);    # two-servers.md kills it
 $postgres = Cairn::Postgres->new(endpoints => $endpoints);    # for psql, which `make run` provides
 @ENV{qw(HOST_A HOST_B)} = map { $_->{folder} } $doomed, $postgres;
+($ENV{DNS_PORT}) = free_ports(1);    # reserved on 127.0.0.1, so the page uses 127.0.0.2
 for my $page (@pages) {
     my $name = basename($page);
     like($index, qr/\]\(\Q$name\E\)/, "$name stands in the index");
