@@ -161,6 +161,14 @@ static inline bool data_is_held(const struct data *data)
     return data != NULL && data->readers > 0 && data->is_loaded && !data_is_changed(data);
 }
 
+/* Whether the bytes are older than a record that the mount has seen. This stays true after the file
+ * is gone, when they can no longer be refreshed. Accepts NULL. */
+static inline bool data_is_behind(const struct data *data)
+{
+    return data != NULL && data->is_loaded && !data->is_local && data->changes.kind == DATA_CLEAN &&
+           (data->is_outdated || data->base_version < data->inode->meta.version);
+}
+
 /* Whether the cache proves that the bytes are those of the newest version. */
 bool data_is_current(struct data *data);
 /* The record as it would be after a commit. The commit then keeps the times in it. */

@@ -301,13 +301,14 @@ static void lookup_loaded(struct op *op, int error)
 }
 
 /* A symbolic link cannot be refused in the middle of a path, where that would use up the retry.
- * Readers that keep an old version must leave the working copy before the knode is chosen. */
+ * Readers that keep an old version must leave the working copy before the knode is chosen. And if
+ * the file is gone by the next request, the caller gets the working copy as it is. */
 static bool needs_value(const struct lookup *self, const struct inode *inode)
 {
     if (S_ISLNK(inode->type)) {
         return inode->meta.size < PATH_MAX && !inode_has_current_target(inode);
     }
-    return self->is_protected || (data_is_held(inode->data) && inode->data->is_outdated);
+    return self->is_protected || data_is_behind(inode->data);
 }
 
 static void load(struct lookup *self, struct inode *inode)

@@ -132,6 +132,8 @@ static void open_checked(struct op *op, int error)
     struct knode *knode = self->knode;
     bool is_missing = data->is_local || data->inode->is_detached || data->inode->is_displaced;
     bool lacks_bytes = needs_bytes(self) && !data->is_loaded;
+    /* A reader may get a file that has gone during its call, but only in the version that it found. */
+    bool prefers_successor = is_missing && (is_change(self) || data_is_behind(data));
     if (error != 0 && error != ESTALE) {
         op_fail(op, error);
     } else if (data->role == DATA_DRAFT ? !data_is_changed(data) : error == ESTALE && !is_missing) {
@@ -142,7 +144,7 @@ static void open_checked(struct op *op, int error)
         op_refuse(op, knode);
     } else if (data->is_late && !opener_may_open(&self->opener, data)) {
         op_fail(op, EACCES); /* the kernel has checked a new file, but another host's came first */
-    } else if (!(is_missing && is_change(self) && op_refuse_once(op, knode)) && !gives_way(self)) {
+    } else if (!(prefers_successor && op_refuse_once(op, knode)) && !gives_way(self)) {
         open_described(self);
     }
 }

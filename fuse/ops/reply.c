@@ -46,9 +46,10 @@ static double grant(struct mount *mount, struct knode *knode, struct dentry *den
         knode->turn != inode->turn ||
         (inode->is_directory && (!knode_is_in_place(mount, knode) ||
                                  meta_asks_to_yield(&inode->meta, clock_wall_us(mount))));
-    /* A rename or removal has made sure that its names are untimed (dentry_change.c). */
+    /* A rename or removal has made sure that its names are untimed (dentry_change.c). A protected
+     * knode is never refused, so each caller must look it up (refusal.c). */
     bool may_time = dentry != NULL && !op_holds_lock(mount, dentry->parent) &&
-                    clock_now_us() >= knode->untimed_until_us;
+                    clock_now_us() >= knode->untimed_until_us && knode->protection == NULL;
     return must_ask ? 0
                     : cache_grant(mount->cache, knode, may_time ? dentry : NULL, record_of(inode));
 }
