@@ -15,6 +15,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "fuse/sys/host.h"
@@ -192,10 +193,13 @@ void pages_note_open(const struct description *description)
 
 void pages_note_attributes(struct knode *knode, const struct stat *attributes)
 {
-    knode->has_other_size |=
-        knode->shown_number != 0 && knode->size != (uint64_t)attributes->st_size;
+    uint64_t *numbers = knode->shown.last;
+    knode->has_other_size |= numbers[0] != 0 && knode->size != (uint64_t)attributes->st_size;
     knode->size = (uint64_t)attributes->st_size;
-    knode->shown_number = attributes->st_ino;
+    if (numbers[0] != attributes->st_ino) {
+        memmove(numbers + 1, numbers, (SHOWN_NUMBERS - 1) * sizeof *numbers);
+        numbers[0] = attributes->st_ino;
+    }
 }
 
 /* --- Changes */

@@ -4,6 +4,7 @@
 #define FUSE_KNODE_H
 
 #include "base/hashtab.h"
+#include "fuse/sys/holders.h"
 #include "inode.h"
 
 struct mount;
@@ -34,9 +35,10 @@ struct knode {
 
     /* file/pages.c */
     struct list descriptions;
-    uint64_t pages_version;      /* of the bytes in its pages; 0: it has none */
-    uint64_t size, shown_number; /* as last reported to the kernel */
-    bool has_other_size;         /* the kernel may have ignored that report */
+    uint64_t pages_version; /* of the bytes in its pages; 0: it has none */
+    uint64_t size;          /* as last reported to the kernel */
+    bool has_other_size;    /* the kernel may have ignored that report */
+    struct shown_numbers shown;
 };
 
 /* A name under which the kernel has cached a knode, or under which a rename(2) may be holding it. */

@@ -98,7 +98,7 @@ static unsigned count_lookalikes(const struct description *description)
             count += !at->was_flushed && at->can_write && at->can_read == description->can_read &&
                      at->is_append == description->is_append &&
                      at->holders.opener == description->holders.opener &&
-                     at->knode->shown_number == description->knode->shown_number;
+                     shown_numbers_have(&description->knode->shown, at->knode->shown.last[0]);
         }
     }
     return count;
@@ -125,7 +125,7 @@ static bool may_have_copies(const struct description *description, pid_t closing
     }
     struct held_file file = {
         .device = data->mount->device,
-        .shown_number = description->knode->shown_number,
+        .shown = description->knode->shown,
         .is_append = description->is_append,
         .can_read = description->can_read,
         .position = description->position,

@@ -62,7 +62,7 @@ void holders_note(struct holders *holders, pid_t opener)
 static bool is_writer(pid_t process, const char *fdinfo, const struct held_file *file)
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
-    return proc_number(fdinfo, "\nino:", 10) == file->shown_number &&
+    return shown_numbers_have(&file->shown, proc_number(fdinfo, "\nino:", 10)) &&
            (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
            !(flags & O_APPEND) == !file->is_append &&
            (file->device == 0 ||

@@ -6,10 +6,28 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+enum { SHOWN_NUMBERS = 4 };
+
+/* The last values of st_ino that were reported for one inode of the kernel, newest first; 0: unused.
+ * The kernel ignores a reply that another event has overtaken, so /proc can show any of them. */
+struct shown_numbers {
+    uint64_t last[SHOWN_NUMBERS];
+};
+
+static inline bool shown_numbers_have(const struct shown_numbers *shown, uint64_t number)
+{
+    for (int i = 0; i < SHOWN_NUMBERS; i++) {
+        if (shown->last[i] == number) {
+            return number != 0;
+        }
+    }
+    return false;
+}
+
 /* An open file description, as far as /proc can tell it from others. */
 struct held_file {
-    dev_t device;          /* of the mount; 0: any */
-    uint64_t shown_number; /* st_ino */
+    dev_t device; /* of the mount; 0: any */
+    struct shown_numbers shown;
     bool is_append, can_read;
     uint64_t position;
     bool is_only_writer; /* on its mount, so the position need not tell it from others */

@@ -149,8 +149,8 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
 {
     const struct vfs_process *process = vfs_find_process(machine_current()->vfs, closing);
     int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
-    return process && vfs_count_descriptors(process, file->shown_number, flags,
-                                            (off_t)file->position) > file->lookalikes;
+    return process && vfs_count_descriptors(process, &file->shown, flags, (off_t)file->position) >
+                          file->lookalikes;
 }
 
 bool holders_are_family(pid_t opener, pid_t asking)

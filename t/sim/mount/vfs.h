@@ -14,6 +14,7 @@
 #include <sys/types.h>
 
 #include "base/logger.h"
+#include "fuse/sys/holders.h"
 #include "sim/env/env_sim.h"
 #include "sim/mount/fiber.h"
 
@@ -142,7 +143,7 @@ bool vfs_has_requests(const struct vfs *vfs);
 /* What /proc tells. */
 const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
 /* `flags` has the access mode and O_APPEND. Without O_APPEND, one must be at `position`. */
-unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags,
-                               off_t position);
+unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
+                               int flags, off_t position);
 
 #endif

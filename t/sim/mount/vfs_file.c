@@ -92,14 +92,14 @@ int vfs_close(struct vfs_file *file)
     return end_call(file, NULL, error);
 }
 
-unsigned vfs_count_descriptors(const struct vfs_process *process, uint64_t st_ino, int flags,
-                               off_t position)
+unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
+                               int flags, off_t position)
 {
     unsigned count = 0;
     bool has_position = flags & O_APPEND;
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         const struct vfs_file *file = process->files[i];
-        if (file && file->inode->attr.st_ino == st_ino &&
+        if (file && shown_numbers_have(shown, file->inode->attr.st_ino) &&
             (file->flags & (O_ACCMODE | O_APPEND)) == flags) {
             count += file->descriptors;
             has_position |= file->descriptors > 0 &&
