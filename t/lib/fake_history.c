@@ -48,6 +48,16 @@ uint64_t cairn_log_since(const struct cairn_log *log)
     abort();
 }
 
+const char *cairn_log_label(const struct cairn_log *log)
+{
+    abort();
+}
+
+const char *cairn_log_host(const struct cairn_log *log)
+{
+    abort();
+}
+
 void cairn_log_close(struct cairn_log *log)
 {
     abort();
