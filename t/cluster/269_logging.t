@@ -38,6 +38,7 @@ my $n3 = qr/name=n3 address=\Q${\ $cluster->address(3)}\E/;
 mark();
 $cluster->pause(3);
 logs(1, qr/ warn node=n1 event=peer_unreachable $n3 no answer for \d+ ms on an open connection/, 'a paused node is named as silent');
+sleep 2;    # the node logs only a pause that is at least this long
 $cluster->resume(3);
 logs(1, qr/ info node=n1 event=peer_reachable name=n3 after_ms=\d+/, 'and when it is back');
 my ($silent_ms, $away_ms) = news(1) =~ /name=n3 \S+ no answer for (\d+) ms.*?peer_reachable name=n3 after_ms=(\d+)/s;
