@@ -337,7 +337,7 @@ static int compare_shown(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-/* The place is a reply: the operations that were called last before it, and the next ones. */
+/* The place is a reply: its operation, those that were called last before it, and the next ones. */
 static void tell_place(const struct key *key, uint64_t stuck)
 {
     struct shown *shown = mem_alloc(key->count * sizeof *shown);
@@ -351,8 +351,13 @@ static void tell_place(const struct key *key, uint64_t stuck)
     }
     printf("key %s: %zu operations, no order explains the answer at %lu\n", key->name, key->count,
            stuck);
+    for (size_t i = 0; i < at; i++) {
+        if (shown[i].op->reply == stuck) {
+            printf("=> %s\n", shown[i].line);
+        }
+    }
     for (size_t i = at > LINES_AROUND ? at - LINES_AROUND : 0; i < key->count && i < at + 3; i++) {
-        printf("%s %s\n", shown[i].op->reply == stuck ? "=>" : "  ", shown[i].line);
+        printf("   %s\n", shown[i].line);
     }
     mem_free(shown);
 }
