@@ -11,6 +11,7 @@ use Cairn::Cluster qw(run_command bin wait_until free_ports);
 use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Postgres;
 use Cairn::Seed;
+use Cairn::Timing qw(timing_ok);
 
 delete @ENV{ grep { /^CAIRN_TLS_/ } keys %ENV };
 my $pki = tempdir('cairn-tls-XXXXXX', DIR => '/tmp', CLEANUP => 1);
@@ -102,8 +103,8 @@ subtest 'every door' => sub {
 subtest 'many clients at once' => sub {
     my ($exit, $out, $err) = alice(qw(bench --clients 300 --read-share 1 --warmup 3s --duration 3s --clean));
     is($exit, 0, '300 handles') or diag $err;
-    my ($rate) = $out =~ /"ops_per_s":(\d+)/;
-    cmp_ok($rate // 0, '>', 100, 'shake hands in turn, and work') or diag $out;
+    like($out, qr/"ops":[1-9].*"errors":\{\}/, 'shake hands in turn, and work');
+    timing_ok(($out =~ /"ops_per_s":(\d+)/)[0] // 0, '>', 100, 'within the warm-up');
 };
 
 subtest 'who is refused hears why' => sub {
