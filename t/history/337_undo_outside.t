@@ -105,6 +105,8 @@ my @stories = (
     [ 'a hard link that is edited outside', 'w in/a A; x in/a 1; ln in/a in/b', 'mv in/a out/; w out/a B; x out/a 2',
         'in/a=A@1 in/b=A@1 out/a=B@2', kept => 'out/a' ],
     [ 'a first hard link', 'w in/a A; x in/a 1', 'ln in/a in/b; w in/b B; x in/b 2; mv in/b out/', 'in/a=A@1 out/b=B@2', kept => 'out/b' ],
+    [ 'an edited arrival whose new link is moved out', 'w out/a A; x out/a 1',
+        'ln out/a in/b; x in/b 2; mv out/a in/; w in/a B; mv in/b out/', 'out/a=A@1 out/b=B@2', kept => 'out/b', only => 'in' ],
     [ 'large values', 'large in/a A; large in/b B; large in/c C; w out/d D; touch -d @9 in/b',
         'printf X | dd of=in/b bs=1 seek=9437183 conv=notrunc status=none; touch -d @9 in/b; mv in/a in/b out/; exchange in/c out/d',
         'in/a=AA… in/b=BB… in/c=CC… out/b=BX… out/d=D', kept => 'out/b', taken => 'out/a out/d', only => 'in' ],

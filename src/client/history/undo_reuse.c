@@ -91,10 +91,12 @@ static void detach(struct undo_record *internal)
 }
 
 /* Makes the undo write a record that it would leave as it is, so that it can get a new number. A
- * record without changes to undo stays as it is, unless it is an inode that will be detached. */
+ * record without changes to undo stays as it is, unless it is an inode that is or will be detached.
+ * The copy of such an inode is made from its old state. */
 static void rewrite(struct undo_record *record)
 {
-    if ((!record->is_selected || record->is_as_needed) && !record->may_be_reused) {
+    bool gets_copy = record->is_detached || record->may_be_reused;
+    if ((!record->is_selected || record->is_as_needed) && !gets_copy) {
         record->old = record->current;
     }
     record->write = undo_is_link(&record->current) ? UNDO_PUT : UNDO_SETATTR;
