@@ -2,16 +2,27 @@
  * the fan-out (fanout.h), and collects the answers. The broadcast ends when all partitions are
  * covered, when all nodes have answered, or at its timeout.
  *
- * The forwards belong to a request of the node itself. broadcast_stop only detaches that request,
- * and the next sweep frees it, because a sweep does not allow one request to free another. */
+ * The forwards belong to a request of the node itself. When the broadcast ends or is stopped, it
+ * only detaches that request. The next sweep frees it, because a sweep does not allow one request
+ * to free another. */
 #include "request/history/verb_history_private.h"
 
 enum { DEADLINE_LEAST_MS = 1000 };
 
+static void detach(struct broadcast *broadcast)
+{
+    fanout_stop(&broadcast->fanout);
+    if (broadcast->request) {
+        broadcast->request->broadcast = NULL;
+        broadcast->request->deadline_us = env_now_us(broadcast->env);
+        broadcast->request = NULL;
+    }
+}
+
 static void timer_fired(struct env_timer *timer)
 {
     struct broadcast *broadcast = container_of(timer, struct broadcast, timer);
-    fanout_stop(&broadcast->fanout);
+    detach(broadcast);
     broadcast->missing = coverage_find_missing(&broadcast->coverage);
     broadcast->done(broadcast);
 }
@@ -60,11 +71,7 @@ void broadcast_stop(struct broadcast *broadcast)
         return;
     }
     env_timer_stop(broadcast->env, &broadcast->timer);
-    fanout_stop(&broadcast->fanout);
-    if (broadcast->request) {
-        broadcast->request->broadcast = NULL;
-        broadcast->request->deadline_us = env_now_us(broadcast->env);
-    }
+    detach(broadcast);
     *broadcast = (struct broadcast){ .done = broadcast->done, .timer = broadcast->timer };
 }
 

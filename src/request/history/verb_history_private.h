@@ -51,7 +51,7 @@ static inline ProtobufCBinaryData field_of_span(struct span span)
 struct broadcast {
     /* Called from a timer, once for each broadcast_begin that is not stopped. */
     void (*done)(struct broadcast *broadcast);
-    /* These are valid from `done` until the next broadcast_begin or broadcast_stop. */
+    /* These are valid during `done`, until it calls broadcast_begin or broadcast_stop. */
     bool is_complete; /* the step has succeeded in every partition that was wanted */
     uint32_t missing; /* otherwise a group in which it has not; 0 if that is not known */
     uint64_t time;    /* the latest time in the answers */
