@@ -2,7 +2,7 @@
 #ifndef CLIENT_UNDO_H
 #define CLIENT_UNDO_H
 
-#include "base/bytes.h"
+#include "base/undo_key.h"
 #include "client/core.h"
 
 struct undo;
@@ -15,17 +15,5 @@ int core_undo(struct core *core, const struct cairn_undo_options *options, cairn
 void core_undo_cancel(struct undo *undo, int status);
 /* Cancels all undos, for core_close. */
 void undos_cancel_all(struct core *core);
-
-/* The temporary keys of an undo end in this text and 16 hexadecimal digits. They are its receipts
- * (undo_receipt.c) and, in 0.2.0, its copies of large values. */
-#define UNDO_COPY_MARK ".cairn-undo-"
-enum { UNDO_COPY_SUFFIX_BYTES = sizeof UNDO_COPY_MARK - 1 + 16 };
-
-static inline bool undo_key_is_copy(struct span key)
-{
-    return key.size >= UNDO_COPY_SUFFIX_BYTES &&
-           memcmp(key.data + key.size - UNDO_COPY_SUFFIX_BYTES, UNDO_COPY_MARK,
-                  sizeof UNDO_COPY_MARK - 1) == 0;
-}
 
 #endif

@@ -16,6 +16,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/internal_key.h"
+#include "base/undo_key.h"
 
 enum { TABLE_HEAD_BYTES = 64, ITEM_HEAD_BYTES = 18, SIZE_BYTES = 2 };
 enum { CHURN_UNKNOWN = 1 << 20 }; /* after a start or a new policy, any linked value may be free */
@@ -25,7 +26,7 @@ enum { CHURN_UNKNOWN = 1 << 20 }; /* after a start or a new policy, any linked v
 /* A table that is being filled in order. */
 struct builder {
     struct history_table *table;
-    struct table_snapshot **listed; /* room for the scopes' lists of snapshots */
+    struct table_snapshot **listed;     /* room for the scopes' lists of snapshots */
     struct table_exclusion *exclusions; /* room for the rules' exclusions */
     uint8_t *text;                      /* room for prefixes and patterns */
 };
@@ -876,10 +877,11 @@ bool history_table_covers(const struct history_table *table, struct span from, s
 
 /* --- Exclusions */
 
+/* An undo's receipt is named after a key with history, but may still match a pattern such as `.*`. */
 static bool matches(const struct history_cover *cover, const struct table_rule *rule,
                     const struct table_exclusion *exclusion)
 {
-    return cover->key.size > 0 &&
+    return cover->key.size > 0 && !undo_key_is_copy(cover->key) &&
            history_pattern_matches(exclusion->pattern, rule->state.rule.prefix, cover->key);
 }
 

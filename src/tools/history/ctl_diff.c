@@ -7,7 +7,7 @@
 
 #include "base/hashtab.h"
 #include "base/mem.h"
-#include "client/history/undo.h"
+#include "base/undo_key.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_patch.h"

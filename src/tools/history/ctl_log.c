@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/hlc.h"
-#include "client/history/undo.h"
+#include "base/undo_key.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_patch.h"
