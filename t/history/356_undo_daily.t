@@ -73,6 +73,7 @@ subtest 'a file and a directory of one name' => sub {
     my $count = 0;
     for my $story (
         [ 'a directory is in the way', 'n', 'n', 'n/b/c', 'n' ],
+        [ 'an empty directory is in the way', 'n', 'n', 'n/', 'n' ],
         [ 'a file is in the way', 'n/a n/b/c x', 'n/a n/b/c x', 'n', 'n/a n/b/c' ],
         [ 'both existed before', 'n n/a', 'n', 'n/b', '' ],
         [ 'the file existed before', 'n n/a', 'n/a', 'n', '' ],

@@ -50,7 +50,8 @@ int undo_find_key(struct undo *undo, struct span prefix, uint64_t time, bool omi
 
 void undo_note_directories(const struct undo *undo, struct span key)
 {
-    for (key = undo_parent(key); key.size > 1; key = undo_parent(key)) {
+    for (key = key_is_directory(key) ? key : undo_parent(key); key.size > 1;
+         key = undo_parent(key)) {
         struct undo_record *file = undo_find(undo, span_of(key.data, key.size - 1));
         if (file) {
             file->may_be_directory = true;

@@ -383,7 +383,7 @@ bool undo_remove_receipts(struct undo *undo);
 
 /* --- undo_obstacle.c */
 
-/* Notes that the names above a key are directories. */
+/* Notes that the names above a key, and that of a marker, are directories. */
 void undo_note_directories(const struct undo *undo, struct span key);
 
 /* --- undo_report.c */
