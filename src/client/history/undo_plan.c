@@ -227,20 +227,12 @@ int undo_keep_markers(struct undo *undo)
 
 /* --- Internal records */
 
-/* Returns the inode or attribute list that the record refers to after the undo. */
-static struct undo_record *final_target(const struct undo_record *record)
-{
-    return record->write == UNDO_NOTHING  ? record->current_target
-           : record->write == UNDO_DELETE ? NULL
-                                          : record->old_target;
-}
-
 /* Counts the references that the writes of this role remove and add. The records are joined, so
  * that an undo in parts commits them together. */
 static void count_references(struct undo_plan *plan, enum undo_role role)
 {
     for (size_t i = 0; i < plan->count; i++) {
-        struct undo_record *record = plan->records[i], *target = final_target(record);
+        struct undo_record *record = plan->records[i], *target = undo_final_target(record);
         if (record->role != role) {
             continue;
         }
@@ -327,7 +319,7 @@ static int plan_inode(struct undo *undo, struct undo_record *inode)
  * it, unless it is empty or the undo takes it from its owner. */
 static bool needs_new_list(const struct undo_record *record)
 {
-    const struct undo_record *list = final_target(record);
+    const struct undo_record *list = undo_final_target(record);
     if (!list || list->role != UNDO_XATTRS || record->write == UNDO_NOTHING) {
         return false;
     }
@@ -381,8 +373,8 @@ static void plan_xattrs(const struct undo *undo, struct undo_record *list)
 /* A change of an inode or an attribute list is reported under the keys that refer to it. */
 static void report_through(struct undo_record *record)
 {
-    struct undo_record *target = final_target(record);
-    for (; target; target = final_target(target)) {
+    struct undo_record *target = undo_final_target(record);
+    for (; target; target = undo_final_target(target)) {
         target->is_reported = true;
         if (record->is_kept) {
             continue;

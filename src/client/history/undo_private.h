@@ -116,6 +116,8 @@ struct undo_record {
     bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
     bool is_reported;            /* of an internal record: a key stands for it in the report */
     uint32_t references; /* of an internal record: how many records refer to it after the undo */
+    uint32_t leaving_links; /* of an inode: its links that the chosen writes remove */
+    bool keeps_link;        /* of an inode: a key of the plan refers to it after those writes */
     int64_t reference_change; /* of an internal record: references added minus those removed */
     enum undo_write write;
     enum cairn_log_kind action; /* as reported; 0 if it is not */
@@ -278,6 +280,14 @@ static inline bool undo_is_copied(const struct undo *undo, const struct undo_rec
 static inline bool undo_is_gone(const struct undo_record *record)
 {
     return !record->has_current || (record->role == UNDO_XATTRS && record->current.size == 0);
+}
+
+/* Returns the inode or attribute list that the record refers to after the undo. */
+static inline struct undo_record *undo_final_target(const struct undo_record *record)
+{
+    return record->write == UNDO_NOTHING  ? record->current_target
+           : record->write == UNDO_DELETE ? NULL
+                                          : record->old_target;
 }
 
 static inline bool undo_is_restorable(const struct undo_record *record)

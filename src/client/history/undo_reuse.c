@@ -9,6 +9,7 @@
  * - its complete log shows no creation since then (undo_journal.c).
  *
  * An equal file id is no proof. The creator chooses the id, and past links show the old one. */
+#include "base/internal_key.h"
 #include "client/history/undo_private.h"
 
 static void extend_period(struct undo_record *internal, uint64_t time)
@@ -147,20 +148,52 @@ void undo_preserve(struct undo_record *internal)
     }
 }
 
-/* Whether only keys outside the plan refer to an inode or attribute list now, so that it no longer
- * belongs to the undone keys. With `by`, the plan lacks the keys to which others have renamed a
- * file, and those may be inside. */
+static void count_links(struct undo_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct undo_record *record = plan->records[i];
+        struct undo_record *target = undo_final_target(record);
+        if (target) {
+            target->keeps_link = true;
+        }
+        if (record->current_target && record->current_target != target) {
+            record->current_target->leaving_links++;
+        }
+    }
+}
+
+/* Whether the undo removes all links that the plan has to an inode, and other links remain. */
+static bool is_left_to_others(const struct undo_record *internal)
+{
+    return internal->role == UNDO_INODE && internal->is_current_target && !internal->keeps_link &&
+           internal->counter->links > internal->leaving_links;
+}
+
+/* Whether the undo is of a transaction, or of a key or prefix among the internal records. */
+static bool selects_directly(const struct undo *undo, const struct undo_record *internal)
+{
+    return undo->options.commit.time != 0 ||
+           (undo_is_in_scope(undo, internal->key) &&
+            undo->options.prefix_size + undo->options.key_size >= strlen(INTERNAL_PREFIX));
+}
+
+/* Whether only keys outside the plan refer to an inode or attribute list, now or after the undo, so
+ * that it no longer belongs to the undone keys. A rule may exclude those keys, so they can have the
+ * undo's prefix. With `by`, the plan lacks the keys to which others have renamed a file, and those
+ * may be inside. */
 static bool belongs_outside(const struct undo *undo, const struct undo_record *internal)
 {
     const struct undo_record *name = internal->referrer;
     return (internal->role == UNDO_INODE || internal->role == UNDO_XATTRS) &&
-           !undo_is_gone(internal) && !internal->is_current_target &&
-           !undo_is_in_scope(undo, internal->key) &&
+           !undo_is_gone(internal) &&
+           (!internal->is_current_target || is_left_to_others(internal)) &&
+           !selects_directly(undo, internal) &&
            (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
 }
 
 void undo_avoid_reused(struct undo *undo)
 {
+    count_links(&undo->plan);
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
         if (belongs_outside(undo, record) && undo_would_change(record)) {
