@@ -32,6 +32,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "client/history/history_admin.h"
 #include "client/history/undo_private.h"
 
 enum { PATIENT_ATTEMPTS = 16, PATIENT_US = 2 * 1000 * 1000 };
@@ -259,6 +260,29 @@ void undo_free_results(struct undo *undo)
         cairn_result_free(&undo->results[i]);
     }
     undo->result_count = 0;
+}
+
+static void on_rules(void *arg, int status, struct cairn_history_report *report)
+{
+    struct undo *undo = arg;
+    undo->request = 0;
+    undo->error = status;
+    undo->rules = status == 0 ? report : NULL;
+    undo_resume(undo);
+}
+
+int undo_fetch_rules(struct undo *undo)
+{
+    if (undo->rules) {
+        return 0;
+    }
+    struct history_admin_request list = {
+        .base = { .verb = CAIRN_HISTORY_LIST, .timeout_ms = undo->options.timeout_ms },
+        .listing.is_unmeasured = true,
+    };
+    int status =
+        history_admin_submit(undo->core, &list, on_rules, undo, undo->core->now_us, &undo->request);
+    return status ? status : UNDO_WAITS;
 }
 
 struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,

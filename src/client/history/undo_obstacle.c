@@ -3,7 +3,8 @@
  *
  * Other programs use the keys "a" and "a/b" together on purpose. So a name is an obstacle only if
  * it is not both now, and was not both before the undone changes. The step runs only if others'
- * changes stay, and it does not notice an obstacle that appears after the read snapshot.
+ * changes or excluded keys stay. It does not notice an obstacle that appears after the read
+ * snapshot.
  *
  *   RIVALS   reads the name of each absent directory that gets keys, to see if it is a new file
  *   PRESENT  scans below those directories, and below the files that return
@@ -214,7 +215,7 @@ static int add_conflicts(struct undo *undo)
 int undo_find_obstacles(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
-    if (!undo_is_selective(undo)) {
+    if (!undo_is_selective(undo) && !plan->may_skip_keys) {
         return 0;
     }
     for (size_t i = 0; undo->phase == BEGIN && i < plan->count; i++) {

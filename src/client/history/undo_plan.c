@@ -193,12 +193,40 @@ static bool may_hold_others(const struct undo *undo, const struct undo_record *m
 {
     return undo_is_marker(marker) && marker->write == UNDO_DELETE &&
            (undo_is_selective(undo) || marker->is_outside || undo->options.key_size > 0 ||
-            undo->plan.has_busy_record);
+            undo->plan.has_busy_record || undo->plan.may_skip_keys);
+}
+
+/* The log does not show excluded keys, so only the rules tell that a new directory may have some. */
+static int find_exclusions(struct undo *undo)
+{
+    struct undo_plan *plan = &undo->plan;
+    bool deletes_marker = false;
+    for (size_t i = 0; i < plan->count; i++) {
+        deletes_marker |=
+            undo_is_marker(plan->records[i]) && plan->records[i]->write == UNDO_DELETE;
+    }
+    if (!deletes_marker || undo_is_selective(undo)) {
+        return 0;
+    }
+    int status = undo_fetch_rules(undo);
+    struct span prefix = span_of(undo->options.prefix, undo->options.prefix_size);
+    for (size_t i = 0; status == 0 && i < undo->rules->rule_count; i++) {
+        const struct cairn_history_rule *rule = &undo->rules->rules[i];
+        const struct cairn_rule_details *details = cairn_rule_details(undo->rules, i);
+        struct span own = span_of(rule->prefix, rule->prefix_size);
+        plan->may_skip_keys |= (details->filter.exclusion_count > 0 || details->lifted_us != 0) &&
+                               (span_has_prefix(prefix, own) || span_has_prefix(own, prefix));
+    }
+    return status;
 }
 
 int undo_keep_markers(struct undo *undo)
 {
     struct undo_plan *plan = &undo->plan;
+    int status = undo->phase == 0 ? find_exclusions(undo) : 0;
+    if (status != 0) {
+        return status;
+    }
     for (size_t i = 0; undo->phase == 0 && i < plan->count; i++) {
         const struct undo_record *record = plan->records[i];
         if (record->role == UNDO_KEY && record->write == UNDO_PUT) {
@@ -212,7 +240,7 @@ int undo_keep_markers(struct undo *undo)
         if (!may_hold_others(undo, marker)) {
             continue;
         }
-        int status =
+        status =
             marker->has_keys ? 0 : undo_find_key(undo, marker->key, 0, true, &marker->has_keys);
         if (status != 0) {
             return status;

@@ -148,6 +148,7 @@ struct undo_plan {
     size_t count, capacity;
     bool has_searched_links;
     bool has_busy_record;
+    bool may_skip_keys; /* the undo would delete a marker, and a rule excludes keys in its scope */
     struct undo_receipt *receipts; /* those that are still to be read */
     struct span anchor;            /* a key with history, from which receipts take their names */
     struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
@@ -182,7 +183,7 @@ struct undo {
     enum undo_role role; /* of the records that are being read */
     struct core_scan *scan;
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
-    struct cairn_history_report *rules; /* NULL until the past is searched */
+    struct cairn_history_report *rules; /* NULL until undo_fetch_rules has completed */
     struct core_txn *txn;
     struct value_compare *compare;
     struct undo_record *batch[UNDO_BATCH_RECORDS];
@@ -220,6 +221,8 @@ void undo_fetched(void *undo, int status);
 /* Sends the requests and returns UNDO_WAITS or an error. The step continues with undo->results. */
 int undo_ask(struct undo *undo, const struct cairn_request *requests, size_t count);
 void undo_free_results(struct undo *undo);
+/* Returns 0 if undo->rules is set. Otherwise it asks for them, and returns UNDO_WAITS or an error. */
+int undo_fetch_rules(struct undo *undo);
 /* Returns a read of a record as it is stored, at a commit time or (0) in the read snapshot. It
  * points to `snapshot`. */
 struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,

@@ -74,27 +74,15 @@ static int search_present(struct undo *undo)
     return 0;
 }
 
-static void on_rules(void *arg, int status, struct cairn_history_report *report)
-{
-    struct undo *undo = arg;
-    undo->request = 0;
-    undo->error = status;
-    undo->rules = status == 0 ? report : NULL;
-    undo_resume(undo);
-}
-
 static int search_past(struct undo *undo)
 {
-    if (!undo->rules) {
-        struct cairn_history_request list = { .verb = CAIRN_HISTORY_LIST,
-                                              .timeout_ms = undo->options.timeout_ms };
-        int status = core_history_submit(undo->core, &list, on_rules, undo, undo->core->now_us,
-                                         &undo->request);
-        return status ? status : UNDO_WAITS;
+    int status = undo_fetch_rules(undo);
+    if (status != 0) {
+        return status;
     }
     for (; undo->at < undo->rules->rule_count; undo->at++) {
         const struct cairn_history_rule *rule = &undo->rules->rules[undo->at];
-        int status = scan_names(undo, span_of(rule->prefix, rule->prefix_size));
+        status = scan_names(undo, span_of(rule->prefix, rule->prefix_size));
         if (status != 0) {
             return status;
         }
