@@ -50,23 +50,33 @@ void filter_fini(struct cairn_rule_filter *filter)
     mem_free((void *)(uintptr_t)filter->exclusions);
 }
 
-char *filter_describe(const struct cairn_rule_filter *filter)
+char *filter_list_exclusions(const struct cairn_rule_filter *filter)
 {
     struct buf text = { 0 };
     char shown[PAST_KEY_TEXT_BYTES];
-    if (filter->max_versions > 0) {
-        buf_printf(&text, "%u old version%s of each key%s", filter->max_versions,
-                   past_plural(filter->max_versions), filter->exclusion_count > 0 ? ", " : "");
-    }
     for (size_t i = 0; i < filter->exclusion_count; i++) {
         const char *pattern = filter->exclusions[i];
-        buf_printf(&text, "%s %s", i == 0 ? "without" : "",
+        buf_printf(&text, "%s%s", i == 0 ? "" : " ",
                    ctl_escape(pattern, strlen(pattern), shown, sizeof shown));
     }
     buf_append(&text, "", 1);
     char *copy = mem_printf("%s", (const char *)text.data);
     buf_fini(&text);
     return copy;
+}
+
+char *filter_describe(const struct cairn_rule_filter *filter)
+{
+    char versions[64] = "";
+    bool excludes = filter->exclusion_count > 0;
+    if (filter->max_versions > 0) {
+        snprintf(versions, sizeof versions, "%u old version%s of each key%s", filter->max_versions,
+                 past_plural(filter->max_versions), excludes ? ", " : "");
+    }
+    char *patterns = filter_list_exclusions(filter);
+    char *text = mem_printf("%s%s%s", versions, excludes ? "without " : "", patterns);
+    mem_free(patterns);
+    return text;
 }
 
 void filter_add_json(const struct cairn_rule_filter *filter, json_t *object)
@@ -91,11 +101,9 @@ static void note_rule(const struct ctl *ctl, const struct cairn_history_rule *ru
     char room[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES];
     const char *prefix = past_prefix(rule->prefix, rule->prefix_size, room);
     if (details->filter.exclusion_count > 0) {
-        struct cairn_rule_filter exclusions = details->filter;
-        exclusions.max_versions = 0;
-        char *text = filter_describe(&exclusions);
-        fprintf(stderr, "cairn: the history of %s is kept %s; such keys are skipped\n", prefix,
-                text);
+        char *text = filter_list_exclusions(&details->filter);
+        fprintf(stderr, "cairn: the history of %s is kept without %s; such keys are skipped\n",
+                prefix, text);
         mem_free(text);
     }
     bool is_recent = details->lifted_us + rule->keep_us > (uint64_t)time(NULL) * 1000 * 1000;

@@ -11,6 +11,8 @@
 int filter_read(struct ctl *ctl, struct span prefix, struct cairn_rule_filter *out);
 void filter_fini(struct cairn_rule_filter *filter);
 
+/* Returns the patterns, separated by spaces. Free the text with mem_free. */
+char *filter_list_exclusions(const struct cairn_rule_filter *filter);
 /* Returns a text such as "5 versions of each key, without *.o build/", or "" for an empty filter.
  * Free it with mem_free. */
 char *filter_describe(const struct cairn_rule_filter *filter);

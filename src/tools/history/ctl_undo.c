@@ -16,6 +16,7 @@ struct job {
     struct cairn_undo_options options;
     struct cairn_commit *targets; /* the transactions to undo, newest first; one zero with --to */
     size_t target_count;
+    struct past_scope scope;   /* of --to or --last */
     uint64_t to_us;            /* the date of --to */
     json_t *json;              /* the report so far, if the output is JSON */
     struct cairn_commit *done; /* the transactions that the command has committed */
@@ -46,17 +47,17 @@ static int read_point(struct ctl *ctl, struct job *job)
     if (ctl->argc != 1) {
         return ctl_usage("--to needs one key or prefix; \"\" means all keys");
     }
-    struct past_scope scope = past_scope_of(ctl, ctl->argv[0]);
+    job->scope = past_scope_of(ctl, ctl->argv[0]);
     struct past_point point;
     int exit_code = past_resolve(ctl, ctl_option(ctl, "to"), &point);
     if (exit_code) {
         return exit_code;
     }
     job->options.to = point.time;
-    job->options.prefix = scope.prefix.data;
-    job->options.prefix_size = scope.prefix.size;
-    job->options.key = scope.key.data;
-    job->options.key_size = scope.key.size;
+    job->options.prefix = job->scope.prefix.data;
+    job->options.prefix_size = job->scope.prefix.size;
+    job->options.key = job->scope.key.data;
+    job->options.key_size = job->scope.key.size;
     job->to_us = point.date_us;
     job->target_count = 1;
     announce(ctl, "the changes after", point.date_us);
@@ -68,9 +69,9 @@ static int read_last(struct ctl *ctl, struct job *job)
     if (ctl->argc > 1 || ctl_option(ctl, "to")) {
         return ctl_usage("--last takes at most one key or prefix, and no --to");
     }
-    struct past_scope scope = past_scope_of(ctl, ctl->argc > 0 ? ctl->argv[0] : "");
+    job->scope = past_scope_of(ctl, ctl->argc > 0 ? ctl->argv[0] : "");
     struct undo_last last;
-    int exit_code = undo_last_find(ctl, &scope, job->options.by, &last);
+    int exit_code = undo_last_find(ctl, &job->scope, job->options.by, &last);
     if (exit_code) {
         return exit_code;
     }
@@ -427,8 +428,8 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
         }
     }
     fflush(stdout);
-    if (report && options.to != 0 && options.key_size == 0) {
-        filter_note_skipped(ctl, span_of(options.prefix, options.prefix_size));
+    if (report && (options.to != 0 || ctl_flag(ctl, "last")) && job->scope.key.size == 0) {
+        filter_note_skipped(ctl, job->scope.prefix);
     }
     int exit_code = status ? fail(ctl, status, job, report) : 0;
     job->has_undone |= status == 0;

@@ -8,6 +8,8 @@
 
 #include "base/author.h"
 #include "base/check.h"
+#include "base/mem.h"
+#include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/run/run.h"
 
@@ -55,28 +57,77 @@ static void print_cairn(const struct run *run)
     }
 }
 
-static bool is_kept(const struct run *run, const struct cairn_history_report *catalog)
+/* Returns the innermost rule that covers the working directory, or rule_count. Outside a mount, any
+ * rule will do. */
+static size_t find_rule(const struct run *run, const struct cairn_history_report *catalog)
 {
+    size_t best = catalog->rule_count;
     for (size_t i = 0; i < catalog->rule_count; i++) {
-        if (!run->is_on_mount ||
-            span_has_prefix(directory_of(run), prefix_of_rule(&catalog->rules[i]))) {
-            return true;
+        if ((!run->is_on_mount ||
+             span_has_prefix(directory_of(run), prefix_of_rule(&catalog->rules[i]))) &&
+            (best == catalog->rule_count ||
+             catalog->rules[i].prefix_size > catalog->rules[best].prefix_size)) {
+            best = i;
         }
     }
-    return false;
+    return best;
+}
+
+/* Only the nodes match patterns. They refuse the log of an excluded directory's marker. */
+static bool is_directory_excluded(const struct run *run)
+{
+    struct cairn_log_options options = { .key = run->directory.key,
+                                         .key_size = run->directory.key_size,
+                                         .newest_first = true,
+                                         .limit = 1 };
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    if (options.key_size == 0 || cairn_log_open(ctl_open(run->ctl), &options, &log) != 0) {
+        return false;
+    }
+    int status = cairn_log_next(log, &entry);
+    cairn_log_close(log);
+    return status == CAIRN_NO_HISTORY;
+}
+
+static void warn_of_filter(const struct cairn_history_rule *rule,
+                           const struct cairn_rule_filter *filter)
+{
+    char room[PAST_KEY_TEXT_BYTES];
+    const char *prefix = past_prefix(rule->prefix, rule->prefix_size, room);
+    if (filter->exclusion_count > 0) {
+        char *patterns = filter_list_exclusions(filter);
+        ctl_warn("the rule for %s excludes %s, so changes of those keys cannot be undone", prefix,
+                 patterns);
+        mem_free(patterns);
+    }
+    if (filter->max_versions > 0) {
+        ctl_warn("the rule for %s keeps only %u old version%s of each key, so a key that is "
+                 "rewritten more often cannot be restored",
+                 prefix, filter->max_versions, past_plural(filter->max_versions));
+    }
 }
 
 bool run_check_history(const struct run *run, const struct cairn_history_report *catalog)
 {
     char shown[PAST_KEY_TEXT_BYTES];
+    size_t rule = find_rule(run, catalog);
+    bool has_rule = rule < catalog->rule_count;
     if (!run->is_on_mount) {
         ctl_warn(
             "this directory is not on a Cairn mount, so changes of its files cannot be undone");
+        if (has_rule) {
+            return true;
+        }
+    } else if (has_rule) {
+        const struct cairn_rule_filter *filter = &cairn_rule_details(catalog, rule)->filter;
+        if (filter->exclusion_count == 0 || !is_directory_excluded(run)) {
+            warn_of_filter(&catalog->rules[rule], filter);
+            return true;
+        }
     }
-    if (is_kept(run, catalog)) {
-        return true;
-    }
-    ctl_warn("no rule keeps the history of %s, so the command's changes there cannot be undone",
+    ctl_warn("%s %s, so the command's changes there cannot be undone",
+             has_rule ? "a rule excludes" : "no rule keeps the history of",
              run->is_on_mount && run->directory.key_size > 0
                  ? past_prefix(run->directory.key, run->directory.key_size, shown)
                  : "the cluster's keys");
