@@ -1,9 +1,10 @@
 #!/usr/bin/perl
-# Shows two properties after random file operations, with renames into and out of a prefix:
+# Shows three properties after random file operations, with renames into and out of a prefix:
 #
 # - An undo of the prefix, followed by the undo that it prints, leaves every key of the cluster as it
 #   was. So does the next pair of undos. Only the prefix has history.
 # - Undoing the transactions one by one, newest first, restores the tree without a conflict.
+# - Under a rule with exclusions, no kind of undo changes an excluded key, and each is taken back.
 #
 # SEED and ROUNDS choose the run. With an odd seed, a user without administrator rights undoes.
 use strict;
@@ -97,10 +98,10 @@ sub undo {
 }
 
 sub begin_round {
-    my ($kept) = @_;
+    my ($kept, @filter) = @_;
     $top = 't/' . ++$count;
     mkdir $mount->path($_) for 't', $top, "$top/in", "$top/out";
-    cairn(qw(history keep), "$top/$kept", qw(--for 1h));
+    cairn(qw(history keep), "$top/$kept", qw(--for 1h), @filter);
     operate() for 1 .. 40;
     cairn('put', "$top/in/point", 1);
     return last_transaction("$top/in/point");
@@ -131,6 +132,29 @@ for my $round (1 .. ($ENV{ROUNDS} // 8) / 4) {
     undo(uniq map { $_->{transaction} } @{ json('log', "$top/", '--all', '--since', $point) });
     is(differences($before, describe('without times')), '', "round $round: all transactions are undone");
     end_round('');
+}
+
+# Returns a line for each excluded key, without its link count and time.
+sub describe_excluded {
+    return { map { m{^(\Q$top\E/in/(?:e/\S*|(?:\S*/)?c)) (\S+ \S+ (?:-|text \d+))(?: \S+ (\d+) (.*))?\z}s
+        ? ($1 => { state => "$2 " . ($4 // ''), links => $3 // 1 }) : () } @{ describe('without times') } };
+}
+
+my @ways = ([ '--to' ], [ '--by', "uid:$<", '--to' ], ['--last']);
+for my $round (1 .. ($ENV{ROUNDS} // 8) * 3 / 8) {
+    my $point = begin_round('in/', qw(--exclude c --exclude e/));
+    my @way = @{ $ways[ $round % @ways ] };
+    operate() for 1 .. 50;
+    my ($changed, $before) = (describe(), describe_excluded());
+    my @next = undo("$top/in/", '--overwrite-conflicts', @way, $way[-1] eq '--to' ? $point : ());
+    my $after = describe_excluded();
+    # A file that still has another name is restored through that one.
+    $_->{state} = 'linked' for map { ($before->{$_}, $after->{$_}) } grep { $after->{$_}{links} > 1 } keys %$after;
+    delete $_->{links} for values %$before, values %$after;
+    is_deeply($after, $before, "round $round: undo @way leaves the excluded keys");
+    undo(@next) if @next;
+    is(differences($changed, describe()), '', "round $round: and is taken back");
+    end_round('in/');
 }
 is($mount->unmount, 0, 'unmounted');
 done_testing;
