@@ -54,6 +54,7 @@ sub names_in { return join ' ', map { $_->{key} =~ s{^\Q$top\E/}{}r } @_; }
 #   kept      the keys that the report lists as kept
 #   taken     the outside keys that it lists as deleted or overwritten
 #   options   of the undo; `key` is its argument
+#   again     the undo of the undo is undone too
 #   only      "in" or "both": the story needs that history
 my @stories = (
     [ 'an unchanged file', 'w in/a A', 'mv in/a out/', 'in/a=A', taken => 'out/a' ],
@@ -109,7 +110,7 @@ my @stories = (
         'in/a=A@1 in/b=A@1 out/a=B@2', kept => 'out/a' ],
     [ 'a first hard link', 'w in/a A; x in/a 1', 'ln in/a in/b; w in/b B; x in/b 2; mv in/b out/', 'in/a=A@1 out/b=B@2', kept => 'out/b' ],
     [ 'an edited arrival whose new link is moved out', 'w out/a A; x out/a 1',
-        'ln out/a in/b; x in/b 2; mv out/a in/; w in/a B; mv in/b out/', 'out/a=A@1 out/b=B@2', kept => 'out/b', only => 'in' ],
+        'ln out/a in/b; x in/b 2; mv out/a in/; w in/a B; mv in/b out/', 'out/a=A@1 out/b=B@2', kept => 'out/b', only => 'in', again => 1 ],
     [ 'large values', 'large in/a A; large in/b B; large in/c C; w out/d D; touch -d @9 in/b',
         'printf X | dd of=in/b bs=1 seek=9437183 conv=notrunc status=none; touch -d @9 in/b; mv in/a in/b out/; exchange in/c out/d',
         'in/a=AA… in/b=BB… in/c=CC… out/b=BX… out/d=D', kept => 'out/b', taken => 'out/a out/d', only => 'in' ],
@@ -141,8 +142,12 @@ for my $history (qw(in both)) {
         my @taken = grep { $_->{outside} && $_->{action} ne 'create' } @{ $preview->{changes} };
         is_deeply([ tree(), names_in(@{ $preview->{kept} }), names_in(@taken) ],
             [ $undone, $expect{kept} // '', $expect{taken} // '' ], "$name, with history of $history");
-        cairn('undo', $_) for @{ $report->{transactions} };
+        my @back = map { @{ json('undo', $_)->{transactions} } } @{ $report->{transactions} };
         is(tree(), $changed, 'and is taken back');
+        if ($expect{again}) {
+            cairn('undo', @back);
+            is(tree(), $undone, 'and so is that');
+        }
         cairn(qw(history stop), "$top/in/") if $history eq 'in';
     }
 }

@@ -218,9 +218,8 @@ static int add_move(struct undo *undo, const struct undo_record *from, const str
 /* The inode's own delete is a separate write, so that it has a condition too. */
 static int add_count(struct undo *undo, const struct undo_record *counter)
 {
-    uint64_t number = name_read_number(counter->referrer->key);
-    struct cairn_meta link = { .attributes = { .uid = (uint32_t)(number >> 32),
-                                               .gid = (uint32_t)number } };
+    struct cairn_meta link = { 0 };
+    undo_set_inode(&link, name_read_number(counter->referrer->key));
     struct cairn_link_writes count;
     cairn_link_writes(&link, counter->links, counter->current.version, &count);
     return add(undo, &count.writes[0]);

@@ -315,9 +315,7 @@ static int replace_detached_inode(struct undo *undo, struct undo_record *link)
     }
     int status = old->replacement ? 0 : add_new_inode(undo, link, old);
     if (status == 0) {
-        uint64_t number = name_read_number(old->replacement->key);
-        link->old.attributes.uid = (uint32_t)(number >> 32);
-        link->old.attributes.gid = (uint32_t)number;
+        undo_set_inode(&link->old, name_read_number(old->replacement->key));
         link->old_target = old->replacement;
     }
     return status;

@@ -56,7 +56,7 @@ struct undo_record {
      * created or deleted the key, whose record is also that of `twin` at twin_time. */
     bool has_receipt;
     struct span twin;
-    uint64_t twin_time, receipt_mtime_us;
+    uint64_t twin_time, receipt_mtime_or_inode;
     uint32_t receipt_flags;
     uint64_t left_time, left_size; /* of the last selected change; the size may be UINT64_MAX */
     bool has_lasting_conflict;     /* it has a conflict even if it is as that change left it */
@@ -270,6 +270,13 @@ bool undo_attributes_differ(const struct undo_record *record, bool with_times);
 static inline bool undo_is_link(const struct cairn_meta *meta)
 {
     return meta->attributes.form == CAIRN_NAME;
+}
+
+/* A hard link keeps its inode's number in place of the owner. */
+static inline void undo_set_inode(struct cairn_meta *link, uint64_t number)
+{
+    link->attributes.uid = (uint32_t)(number >> 32);
+    link->attributes.gid = (uint32_t)number;
 }
 
 /* Whether the restored value is too large to be sent in the transaction. */

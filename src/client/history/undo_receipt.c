@@ -8,7 +8,7 @@
  *   offset size field
  *        0    1 CREATED or DELETED
  *        1    1 1 if the outside key is a directory's marker
- *        2    8 the modification time of a deleted key
+ *        2    8 the modification time of a deleted key, or its inode's number if it is a hard link
  *       10    8 a commit time; 0: that of the undo
  *       18    4 the flags of a deleted key, which name its list of extended attributes
  *       22    … the *twin*: a key that has the created or deleted record at that time
@@ -21,11 +21,13 @@
  * R2  A created key is deleted only if its record has the time of the transaction.
  * R3  A deleted key returns only from a marker that the transaction wrote, or from a twin whose log
  *     shows that the record came from that key.
- * R4  It gets the receipt's attribute list only if the transaction emptied that list. */
+ * R4  It gets the receipt's attribute list only if the transaction emptied that list, and the
+ *     receipt's inode only if the transaction deleted that inode. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/internal_key.h"
+#include "client/files/names.h"
 #include "client/history/undo_private.h"
 
 enum { CREATED = 1, DELETED = 2 };
@@ -60,6 +62,11 @@ bool undo_needs_receipt(const struct undo *undo, const struct undo_record *recor
     return record->write == UNDO_PUT && !record->has_current && !is_moved_unchanged(undo, record);
 }
 
+static uint64_t mtime_or_inode_of(const struct cairn_meta *meta)
+{
+    return undo_is_link(meta) ? name_number(meta) : undo_mtime_us(meta);
+}
+
 static size_t pack_value(const struct undo_record *record, uint8_t *value)
 {
     bool is_created = record->write == UNDO_PUT;
@@ -68,7 +75,7 @@ static size_t pack_value(const struct undo_record *record, uint8_t *value)
                                               : record->origin->key;
     value[0] = is_created ? CREATED : DELETED;
     value[1] = undo_is_marker(record);
-    put_u64(value + 2, is_created ? 0 : undo_mtime_us(&record->current));
+    put_u64(value + 2, is_created ? 0 : mtime_or_inode_of(&record->current));
     put_u64(value + 10, is_created ? record->time : record->is_discarded ? record->twin_time : 0);
     put_u32(value + 18, is_created ? 0 : record->current.attributes.flags);
     memcpy(value + UNDO_RECEIPT_HEAD_BYTES, twin.data, twin.size);
@@ -193,7 +200,7 @@ static int take_receipt(struct undo *undo, const struct undo_receipt *receipt, s
 {
     struct reader reader = reader_of(value);
     uint8_t kind = reader_u8(&reader), is_marker = reader_u8(&reader);
-    uint64_t mtime_us = reader_u64(&reader), time = reader_u64(&reader);
+    uint64_t mtime_or_inode = reader_u64(&reader), time = reader_u64(&reader);
     uint32_t flags = reader_u32(&reader);
     struct span twin = reader_span(&reader, reader.left);
     struct span key = span_of(receipt->other_key.data, receipt->other_key.size - (is_marker != 0));
@@ -215,7 +222,7 @@ static int take_receipt(struct undo *undo, const struct undo_receipt *receipt, s
     record->moved_to = span_of(NULL, 0);
     record->twin = keep(undo, twin);
     record->twin_time = time;
-    record->receipt_mtime_us = mtime_us;
+    record->receipt_mtime_or_inode = mtime_or_inode;
     record->receipt_flags = flags;
     if (!record->twin.data) {
         return ERR_NO_MEMORY;
@@ -297,14 +304,25 @@ static int prove_twins(struct undo *undo)
     return 0;
 }
 
+/* An earlier undo may have given the key a copy of its twin's inode. */
+static void apply_inode(const struct undo *undo, struct undo_record *link)
+{
+    uint64_t number = link->receipt_mtime_or_inode;
+    const struct undo_record *inode = undo_find(undo, span_of_string(name_key_of(number, "").text));
+    if (inode && inode->role == UNDO_INODE && inode->is_deleted) { /* R4 */
+        undo_set_inode(&link->old, number);
+    }
+}
+
 void undo_apply_receipt(const struct undo *undo, struct undo_record *record)
 {
     struct cairn_attributes *old = &record->old.attributes;
     if (undo_is_link(&record->old)) {
+        apply_inode(undo, record);
         return;
     }
     old->mask |= CAIRN_ATTR_MTIME;
-    old->mtime_us = record->receipt_mtime_us;
+    old->mtime_us = record->receipt_mtime_or_inode;
     struct attributes named = { .mask = ATTRIBUTE_FLAGS, .flags = record->receipt_flags };
     struct internal_id id = internal_xattrs_of(&named);
     char key[INTERNAL_KEY_BYTES];
