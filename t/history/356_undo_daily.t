@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 use Test::More;
+use List::Util qw(uniq);
 use Time::HiRes ();
 use Cairn::Mount qw(write_bytes xattr);
 use Cairn::Past;
@@ -30,6 +31,14 @@ subtest 'several transactions' => sub {
     my ($exit, $out, $err) = attempt('undo', @ids[ 3, 1 ]);
     like("$exit $out$err", qr/\A4 .*^conflict +k\/w\/b.*^to undo this.*only the transactions after $ids[1] are/ms, 'a gap is a conflict');
     is((attempt('undo', '-n', @ids))[0], 2, 'a dry run takes only one');
+
+    my ($one, $two) = map { $mount->path("k/w/$_") } qw(one two);
+    write_bytes($one, 'text');
+    my $written = last_transaction('k/w/one');
+    syscall(188, $one, my $name = 'user.a', my $value = '1', 1, 0) == 0 or die "setxattr: $!";
+    rename $one, $two and unlink $two or die "$two: $!";
+    cairn('undo', uniq map { $_->{transaction} } @{ json(qw(log k/w/ --all --since), $written) });
+    is(contents('k/w/one') . '@' . (xattr($one, 'user.a') // ''), 'k/w/one=text@', 'also for a file with extended attributes');
 
     my $point = change('ann', qw(put k/r/a 0));
     change($_, qw(put k/r/a), $_) for qw(run1 run2);

@@ -6,7 +6,9 @@
  *
  * - the record has the version that it had then, or
  * - a record that refers to it has the version that it had then, or
- * - its complete log shows no creation since then (undo_journal.c).
+ * - its complete log shows no creation since then (undo_journal.c), or
+ * - it is the attribute list of a key that is again as the undone transaction left it. The writer
+ *   that restored the key has then chosen that number, while the list was gone or that key's own.
  *
  * An equal file id is no proof. The creator chooses the id, and past links show the old one. */
 #include "base/internal_key.h"
@@ -191,8 +193,22 @@ static bool belongs_outside(const struct undo *undo, const struct undo_record *i
            (!undo->options.by || (name && (name->is_selected || name->is_moved_out)));
 }
 
+/* The undo of a later transaction may have created such a list again. With a new number, the file
+ * would no longer be as the transactions before this one left it. */
+static void trust_restored_lists(struct undo *undo)
+{
+    for (size_t i = 0; undo->options.commit.time != 0 && i < undo->plan.count; i++) {
+        struct undo_record *record = undo->plan.records[i], *list = record->current_target;
+        if (record->role == UNDO_KEY && record->is_left_again && list &&
+            list->role == UNDO_XATTRS && !list->is_selected) {
+            list->may_be_reused = false;
+        }
+    }
+}
+
 void undo_avoid_reused(struct undo *undo)
 {
+    trust_restored_lists(undo);
     count_links(&undo->plan);
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
