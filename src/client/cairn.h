@@ -1923,8 +1923,8 @@ void cairn_diff_close(struct cairn_diff *diff);
 enum cairn_conflict_cause {
     CAIRN_CAUSE_CHANGED, /* another change follows */
     CAIRN_CAUSE_BUSY,    /* it kept changing while the undo ran */
-    /* With `commit` or `by`: it would return as a file where a directory is now, or below a name
-     * that is now a file. */
+    /* With `commit`, `by` or excluded keys: it would return as a file where a directory is now, or
+     * below a name that is now a file. */
     CAIRN_CAUSE_OBSTRUCTED,
 };
 
