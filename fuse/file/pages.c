@@ -142,6 +142,13 @@ static void reload(struct knode *knode, struct data *data)
     }
 }
 
+void pages_raise_size(struct knode *knode, struct data *data)
+{
+    if (may_be_short(knode, data)) {
+        reload(knode, data);
+    }
+}
+
 /* The notifier works in order, and no knode has the number 0. */
 void op_await_pages(struct op *op, const struct inode *inode, op_step step)
 {

@@ -24,8 +24,10 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes);
 /* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
 bool pages_await_chunk(const struct knode *knode, struct data *data);
 
-/* These four may start invalidations. */
+/* These five may start invalidations. */
 
+/* Raises the kernel's size to that of the owner's data, if it may be smaller. */
+void pages_raise_size(struct knode *knode, struct data *data);
 void pages_note_open(const struct description *description);
 /* The description has taken a lock, so the pages must be those of its data. */
 void pages_note_lock(const struct description *description);

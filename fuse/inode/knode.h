@@ -39,6 +39,13 @@ struct knode {
     uint64_t size;          /* as last reported to the kernel */
     bool has_other_size;    /* the kernel may have ignored that report */
     struct shown_numbers shown;
+
+    /* ops/replay.c: the sizes that the child of notify/ has got */
+    struct replayed {
+        bool is_used;         /* it has got any */
+        uint64_t least, most; /* of those that the kernel may still have; UINT64_MAX and 0: none */
+        uint64_t last, setattr_until_us;
+    } replayed;
 };
 
 /* A name under which the kernel has cached a knode, or under which a rename(2) may be holding it. */

@@ -17,6 +17,7 @@
 
 #include "fuse/file/data.h"
 #include "fuse/ops/open_files.h"
+#include "fuse/ops/replay.h"
 
 enum {
     OWN_WAIT_US = 20 * 1000, /* for the reply to a write that the watch may have overtaken */
@@ -216,6 +217,11 @@ static void raised(void *arg, int error)
     struct notify *notify = arg;
     struct delivery *delivery = &notify->delivery;
     struct step *step = &delivery->steps[delivery->next_step];
+    struct knode *touched = knode_find(notify->mount, delivery->touched);
+    if (touched != NULL) {
+        replay_end_setattr(touched);
+    }
+    delivery->touched = 0;
     delivery->is_waiting = false;
     if (delivery->is_outdated) {
         return;

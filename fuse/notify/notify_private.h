@@ -41,6 +41,7 @@ struct delivery {
     uint64_t taken_us, due_us;
     uint64_t written, changed; /* taken from the name */
     uint64_t stand_in;         /* the node id of an inode that only the child sees */
+    uint64_t touched;          /* the knode of this call's SETATTR; or 0 */
     struct step steps[NOTIFY_KNODES_MAX + 2];
     unsigned step_count, next_step, attempts;
     struct resolve resolve;

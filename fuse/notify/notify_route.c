@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "fuse/file/pages.h"
+#include "fuse/ops/replay.h"
 #include "fuse/ops/reply.h"
 #include "fuse/past/past.h"
 
@@ -77,6 +78,7 @@ static struct fuse_entry_param knode_entry(const struct notify *notify, struct k
     reply_fill_entry(notify->mount, knode, NULL, owner != NULL ? owner->data : knode->inode->data,
                      &entry);
     update_rights(notify, knode->inode, &entry.attr);
+    replay_note_size(knode, (uint64_t)entry.attr.st_size);
     return entry;
 }
 
@@ -93,6 +95,16 @@ static void reply_attributes(struct notify *notify, fuse_req_t request, fuse_ino
     if (knode != NULL) {
         knode_forget(notify->mount, knode, 1);
     }
+}
+
+static void set_attributes(struct notify *notify, fuse_req_t request, fuse_ino_t number)
+{
+    struct knode *knode = knode_find(notify->mount, number);
+    if (knode != NULL) {
+        notify->delivery.touched = number;
+        replay_begin_setattr(knode);
+    }
+    reply_attributes(notify, request, number);
 }
 
 /* --- Names */
@@ -239,7 +251,7 @@ ROUTE(lookup, BY_CALLER, look_up(notify, request, parent, name),
       (fuse_req_t request, fuse_ino_t parent, const char *name), parent, name)
 ROUTE(getattr, BY_CALLER, reply_attributes(notify, request, number),
       (fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file), number, file)
-ROUTE(setattr, BY_CALLER, reply_attributes(notify, request, number), (fuse_req_t request,
+ROUTE(setattr, BY_CALLER, set_attributes(notify, request, number), (fuse_req_t request,
       fuse_ino_t number, struct stat *stat, int to_set, struct fuse_file_info *file),
       number, stat, to_set, file)
 ROUTE(getxattr, BY_CALLER, REPLY(ENODATA),

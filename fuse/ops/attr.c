@@ -20,6 +20,7 @@
 #include "handlers.h"
 #include "open_files.h"
 #include "refusal.h"
+#include "replay.h"
 #include "reply.h"
 #include "revisit.h"
 
@@ -133,7 +134,10 @@ static void getattr_reply(struct op *op, int error)
         op_poll(op, getattr_reply);
     } else if (gave != CALLER_GAVE_DESCRIPTOR) {
         op_refuse(op, self->knode);
-    } else if (self->description != NULL) {
+    } else if (!replay_correct_size(op, self->knode, find_seen(self))) {
+        op_poll(op, getattr_reply);
+    } else if (self->description != NULL ||
+               (self->knode->replayed.is_used && self->knode->inode->page_drops > 0)) {
         /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
         op_await_pages(op, self->knode->inode, getattr_send);
     } else {

@@ -14,10 +14,15 @@ static const struct cairn_meta *record_of(const struct inode *inode)
     return inode->has_meta ? &inode->meta : NULL;
 }
 
+bool reply_shows_data(const struct data *data)
+{
+    return data != NULL && (data_is_changed(data) || data_is_held(data) || data_is_ready(data));
+}
+
 static void describe(struct mount *mount, const struct inode *inode, struct data *data,
                      struct stat *out)
 {
-    if (data == NULL || !(data_is_changed(data) || data_is_held(data) || data_is_ready(data))) {
+    if (!reply_shows_data(data)) {
         mount_stat(mount, inode, record_of(inode), out);
         return;
     }

@@ -4,6 +4,9 @@
 
 #include "fuse/names/dir_name.h"
 
+/* Whether a reply describes the data, and not the inode's record. */
+bool reply_shows_data(const struct data *data);
+
 /* Fills in the entry for a reply that is sent at once, and counts a lookup. `dentry` is NULL if the
  * kernel may not cache the reply. */
 void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *dentry,

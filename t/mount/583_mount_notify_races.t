@@ -1,0 +1,57 @@
+#!/usr/bin/perl
+# With -o notify, the calls that raise events race with programs that use the same files. Shows that
+# those programs still get the right sizes, and no ESTALE. NOTIFY_ROUNDS sets the number of rounds.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster;
+use Cairn::Mount qw(read_bytes write_bytes);
+use Fcntl qw(:DEFAULT :seek);
+use IO::Handle;
+use Test::More;
+
+plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
+
+my $rounds  = $ENV{NOTIFY_ROUNDS} // 60;
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my ($here, $there) = map { Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=100s,$_") } 'ac,notify', 'noac';
+
+sub opened { my ($path, $flags) = @_; sysopen my $file, $path, $flags or die "$path: $!"; return $file }
+sub put { my ($name, @rest) = @_; my $result = write_bytes($there->path($name), @rest); $result eq 1 or die "$name: $result" }
+
+# Each round meets the child at another point of its call.
+sub stagger { select undef, undef, undef, $_[0] % 10 / 10_000 }
+
+# The event of a program is a SETATTR, and the file of a hard link has no path of its own.
+for my $kind (qw(plain program link large)) {
+    put($kind, $kind eq 'large' ? 'x' x (3 << 20) : 'x');
+    chmod 0755, $there->path($kind) or die "chmod: $!" if $kind eq 'program';
+    link $there->path($kind), $there->path('other') or die "link: $!" if $kind eq 'link';
+    my $reader = opened($here->path($kind), O_RDONLY);
+    sysseek $reader, 0, SEEK_END;
+    my @wrong;
+    for my $round (1 .. ($kind eq 'large' ? $rounds / 4 : $rounds)) {
+        put($kind, "line $round\n", O_WRONLY | O_APPEND);
+        stagger($round);
+        sysread $reader, my $line, 4096;
+        push @wrong, $round if $line !~ /line $round\n\z/;
+    }
+    is("@wrong", '', "a reader gets each line that another host has appended: $kind");
+}
+
+{
+    put('resized', 'x');
+    my ($mine, $theirs) = map { opened($_->path('resized'), O_RDWR) } $here, $there;
+    my @wrong;
+    for my $round (1 .. $rounds) {
+        my $size = $round + $round % 2 * 1000;
+        truncate $theirs, $size and $theirs->sync or die "truncate: $!";
+        stagger($round);
+        push @wrong, $round if sysseek($mine, 0, SEEK_END) != $size;
+    }
+    is("@wrong", '', 'a writer finds the end of a file that another host has grown or shrunk');
+}
+
+is($_->unmount, 0, 'the mount ends') for $here, $there;
+unlike($here->log_text, qr/notify:/, 'without a warning');
+done_testing;
