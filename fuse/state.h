@@ -28,8 +28,9 @@ struct mount {
     struct cache *cache;
     struct past *past;
     struct notifier *notifier;
-    struct notify *notify; /* this and the next are NULL without `-o notify` */
+    struct notify *notify; /* this and the next two are NULL without `-o notify` */
     void (*note_own)(struct mount *mount, const struct own_change *change);
+    bool (*begin_move)(struct mount *mount, const struct knode *directory, pid_t thread);
     struct list revocations; /* inode/revoke.c: in progress, with their waiters, oldest first */
     struct locks *locks;     /* NULL: nobody has locked anything yet */
     uint32_t lock_generation;

@@ -21,6 +21,7 @@ void notify_init(struct mount *mount, const char *directory)
     notify->names.status = notify->links.status = CAIRN_BUSY;
     mount->notify = notify;
     mount->note_own = own_note;
+    mount->begin_move = move_begin;
 }
 
 int notify_start_status(const struct mount *mount)

@@ -212,6 +212,13 @@ static bool is_final(int error)
     return error == EACCES || error == EPERM || error == EXDEV || error == EROFS || error == EBUSY;
 }
 
+/* The name's directory has been moved or removed, so nobody watches it under this path. */
+static bool has_left(const struct notify *notify)
+{
+    const struct tree_name *parent = notify->delivery.name->parent;
+    return parent != NULL && deliver_inode(notify, parent) == NULL;
+}
+
 static void raised(void *arg, int error)
 {
     struct notify *notify = arg;
@@ -222,7 +229,7 @@ static void raised(void *arg, int error)
         replay_end_setattr(touched);
     }
     delivery->touched = 0;
-    delivery->is_waiting = false;
+    delivery->is_waiting = delivery->is_calling = false;
     if (delivery->is_outdated) {
         return;
     }
@@ -240,7 +247,7 @@ static void raised(void *arg, int error)
         delivery->due_us = delivery->attempts > 1 ? clock_now_us() + POLL_US : 0;
         return;
     }
-    if (error != 0 && !is_known) {
+    if (error != 0 && !is_known && !has_left(notify)) {
         host_log_once(LOG_WARNING,
                       "notify: an event could not be raised advice=\"mount as root, and do not "
                       "move or cover the mount point\"");
@@ -272,7 +279,11 @@ static void raise_next(struct notify *notify)
             step->needs_stand_in || step->knode != 0 || follows_other || delivery->attempts > 0,
         .device = notify->mount->device,
     };
-    delivery->is_waiting = true;
+    if (move_holds_call(notify)) {
+        delivery->due_us = clock_now_us() + POLL_US;
+        return;
+    }
+    delivery->is_waiting = delivery->is_calling = true;
     notifier_raise(notify->mount->notifier, delivery->resolve.path.text, &call, raised, notify);
 }
 
@@ -284,6 +295,7 @@ static bool take_next(struct notify *notify)
     delivery->is_outdated = false;
     delivery->taken_us = clock_now_us();
     delivery->written = delivery->changed = 0;
+    delivery->visited = delivery->held_us = 0;
     delivery->stand_in = stand_in_bit | (delivery->stand_in + 1);
     delivery->step_count = delivery->next_step = delivery->attempts = 0;
     return delivery->name != NULL;

@@ -14,6 +14,7 @@ enum {
     NOTIFY_QUEUED_MAX = 65536, /* then the watches are not read, and may fall behind */
     NOTIFY_PER_TICK = 256,     /* changes or names, before the kernel has its turn */
     NOTIFY_KNODES_MAX = 8,     /* of one file that get an event */
+    NOTIFY_MOVES_MAX = 16,
     NOTIFY_OWN_SLOTS = 8192,
     NOTIFY_FOREIGN = 1, /* as a stamp: a change that is not only this mount's */
 };
@@ -36,15 +37,25 @@ struct delivery {
     struct tree_name *name; /* NULL: none is in progress */
     enum delivery_phase { DELIVERY_TAKEN, DELIVERY_VERIFIED, DELIVERY_PLANNED } phase;
     bool is_waiting;  /* for the cluster or the child */
+    bool is_calling;  /* for the child */
     bool is_outdated; /* the plan must be made again */
     bool is_directory;
     uint64_t taken_us, due_us;
     uint64_t written, changed; /* taken from the name */
     uint64_t stand_in;         /* the node id of an inode that only the child sees */
     uint64_t touched;          /* the knode of this call's SETATTR; or 0 */
+    uint64_t visited;          /* a directory's knode that the next call waits for; or 0 */
+    uint64_t held_us;          /* since when the next call has waited for moves; or 0 */
     struct step steps[NOTIFY_KNODES_MAX + 2];
     unsigned step_count, next_step, attempts;
     struct resolve resolve;
+};
+
+/* A lookup for which the kernel may be moving a directory's dentry. */
+struct move {
+    uint64_t knode, from; /* the directory and its old parent */
+    uint64_t until_us;
+    pid_t thread;
 };
 
 struct notify {
@@ -56,6 +67,7 @@ struct notify {
     uint32_t listing; /* counts the starts of `names` */
     struct delivery delivery;
     uint64_t own[NOTIFY_OWN_SLOTS];
+    struct move moves[NOTIFY_MOVES_MAX];
     bool is_stopped;
 };
 
@@ -74,6 +86,18 @@ bool own_is_news(const struct notify *notify, uint64_t stamp);
 uint64_t own_merge(const struct notify *notify, uint64_t a, uint64_t b);
 /* Whether this mount may have removed the name lately. */
 bool own_was_removed(const struct notify *notify, const struct mapping_path *path);
+
+/* --- notify_move.c: directories that another host has moved to another parent */
+
+/* The thread's lookup is to return the directory under a new parent. False: not yet. */
+bool move_begin(struct mount *mount, const struct knode *directory, pid_t thread);
+/* The thread has sent a GETATTR for the knode, so the kernel has finished its lookup. */
+void move_end(struct notify *notify, uint64_t knode, pid_t thread);
+/* Whether the delivery's next call must wait. */
+bool move_holds_call(struct notify *notify);
+/* The knode that the child gets for a directory, in place of `latest`. NULL: decline the request. */
+struct knode *move_choose_knode(struct notify *notify, struct knode *latest, uint64_t parent,
+                                const char *text);
 
 /* --- notify_deliver.c: from the tree's queue to calls of the child */
 

@@ -118,6 +118,11 @@ static bool is_placed(const struct knode *knode, fuse_ino_t parent, const char *
 static void reply_knode(struct notify *notify, fuse_req_t request, struct knode *knode,
                         fuse_ino_t parent, const char *text)
 {
+    knode = knode->inode->is_directory ? move_choose_knode(notify, knode, parent, text) : knode;
+    if (knode == NULL) {
+        fuse_reply_err(request, DECLINED);
+        return;
+    }
     if (knode->inode->is_directory && !is_placed(knode, parent, text)) {
         dentry_add(notify->mount, knode, parent, text);
         knode_place(knode, parent, text);
@@ -230,6 +235,17 @@ static void open_file(fuse_req_t request, struct fuse_file_info *file)
     fuse_reply_open(request, file);
 }
 
+static void route_getattr(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
+{
+    struct notify *notify = notify_of(request);
+    if (notify != NULL) {
+        reply_attributes(notify, request, number);
+    } else {
+        move_end(mount_of(request)->notify, number, fuse_req_ctx(request)->pid);
+        past_operations.getattr(request, number, file);
+    }
+}
+
 /* Defines route_NAME, which evaluates `action` if `condition` holds. */
 #define ROUTE(name, condition, action, parameters, ...)                                            \
     static void route_##name parameters                                                            \
@@ -249,8 +265,6 @@ static void open_file(fuse_req_t request, struct fuse_file_info *file)
 /* clang-format off */
 ROUTE(lookup, BY_CALLER, look_up(notify, request, parent, name),
       (fuse_req_t request, fuse_ino_t parent, const char *name), parent, name)
-ROUTE(getattr, BY_CALLER, reply_attributes(notify, request, number),
-      (fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file), number, file)
 ROUTE(setattr, BY_CALLER, set_attributes(notify, request, number), (fuse_req_t request,
       fuse_ino_t number, struct stat *stat, int to_set, struct fuse_file_info *file),
       number, stat, to_set, file)

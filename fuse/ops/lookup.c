@@ -177,9 +177,12 @@ static void verify_link(struct lookup *self, const struct dentry *other)
 /* The kernel fails a lookup with ESTALE if it cannot move a directory's dentry at once. */
 static bool is_move_blocked(const struct lookup *self, const struct knode *knode)
 {
-    const struct mount *mount = self->op.mount;
+    struct mount *mount = self->op.mount;
     if (!knode->inode->is_directory || knode->parent == self->name.parent) {
         return false;
+    }
+    if (mount->begin_move != NULL && !mount->begin_move(mount, knode, self->op.thread)) {
+        return true; /* the child of notify/ may hold the old parent's lock */
     }
     for (const struct op *op = mount->ops; op != NULL; op = op->next) {
         if (op->locked[1] != 0 && op->locked[1] != op->locked[0]) {

@@ -52,6 +52,26 @@ for my $kind (qw(plain program link large)) {
     is("@wrong", '', 'a writer finds the end of a file that another host has grown or shrunk');
 }
 
+# The kernel needs the old parent's lock to move a dentry. New keys keep the child busy there.
+{
+    mkdir $there->path($_) or die "mkdir: $!" for qw(new taken done);
+    my (@held, @wrong);
+    for my $round (1 .. $rounds) {
+        mkdir $there->path("new/$round") or die "mkdir: $!";
+        put("new/$round/f", 'data');
+        opendir $held[$round], $here->path("new/$round") or die "opendir: $!";
+    }
+    for my $round (1 .. $rounds) {
+        $cluster->cairn('txn', { input => join '', map {"put new/busy$round-$_ x\n"} 1 .. 200 }) if $round % 10 == 1;
+        rename $there->path("new/$round"), $there->path("taken/$round") or die "rename: $!";
+        my $path = ("taken/$round", "done/$round")[ $round % 6 ] // "taken/beside$round";
+        push @wrong, "rename to $path: $!" if $round % 6 && !rename $here->path("taken/$round"), $here->path($path);
+        my $read = read_bytes($here->path("$path/f"));
+        push @wrong, "$path: $read" if $read ne 'data';
+    }
+    is(join('; ', @wrong), '', 'a directory in use that another host has moved is found, and moved again');
+}
+
+unlike($here->log_text, qr/notify:/, 'the mount has logged no warning');
 is($_->unmount, 0, 'the mount ends') for $here, $there;
-unlike($here->log_text, qr/notify:/, 'without a warning');
 done_testing;
