@@ -69,6 +69,15 @@ static bool is_writer(pid_t process, const char *fdinfo, const struct held_file 
             proc_mount_device(process, NULL, proc_number(fdinfo, "mnt_id:", 10)) == file->device);
 }
 
+/* The child of `-o notify` opens files for writing, but inherits none and stores nothing. A process
+ * with a copy cannot have ended meanwhile, because it would wait for its FLUSH. */
+static bool may_have_inherited(pid_t process)
+{
+    char status[2048];
+    const char *text = proc_read(process, "status", status, sizeof status);
+    return text[0] != 0 && proc_number(text, "\nPPid:", 10) != (unsigned long long)getpid();
+}
+
 /* Searches a process, or all processes if it is 0. So many `lookalikes` are no copies. */
 static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
 {
@@ -94,7 +103,7 @@ static bool holds(pid_t process, const struct held_file *file, unsigned lookalik
     if (listing != NULL) {
         closedir(listing);
     }
-    return is_found;
+    return is_found && (process == 0 || may_have_inherited(process));
 }
 
 static bool is_there(pid_t pid)

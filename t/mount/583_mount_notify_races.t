@@ -52,6 +52,21 @@ for my $kind (qw(plain program link large)) {
     is("@wrong", '', 'a writer finds the end of a file that another host has grown or shrunk');
 }
 
+# The child opens a file for writing, and must not be taken for a holder of the writer's descriptor.
+{
+    my @wrong;
+    for my $round (1 .. $rounds) {
+        put('rewritten', 'theirs');
+        my $mine = opened($here->path('rewritten'), O_WRONLY | O_TRUNC);
+        syswrite $mine, $round;
+        put('rewritten', 'theirs');
+        stagger($round);
+        close $mine or die "close: $!";
+        push @wrong, $round if read_bytes($there->path('rewritten')) ne $round;
+    }
+    is("@wrong", '', 'a file is stored when its close returns');
+}
+
 # The kernel needs the old parent's lock to move a dentry. New keys keep the child busy there.
 {
     mkdir $there->path($_) or die "mkdir: $!" for qw(new taken done);
