@@ -146,6 +146,7 @@ static bool follow_edges(struct link_release *release)
     for (size_t at = 0; at < release->edges.size; at += EDGE_BYTES) {
         uint8_t *list = find_scopes(release, release->edges.data + at);
         const uint8_t *inode = find_scopes(release, release->edges.data + at + LINK_TARGET_BYTES);
+        CHECK(list); /* note_references adds edges only from targets that were searched for */
         for (size_t i = 0; i < release->width; i++) {
             list[i] |= inode ? inode[i] : 0xff;
         }
