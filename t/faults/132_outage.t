@@ -14,7 +14,9 @@ use Cairn::Timing qw(timing_ok);
 my $cluster = Cairn::Cluster->new(nodes => 3);
 $cluster->wait_ready;
 
-my ($exit, $out, $err) = $cluster->cairn('health');
+# A majority answers before every node has connected to every other.
+my ($exit, $out, $err);
+wait_until('all links', sub { ($exit, $out) = $cluster->cairn('health'); $out !~ /cannot reach|unreachable/ });
 is("$exit $out", "0 ok: 3 nodes, 128 partitions\n", 'all is well: exit 0');
 
 # A new cluster hands groups over to their preferred primaries. Each has none for a moment.
