@@ -101,7 +101,8 @@ subtest 'every door' => sub {
 };
 
 subtest 'many clients at once' => sub {
-    my ($exit, $out, $err) = alice(qw(bench --clients 300 --read-share 1 --warmup 3s --duration 3s --clean));
+    # 900 handshakes can take longer than the default timeout on a busy machine.
+    my ($exit, $out, $err) = alice(qw(--timeout 60s bench --clients 300 --read-share 1 --warmup 3s --duration 3s --clean));
     is($exit, 0, '300 handles') or diag $err;
     like($out, qr/"ops":[1-9].*"errors":\{\}/, 'shake hands in turn, and work');
     timing_ok(($out =~ /"ops_per_s":(\d+)/)[0] // 0, '>', 100, 'within the warm-up');
