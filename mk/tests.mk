@@ -9,13 +9,16 @@ numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t))
 QUICK_TESTS := $(call numbered,910 600 152 500 700 050 054 130 100 131 610 730 001 010 155 720 051 002 003) \
                $(UNIT_TESTS)
 
-# Tests that use every core by themselves. They run one at a time.
+# What `make check-long` runs, longest first. With these, .ci/run would not end within 30 minutes.
+LONG_TESTS := $(call numbered,906 288 230 921 170 140 160 183 750 652 650 220 625 289 281 521 621 506 154 200 \
+                              541 721 646 690 153 660 240 633 508 510 262 251 265 260 270 280 624 250 297 041 \
+                              282 043 134 150 232 292 922 638 300 298 534 322 290 020 651 163 283)
+
+# Tests that use every core by themselves. `make check-long` runs them last, one at a time.
 SERIAL_TESTS := $(call numbered,053)
 
-# All other system tests, so a new file needs no entry here. Those that take 20 s or more start first.
-LONG_TESTS  := $(call numbered,288 230 906 921 140 160 170 183 289 281 521 621 506 154 200 541 625 721 262 \
-                               251 265 260 270 280 624 250 297 220 041 282 043 134 150 232)
-OTHER_TESTS := $(filter-out $(QUICK_TESTS) $(SERIAL_TESTS),$(LONG_TESTS) $(filter-out $(LONG_TESTS),$(SYSTEM_TESTS)))
+# All other system tests, so a new file needs no entry here.
+OTHER_TESTS := $(filter-out $(QUICK_TESTS) $(LONG_TESTS) $(SERIAL_TESTS),$(SYSTEM_TESTS))
 
 # Tests that bound elapsed time, directly or in a helper program.
 TIMING_TESTS = $(patsubst t/unit/%.c,$(BUILD)/t/%,$(shell grep -l 'include "../timing.h"' $(UNIT_SOURCES))) \
@@ -29,19 +32,24 @@ PROVE       := CMOCKA_MESSAGE_OUTPUT=TAP BUILD=$(abspath $(BUILD)) \
 
 # Each of these shell fragments sets `failed` instead of stopping, so one run reports every failure.
 RUN_QUICK = $(PROVE) -j$(TEST_JOBS) $(QUICK_TESTS) || failed=1
-RUN_REST  = $(PROVE) -j$(TEST_JOBS) $(OTHER_TESTS) || failed=1; $(PROVE) $(SERIAL_TESTS) || failed=1
+RUN_REST  = $(PROVE) -j$(TEST_JOBS) $(OTHER_TESTS) || failed=1
+RUN_LONG  = $(PROVE) -j$(TEST_JOBS) $(LONG_TESTS) || failed=1; $(PROVE) $(SERIAL_TESTS) || failed=1
 
 .PHONY: check
 check: test-programs ## run the main tests: layers, unit tests, fixed seeds, each interface, released data
 	@failed=0; $(RUN_QUICK); exit $$failed
 
 .PHONY: check-rest
-check-rest: test-programs ## run the tests of check-full that check leaves out
+check-rest: test-programs ## run the short tests that check leaves out
 	@failed=0; $(RUN_REST); exit $$failed
+
+.PHONY: check-long
+check-long: test-programs ## run the long tests, which .ci/run leaves out
+	@failed=0; $(RUN_LONG); exit $$failed
 
 .PHONY: check-full
 check-full: test-programs ## run all tests, without judging elapsed time
-	@failed=0; $(RUN_QUICK); $(RUN_REST); exit $$failed
+	@failed=0; $(RUN_QUICK); $(RUN_REST); $(RUN_LONG); exit $$failed
 
 .PHONY: check-timing
 check-timing: test-programs ## run the tests that bound elapsed time, one at a time; needs an idle machine
