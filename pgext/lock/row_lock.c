@@ -134,8 +134,20 @@ bool row_lock_try(struct read_row *row)
                      is_verified_later ? KEY_LOCK_PIPELINED : KEY_LOCK_AT_ONCE) != KEY_LOCK_BUSY;
 }
 
+/* Above READ COMMITTED, FOR KEY SHARE returns the row of the snapshot even if it has been updated
+ * since. A version does not show whether the row was updated or replaced. But only a transaction
+ * that may replace the row makes this lock wait, and PostgreSQL too fails if that one writes it. */
+static bool accepts_update(const struct read_row *row)
+{
+    return row->scan->lock_strength == LCS_FORKEYSHARE && IsolationUsesXactSnapshot() &&
+           !row->has_waited;
+}
+
 bool row_lock_acquire(struct read_row *row, LockWaitPolicy policy)
 {
+    if (!row->is_locked && policy == LockWaitBlock && accepts_update(row)) {
+        row->has_waited = take_lock(row, LockWaitSkip, KEY_LOCK_AT_ONCE) == KEY_LOCK_BUSY;
+    }
     if (!row->is_locked && row->state != READ_GONE) {
         enum key_lock_result result = take_lock(row, policy, KEY_LOCK_AT_ONCE);
 
@@ -182,12 +194,10 @@ static struct lookups *read_again(struct read_row **rows, int count, bool with_v
     return lookups;
 }
 
-/* FOR KEY SHARE lets other transactions update the row, so it only has to exist. */
 static bool is_unchanged(const struct read_row *row, const struct lookups *lookups, int index)
 {
     return lookups_found_row(lookups, index) &&
-           (lookups->results[index].meta.version == row->version ||
-            row->scan->lock_strength == LCS_FORKEYSHARE);
+           (lookups->results[index].meta.version == row->version || accepts_update(row));
 }
 
 /* Sets the row's state from result number `index`. */

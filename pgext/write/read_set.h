@@ -32,6 +32,7 @@ struct read_row {
     enum read_state state;
     bool is_locked;    /* row_lock.c has acquired the lock */
     bool is_lock_kept; /* and still holds it */
+    bool has_waited;   /* for the lock; set only where row_lock.c needs to know */
 };
 
 /* Saves the scan's current row, and returns its handle in *handle. */
