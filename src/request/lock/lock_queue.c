@@ -73,7 +73,12 @@ int lock_queue_add(struct lock_queues *table, struct mem_gate *gate, struct span
         list_init(&holder->locks);
         hashchain_add(&table->owners, gate, &holder->node, owner);
     }
-    *lock = (struct row_lock){ .row = row, .owner = holder, .number = number };
+    *lock =
+        (struct row_lock){ .row = row, .owner = holder, .number = number, .number_max = number };
+    if (!list_is_empty(&holder->locks)) {
+        uint32_t before = container_of(holder->locks.prev, struct row_lock, owner_link)->number_max;
+        lock->number_max = before > number ? before : number;
+    }
     list_append(&row->locks, &lock->row_link);
     list_append(&holder->locks, &lock->owner_link);
     table->count++;

@@ -31,6 +31,7 @@ struct row_lock {
     struct lock_row *row;
     struct lock_owner *owner;
     uint32_t number, strength, group;
+    uint32_t number_max;         /* no lock up to here in the owner's list has a greater number */
     uint64_t term;               /* in which it is valid; it does not affect locks of other terms */
     uint64_t token;              /* 0 while it waits */
     bool is_orphan;              /* has no connection to this node */

@@ -90,11 +90,11 @@ bool row_locks_release(struct row_locks *locks, struct lock_owner *owner, uint32
                        uint32_t last)
 {
     bool was_shared = false;
-    struct list *link = owner->locks.next;
+    struct list *link = owner->locks.prev;  /* a bulk write releases only recent locks */
     for (bool is_last = false; !is_last;) { /* the owner is freed with its last lock */
         struct row_lock *lock = container_of(link, struct row_lock, owner_link);
-        link = link->next;
-        is_last = link == &owner->locks;
+        link = link->prev;
+        is_last = link == &owner->locks || lock->number_max < first;
         if (lock->number >= first && lock->number <= last) {
             was_shared = was_shared || lock->row_link.next != lock->row_link.prev;
             row_locks_remove(locks, lock);
