@@ -22,6 +22,7 @@ enum {
     PERIOD_MS_MAX = 1000, /* others need this transaction's edges, whatever its deadlock_timeout */
     BATCH_MIN = 16,       /* deferred locks that are requested together */
     BATCH_MAX = 1024,
+    NEW_KEYS_LIMIT = 1 << 20, /* half of the locks that a node can hold */
 };
 
 struct held_lock {
@@ -56,10 +57,11 @@ static struct held_locks {
     const struct held_lock *granted; /* for cluster_lock_saw */
     uint64 granted_version;
     struct connection *reported; /* whose detector has this transaction's edges, or NULL */
-    size_t deferred_count;
+    size_t count, deferred_count;
     struct held_lock *first_deferred; /* or an earlier lock; NULL for the head of the list */
     List *batch;                      /* the deferred locks that have been requested */
     bool is_lost;
+    bool is_limit_reported;
 } held;
 
 /* --- The list */
@@ -126,6 +128,7 @@ static struct held_lock *add(const struct key_lock *lock)
     memcpy(own->key, lock->key, lock->key_size);
     slot->newest = own;
     dlist_push_tail(&held.locks, &own->node);
+    held.count++;
     return own;
 }
 
@@ -150,6 +153,7 @@ static void forget(struct held_lock *own)
     end_call(own);
     dlist_delete(&own->node);
     held.granted = NULL;
+    held.count--;
     held.deferred_count -= own->is_deferred;
     held.first_deferred = held.first_deferred != own ? held.first_deferred : NULL;
     pfree(own);
@@ -323,6 +327,23 @@ static void defer(const struct key_lock *lock)
     }
 }
 
+/* A bulk load may have more new keys than the nodes have room for locks. Leaving those to COMMIT
+ * can change only which of two transactions that insert the same key fails. */
+static bool is_over_limit(const struct key_lock *lock)
+{
+    if (!lock->is_new_key || held.count < NEW_KEYS_LIMIT) {
+        return false;
+    }
+    if (!held.is_limit_reported) {
+        held.is_limit_reported = true;
+        ereport(NOTICE,
+                (errmsg("transaction holds %d row locks, and does not lock further new keys",
+                        NEW_KEYS_LIMIT),
+                 errdetail("If another transaction inserts one of them first, COMMIT will fail.")));
+    }
+    return true;
+}
+
 enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
 {
     struct connection *connection = lock->connection;
@@ -339,7 +360,8 @@ enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitP
         own->uses++;
         return KEY_LOCK_KEPT;
     }
-    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms)) {
+    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms) ||
+        is_over_limit(lock)) {
         return KEY_LOCK_WAS_FREE;
     }
     own = add(lock); /* I1 */

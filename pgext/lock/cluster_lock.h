@@ -22,8 +22,8 @@ extern bool cluster_lock_saw(const struct key_lock *lock, uint64 *version);
 extern LockClauseStrength cluster_lock_strength(const struct key_lock *lock);
 /* Like key_lock_release. */
 extern void cluster_lock_release(const struct key_lock *lock);
-/* Waits for all KEY_LOCK_DEFERRED locks, and returns true if there were any. Call it before a scan
- * takes its snapshot, which must show what the holders of those locks have written. */
+/* Waits for all KEY_LOCK_DEFERRED locks, and returns true if there were any. The statement that has
+ * deferred them must call it before its AFTER triggers run, unless its commit follows at once. */
 extern bool cluster_lock_acquire_deferred(void);
 
 /* Returns the number of checks that prove the locks, and stores them unless `checks` is NULL. */

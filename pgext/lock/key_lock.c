@@ -15,8 +15,8 @@
  * fill a quarter of the lock table, and one transaction gets at most half of them. A bulk write
  * takes none, so that they remain for job queues and for transactions of many small statements.
  *
- * The cluster's lock is kept beyond these limits too. A bulk write postpones it, so that it pays no
- * request for each row.
+ * The cluster's lock is kept beyond these limits too. Only a bulk write that its commit follows at
+ * once leaves it to that commit, which needs no request for each row.
  *
  * On a local table, a request waits only if it conflicts with a holder of the row. Our local lock
  * can also be busy because of a waiter: the lock manager puts a request behind those, and a session
@@ -30,6 +30,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/lock/cluster_lock.h"
+#include "pgext/txn/repeat.h"
 
 #include "access/xact.h"
 #include "common/hashfn.h"
@@ -123,6 +124,11 @@ void key_lock_note_conflict(const char *key, int size)
 
 /* --- The limit */
 
+bool key_lock_is_bulk(uint64 rows_written)
+{
+    return rows_written >= (uint64)max_locks_per_xact;
+}
+
 /* Returns false if no permit is available. A permit is kept until the transaction ends. */
 static bool take_permit(void)
 {
@@ -150,7 +156,7 @@ static bool make_room(const struct key_lock *lock, uint64 id)
     return held.key_count < limit ||
            (held.key_count < limit + CONTENDED_MAX &&
             is_contended(id ^ lock->connection->endpoints_hash)) ||
-           (lock->rows_written < (uint64)max_locks_per_xact && take_permit());
+           (!key_lock_is_bulk(lock->rows_written) && take_permit());
 }
 
 /* --- The lock manager */
@@ -291,7 +297,7 @@ static enum key_lock_result complete(const struct key_lock *lock, LockWaitPolicy
     struct key_lock wanted = *lock;
     enum key_lock_result result;
 
-    if (local != KEY_LOCK_KEPT && lock->rows_written >= (uint64)max_locks_per_xact) {
+    if (local != KEY_LOCK_KEPT && key_lock_is_bulk(lock->rows_written) && repeat_commits_next()) {
         wanted.timing = lock->is_new_key ? KEY_LOCK_AT_COMMIT : KEY_LOCK_DEFERRED;
     }
     result = acquire_in_cluster(&wanted, policy);

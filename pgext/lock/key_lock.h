@@ -16,7 +16,7 @@
 enum key_lock_timing {
     KEY_LOCK_AT_ONCE,
     KEY_LOCK_PIPELINED, /* asked for with the next round trip; cluster_lock_finish must follow */
-    KEY_LOCK_DEFERRED,  /* before the transaction's next scan, or else like KEY_LOCK_AT_COMMIT */
+    KEY_LOCK_DEFERRED,  /* by cluster_lock_acquire_deferred, or else like KEY_LOCK_AT_COMMIT */
     KEY_LOCK_AT_COMMIT, /* only if COMMIT finds a written key locked */
 };
 
@@ -40,6 +40,8 @@ enum key_lock_result {
     KEY_LOCK_BECAME_FREE,
 };
 
+/* Returns true if a statement that has written so many rows is a bulk write. */
+extern bool key_lock_is_bulk(uint64 rows_written);
 /* Acquires the lock. Raises lock_not_available (55P03) for LockWaitError and for lock_timeout, and
  * deadlock_detected (40P01). */
 extern enum key_lock_result key_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy);

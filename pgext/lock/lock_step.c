@@ -10,14 +10,16 @@
  * It is no node of the plan, so it costs no planning and does not appear in EXPLAIN.
  *
  * A locked row must be read again (row_lock.c). To do that for many rows in one round trip, the
- * step reads ahead in the subplan, unless a trigger or a function could observe that.
+ * step reads ahead in the subplan, unless a trigger or a function could observe that. A bulk write
+ * does so despite BEFORE triggers, if its expressions have no effects that those could see.
  *
  * I1: Rows are locked in the order in which the subplan returns them. Reading ahead stops at the
  *     first row whose lock is not free, or that belongs to another table. So a statement waits
- *     only while it holds the locks that it would hold on a local table.
+ *     for a row only while it holds the locks that it would hold on a local table.
  * I2: Every returned slot is of the subplan's own kind, which ModifyTable's expressions rely on. */
 #include "pgext/write/modify_state.h"
 #include "pgext/lock/row_lock.h"
+#include "pgext/scan/scan_state.h"
 
 #include "executor/executor.h"
 #include "lib/ilist.h"
@@ -75,6 +77,12 @@ static Datum junk_column(TupleTableSlot *slot, AttrNumber attnum)
     return datum;
 }
 
+static bool is_ours(const ResultRelInfo *target)
+{
+    return target->ri_FdwRoutine != NULL &&
+           target->ri_FdwRoutine->ExecForeignInsert == modify_insert;
+}
+
 static struct candidate candidate_of(ModifyTableState *modify, TupleTableSlot *slot)
 {
     struct candidate candidate = { .target = modify->resultRelInfo };
@@ -84,8 +92,7 @@ static struct candidate candidate_of(ModifyTableState *modify, TupleTableSlot *s
 
         candidate.target = ExecLookupResultRelByOid(modify, relid, false, false);
     }
-    if (candidate.target->ri_FdwRoutine != NULL &&
-        candidate.target->ri_FdwRoutine->ExecForeignInsert == modify_insert) {
+    if (is_ours(candidate.target)) {
         const struct modify_state *state = candidate.target->ri_FdwState;
 
         candidate.handle = *(ItemPointer)DatumGetPointer(junk_column(slot, state->ctid_attnum));
@@ -161,11 +168,15 @@ static bool has_before_trigger(const ModifyTableState *modify, const ResultRelIn
                                                                 : triggers->trig_delete_before_row);
 }
 
-static bool may_read_ahead(const ModifyTableState *modify, const ResultRelInfo *target)
+static bool may_read_ahead(const ModifyTableState *modify, const struct candidate *candidate)
 {
-    const struct modify_state *state = target->ri_FdwState;
+    const struct modify_state *state = candidate->target->ri_FdwState;
 
-    return state->effects < EFFECTS_QUERIES && !has_before_trigger(modify, target);
+    if (has_before_trigger(modify, candidate->target)) {
+        return state->effects == EFFECTS_NONE &&
+               key_lock_is_bulk(candidate->row->scan->rows_locked);
+    }
+    return state->effects < EFFECTS_QUERIES;
 }
 
 /* Returns the subplan's next row, or NULL. */
@@ -178,7 +189,7 @@ static TupleTableSlot *next_row(struct lock_step *step, struct candidate *candid
             return NULL;
         }
         *candidate = candidate_of(step->modify, slot);
-        if (candidate->row == NULL || !may_read_ahead(step->modify, candidate->target) ||
+        if (candidate->row == NULL || !may_read_ahead(step->modify, candidate) ||
             !row_lock_try(candidate->row) || candidate->row->state != READ_UNVERIFIED) {
             return slot;
         }
@@ -208,6 +219,18 @@ static TupleTableSlot *recheck(ModifyTableState *modify, struct candidate *candi
     return EvalPlanQual(epq, relation, index, newer);
 }
 
+/* The statement's AFTER triggers, and the statements after it, must find all its rows locked. */
+static void finish(ModifyTableState *modify)
+{
+    for (int i = 0; i < modify->mt_nrels; i++) {
+        ResultRelInfo *target = &modify->resultRelInfo[i];
+
+        if (is_ours(target)) {
+            modify_lock_old_keys(target->ri_FdwState);
+        }
+    }
+}
+
 static TupleTableSlot *next_locked_row(PlanState *subplan)
 {
     struct lock_step *step = find_step(subplan);
@@ -229,6 +252,9 @@ static TupleTableSlot *next_locked_row(PlanState *subplan)
         if (!TupIsNull(slot)) {
             break;
         }
+    }
+    if (slot == NULL) {
+        finish(step->modify);
     }
     return slot;
 }

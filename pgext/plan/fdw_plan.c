@@ -486,13 +486,35 @@ static int expected_entries(PlannerInfo *root, const RelOptInfo *rel, const stru
     return root->tuple_fraction <= 0 ? (int)Min(entries, FETCH_SIZE_MAX) : 0;
 }
 
-/* An UPDATE that changes the key strengthens its lock when it writes the row. */
-static LockClauseStrength lock_strength(PlannerInfo *root, const RelOptInfo *rel)
+/* Returns true for an UPDATE that sets a key column and fires a BEFORE trigger. As on a local table,
+ * the trigger must run after the holders of FOR KEY SHARE have ended. */
+static bool sets_key_before_trigger(PlannerInfo *root, RelOptInfo *rel)
+{
+    const struct table *table = ((const struct plan_info *)rel->fdw_private)->table;
+    Relation relation = table_open(table->relid, NoLock);
+    bool has_trigger = relation->trigdesc != NULL && relation->trigdesc->trig_update_before_row;
+    const Bitmapset *updated = has_trigger ? get_rel_all_updated_cols(root, rel) : NULL;
+
+    table_close(relation, NoLock);
+    for (int i = 0; updated != NULL && i < table->column_count; i++) {
+        if (table->columns[i].role == ROLE_KEY &&
+            bms_is_member(i + 1 - FirstLowInvalidHeapAttributeNumber, updated)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Any other UPDATE that changes the key strengthens its lock when it writes the row. */
+static LockClauseStrength lock_strength(PlannerInfo *root, RelOptInfo *rel)
 {
     const PlanRowMark *mark = get_plan_rowmark(root->rowMarks, rel->relid);
 
     if (bms_is_member((int)rel->relid, root->all_result_relids)) {
-        return root->parse->commandType == CMD_DELETE ? LCS_FORUPDATE : LCS_FORNOKEYUPDATE;
+        return root->parse->commandType == CMD_DELETE || (root->parse->commandType == CMD_UPDATE &&
+                                                          sets_key_before_trigger(root, rel))
+                   ? LCS_FORUPDATE
+                   : LCS_FORNOKEYUPDATE;
     }
     return mark != NULL ? mark->strength : LCS_NONE;
 }

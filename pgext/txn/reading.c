@@ -21,7 +21,6 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/txn/reading.h"
 #include "pgext/connection.h"
-#include "pgext/lock/cluster_lock.h"
 #include "pgext/txn/sharing.h"
 
 #include "access/parallel.h"
@@ -220,7 +219,6 @@ struct reading *reading_join(struct connection *connection, EState *estate, bool
     struct reading *reading = find(connection, estate);
 
     if (reading == NULL) {
-        cluster_lock_acquire_deferred();
         reading = MemoryContextAllocZero(estate->es_query_cxt, sizeof *reading);
         reading->estate = estate;
         reading->connection = connection;

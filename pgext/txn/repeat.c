@@ -120,6 +120,11 @@ bool repeat_commits_first(const EState *estate)
     return statement.commits_first && statement.running == estate;
 }
 
+bool repeat_commits_next(void)
+{
+    return statement.commits_first;
+}
+
 bool repeat_has_committed(const EState *estate)
 {
     return statement.has_committed && statement.running == estate;
@@ -291,6 +296,7 @@ static bool attempt_in_subtransaction(struct repeat *repeat, Snapshot snapshot)
 static void attempt_until_committed(struct repeat *repeat, bool is_committed)
 {
     while (!is_committed) {
+        cluster_lock_acquire_deferred(); /* so that other sessions cannot starve a bulk write */
         is_committed = attempt_in_subtransaction(repeat, GetTransactionSnapshot());
     }
     repeat->query->estate->es_processed = repeat->processed - repeat->commits.missed;
@@ -358,6 +364,15 @@ static bool is_whole_transaction(Portal portal)
     }
     return portal->visible ? compat_next_message_type() == 'S'
                            : portal->sourceText == debug_query_string;
+}
+
+bool repeat_is_whole_transaction(NodeTag command)
+{
+    const Node *utility = ActivePortal != NULL && is_whole_transaction(ActivePortal)
+                              ? linitial_node(PlannedStmt, ActivePortal->stmts)->utilityStmt
+                              : NULL;
+
+    return utility != NULL && nodeTag(utility) == command;
 }
 
 enum repeat_scope repeat_choose(const QueryDesc *query, uint64 count)

@@ -40,6 +40,10 @@ extern void repeat_transaction_end(void);
 /* Returns true if nothing runs between this statement and its commit, and the client receives the
  * row count only afterwards. */
 extern bool repeat_commits_first(const EState *estate);
+/* Returns true during each attempt of such a statement. */
+extern bool repeat_commits_next(void);
+/* Returns true if the transaction consists of the client's utility command, which has this tag. */
+extern bool repeat_is_whole_transaction(NodeTag command);
 
 /* For EXPLAIN output, which auto_explain asks for after the statement. The first returns true if the
  * statement has committed, so that its write buffer is gone. The second returns true if it ran in

@@ -488,12 +488,37 @@ struct key_lock modify_lock_of(const struct modify_state *state, const char *key
                               .rows_written = state->rows_written };
 }
 
-static void lock_key(const struct modify_state *state, const char *key, int size,
-                     LockClauseStrength strength)
+/* A change of the key needs the lock of a DELETE. The row's present lock already keeps writers out,
+ * so a bulk UPDATE can ask the cluster for all the stronger ones together, when it ends. */
+static void lock_old_key(struct modify_state *state, const struct read_row *row)
 {
-    struct key_lock lock = modify_lock_of(state, key, size, strength);
+    struct key_lock lock = modify_lock_of(state, row->key, row->key_size, LCS_FORUPDATE);
 
+    if (state->upsert == NULL && key_lock_is_bulk(state->rows_written)) {
+        MemoryContext old = MemoryContextSwitchTo(state->estate->es_query_cxt);
+
+        state->moved = lappend(state->moved, (struct read_row *)row);
+        MemoryContextSwitchTo(old);
+        lock.timing = KEY_LOCK_AT_COMMIT;
+    }
     key_lock_acquire(&lock, LockWaitBlock);
+}
+
+void modify_lock_old_keys(struct modify_state *state)
+{
+    ListCell *cell;
+
+    foreach (cell, state->moved) {
+        const struct read_row *row = lfirst(cell);
+        struct key_lock lock = modify_lock_of(state, row->key, row->key_size, LCS_FORUPDATE);
+
+        lock.timing = KEY_LOCK_DEFERRED;
+        cluster_lock_acquire(&lock, LockWaitBlock);
+    }
+    state->moved = NIL;
+    if (!repeat_commits_next()) {
+        cluster_lock_acquire_deferred();
+    }
 }
 
 static void lock_new_key(const struct modify_state *state, const char *key, int size)
@@ -676,7 +701,7 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         request.expires_at_us = row_end(state->table, slot, kept_end(row));
         write_buffer_add(state->connection, &request);
     } else {
-        lock_key(state, row->key, row->key_size, LCS_FORUPDATE);
+        lock_old_key(state, row);
         request.kind = WRITE_DELETE;
         write_buffer_add(state->connection, &request);
         add_insert(state, key.data, key.len, value, size,

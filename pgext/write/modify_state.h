@@ -32,6 +32,7 @@ struct modify_state {
     struct cairn_result *results;
     int pending_count, pending_capacity;
     bool has_results;
+    List *moved; /* struct read_row *: those whose locks modify_lock_old_keys has to strengthen */
 
     /* The rest is for ON CONFLICT. */
     struct reading *reading; /* NULL at READ COMMITTED */
@@ -60,6 +61,9 @@ extern void modify_write_change(EState *estate, ResultRelInfo *target, const str
 /* Returns the lock that writing the key needs. */
 extern struct key_lock modify_lock_of(const struct modify_state *state, const char *key, int size,
                                       LockClauseStrength strength);
+/* Completes the locks on the keys that a bulk UPDATE has moved its rows away from. Call it after the
+ * statement's last row. */
+extern void modify_lock_old_keys(struct modify_state *state);
 /* Buffers the delete of `row`. */
 extern void modify_write_delete(struct modify_state *state, const struct read_row *row);
 extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableSlot *slot,

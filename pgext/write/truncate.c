@@ -144,7 +144,7 @@ static void truncate_table(Relation relation)
     if (table->on_invalid == INVALID_IS_ERROR) { /* an invalid key stays, and stops nothing */
         table->on_invalid = INVALID_DEFAULT;
     }
-    cluster_lock_acquire_deferred();
+    cluster_lock_acquire_deferred(); /* the holders of an earlier table's rows may add rows here */
     key_set_make(table, NULL, 0, &set);
     delete_own(&truncation, &set.ranges[0]);
     delete_stored(&truncation, &set.ranges[0]);
@@ -154,11 +154,18 @@ static void truncate_table(Relation relation)
 
 static void truncate_tables(List *relations, DropBehavior behavior, bool restart_sequences)
 {
+    bool commits_next = repeat_is_whole_transaction(T_TruncateStmt);
     ListCell *cell;
 
     repeat_note_command();
     foreach (cell, relations) {
-        truncate_table(lfirst(cell));
+        Relation relation = lfirst(cell);
+
+        truncate_table(relation);
+        commits_next = commits_next && relation->trigdesc == NULL;
+    }
+    if (!commits_next) {
+        cluster_lock_acquire_deferred();
     }
 }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
-# Shows that large writes and TRUNCATE wait for row locks, and that requests pass waiters, as on local
-# tables. Each story runs on local tables, and then on Cairn tables with its sessions on one or two
-# servers. All runs must give the same waits, rows and errors.
+# Shows that large writes and TRUNCATE take row locks, that a waiter gets no deleted row, and that
+# requests pass waiters, as on local tables. Each story runs on local tables, and then on Cairn tables
+# with its sessions on one or two servers. All runs must give the same waits, rows and errors.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -21,6 +21,13 @@ CREATE FOREIGN TABLE parent (id int OPTIONS (key '1') NOT NULL, v int) SERVER ca
 CREATE FOREIGN TABLE child (id int OPTIONS (key '1') NOT NULL, parent int) SERVER cairn OPTIONS (prefix 'child/', format 'json');
 CREATE FOREIGN TABLE other (id int OPTIONS (key '1') NOT NULL) SERVER second OPTIONS (prefix 'other/', format 'json');
 CREATE FOREIGN TABLE one (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn OPTIONS (prefix 'one/', format 'json');
+CREATE FUNCTION refuse_orphans() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    IF EXISTS (SELECT FROM native.child WHERE parent = OLD.id) THEN
+        RAISE foreign_key_violation;
+    END IF;
+    RETURN coalesce(NEW, OLD);
+END $$;
+CREATE FUNCTION next(v int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN v + 1; END';
 SQL
 
 # For each server: a session that watches, and the sessions a, b and c.
@@ -53,14 +60,16 @@ sub run_story {
     my %session = map { (qw(a b c))[$_] => $sessions[substr $placement, $_, 1]{ (qw(a b c))[$_] } } 0 .. 2;
     $_->ask("RESET ALL; SET client_min_messages = error; SET search_path = $schema") for values %session;
     my @outcomes = $session{a}->ask($setup);
+    my %is_waiting;
     for my $step (@steps) {
         my ($session, $sql) = ($session{ $step->[0] }, $step->[1]);
         if ($sql eq '' || $sql eq 'CANCEL') {
             $session->{watcher}->ask("SELECT pg_cancel_backend($session->{backend})") if $sql;
-            push @outcomes, result($session);
+            push @outcomes, $is_waiting{$session} ? result($session) : 'has not waited';
         } else {
             $session->send(sprintf '/* step %d */ %s', $session->{mark} + 1, $sql =~ s/;/\\;/gr);
             push @outcomes, $step->[2] =~ /^(55P03|40P01)$/ ? result($session) : outcome($session);
+            $is_waiting{$session} = $outcomes[-1] eq 'waits';
         }
     }
     $_->ask('ROLLBACK') for values %session;
@@ -109,9 +118,40 @@ story("the holder's child is seen after $_", \@apart, $many,
       [b => "BEGIN; $_; DELETE FROM child RETURNING parent; COMMIT", 'waits'], [a => 'COMMIT', ''], [b => '', 999])
     for 'DELETE FROM parent', 'TRUNCATE parent';
 
-story('a transaction that reads on holds all its rows', \@apart, $many,
-      [b => 'BEGIN; DELETE FROM parent; TABLE child', ''], [a => 'TABLE parent FOR KEY SHARE SKIP LOCKED', ''],
-      [a => "$hold KEY SHARE", 'waits'], [b => 'COMMIT', ''], [a => '', '']);
+my @both = qw(000 010);
+my $fill = "INSERT INTO parent SELECT generate_series(1, $ROWS), 0";
+my $copy = "COPY parent (id) FROM PROGRAM 'seq $ROWS'";
+
+story("all rows are locked after $_->[0]", $_->[0] =~ /TRUNCATE/ ? \@apart : \@both, $many,
+      [b => "BEGIN; $_->[0]", ''], [a => "SELECT id FROM parent WHERE id = 990 FOR $_->[1]", 'waits'], [b => 'COMMIT', ''], [a => '', $_->[2]])
+    for ['DELETE FROM parent', 'KEY SHARE', ''], ['TRUNCATE parent', 'KEY SHARE', ''], ['UPDATE parent SET id = -id', 'KEY SHARE', ''],
+        [$update, 'UPDATE', 990], ["$fill ON CONFLICT (id) DO UPDATE SET v = 1", 'SHARE', 990];
+
+story("a transaction block uses the new version: $_->[0]", \@apart, $many,
+      [a => "BEGIN; UPDATE parent SET v = 10 WHERE id = $_->[1]", ''], [b => "BEGIN; $_->[0]", 'waits'], [a => 'COMMIT', ''], [b => '', ''],
+      [b => $values, "1|$others 11|1"], [b => 'COMMIT', ''])
+    for [$update, 996], ['UPDATE parent SET v = public.next(v)', 995], ["$fill ON CONFLICT (id) DO UPDATE SET v = parent.v + 1", 994];
+
+for my $load ([$fill, '23505'], [$copy, '23505'], ["$fill ON CONFLICT DO NOTHING", '']) {
+    my ($sql, $result) = @$load;
+    story("an uncommitted key stops $_", \@apart, 'TRUNCATE parent',
+          [a => 'BEGIN; INSERT INTO parent VALUES (993, 5)', ''], [b => $_, 'waits'], [a => 'COMMIT', ''], [b => '', $result])
+        for "BEGIN; $sql", $sql;
+    story("an INSERT waits for $sql", \@both, 'TRUNCATE parent',
+          [b => "BEGIN; $sql", ''], [a => 'INSERT INTO parent VALUES (992, 5)', 'waits'], [b => 'COMMIT', ''], [a => '', '23505']);
+}
+
+# The trigger reads no Cairn table. Its children are local to b's server, so session c adds them.
+my $row = 980;
+for my $case (['AFTER DELETE', 'DELETE FROM parent'], ['BEFORE DELETE', 'DELETE FROM parent'], ['AFTER UPDATE', 'UPDATE parent SET id = -id'],
+              ['BEFORE UPDATE', 'UPDATE parent SET id = -id'], ['BEFORE UPDATE', 'UPDATE parent SET id = -id WHERE id = 984']) {
+    my ($event, $sql) = @$case;
+    story("a trigger $event sees the holder's child: $sql", [qw(000 011)], $many,
+          [b => "TRUNCATE native.child; CREATE TRIGGER refuse $event ON parent FOR EACH ROW EXECUTE FUNCTION public.refuse_orphans()", ''],
+          [a => "BEGIN; SELECT id FROM parent WHERE id = $row FOR KEY SHARE", $row], [b => $sql, 'waits'],
+          [c => "INSERT INTO native.child VALUES (1, $row)", ''], [a => 'COMMIT', ''], [b => '', '23503'], [b => 'DROP TRIGGER refuse ON parent', '']);
+    $row++;
+}
 
 story('DO NOTHING locks no existing row', \@apart, $many,
       [b => "BEGIN; INSERT INTO parent SELECT generate_series(1, $ROWS) ON CONFLICT DO NOTHING; TABLE child", ''],
@@ -130,22 +170,51 @@ story('a deadlock is detected', \@apart, $many,
       [b => 'SELECT id FROM parent WHERE id = 1 FOR UPDATE', 1], [a => 'SELECT id FROM parent WHERE id = 1 FOR UPDATE', 'waits'],
       [b => "$update; COMMIT", '40P01'], [a => '', 1]);
 
-subtest 'waits that local tables have elsewhere' => sub {
-    my ($holder, $writer) = ($sessions[0]{a}, $sessions[1]{b});
-    $holder->ask("$many; BEGIN; $hold SHARE");
-    like($writer->ask("BEGIN; $update; SAVEPOINT s; SET LOCAL lock_timeout = '50ms'; TABLE child; ROLLBACK TO s"), qr/55P03/,
-         'the scan after a large write times out');
-    is($holder->ask("COMMIT; $hold UPDATE"), "999\n", 'and leaves the queue');
-    $holder->ask('BEGIN; UPDATE parent SET v = 10 WHERE id = 999');
-    $writer->ask('ROLLBACK');
+story('a statement that times out leaves the queue', \@apart, $many,
+      [a => "BEGIN; $hold SHARE", 999], [b => "BEGIN; SAVEPOINT s; SET LOCAL lock_timeout = '50ms'", ''], [b => 'TRUNCATE parent', '55P03'],
+      [b => 'ROLLBACK TO s', ''], [a => "COMMIT; $hold UPDATE", 999]);
 
-    $writer->ask("ALTER SERVER cairn OPTIONS (SET commit_timeout '3s'); BEGIN; $update");
-    $writer->send(sprintf '/* step %d */ COMMIT', $writer->{mark} + 1);
-    is(outcome($writer), 'waits', 'COMMIT waits');
+subtest 'an autocommit statement, which waits in its commit' => sub {
+    my ($holder, $writer) = ($sessions[0]{a}, $sessions[1]{b});
+    $holder->ask("$many; BEGIN; UPDATE parent SET v = 10 WHERE id = 991");
+    $writer->ask("RESET lock_timeout; ALTER SERVER cairn OPTIONS (SET commit_timeout '3s')");
+    $writer->send(sprintf '/* step %d */ %s', $writer->{mark} + 1, $update);
+    is(outcome($writer), 'waits', 'waits');
     sleep 3;
     is($holder->ask('COMMIT') . $writer->receive . $holder->ask($values), "1|$others\n11|1\n", 'longer than commit_timeout, and recomputes');
     $writer->ask("ALTER SERVER cairn OPTIONS (SET commit_timeout '60s')");
 };
+
+subtest 'round trips' => sub {
+    my $session = $sessions[0]{a};
+    my $trips   = "SELECT sum(round_trips) FROM cairn_connections";
+    $session->ask("$many; CREATE TRIGGER refuse BEFORE DELETE ON parent FOR EACH ROW EXECUTE FUNCTION refuse_orphans(); TRUNCATE native.child");
+    for my $sql ($update, 'UPDATE parent SET id = -id', 'DELETE FROM parent', 'TRUNCATE parent', "$fill ON CONFLICT (id) DO UPDATE SET v = 1") {
+        my ($before, $after) = split /\n/, $session->ask("BEGIN; $trips; $sql; $trips; ROLLBACK");
+        cmp_ok($after - $before, '<', $ROWS / 6, "locks are requested in batches: $sql");
+    }
+    $session->ask('DROP TRIGGER refuse ON parent');
+};
+
+# --- A row is replaced while a session waits for it
+
+my $pair = 'TRUNCATE one; INSERT INTO one VALUES (1, 0), (2, 5)';
+for my $change ('DELETE FROM one WHERE id = 1; INSERT INTO one VALUES (1, 7)',
+                'UPDATE one SET id = 3, v = 7 WHERE id = 1; UPDATE one SET id = 1 WHERE id = 2',
+                'SELECT FROM one WHERE id = 1 FOR UPDATE; UPDATE one SET v = 7 WHERE id = 1') {
+    for my $strength ('KEY SHARE', 'SHARE', 'NO KEY UPDATE', 'UPDATE') {
+        story("FOR $strength returns no old row, $_->[0]: $change", \@both, $pair,
+              [a => "BEGIN; $change", ''], [b => "BEGIN ISOLATION LEVEL $_->[0]; SELECT * FROM one WHERE $_->[1] FOR $strength", 'waits'],
+              [a => 'COMMIT', ''], [b => '', $_->[2]])
+            for ['READ COMMITTED', 'v = 0', ''], ['READ COMMITTED', 'id = 1 AND v = 0', ''], ['REPEATABLE READ', 'id = 1', '40001'];
+    }
+}
+
+# Session c holds b back at another row, so that b looks at row 2 only after both transactions.
+story("FOR $_ returns no row that the next transaction has replaced", \@both, $pair,
+      [c => 'BEGIN; SELECT FROM one WHERE id = 1 FOR UPDATE', ''], [b => "SELECT * FROM one WHERE v < 7 ORDER BY id FOR $_", 'waits'],
+      [a => 'DELETE FROM one WHERE id = 2', ''], [a => 'INSERT INTO one VALUES (2, 7)', ''], [c => 'COMMIT', ''], [b => '', '1|0'])
+    for 'KEY SHARE', 'SHARE', 'NO KEY UPDATE', 'UPDATE';
 
 # --- Queues
 
