@@ -34,6 +34,7 @@
 #include "pgext/hooks.h"
 #include "pgext/connection.h"
 #include "pgext/files/file_table.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/plan/column_sample.h"
 #include "pgext/plan/unique.h"
@@ -133,6 +134,7 @@ static void install_check_privileges(void)
 
 static void on_executor_run(COMPAT_RUN_PARAMETERS)
 {
+    cluster_lock_renew();
     switch (repeat_choose(query, count)) {
     case REPEAT_NOTHING:
         next.run(COMPAT_RUN_ARGUMENTS);
@@ -172,6 +174,9 @@ static void on_utility(PlannedStmt *original, const char *text, bool is_read_onl
 
     PG_TRY();
     {
+        if (!IsA(plan->utilityStmt, TransactionStmt)) { /* ROLLBACK must not wait or fail */
+            cluster_lock_renew();
+        }
         next.utility(plan, text, is_read_only_tree && plan == original, context, params,
                      environment, destination, completion);
     }

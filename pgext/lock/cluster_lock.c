@@ -22,6 +22,7 @@ enum {
     PERIOD_MS_MAX = 1000, /* others need this transaction's edges, whatever its deadlock_timeout */
     BATCH_MIN = 16,       /* deferred locks that are requested together */
     BATCH_MAX = 1024,
+    RENEW_MS = 1000,
     NEW_KEYS_LIMIT = 1 << 20, /* half of the locks that a node can hold */
 };
 
@@ -52,6 +53,7 @@ static struct held_locks {
     dlist_head locks;
     List *connections; /* those that have had locks; they are kept open */
     List *vouched;     /* those that have a second node to vouch for the owner */
+    TimestampTz renew_at; /* for cluster_lock_renew */
     uint64 owner;
     uint32 last_number;
     const struct held_lock *granted; /* for cluster_lock_saw */
@@ -110,6 +112,7 @@ static struct held_lock *add(const struct key_lock *lock)
 
         held.slots =
             hash_create("cairn_fdw row locks", 8, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+        held.renew_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), RENEW_MS);
         if (held.owner != wait_graph_owner()) { /* else a statement is being repeated */
             held.owner = wait_graph_owner();
             held.last_number = 0;
@@ -201,6 +204,19 @@ static void vouch(struct connection *connection)
     }
 }
 
+void cluster_lock_renew(void)
+{
+    ListCell *cell;
+
+    if (held.count == 0 || GetCurrentTimestamp() < held.renew_at) {
+        return;
+    }
+    foreach (cell, held.connections) {
+        connection_row_vouch(lfirst(cell), held.owner);
+    }
+    held.renew_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), RENEW_MS);
+}
+
 static bool finish_request(struct held_lock *own, struct cairn_row_answer *answer)
 {
     int status = connection_row_call_wait(own->connection, own->call, answer);
@@ -218,6 +234,7 @@ static bool finish_request(struct held_lock *own, struct cairn_row_answer *answe
     held.granted = own->token != 0 ? own : NULL;
     held.granted_version = answer->version;
     vouch(own->connection);
+    cluster_lock_renew();
     return own->token != 0;
 }
 

@@ -25,6 +25,9 @@ extern void cluster_lock_release(const struct key_lock *lock);
 /* Waits for all KEY_LOCK_DEFERRED locks, and returns true if there were any. The statement that has
  * deferred them must call it before its AFTER triggers run, unless its commit follows at once. */
 extern bool cluster_lock_acquire_deferred(void);
+/* Replaces the nodes that vouched for the transaction and have been restarted. Call it whenever the
+ * backend is active; it does its work at most once a second. */
+extern void cluster_lock_renew(void);
 
 /* Returns the number of checks that prove the locks, and stores them unless `checks` is NULL. */
 extern size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks);

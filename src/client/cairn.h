@@ -2103,8 +2103,8 @@ int cairn_row_call_wait(struct cairn *cairn, struct cairn_row_call *call,
                         struct cairn_row_answer *answer);
 /* Call it before the handle is closed. NULL is allowed. */
 void cairn_row_call_free(struct cairn_row_call *call);
-/* Ties the owner's locks to a second node's connection, so that they outlast the restart of one
- * node while the program is idle. Call it after a request. It waits only if it has to connect.
+/* Ties the owner's locks to two nodes' connections, so that they outlast the restart of one. Call it
+ * after a request, and every second to replace closed ones. It waits only if it has to connect.
  * Returns 0, also if no second node can be reached, or the status of the wait hook. */
 int cairn_row_vouch(struct cairn *cairn, uint64_t owner);
 /* Releases the owner's locks with numbers from `first` to `last`. It sends at once and does not

@@ -208,6 +208,8 @@ struct link {
     enum link_state state;
     uint64_t number; /* the transport's name of the present connection */
     uint64_t row_locks_number; /* that of the first one that may hold row locks; 0: none */
+    uint64_t voucher_number;   /* that of the last one that was asked to vouch for their owner, */
+    uint64_t voucher_us;       /* and when */
     const char *waits_for; /* CONNECTING; NULL: the other side */
     uint32_t failures;
     uint64_t refused_us; /* when the last attempt to connect failed; 0: it succeeded, or none was made */

@@ -60,10 +60,15 @@ static void flush(struct cairn *cairn)
 
 int cairn_row_vouch(struct cairn *cairn, uint64_t owner)
 {
-    enum { TURN_MS = 50 }; /* no timer fires when a connection becomes late */
+    enum {
+        TURN_MS = 50, /* no timer fires when a connection becomes late */
+        WAIT_US_MAX = 1000 * 1000,
+    };
     const bool is_done = false;
-    sockets_touch(cairn->sockets);
-    while (!row_call_vouch(cairn->core, owner)) {
+    uint64_t end_us = sockets_now_us() + WAIT_US_MAX;
+    sockets_poll(cairn->sockets, 0); /* notices connections that have closed */
+    flush(cairn);
+    while (!row_call_vouch(cairn->core, owner) && sockets_now_us() < end_us) {
         int status = client_turn_for(cairn, &is_done, TURN_MS);
         if (status != 0) {
             return status;

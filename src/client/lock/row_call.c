@@ -5,6 +5,12 @@
 #include "base/level.h"
 #include "client/core_private.h"
 
+enum {
+    VOUCHERS = 2,
+    /* A request to vouch has no response, and a starting node ignores it. So it is repeated. */
+    VOUCH_AGAIN_US = 500 * 1000,
+};
+
 struct cairn_row_call {
     struct core *core;
     struct question question;
@@ -27,6 +33,16 @@ bool row_call_is_supported(const struct core *core)
     return core->topology && core->topology->feature_level >= LEVEL_0_3;
 }
 
+/* Records that the link's node is being asked to vouch for the owner. */
+static void note_voucher(const struct core *core, struct link *link)
+{
+    if (link->row_locks_number == 0) {
+        link->row_locks_number = link->number;
+    }
+    link->voucher_number = link->number;
+    link->voucher_us = core->now_us;
+}
+
 static void send_request(struct core *core, struct question *question, uint64_t request_id)
 {
     struct cairn_row_call *call = container_of(question, struct cairn_row_call, question);
@@ -38,9 +54,7 @@ static void send_request(struct core *core, struct question *question, uint64_t 
                            .flags = FRAME_NO_FORWARD,
                            .deadline_ms = (uint32_t)(left_us / 1000) + 1,
                            .message = span_of(call->message, call->message_size) };
-    if (link->row_locks_number == 0) {
-        link->row_locks_number = link->number;
-    }
+    note_voucher(core, link);
     link_send_packed(core, link, &frame);
 }
 
@@ -195,46 +209,82 @@ void cairn_row_call_free(struct cairn_row_call *call)
     }
 }
 
+static bool is_voucher(const struct link *link)
+{
+    return link->row_locks_number != 0 && link->state == LINK_READY &&
+           link->voucher_number == link->number;
+}
+
+static void ask_to_vouch(struct core *core, struct link *link, uint64_t owner)
+{
+    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
+    message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
+    message.owner = owner;
+    note_voucher(core, link);
+    link_send_frame(core, link, &(struct frame){ .type = FRAME_REQUEST, .verb = VERB_ROW_LOCK },
+                    &message.base, NULL, 0);
+}
+
 /* What it takes to reach a node, from the least to the most. */
 enum reach { REACH_READY, REACH_CONNECTING, REACH_IDLE, REACH_FAILED_BEFORE, REACH_FAILING };
 
-static enum reach reach_of(const struct core *core, const struct link *link)
+/* With `forgives`, a link that has failed before is as good as a new one. */
+static enum reach reach_of(const struct core *core, const struct link *link, bool forgives)
 {
     if (link->state == LINK_READY) {
         return REACH_READY;
     }
-    if (link->state == LINK_BACKOFF || link_is_doubtful(core, link)) {
-        return link->state == LINK_IDLE ? REACH_FAILED_BEFORE : REACH_FAILING;
+    if (link->state == LINK_BACKOFF || link_is_late(core, link)) {
+        return REACH_FAILING;
     }
-    return link->state == LINK_IDLE ? REACH_IDLE : REACH_CONNECTING;
+    if (link->state == LINK_IDLE) {
+        return link->failures > 0 ? REACH_FAILED_BEFORE : REACH_IDLE;
+    }
+    return link->failures > 0 && !forgives ? REACH_FAILING : REACH_CONNECTING;
 }
 
-bool row_call_vouch(struct core *core, uint64_t owner)
+/* Returns the link that is easiest to reach among those that do not vouch, or NULL. */
+static struct link *next_voucher(const struct core *core, bool forgives)
 {
     struct link *best = NULL;
-    size_t used = 0;
     for (size_t i = 0; i < core->topology->node_count; i++) {
         struct link *link = core->node_links[i];
-        if (link && link->row_locks_number != 0) {
-            used++;
-        } else if (link && (!best || reach_of(core, link) < reach_of(core, best))) {
+        if (link && !is_voucher(link) &&
+            (!best || reach_of(core, link, forgives) < reach_of(core, best, forgives))) {
             best = link;
         }
     }
-    if (used >= 2 || !best) {
+    return best;
+}
+
+/* A node that has failed before is awaited only if a voucher was lost. Otherwise a dead node would
+ * delay every transaction. */
+bool row_call_vouch(struct core *core, uint64_t owner)
+{
+    size_t count = 0;
+    bool has_lost = false;
+    if (!row_call_is_supported(core)) {
         return true;
     }
-    if (best->state != LINK_READY) {
-        bool is_awaited = reach_of(core, best) <= REACH_IDLE;
-        link_connect(core, best);
-        return !is_awaited;
+    for (size_t i = 0; i < core->topology->node_count; i++) {
+        struct link *link = core->node_links[i];
+        if (link && is_voucher(link)) {
+            count++;
+            if (core->now_us - link->voucher_us >= VOUCH_AGAIN_US) {
+                ask_to_vouch(core, link, owner);
+            }
+        } else if (link && link->row_locks_number != 0) {
+            has_lost = true;
+        }
     }
-    Cairn__V1__RowLockRequest message = CAIRN__V1__ROW_LOCK_REQUEST__INIT;
-    message.action = CAIRN__V1__ROW_LOCK_REQUEST__ACTION__RENEW;
-    message.owner = owner;
-    best->row_locks_number = best->number;
-    link_send_frame(core, best, &(struct frame){ .type = FRAME_REQUEST, .verb = VERB_ROW_LOCK },
-                    &message.base, NULL, 0);
+    for (struct link *link; count < VOUCHERS && (link = next_voucher(core, has_lost)); count++) {
+        if (link->state != LINK_READY) {
+            enum reach reach = reach_of(core, link, has_lost);
+            link_connect(core, link);
+            return reach > (has_lost ? REACH_FAILED_BEFORE : REACH_IDLE);
+        }
+        ask_to_vouch(core, link, owner);
+    }
     return true;
 }
 
