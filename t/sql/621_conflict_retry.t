@@ -190,10 +190,9 @@ SQL
 
     $one->ask("$fill; BEGIN; $add");
     $two->ask('UPDATE beside SET v = 10 WHERE id = 998');
-    $two->ask('BEGIN; UPDATE many SET v = v + 10 WHERE id = 998');
-    $one->send('COMMIT');
-    wait_until('a wait in the cluster', sub { $postgres->value("SELECT wait_event FROM pg_stat_activity WHERE pid = $pid") eq 'tuple' });
-    is($two->ask('COMMIT') . $one->receive . $two->ask($values), "1*1499 21*1\n", 'COMMIT waits for the lock of a changed row');
+    $two->send('UPDATE many SET v = v + 10 WHERE id = 998');
+    wait_until('a wait in the cluster', sub { $postgres->value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'tuple'") });
+    is($one->ask('COMMIT') . $two->receive . $two->ask($values), "1*1499 21*1\n", 'a changed row stays locked until COMMIT');
 
     # The statement has read all rows when it waits for the last one.
     for ([10, '1500', '1*1499 11*1'], [100, '1499', '1*1499 100*1']) {

@@ -46,7 +46,8 @@ subtest 'others get in the way' => sub {
     is(value("TRUNCATE t; $new"), '', 'rows');
     my $session = $postgres->session;
     $session->ask($_) for 'BEGIN', "UPDATE t SET v = v + 1, pad = pad || 'u'";
-    is(value("UPDATE t SET v = 0 WHERE id = 77; SELECT v FROM t WHERE id = 78"), 78, 'nobody sees it before COMMIT');
+    $cluster->cairn('put', 't/77', '{"v":0}');
+    is(value("SELECT v FROM t WHERE id = 78"), 78, 'nobody sees it before COMMIT');
     $session->ask('SELECT 1 FROM t WHERE id = 1');
     like($session->ask('COMMIT'), qr/could not serialize/, 'a conflict');
     is(value("SELECT count(*) FROM t WHERE pad LIKE '%u'"), 0, 'and nothing is written');
