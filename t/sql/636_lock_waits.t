@@ -141,6 +141,18 @@ for my $load ([$fill, '23505'], [$copy, '23505'], ["$fill ON CONFLICT DO NOTHING
           [b => "BEGIN; $sql", ''], [a => 'INSERT INTO parent VALUES (992, 5)', 'waits'], [b => 'COMMIT', ''], [a => '', '23505']);
 }
 
+story('a large write fails at once in REPEATABLE READ', \@apart, $many,
+      [a => 'BEGIN; UPDATE parent SET v = 10 WHERE id = 989', ''], [b => 'BEGIN ISOLATION LEVEL REPEATABLE READ; DELETE FROM parent', 'waits'],
+      [a => 'COMMIT', ''], [b => '', '40001']);
+
+story('a cursor returns no replaced row', \@apart, $many,
+      [b => 'BEGIN; DECLARE c CURSOR FOR SELECT * FROM parent WHERE id IN (1, 2) AND v = 0 ORDER BY id FOR KEY SHARE; FETCH c', '1|0'],
+      [a => 'DELETE FROM parent WHERE id = 2; INSERT INTO parent VALUES (2, 7)', ''], [b => 'FETCH c', '']);
+
+story('a WITH query locks the old keys of all its rows', \@apart, $many,
+      [b => 'BEGIN; WITH moved AS (UPDATE parent SET id = -id RETURNING v) SELECT v FROM moved LIMIT 1', 0],
+      [a => 'TABLE parent FOR KEY SHARE SKIP LOCKED', '']);
+
 # The trigger reads no Cairn table. Its children are local to b's server, so session c adds them.
 my $row = 980;
 for my $case (['AFTER DELETE', 'DELETE FROM parent'], ['BEFORE DELETE', 'DELETE FROM parent'], ['AFTER UPDATE', 'UPDATE parent SET id = -id'],
