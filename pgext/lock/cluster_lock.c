@@ -22,6 +22,8 @@ enum {
     PERIOD_MS_MAX = 1000, /* others need this transaction's edges, whatever its deadlock_timeout */
     BATCH_MIN = 16,       /* deferred locks that are requested together */
     BATCH_MAX = 1024,
+    RENEW_MS = 1000,
+    NEW_KEYS_LIMIT = 1 << 20, /* half of the locks that a node can hold */
 };
 
 struct held_lock {
@@ -51,15 +53,17 @@ static struct held_locks {
     dlist_head locks;
     List *connections; /* those that have had locks; they are kept open */
     List *vouched;     /* those that have a second node to vouch for the owner */
+    TimestampTz renew_at; /* for cluster_lock_renew */
     uint64 owner;
     uint32 last_number;
     const struct held_lock *granted; /* for cluster_lock_saw */
     uint64 granted_version;
     struct connection *reported; /* whose detector has this transaction's edges, or NULL */
-    size_t deferred_count;
+    size_t count, deferred_count;
     struct held_lock *first_deferred; /* or an earlier lock; NULL for the head of the list */
     List *batch;                      /* the deferred locks that have been requested */
     bool is_lost;
+    bool is_limit_reported;
 } held;
 
 /* --- The list */
@@ -108,6 +112,7 @@ static struct held_lock *add(const struct key_lock *lock)
 
         held.slots =
             hash_create("cairn_fdw row locks", 8, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+        held.renew_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), RENEW_MS);
         if (held.owner != wait_graph_owner()) { /* else a statement is being repeated */
             held.owner = wait_graph_owner();
             held.last_number = 0;
@@ -126,6 +131,7 @@ static struct held_lock *add(const struct key_lock *lock)
     memcpy(own->key, lock->key, lock->key_size);
     slot->newest = own;
     dlist_push_tail(&held.locks, &own->node);
+    held.count++;
     return own;
 }
 
@@ -150,6 +156,7 @@ static void forget(struct held_lock *own)
     end_call(own);
     dlist_delete(&own->node);
     held.granted = NULL;
+    held.count--;
     held.deferred_count -= own->is_deferred;
     held.first_deferred = held.first_deferred != own ? held.first_deferred : NULL;
     pfree(own);
@@ -197,6 +204,19 @@ static void vouch(struct connection *connection)
     }
 }
 
+void cluster_lock_renew(void)
+{
+    ListCell *cell;
+
+    if (held.count == 0 || GetCurrentTimestamp() < held.renew_at) {
+        return;
+    }
+    foreach (cell, held.connections) {
+        connection_row_vouch(lfirst(cell), held.owner);
+    }
+    held.renew_at = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), RENEW_MS);
+}
+
 static bool finish_request(struct held_lock *own, struct cairn_row_answer *answer)
 {
     int status = connection_row_call_wait(own->connection, own->call, answer);
@@ -214,6 +234,7 @@ static bool finish_request(struct held_lock *own, struct cairn_row_answer *answe
     held.granted = own->token != 0 ? own : NULL;
     held.granted_version = answer->version;
     vouch(own->connection);
+    cluster_lock_renew();
     return own->token != 0;
 }
 
@@ -323,6 +344,23 @@ static void defer(const struct key_lock *lock)
     }
 }
 
+/* A bulk load may have more new keys than the nodes have room for locks. Leaving those to COMMIT
+ * can change only which of two transactions that insert the same key fails. */
+static bool is_over_limit(const struct key_lock *lock)
+{
+    if (!lock->is_new_key || held.count < NEW_KEYS_LIMIT) {
+        return false;
+    }
+    if (!held.is_limit_reported) {
+        held.is_limit_reported = true;
+        ereport(NOTICE,
+                (errmsg("transaction holds %d row locks, and does not lock further new keys",
+                        NEW_KEYS_LIMIT),
+                 errdetail("If another transaction inserts one of them first, COMMIT will fail.")));
+    }
+    return true;
+}
+
 enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitPolicy policy)
 {
     struct connection *connection = lock->connection;
@@ -339,7 +377,8 @@ enum key_lock_result cluster_lock_acquire(const struct key_lock *lock, LockWaitP
         own->uses++;
         return KEY_LOCK_KEPT;
     }
-    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms)) {
+    if (!cluster_lock_is_enabled(connection, connection->options.timeout_ms) ||
+        is_over_limit(lock)) {
         return KEY_LOCK_WAS_FREE;
     }
     own = add(lock); /* I1 */
