@@ -1911,14 +1911,15 @@ void cairn_diff_close(struct cairn_diff *diff);
  * An undo is an ordinary transaction that writes old records as new versions, so it can itself be
  * undone. Each write is conditional on the version that the undo has read. It never restores a lock.
  *
- * The other key of a rename is *outside* if it is not among the keys to undo or, with `commit`, has
- * no history. The undo creates an absent outside key again. It deletes or overwrites one only if it
- * restores the same value and attributes inside, or if it undoes the undo that created the key and
- * the key is unchanged. Otherwise the key is *kept* as it is.
+ * The other key of a rename is *outside* if it is not among the keys to undo, if a rule excludes it
+ * or, with `commit`, if it has no history. The undo creates an absent outside key again. It deletes
+ * or overwrites one only if it restores the same value and attributes inside, or if it undoes the
+ * undo that created the key and the key is unchanged. Otherwise the key is *kept* as it is.
  *
  * With `commit` or `by`, a key is a *conflict* if another change follows the first change that is
  * to be undone, unless the key is again as the undone changes left it. A later change of a rename's
- * key outside the prefix is always a conflict. enum cairn_conflict_cause has the other causes. */
+ * key outside the prefix is a conflict too, unless a rule excludes that key. enum
+ * cairn_conflict_cause has the other causes. */
 
 enum cairn_conflict_cause {
     CAIRN_CAUSE_CHANGED, /* another change follows */
@@ -1926,6 +1927,8 @@ enum cairn_conflict_cause {
     /* With `commit`, `by` or excluded keys: it would return as a file where a directory is now, or
      * below a name that is now a file. */
     CAIRN_CAUSE_OBSTRUCTED,
+    /* It has the only copy of a file that came from an outside key, and cannot return there. */
+    CAIRN_CAUSE_ONLY_COPY,
 };
 
 enum cairn_on_conflict {

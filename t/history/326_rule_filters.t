@@ -123,7 +123,8 @@ for my $program (bin('cairn'), $released) {
         $shell->("cd $name; printf edited >a; mv a a.tmp; printf work >c; mv c c.tmp;
             printf saved >b.tmp; mv b.tmp b; printf y >x.tmp; mkdir d; printf z >d/z.tmp");
         $run->(@cairn, 'undo', "$name/", '--to', $point);
-        is(cairn('scan', "$name/") =~ s/^\S*\/\t\n//mgr =~ s/$name\///gr, "a\ta\na.tmp\tedited\nb\tb\nc.tmp\twork\nd/z.tmp\tz\nx.tmp\ty\n",
+        my $moved_back = $program eq $released ? '' : "b.tmp\tsaved\n";
+        is(cairn('scan', "$name/") =~ s/^\S*\/\t\n//mgr =~ s/$name\///gr, "a\ta\na.tmp\tedited\nb\tb\n${moved_back}c.tmp\twork\nd/z.tmp\tz\nx.tmp\ty\n",
             'the kept names return, and no excluded key changes');
     };
 }

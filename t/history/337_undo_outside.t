@@ -53,6 +53,7 @@ sub names_in { return join ' ', map { $_->{key} =~ s{^\Q$top\E/}{}r } @_; }
 # The fields: a name, the commands before and after the point, and the tree after the undo. Then
 #   kept      the keys that the report lists as kept
 #   taken     the outside keys that it lists as deleted or overwritten
+#   loses     the key that has the only copy of a file, so that the undo needs --overwrite-conflicts
 #   options   of the undo; `key` is its argument
 #   again     the undo of the undo is undone too
 #   only      "in" or "both": the story needs that history
@@ -90,9 +91,10 @@ my @stories = (
     [ 'a replaced file', 'w in/a A; w out/a O', 'mv in/a out/', 'in/a=A out/a=O', taken => 'out/a', only => 'both' ],
     [ 'an edited file that replaced one', 'w in/a A; w out/a O', 'w in/a B; mv in/a out/', 'in/a=A out/a=B', kept => 'out/a' ],
     [ 'an exchange', 'w in/a A; w out/b B', 'exchange in/a out/b', 'in/a=A out/b=B', taken => 'out/b' ],
-    [ 'an exchange after an edit', 'w in/a A; w out/b B', 'w in/a C; exchange in/a out/b', 'in/a=A out/b=C', kept => 'out/b' ],
+    [ 'an exchange after an edit', 'w in/a A; w out/b B', 'w in/a C; exchange in/a out/b', 'in/a=A out/b=C',
+        kept => 'out/b', loses => 'in/a' ],
     [ 'an edit after an exchange', 'w in/a A; w out/b B', 'exchange in/a out/b; w in/a C', 'in/a=A out/b=A',
-        kept => 'out/b', only => 'in' ],
+        kept => 'out/b', loses => 'in/a', only => 'in' ],
     [ 'a swap in three steps', 'w in/a A; w out/b B', 'mv in/a in/t; mv out/b in/a; mv in/t out/b', 'in/a=A out/b=B',
         taken => 'out/b' ],
     [ 'a directory', 'mkdir -p in/d/empty; chmod 700 in/d; x in/d 1; w in/d/f F', 'mv in/d out/e',
@@ -138,6 +140,10 @@ for my $history (qw(in both)) {
         shell($changes);
         my $changed = tree();
         my @undo = ('undo', "$top/" . ($expect{key} // 'in/'), '--to', $point, @{ $expect{options} // [] });
+        if ($expect{loses}) {
+            like(join(' ', attempt(@undo)), qr{^4 .*^conflict +\Q$top/$expect{loses}\E +the only copy}ms, "$name is a conflict");
+            push @undo, '--overwrite-conflicts';
+        }
         my ($preview, $report) = (json(@undo, '--dry-run'), json(@undo));
         my @taken = grep { $_->{outside} && $_->{action} ne 'create' } @{ $preview->{changes} };
         is_deeply([ tree(), names_in(@{ $preview->{kept} }), names_in(@taken) ],

@@ -4,7 +4,8 @@
 # - An undo of the prefix, followed by the undo that it prints, leaves every key of the cluster as it
 #   was. So does the next pair of undos. Only the prefix has history.
 # - Undoing the transactions one by one, newest first, restores the tree without a conflict.
-# - Under a rule with exclusions, no kind of undo changes an excluded key, and each is taken back.
+# - Under a rule with exclusions, no kind of undo loses an excluded file or the only copy of an old
+#   file, and each is taken back.
 #
 # SEED and ROUNDS choose the run. With an odd seed, a user without administrator rights undoes.
 use strict;
@@ -134,24 +135,25 @@ for my $round (1 .. ($ENV{ROUNDS} // 8) / 4) {
     end_round('');
 }
 
-# Returns a line for each excluded key, without its link count and time.
-sub describe_excluded {
-    return { map { m{^(\Q$top\E/in/(?:e/\S*|(?:\S*/)?c)) (\S+ \S+ (?:-|text \d+))(?: \S+ (\d+) (.*))?\z}s
-        ? ($1 => { state => "$2 " . ($4 // ''), links => $3 // 1 }) : () } @{ describe('without times') } };
+# Returns the contents of the regular files whose keys match. Each write has its own text.
+sub texts {
+    my ($pattern) = @_;
+    return map { read_bytes($_) } grep { !-l && -f _ } map { $mount->path($_) } grep {/$pattern/} split /\n/, cairn(qw(ls -R), "$top/");
 }
 
 my @ways = ([ '--to' ], [ '--by', "uid:$<", '--to' ], ['--last']);
 for my $round (1 .. ($ENV{ROUNDS} // 8) * 3 / 8) {
     my $point = begin_round('in/', qw(--exclude c --exclude e/));
     my @way = @{ $ways[ $round % @ways ] };
+    my %is_old = map { $_ => 1 } texts(qr/./);
     operate() for 1 .. 50;
-    my ($changed, $before) = (describe(), describe_excluded());
-    my @next = undo("$top/in/", '--overwrite-conflicts', @way, $way[-1] eq '--to' ? $point : ());
-    my $after = describe_excluded();
-    # A file that still has another name is restored through that one.
-    $_->{state} = 'linked' for map { ($before->{$_}, $after->{$_}) } grep { $after->{$_}{links} > 1 } keys %$after;
-    delete $_->{links} for values %$before, values %$after;
-    is_deeply($after, $before, "round $round: undo @way leaves the excluded keys");
+    my $changed = describe();
+    # A file that has another name may be restored through that one.
+    my %is_linked = map { / ([2-9]) [\d.]+ (.*)/s ? ($2 => 1) : () } @$changed;
+    my @precious = uniq((grep { $is_old{$_} } texts(qr/./)), grep { !$is_linked{$_} } texts(qr{/in/(e/|(.*/)?c$)}));
+    my @next = undo("$top/in/", '--skip-conflicts', @way, $way[-1] eq '--to' ? $point : ());
+    my %is_left = map { $_ => 1 } texts(qr/./);
+    is(join(', ', grep { !$is_left{$_} } @precious), '', "round $round: undo @way loses no old or excluded file");
     undo(@next) if @next;
     is(differences($changed, describe()), '', "round $round: and is taken back");
     end_round('in/');

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows undo and `cairn run` under a rule with exclusions or a limit on versions. Each story runs
-# under `cairn run` on a mount, and is undone in several ways. No excluded key may change, and the
-# undo of the undo must bring everything back.
+# under `cairn run` on a mount, and is undone in several ways. An excluded key changes only if a
+# rename is reversed, no only copy is lost, and the undo of the undo must bring everything back.
 use strict;
 use warnings;
 use Test::More;
@@ -67,7 +67,18 @@ my @stories = (
     [ 'edits', 'w a A; w a.o A; w b.o B; mkdir build; w build/x X', 'w a B; w a.o B; rm b.o; w c.o C; w build/x Y',
         'a.o=B a=A build/ build/x=Y c.o=C', 'last' ],
     [ 'a rename to an excluded name', 'w a A; x a 1', 'mv a a.o; w a.o B; x a.o 2', 'a.o=B@2 a=A@1', 'last' ],
-    [ 'a rename from one', 'w a A; w a.o B; x a.o 1', 'mv a.o a', 'a=A', 'last' ],
+    [ 'a rename from one', 'w a A; w a.o B; x a.o 1', 'mv a.o a', 'a.o=B@1 a=A', 'last' ],
+    [ 'a rename from one to a new name', 'w a.o A; chmod 600 a.o', 'mv a.o a', 'a.o=A:600', 'last' ],
+    [ 'an unchanged file under an excluded name', 'w a A; x a 1', 'mv a a.o', 'a=A@1', 'last' ],
+    [ 'a backup that an editor removes', 'w a A', 'mv a a.o; w a B; rm a.o', 'a=A' ],
+    [ 'two saves through a temporary file', 'w a A', 'w a.o B; mv a.o a; w a.o C; mv a.o a', 'a.o=B a=A' ],
+    [ 'an excluded file that is renamed, edited and deleted', 'w a.o A; w b.o B', 'mv a.o a; mv a c; w c C; mv b.o b; rm b', 'a.o=A b.o=B' ],
+    [ 'a file that passes through an excluded name', 'w a A', 'mv a a.o; mv a.o b', 'a=A' ],
+    [ 'an excluded hard link', 'w a.o A; ln a.o b.o', 'mv a.o a; rm b.o', 'a.o=A', 'last' ],
+    [ 'an excluded directory', 'mkdir -pm 700 build/d; w build/d/a A; w build/b B', 'mv build kept',
+        'build/ build/b=B build/d/:700 build/d/a=A', 'last' ],
+    [ 'a directory that gets an excluded name', 'mkdir d; w d/a A', 'mv d build', 'd/ d/a=A', 'last' ],
+    [ 'a file from an excluded directory', 'mkdir build; w build/a A', 'mv build/a .', 'build/ build/a=A', 'last' ],
     [ 'hard links and attributes', 'w a A; w a.o A; ln a.o b.o; w c.o C; x c.o 1', 'w a B; w a.o B; x b.o 1; x c.o 2',
         'a.o=B@1 a=A b.o=B@1 c.o=C@2', 'last' ],
     [ 'a link to an excluded file', 'w a.o A; x a.o 1', 'ln a.o a; w a.o B; x a.o 2', 'a.o=B@2' ],
@@ -97,6 +108,28 @@ for my $story (@stories) {
             is(tree(), $changed, 'and taken back');
         };
     }
+}
+
+# A name, the commands before and after the point, and the tree after the undo, which leaves `b`.
+for my $story (
+    [ 'the excluded name is in use again', 'w a.o A', 'mv a.o b; w a.o NEW', 'a.o=NEW b=A' ],
+    [ 'a second file comes through that name', 'w a.o A; w b.o B; touch -d @9 b.o', 'mv a.o a; mv b.o a.o; mv a.o b', 'a=A b=B' ],
+    [ 'a link replaces the excluded name', 'w a.o A', 'ln a.o b; rm a.o', 'b=A' ],
+    [ 'a link replaces two names without history', 'w ../out/a A; ln ../out/a a.o', 'ln a.o b; rm a.o ../out/a', 'b=A' ],
+    [ 'such a link replaces a file', 'w ../out/a A; w b B', 'ln -f ../out/a b; rm ../out/a', 'b=A' ])
+{
+    my ($name, $setup, $changes, $undone) = @$story;
+    subtest "the only copy stays if $name" => sub {
+        my $point = begin_story($setup);
+        my $said = run("w new N; $changes");
+        my $changed = tree();
+        like($said, qr{conflict +\S+/in/b +\(the only copy}, 'the run says so');
+        like(try_shell("cairn undo . --to $point"), qr{^4 .*^conflict +\S+/in/b +the only copy}ms, 'it is a conflict');
+        $said = shell($said =~ /^to undo this run: (.*)/m);
+        is(tree(), $undone, 'the rest is undone');
+        shell($said =~ /^to undo this: (.*)/m);
+        is(tree(), $changed, 'and taken back');
+    };
 }
 
 subtest 'a directory with excluded keys has the name of a deleted file' => sub {

@@ -49,5 +49,8 @@ static inline int journal_final_status(int status)
 /* Of a log that allows gaps (journal_read.c): whether a rule excludes the key of the last entry at
  * the log's end, although a named snapshot has it at the beginning. */
 bool core_log_is_excluded_at_end(const struct core_log *log);
+/* Returns the other key of the last entry's rename if a rule excludes it, and else an empty span.
+ * The entry itself does not show such a key. */
+struct span core_log_excluded_key(const struct core_log *log);
 
 #endif

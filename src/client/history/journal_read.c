@@ -32,7 +32,7 @@ struct core_log {
     const struct journal_referrer *referrer;
     struct cairn_log_entry next; /* if has_next */
     bool has_next;
-    bool is_excluded_at_end; /* the key of `next` */
+    bool is_excluded_at_end;               /* the key of `next` */
     const Cairn__V1__JournalEntry *source; /* of the entry that was found last; or NULL */
     char by[AUTHOR_CLAIM_BYTES_MAX + 1];
     uint8_t key_bytes[LIMIT_KEY_BYTES];
@@ -378,4 +378,11 @@ uint64_t core_log_until(const struct core_log *log)
 bool core_log_is_excluded_at_end(const struct core_log *log)
 {
     return log->is_excluded_at_end;
+}
+
+struct span core_log_excluded_key(const struct core_log *log)
+{
+    return log->source && log->next.internal_key_size == 0
+               ? span_of(log->source->excluded_key.data, log->source->excluded_key.len)
+               : span_of(NULL, 0);
 }

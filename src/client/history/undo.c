@@ -8,6 +8,7 @@
  *   undo_compare.c         compare their values
  *   undo_plan.c            decide the writes: conflicts, directory markers, link counts
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
+ *   undo_only_copy.c       find the writes that would lose a file that came from outside
  *   undo_obstacle.c        find the names that would be both a file and a directory
  *   undo_copy.c            copy old large values to temporary keys
  *   undo_commit.c          stream the writes into a load, and commit it
@@ -27,6 +28,7 @@
  * U5  Nothing old goes into an internal record whose number may have been reused (undo_reuse.c).
  * U6  An outside key is deleted or overwritten only if its value is restored inside, or if the
  *     undone transaction has a receipt for creating it and it is unchanged.
+ * U7  A file that came from outside, and cannot return there, is a conflict.
  *
  * At most one request, log, scan or load is awaited at a time. Its callback calls undo_resume. */
 #include <stdio.h>
@@ -67,12 +69,13 @@ static int close_snapshot(struct undo *undo)
 }
 
 static int (*const steps[])(struct undo *undo) = {
-    open_snapshot,       undo_read_journal, undo_read_receipts,   undo_read_records,
-    undo_compare,        undo_judge,        undo_apply_conflicts, undo_keep_markers,
-    undo_find_obstacles, close_snapshot,    undo_complete_plan,   undo_measure,
-    undo_check_grants,   undo_copy_values,  undo_commit,          undo_drop_copies,
+    open_snapshot,     undo_read_journal,   undo_read_receipts, undo_read_records,
+    undo_trace_inodes, undo_compare,        undo_judge,         undo_apply_conflicts,
+    undo_keep_markers, undo_find_obstacles, close_snapshot,     undo_complete_plan,
+    undo_measure,      undo_check_grants,   undo_copy_values,   undo_commit,
+    undo_drop_copies,
 };
-enum { STEP_APPLY_CONFLICTS = 6, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
+enum { STEP_APPLY_CONFLICTS = 7, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
 static void go_to(struct undo *undo, size_t step)
 {

@@ -6,6 +6,7 @@
  * files. Those records read a log of their own, if their current version does not settle it. */
 #include "base/internal_key.h"
 #include "client/files/ticket_cache.h"
+#include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 
 enum { SHARED_LOG_RECORDS_MIN = 32 };
@@ -113,13 +114,20 @@ static struct undo_record *origin_before(struct undo_record *record, uint64_t ti
     return origin ? origin : record;
 }
 
+static struct undo_arrival arrival_before(const struct undo_record *record, uint64_t time)
+{
+    return record->origin_time == time ? record->earlier_arrival : record->arrival;
+}
+
 static void set_origin(struct undo_record *record, struct undo_record *origin, uint64_t time)
 {
     if (record->origin_time != time) {
         record->earlier_origin = record->origin;
+        record->earlier_arrival = record->arrival;
         record->origin_time = time;
     }
     record->origin = origin;
+    record->arrival = (struct undo_arrival){ 0 };
 }
 
 /* The entry of an exchange shows only the arrival, so an outside key may have got a file in return.
@@ -129,6 +137,11 @@ static void follow_file(struct undo_record *record, struct undo_record *other, b
 {
     if (has_arrived) {
         set_origin(record, origin_before(other, time), time);
+    }
+    if (has_arrived && other->is_outside) {
+        record->arrival = (struct undo_arrival){ other, time };
+    } else if (has_arrived) {
+        record->arrival = arrival_before(other, time);
     }
     if (other->is_outside && (!has_arrived || other->origin_time != time)) {
         set_origin(other, origin_before(record, time), time);
@@ -141,8 +154,12 @@ static int note_rename(struct undo *undo, struct undo_record *record,
 {
     struct span key = span_of(entry->other_key, entry->other_key_size);
     struct undo_record *other;
-    if (record->role != UNDO_KEY || internal_key_is_inside(key) || is_ignored(key)) {
-        return 0; /* the first hard link of a file leaves a note that leads to its inode */
+    if (record->role != UNDO_KEY || is_ignored(key)) {
+        return 0;
+    }
+    if (internal_key_is_inside(key)) { /* the note that the first hard link of a file leaves */
+        record->linked_inode = span_of(undo_dup(&undo->plan.arena, key), key.size);
+        return record->linked_inode.data ? 0 : ERR_NO_MEMORY;
     }
     int status = undo_add(undo, key, &other);
     if (status != 0) {
@@ -152,7 +169,9 @@ static int note_rename(struct undo *undo, struct undo_record *record,
     undo_join(record, other);
     if (!other->is_selected) {
         other->is_selected = other->is_outside = true;
-        bool is_inside = undo_is_in_scope(undo, key);
+        other->is_excluded = core_log_excluded_key(undo->log).size > 0;
+        undo->plan.may_skip_keys |= other->is_excluded;
+        bool is_inside = undo_is_in_scope(undo, key) && !other->is_excluded;
         other->may_be_temporary =
             !undo_is_selective(undo) && !is_inside && is_saved_from(entry, key);
         other->time = other->may_be_temporary || (is_inside && !undo_is_selective(undo))
@@ -199,6 +218,9 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     struct undo_record *record = undo_find(undo, key);
     if (is_ignored(key)) {
         return undo_note_receipt(undo, entry);
+    }
+    if (record && record->is_excluded) {
+        return 0; /* the exclusion was lifted later, but the key's earlier past is still unknown */
     }
     int status = is_selected(undo, entry) ? undo_add(undo, key, &record) : 0;
     if (status != 0 || entry->internal_key_size > 0) {
@@ -248,6 +270,11 @@ static int drain(struct undo *undo, undo_note_fn *note)
     int status;
     while ((status = core_log_try(undo->log, &entry)) == 1) {
         undo->has_entries = true;
+        struct span excluded = core_log_excluded_key(undo->log);
+        if (excluded.size > 0) {
+            entry.other_key = excluded.data;
+            entry.other_key_size = excluded.size;
+        }
         if (entry.kind == CAIRN_LOG_CREATE && undo_is_selective(undo)) {
             undo_note_directories(undo, span_of(entry.key, entry.key_size));
         }

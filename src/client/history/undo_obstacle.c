@@ -137,7 +137,7 @@ static int find_rivals(struct undo *undo)
 static bool is_watched(const struct undo *undo, const struct undo_record *record)
 {
     return record->is_watched || (undo->options.commit.time == 0 && undo->options.key_size == 0 &&
-                                  undo_is_in_scope(undo, record->key));
+                                  undo_is_in_scope(undo, record->key) && !record->is_excluded);
 }
 
 static bool needs_scan(const struct undo *undo, const struct undo_record *record)

@@ -84,6 +84,11 @@ static void judge_record(struct undo *undo, struct undo_record *record)
     if (record->is_busy && record->write == UNDO_SETATTR && record->role == UNDO_KEY) {
         record->write = UNDO_PUT; /* it may have another value by the time it is overwritten */
     }
+    if (!record->has_conflict && undo_loses_only_copy(undo, record)) {
+        record->has_conflict = true;
+        record->cause = CAIRN_CAUSE_ONLY_COPY;
+        record->other = (struct undo_change){ .user = "", .claim = "" };
+    }
     /* What happened to the internal records of a deleted file does not keep it from returning. */
     if (record->role != UNDO_KEY && undo_is_gone(record)) {
         record->has_conflict = false;

@@ -28,6 +28,12 @@ struct undo_change {
     const char *user, *claim;
 };
 
+/* The last rename that has brought a file in from an outside key. */
+struct undo_arrival {
+    struct undo_record *from; /* NULL: there was none */
+    uint64_t time;
+};
+
 /* One stored record that the undo may write, or needs to know. */
 struct undo_record {
     struct span key;
@@ -38,6 +44,7 @@ struct undo_record {
     /* What the log says. */
     bool is_selected;      /* it has changes that are to be undone */
     bool is_outside;       /* it is known only as the other key of a rename */
+    bool is_excluded;      /* it is outside because a rule excludes it */
     bool is_needed;        /* restore it if it is gone, because a restored record needs it */
     bool is_deleted;       /* the last selected change has deleted it */
     bool is_purged;        /* the value that the first selected change replaced has been purged */
@@ -70,6 +77,8 @@ struct undo_record {
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
     uint64_t origin_time;
+    struct undo_arrival arrival, earlier_arrival; /* of an inside key's file, likewise */
+    struct span linked_inode; /* the inode into which a first hard link has moved its file */
 
     /* The state to restore is that of the key `source` at `time`. Time 0 is the read snapshot. */
     struct span source;
@@ -89,6 +98,8 @@ struct undo_record {
     bool is_detached;
     bool lacks_past_name; /* of an internal record: no known key referred to it at `time` */
     bool is_searched;     /* the past has been searched for such a key */
+    bool is_native;       /* of an inode: its file was at a key of the plan before it got links */
+    bool is_foreign;      /* of an inode: its log shows that its file was at another key */
     bool has_old, has_current;
     struct cairn_meta old, current;
     struct undo_record *old_target, *current_target; /* the inode or attribute list referred to */
@@ -148,7 +159,7 @@ struct undo_plan {
     size_t count, capacity;
     bool has_searched_links;
     bool has_busy_record;
-    bool may_skip_keys; /* the undo would delete a marker, and a rule excludes keys in its scope */
+    bool may_skip_keys; /* excluded keys may keep a directory, or be in the way of a file */
     struct undo_receipt *receipts; /* those that are still to be read */
     struct span anchor;            /* a key with history, from which receipts take their names */
     struct span empty_directory;   /* undo_obstacle.c has found no key with this prefix */
@@ -320,6 +331,7 @@ static inline uint64_t undo_old_time(const struct undo *undo, const struct undo_
 int undo_read_journal(struct undo *undo);    /* undo_journal.c */
 int undo_read_receipts(struct undo *undo);   /* undo_receipt.c */
 int undo_read_records(struct undo *undo);    /* undo_read.c */
+int undo_trace_inodes(struct undo *undo);    /* undo_only_copy.c */
 int undo_compare(struct undo *undo);         /* undo_compare.c */
 int undo_judge(struct undo *undo);           /* undo_plan.c */
 int undo_apply_conflicts(struct undo *undo); /* undo_plan.c */
@@ -375,6 +387,12 @@ void undo_preserve(struct undo_record *internal);
 void undo_keep_outside(struct undo *undo);
 /* Returns the key to which the undo renames the record's file, if one of the two is outside. */
 const struct undo_record *undo_destination(const struct undo_record *record);
+
+/* --- undo_only_copy.c */
+
+/* Whether the chosen write of a key removes a file that the selected changes have not created, and
+ * that is nowhere else after the undo. */
+bool undo_loses_only_copy(const struct undo *undo, const struct undo_record *record);
 
 /* --- undo_receipt.c */
 

@@ -293,13 +293,15 @@ static enum undo_role find_unread_role(const struct undo *undo)
 }
 
 /* An absent key has no version that shows whether others have created and deleted it since. An
- * undo of everyone's changes restores a file that was moved out and is gone from there. */
+ * undo of everyone's changes restores a file that was moved out and is gone from there. Changes of
+ * excluded keys are no conflicts, because editors write and delete those all the time. */
 static void find_doubts(struct undo *undo)
 {
     for (size_t i = 0; i < undo->plan.count; i++) {
         struct undo_record *record = undo->plan.records[i];
         bool is_sure = record->has_current ? undo_is_as_left(record) : !undo_is_selective(undo);
-        record->needs_journal = record->own_until != 0 && !is_sure && !record->is_hidden;
+        record->needs_journal =
+            record->own_until != 0 && !is_sure && !record->is_hidden && !record->is_excluded;
     }
     undo_suspect_reuse(undo);
 }

@@ -121,8 +121,8 @@ static bool matches(const Cairn__V1__JournalRequest *asked, const struct history
 }
 
 /* A reader of the log goes on to read the key: at `since` if it allows gaps, and else just before
- * the change. So the log has nothing about a key that is excluded at that time, not even as the
- * other key of a rename. The undo of every release then leaves it alone. */
+ * the change. So the log has no entries of a key that is excluded at that time. As the other key of
+ * a rename, it goes into a field that the undo of 0.2.0 does not know. */
 static bool is_excluded(const struct filling *filling, const struct history_change *change,
                         struct span key)
 {
@@ -137,10 +137,9 @@ static void describe(struct filling *filling, const struct history_change *chang
 {
     const struct attributes *old = &change->old_attributes;
     entry->kind = change->kind;
-    if (!is_excluded(filling, change, change->other_key)) {
-        entry->other_key =
-            (ProtobufCBinaryData){ change->other_key.size, copy(filling, change->other_key) };
-    }
+    ProtobufCBinaryData *other =
+        is_excluded(filling, change, change->other_key) ? &entry->excluded_key : &entry->other_key;
+    *other = (ProtobufCBinaryData){ change->other_key.size, copy(filling, change->other_key) };
     entry->is_excluded_at_end =
         filling->asked->allows_gaps &&
         store_history_excludes(filling->store, change->key, filling->asked->until);

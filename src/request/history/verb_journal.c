@@ -74,13 +74,18 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
                                                : may_list(request, entry->key);
 }
 
+static void hide_unreadable(struct request *request, ProtobufCBinaryData *key)
+{
+    if (key->len > 0 && !tickets_may_read(request, span_of(key->data, key->len))) {
+        key->len = 0;
+    }
+}
+
 /* Returns false if out of memory. */
 static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
 {
-    struct span other = span_of(entry->other_key.data, entry->other_key.len);
-    if (other.size > 0 && !tickets_may_read(request, other)) {
-        entry->other_key.len = 0;
-    }
+    hide_unreadable(request, &entry->other_key);
+    hide_unreadable(request, &entry->excluded_key);
     if (!entry->old_attributes) {
         return true;
     }

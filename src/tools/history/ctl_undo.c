@@ -171,7 +171,8 @@ static void add_json(struct job *job, int status, const struct cairn_undo_report
 {
     static const char *const causes[] = { [CAIRN_CAUSE_CHANGED] = "changed",
                                           [CAIRN_CAUSE_BUSY] = "busy",
-                                          [CAIRN_CAUSE_OBSTRUCTED] = "obstructed" };
+                                          [CAIRN_CAUSE_OBSTRUCTED] = "obstructed",
+                                          [CAIRN_CAUSE_ONLY_COPY] = "only_copy" };
     job->json = job->json ? job->json : new_json(job);
     for (size_t i = 0; i < report->item_count; i++) {
         const struct cairn_undo_item *item = &report->items[i];
@@ -230,6 +231,8 @@ static void print_conflicts(const struct cairn_undo_report *report, char *const 
             puts("  its old value was purged");
         } else if (item->cause == CAIRN_CAUSE_OBSTRUCTED) {
             puts("  a newer file or directory of the same name is in the way");
+        } else if (item->cause == CAIRN_CAUSE_ONLY_COPY) {
+            puts("  the only copy of a file that cannot be moved back to where it came from");
         } else if (item->cause == CAIRN_CAUSE_BUSY) {
             printf("  kept changing during the undo%s%s\n", item->commit.time ? ", last by " : "",
                    item->commit.time ? past_author(item->user, item->claim, author) : "");
@@ -374,9 +377,10 @@ static int fail(struct ctl *ctl, int status, const struct job *job,
     }
     if (status == CAIRN_CONDITION_FAILED && report) {
         return ctl_fail(status,
-                        "%zu key%s changed since%s; use --skip-conflicts to undo only the other "
+                        "%zu key%s%s; use --skip-conflicts to undo only the other "
                         "keys, or --overwrite-conflicts to undo all",
-                        report->conflict_count, report->conflict_count == 1 ? " was" : "s were",
+                        report->conflict_count,
+                        report->conflict_count == 1 ? " has a conflict" : "s have conflicts",
                         has_committed ? "" : ", so nothing was undone");
     }
     if (status == CAIRN_NOT_FOUND && options->to == 0) {

@@ -234,6 +234,14 @@ static const char *const done_names[] = { [CAIRN_LOG_DELETE] = "created",
                                           [CAIRN_LOG_ATTRIBUTES] = "touched",
                                           [CAIRN_LOG_CREATE] = "deleted" };
 
+static const char *explain_conflict(const struct cairn_undo_item *item)
+{
+    return item->is_purged                         ? "its old value was purged"
+           : item->cause == CAIRN_CAUSE_OBSTRUCTED ? "a newer file or directory is in the way"
+           : item->cause == CAIRN_CAUSE_ONLY_COPY  ? "the only copy of a file that was moved here"
+                                                   : "others changed it too";
+}
+
 static void print_item(struct report *report, const struct cairn_undo_item *item)
 {
     char name[PAST_KEY_TEXT_BYTES];
@@ -241,8 +249,7 @@ static void print_item(struct report *report, const struct cairn_undo_item *item
     CHECK(item->is_conflict || (item->action > 0 && item->action <= CAIRN_LOG_DELETE));
     if (item->is_conflict) {
         if (report->conflicts++ < CONFLICTS_SHOWN) {
-            fprintf(stderr, "  conflict  %s  (%s)\n", name,
-                    item->is_purged ? "its old value was purged" : "others changed it too");
+            fprintf(stderr, "  conflict  %s  (%s)\n", name, explain_conflict(item));
         }
     } else {
         report->kinds[item->action]++;

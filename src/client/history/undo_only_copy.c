@@ -1,0 +1,124 @@
+/* Keeps an undo from removing the only copy of a file that is older than the undone changes.
+ *
+ * An undo deletes or overwrites what the selected changes have put at a key. If they brought the
+ * file in from an outside key, it normally returns there. It cannot in three cases, and the inside
+ * key then has a conflict:
+ *
+ * - Another file is at the outside key now.
+ * - Several files came through that key. Only the first one returns. The log does not say where the
+ *   others were before, so their modification time must tell whether they are new.
+ * - The file came as a hard link, and its other names have been removed since. */
+#include "base/hlc.h"
+#include "client/history/undo_private.h"
+
+/* Returns the commit time after which the selected changes lie. */
+static uint64_t start_of(const struct undo *undo)
+{
+    return undo->options.to ? undo->options.to : undo->options.commit.time - 1;
+}
+
+/* --- Hard links */
+
+static void find_native_inodes(struct undo *undo)
+{
+    for (size_t i = 0; i < undo->plan.count; i++) {
+        const struct undo_record *record = undo->plan.records[i];
+        struct undo_record *linked =
+            record->linked_inode.size > 0 ? undo_find(undo, record->linked_inode) : NULL;
+        if (linked) {
+            linked->is_native = true;
+        }
+        if (record->old_target && !record->is_outside) {
+            record->old_target->is_native = true;
+        }
+    }
+}
+
+/* The entry is of the inode at undo->at. A first hard link creates the inode as if by a rename. An
+ * undo creates it without one, from the history. */
+static int note_creation(struct undo *undo, const struct cairn_log_entry *entry)
+{
+    if (entry->kind == CAIRN_LOG_CREATE) {
+        struct span key = span_of(entry->other_key, entry->other_key_size);
+        const struct undo_record *first = key.size > 0 ? undo_find(undo, key) : NULL;
+        undo->plan.records[undo->at]->is_native |=
+            key.size == 0 || (first && first->is_selected && !first->is_outside);
+    }
+    return 0;
+}
+
+int undo_trace_inodes(struct undo *undo)
+{
+    if (undo->phase == 0) {
+        find_native_inodes(undo);
+        undo->phase = 1;
+    }
+    for (; undo->at < undo->plan.count; undo->at++) {
+        struct undo_record *inode = undo->plan.records[undo->at];
+        bool is_doubtful = inode->role == UNDO_INODE && inode->is_current_target &&
+                           inode->has_current && !inode->is_native;
+        if (!is_doubtful && !undo->log) {
+            continue;
+        }
+        struct cairn_log_options options = { .key = inode->key.data,
+                                             .key_size = inode->key.size,
+                                             .since = start_of(undo),
+                                             .allows_gaps = true };
+        int status = undo_read_raw_journal(undo, options, note_creation);
+        if (status != 0 && status != ERR_NO_HISTORY && status != ERR_DENIED) {
+            return status;
+        }
+        inode->is_foreign = status == 0 && !inode->is_native;
+    }
+    return 0;
+}
+
+static bool loses_last_link(const struct undo_record *record)
+{
+    const struct undo_record *inode = record->current_target;
+    return inode && inode->is_foreign && !inode->keeps_link &&
+           inode->counter->links <= inode->leaving_links;
+}
+
+/* --- Renames */
+
+static uint64_t old_mtime_us(const struct undo_record *record)
+{
+    return undo_mtime_us(undo_is_link(&record->old) && record->old_target ? &record->old_target->old
+                                                                          : &record->old);
+}
+
+static uint64_t current_mtime_us(const struct undo_record *record)
+{
+    const struct undo_record *inode = record->current_target;
+    return undo_mtime_us(undo_is_link(&record->current) && inode ? &inode->current
+                                                                 : &record->current);
+}
+
+static bool gets_old_value(const struct undo_record *record)
+{
+    return record->write == UNDO_PUT || record->is_same_value;
+}
+
+static bool loses_arrival(const struct undo *undo, const struct undo_record *record)
+{
+    const struct undo_record *from = record->arrival.from, *origin = record->origin;
+    if (!from || (from->may_be_temporary && !from->has_old)) {
+        return false;
+    }
+    if (record->arrival.time == from->moved_time) {
+        return from->has_old && !gets_old_value(from);
+    }
+    uint64_t mtime_us = current_mtime_us(record);
+    return mtime_us < hlc_to_us(start_of(undo)) &&
+           !(origin->has_old && gets_old_value(origin) && old_mtime_us(origin) == mtime_us);
+}
+
+bool undo_loses_only_copy(const struct undo *undo, const struct undo_record *record)
+{
+    if (record->role != UNDO_KEY || record->is_outside || !record->has_current ||
+        undo_is_marker(record) || (record->write != UNDO_DELETE && record->write != UNDO_PUT)) {
+        return false;
+    }
+    return loses_last_link(record) || (!record->is_same_value && loses_arrival(undo, record));
+}
