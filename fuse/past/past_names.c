@@ -15,7 +15,6 @@ enum {
     NAMES_MAX = 1 << 20, /* about 100 MB for one open directory; beyond it: EOVERFLOW */
     /* The first changes of a file that may leave no version: its deletion, and its attributes'. */
     ANY_ENTRIES = 4,
-    SERIES_GAP_US = 60 * 1000 * 1000, /* a longer pause ends a series of deletions */
 };
 
 void past_names_clear(struct past_names *names)
@@ -34,6 +33,7 @@ void past_loading_fini(struct past_loading *self)
     }
     cairn_snapshot_close(self->before);
     hashtab_fini(&self->seen);
+    series_clear(&self->series);
     past_names_clear(&self->names);
 }
 
@@ -157,7 +157,8 @@ static void read_log(struct past_loading *self, struct cairn_log_options options
 static bool is_removal(const struct cairn_log_entry *entry, struct span prefix)
 {
     return entry->kind == CAIRN_LOG_DELETE &&
-           !span_has_prefix(span_of(entry->other_key, entry->other_key_size), prefix);
+           (entry->other_key_size == 0 ||
+            !span_has_prefix(span_of(entry->other_key, entry->other_key_size), prefix));
 }
 
 /* --- .cairn-snap */
@@ -226,29 +227,44 @@ static void own_snapshots_listed(struct op *op, int status)
     conclude(self, data_errno(status));
 }
 
-/* The entries come oldest first. Any write ends a series, so that the version before the next
- * deletion has it. What `rm` itself changes does not: directories' times, and counts of links. */
+static void end_series(struct past_loading *self)
+{
+    if (self->series.count > 0) {
+        char id[CAIRN_COMMIT_ID_BYTES];
+        cairn_commit_format(self->series.oldest, id);
+        add_dated(self, self->series.oldest_us, PAST_BEFORE, id);
+    }
+    series_clear(&self->series);
+}
+
+static uint64_t hash_author(const struct past_loading *self, const struct cairn_log_entry *entry)
+{
+    uint64_t hash = hash_key(self->base.op.mount->past->seed, span_of_string(entry->user));
+    hash = hash_key(hash, span_of_string(entry->claim));
+    return hash_key(hash, span_of_string(cairn_log_label(self->log)));
+}
+
+/* The entries come newest first. */
 static bool take_deletion(struct past_loading *self, const struct cairn_log_entry *entry)
 {
     struct mapping_target room;
-    bool is_marker = ((const char *)entry->key)[entry->key_size - 1] == '/';
-    if (is_removal(entry, prefix_of(self, &room))) {
-        if (self->deleted_us == 0 || entry->time_us > self->deleted_us + SERIES_GAP_US) {
-            char id[CAIRN_COMMIT_ID_BYTES];
-            cairn_commit_format(entry->commit, id);
-            add_dated(self, entry->time_us, PAST_BEFORE, id);
-        }
-        self->deleted_us = entry->time_us;
-    } else if (entry->kind != CAIRN_LOG_ATTRIBUTES ||
-               (!is_marker && entry->internal_key_size == 0)) {
-        self->deleted_us = 0;
+    bool is_deletion = is_removal(entry, prefix_of(self, &room));
+    if (series_ends_at(&self->series, entry, is_deletion)) {
+        end_series(self);
     }
-    return !self->wants_any || self->names.count == 0;
+    if (is_deletion) {
+        series_add(&self->series, entry);
+        self->series_author = hash_author(self, entry);
+    } else if (series_is_write(entry)) {
+        series_note_write(&self->series, hash_author(self, entry) == self->series_author);
+    }
+    return !self->wants_any || self->series.count == 0;
 }
 
 static void deletions_read(struct op *op, int status)
 {
     struct past_loading *self = PAST_STATE(struct past_loading, op);
+    end_series(self);
     if (!has_concluded(self, status)) {
         list_catalog(self, own_snapshots_listed);
     }
@@ -265,7 +281,9 @@ static void file_versions_read(struct past_loading *self, int status)
     if (room.kind != MAPPING_PLAIN || prefix.size > CAIRN_KEY_BYTES_MAX) {
         conclude(self, 0);
     } else {
-        struct cairn_log_options below = { .prefix = prefix.data, .prefix_size = prefix.size };
+        struct cairn_log_options below = { .prefix = prefix.data,
+                                           .prefix_size = prefix.size,
+                                           .newest_first = true };
         read_log(self, below, take_deletion, deletions_read);
     }
 }

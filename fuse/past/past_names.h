@@ -10,6 +10,7 @@
 #ifndef FUSE_PAST_NAMES_H
 #define FUSE_PAST_NAMES_H
 
+#include "fsformat/deletion_series.h"
 #include "past_op.h"
 
 enum { PAST_DATE_SIZE = sizeof "2026-03-01T12:00:00.000000Z" - 1 };
@@ -37,12 +38,13 @@ struct past_loading {
     op_step log_read;          /* gets the library's status */
     int refusal;               /* the errno of the first log that is not kept, or is denied; or 0 */
     size_t next_rule;          /* in base.report */
-    uint64_t deleted_us;       /* the last deletion of the series that is being read; or 0 */
     struct hashtab seen;       /* hashes of the names */
     struct cairn_commit first; /* the oldest change of a file; or 0 */
     bool was_created;          /* by that change */
     uint64_t created_time;     /* of the directory, if earlier changes must not be shown; or 0 */
     struct cairn_snapshot *before;
+    struct deletion_series series; /* the one that is being read */
+    uint64_t series_author;        /* a hash of the author of its oldest deletion */
 };
 
 /* Lists a directory of the kind PAST_SNAPSHOTS, PAST_FILES or PAST_VERSIONS. With `wants_any`, it

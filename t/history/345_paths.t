@@ -65,6 +65,25 @@ subtest 'a deleted directory' => sub {
         "delete      my team/bare/\ndelete      my team/bare/x\n", 'a snapshot is enough to tell');
 };
 
+subtest 'a series of deletions' => sub {
+    my $make = 'cd proj; for d in s/a s/b t; do mkdir -p $d; for f in 1 2 3; do echo $f >$d/$f; done; done';
+    my $remove = 'cd proj; rm -r s/a; sleep 1.1; rm s/b/1; cairn put "my team/proj/s/b/log" x >/dev/null; rm -r s';
+    my $count = sub { sh("cd proj; find @_ -type f -name '[123]' | wc -l") };
+    for my $options ('', '--limit 2') {
+        my @commands = sh("($make); $remove; cairn log ./s $options") =~ /to undo .*: (cairn undo .*)/g;
+        is(scalar @commands, 1, "log $options prints one command despite a pause and another writer");
+        sh("cd proj; $commands[0]");
+        is($count->('s'), "6\n", 'which restores everything');
+    }
+    like(sh("$remove; cairn undo --last ."), qr{^undoing the removal of my team/proj/s/ by }, '--last');
+    is($count->('s'), "6\n", 'restores the whole directory');
+    is(sh('cd proj; for i in 1 2 3; do cairn undo --last . >/dev/null 2>&1; test -e s/a/1 || echo gone; done'), "gone\ngone\n",
+        'and each further --last takes the one before it back');
+    my ($all) = sh("$make; rm -r s t; cairn undo --last .") =~ /end of a series of 13 deletions; .*: (cairn undo \. .*)/;
+    sh("cd proj; $all");
+    is($count->('s t'), "9\n", 'it prints the command for the other directories');
+};
+
 subtest 'purge' => sub {
     like(sh('cd proj; echo three >f; cairn history purge ./f'), qr{my team/proj/f}, 'takes a file');
     like(sh('cairn history purge ./proj'), qr/is a directory/, 'and no directory');

@@ -46,6 +46,8 @@ subtest 'a deleted directory' => sub {
     cairn('put', 'top/implicit/k', 'v');
     cairn('del', 'top/implicit/k');
     is(versions('top/.cairn-history/implicit'), "k\n", 'a directory that only keys made');
+    cairn('put', "top/keys/$_", 'v') for qw(a/1 a/2 b/1);
+    is(as(0, 'rm -r top/keys') . versions('top/.cairn-history/keys'), "a/1 a/2 b/1\n", 'has one version after rm -r too');
 };
 
 subtest 'a directory that alone has history' => sub {

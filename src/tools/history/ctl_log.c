@@ -3,7 +3,10 @@
  * JSON output has one element for each change. Text output groups the changes by transaction. A
  * command such as `rm -r` makes hundreds of transactions, so the text also collects a *burst*:
  * consecutive transactions of one author that follow each other closely, and that either all delete
- * or all do not. A long burst is abridged, and ends with the command that undoes it. */
+ * or all do not. A long burst is abridged.
+ *
+ * The command that undoes a long burst of writes follows that burst. For deletions, it follows the
+ * whole *series* (ctl_series.h), which can span pauses and other authors' changes. */
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -12,11 +15,13 @@
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 #include "tools/history/ctl_patch.h"
+#include "tools/history/ctl_series.h"
 
 enum {
     BURST_WHOLE_MAX = 20, /* a burst with more changes is abridged */
     BURST_SHOWN = 8,      /* to this many */
     BURST_GAP_US = 1000 * 1000,
+    OPEN_SERIES_MAX = 16,
     KIND_RENAME = CAIRN_LOG_EXPIRE + 1,
     LINE_BYTES = 2 * PAST_KEY_TEXT_BYTES + 80,
 };
@@ -29,12 +34,18 @@ struct line {
 
 struct burst {
     char author[PAST_AUTHOR_BYTES];
-    char by[CAIRN_CLAIM_BYTES_MAX + 1]; /* selects the author in `cairn undo --by`; may be "" */
-    int deletes;                        /* 1 or 0 once it is known, and -1 before */
+    char by[SERIES_BY_BYTES];
+    int deletes; /* 1 or 0 once it is known, and -1 before */
     uint64_t changes, transactions, kinds[KIND_RENAME + 1];
     struct cairn_commit oldest;
     uint64_t oldest_us;
     struct line lines[BURST_WHOLE_MAX]; /* the newest changes */
+};
+
+/* A series whose oldest deletion may not have been read yet. It is unused while it is empty. */
+struct open_series {
+    char by[SERIES_BY_BYTES];
+    struct deletion_series deletions;
 };
 
 struct listing {
@@ -46,6 +57,7 @@ struct listing {
     uint64_t since;             /* the commit time at which the listed period begins */
     struct cairn_commit headed; /* the transaction whose heading was printed last */
     struct burst burst;
+    struct open_series series[OPEN_SERIES_MAX];
     const char *label, *host; /* of the entry that is being shown */
 };
 
@@ -116,22 +128,11 @@ static void print_line(struct listing *listing, const struct line *line, const c
     printf("    %s\n", line->text);
 }
 
-static void print_undo_command(const struct listing *listing)
+static void print_undo_command(const struct listing *listing, const char *what, const char *by,
+                               struct cairn_commit first)
 {
-    const struct past_scope *scope = &listing->scope;
-    const struct burst *burst = &listing->burst;
-    bool needs_flag = scope->prefix.size > 0 && scope->prefix.data[scope->prefix.size - 1] != '/';
-    char id[CAIRN_COMMIT_ID_BYTES];
-    cairn_commit_format(burst->oldest, id);
-    printf("    to undo these and %s later changes: cairn undo %s",
-           burst->by[0] ? "this author's" : "all", needs_flag ? "--prefix " : "");
-    past_print_word(listing->ctl->path ? listing->ctl->path : scope->text);
-    printf(" --to %s~", id);
-    if (burst->by[0]) {
-        fputs(" --by ", stdout);
-        past_print_word(burst->by);
-    }
-    putchar('\n');
+    printf("    to undo %s and %s later changes: ", what, by[0] ? "this author's" : "all");
+    series_print_undo(listing->ctl, &listing->scope, by, first);
 }
 
 static void print_abridged(struct listing *listing)
@@ -169,22 +170,85 @@ static void end_burst(struct listing *listing)
             print_line(listing, &burst->lines[i], burst->author);
         }
     }
-    /* For a key, a short burst stays as scripts know it from 0.2.0. */
-    if ((burst->changes > BURST_WHOLE_MAX && burst->transactions > 1) ||
-        (burst->changes > 0 && burst->deletes == 1 && listing->ctl->path)) {
-        print_undo_command(listing);
+    if (burst->changes > BURST_WHOLE_MAX && burst->transactions > 1 && burst->deletes != 1) {
+        print_undo_command(listing, "these", burst->by, burst->oldest);
     }
     burst->changes = burst->transactions = 0;
     memset(burst->kinds, 0, sizeof burst->kinds);
 }
 
-/* Changes of attributes fit any burst, because a mount updates the times of directories. */
+/* `shown` is the number of its deletions that the listing has. */
+static void end_series(struct listing *listing, struct open_series *series, uint64_t shown)
+{
+    const struct deletion_series *deletions = &series->deletions;
+    /* For a key, a short series stays as scripts know it from 0.2.0. */
+    if ((deletions->count > BURST_WHOLE_MAX && deletions->transactions > 1) ||
+        (deletions->count > 0 && listing->ctl->path)) {
+        char what[80] = "these";
+        if (deletions->count > shown) {
+            snprintf(what, sizeof what, "these and %" PRIu64 " earlier deletion%s,",
+                     deletions->count - shown, past_plural(deletions->count - shown));
+        } else if (listing->burst.deletes != 1 || strcmp(listing->burst.by, series->by) != 0) {
+            snprintf(what, sizeof what, "%" PRIu64 " deletion%s above", shown, past_plural(shown));
+        }
+        end_burst(listing);
+        print_undo_command(listing, what, series->by, deletions->oldest);
+    }
+    series_clear(&series->deletions);
+}
+
+static void add_to_series(struct listing *listing, const struct cairn_log_entry *entry)
+{
+    struct open_series *own = NULL, *spare = &listing->series[0];
+    char by[SERIES_BY_BYTES];
+    series_author(entry, listing->label, by);
+    for (size_t i = 0; i < OPEN_SERIES_MAX; i++) {
+        struct open_series *series = &listing->series[i];
+        bool is_own = series->deletions.count > 0 && strcmp(series->by, by) == 0;
+        if (is_own && !series_is_deletion(entry)) {
+            series_take(&series->deletions, entry);
+        }
+        if (series_ends_at(&series->deletions, entry, is_own && series_is_deletion(entry))) {
+            end_series(listing, series, series->deletions.count);
+        }
+        own = is_own ? series : own;
+        spare = series->deletions.count < spare->deletions.count ? series : spare;
+    }
+    if (!series_is_deletion(entry)) {
+        return;
+    }
+    if (!own) {
+        own = spare;
+        end_series(listing, own, own->deletions.count);
+        memcpy(own->by, by, sizeof by);
+    }
+    series_take(&own->deletions, entry);
+}
+
+/* --limit and --since can cut a series, but its undo must begin at its first deletion. */
+static void end_all_series(struct listing *listing, bool may_be_cut)
+{
+    for (size_t i = 0; i < OPEN_SERIES_MAX; i++) {
+        struct open_series *series = &listing->series[i];
+        uint64_t shown = series->deletions.count;
+        if (shown == 0 || !may_be_cut ||
+            series_extend(listing->ctl, &listing->scope, series->by,
+                          series->deletions.oldest.time - 1, &series->deletions) == 0) {
+            end_series(listing, series, shown);
+        }
+    }
+}
+
+/* Changes of attributes and new directories fit any burst, because a mount that deletes a file
+ * updates or creates the marker of its directory. */
 static void add_to_burst(struct listing *listing, const struct cairn_log_entry *entry,
                          const char *author)
 {
     struct burst *burst = &listing->burst;
     int kind = kind_of(entry);
-    int deletes = kind == CAIRN_LOG_ATTRIBUTES ? -1 : kind == CAIRN_LOG_DELETE;
+    bool is_neutral =
+        kind == CAIRN_LOG_ATTRIBUTES || (kind == CAIRN_LOG_CREATE && !series_is_write(entry));
+    int deletes = is_neutral ? -1 : kind == CAIRN_LOG_DELETE;
     bool is_new = burst->changes == 0 || !is_same_commit(burst->oldest, entry->commit);
     bool fits = strcmp(author, burst->author) == 0 &&
                 entry->time_us + BURST_GAP_US >= burst->oldest_us &&
@@ -192,11 +256,7 @@ static void add_to_burst(struct listing *listing, const struct cairn_log_entry *
     if (is_new && (!fits || burst->changes == 0)) {
         end_burst(listing);
         snprintf(burst->author, sizeof burst->author, "%s", author);
-        snprintf(burst->by, sizeof burst->by, "%s", entry->user[0] ? entry->user : entry->claim);
-        if (listing->label[0]) {
-            snprintf(burst->by, sizeof burst->by, "label:%.*s", (int)strcspn(listing->label, ","),
-                     listing->label);
-        }
+        series_author(entry, listing->label, burst->by);
         burst->deletes = -1;
     }
     if (burst->changes < BURST_WHOLE_MAX) {
@@ -264,6 +324,7 @@ static void show_change(struct listing *listing, const struct cairn_log_entry *e
         }
         patch_print(patch);
     } else {
+        add_to_series(listing, entry);
         add_to_burst(listing, entry, author);
     }
 }
@@ -436,6 +497,9 @@ static int list(struct listing *listing, const struct cairn_log_options *options
         kept.since = 0;
         status = read_changes(listing, &kept, options->since);
     }
+    if (status == 0) {
+        end_all_series(listing, options->limit != 0 || options->since != 0);
+    }
     end_burst(listing);
     if ((status == 0 && !is_short) || listing->count > 0) {
         past_json_end(ctl, listing->count);
@@ -479,6 +543,9 @@ int ctl_log(struct ctl *ctl)
     listing->scope = scope;
     listing->shows_all = shows_all || ctl_flag(ctl, "patch") || ctl_flag(ctl, "follow");
     exit_code = list(listing, &options);
+    for (size_t i = 0; i < OPEN_SERIES_MAX; i++) {
+        series_clear(&listing->series[i].deletions);
+    }
     free(listing);
     if (exit_code == 0 && ctl->argc > 0 && scope.key.size == 0) {
         filter_note_skipped(ctl, scope.prefix);

@@ -1,4 +1,5 @@
 /* `cairn undo`: reads the options, calls cairn_undo once for each target, and explains its report. */
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/internal_key.h"
@@ -16,7 +17,8 @@ struct job {
     struct cairn_undo_options options;
     struct cairn_commit *targets; /* the transactions to undo, newest first; one zero with --to */
     size_t target_count;
-    struct past_scope scope;   /* of --to or --last */
+    struct past_scope scope; /* of --to or --last */
+    struct undo_last last;
     uint64_t to_us;            /* the date of --to */
     json_t *json;              /* the report so far, if the output is JSON */
     struct cairn_commit *done; /* the transactions that the command has committed */
@@ -70,18 +72,40 @@ static int read_last(struct ctl *ctl, struct job *job)
         return ctl_usage("--last takes at most one key or prefix, and no --to");
     }
     job->scope = past_scope_of(ctl, ctl->argc > 0 ? ctl->argv[0] : "");
-    struct undo_last last;
-    int exit_code = undo_last_find(ctl, &job->scope, job->options.by, &last);
+    const struct undo_last *last = &job->last;
+    int exit_code = undo_last_find(ctl, &job->scope, job->options.by, &job->last);
     if (exit_code) {
         return exit_code;
     }
-    char id[CAIRN_COMMIT_ID_BYTES], what[CAIRN_COMMIT_ID_BYTES + PAST_AUTHOR_BYTES + 16];
-    cairn_commit_format(last.commit, id);
-    snprintf(what, sizeof what, "%s by %s at", id, last.author);
-    announce(ctl, what, last.date_us);
+    char name[PAST_KEY_TEXT_BYTES], what[PAST_KEY_TEXT_BYTES + PAST_AUTHOR_BYTES + 32];
+    job->target_count = 1;
     job->options.by = NULL;
-    job->targets[job->target_count++] = last.commit;
+    if (last->directory_size > 0) {
+        job->options.prefix = last->directory;
+        job->options.prefix_size = last->directory_size;
+        job->options.to = last->first.time - 1;
+        job->options.by = last->by[0] ? last->by : NULL;
+        job->to_us = last->date_us;
+        snprintf(what, sizeof what, "the removal of %s by %s at",
+                 past_prefix(last->directory, last->directory_size, name), last->author);
+    } else {
+        job->targets[0] = last->commit;
+        cairn_commit_format(last->commit, name);
+        snprintf(what, sizeof what, "%s by %s at", name, last->author);
+    }
+    announce(ctl, what, last->date_us);
     return 0;
+}
+
+/* After `rm a b`, --last restores only b. */
+static void print_series(const struct ctl *ctl, const struct undo_last *last)
+{
+    if (last->series.count > 0 && last->series.oldest.time < last->first.time) {
+        struct past_scope scope = { .prefix = span_of_string(last->prefix), .text = last->prefix };
+        printf("that is only the end of a series of %" PRIu64 " deletions; to undo all of them: ",
+               last->series.count);
+        series_print_undo(ctl, &scope, last->by, last->series.oldest);
+    }
 }
 
 static int compare_newest_first(const void *left, const void *right)
@@ -141,9 +165,9 @@ static void show_progress(void *arg, uint64_t done, uint64_t total)
 }
 
 /* An undo to a named snapshot needs no rule, but without one the replaced values are not kept. */
-static bool is_undoable(struct ctl *ctl, const struct cairn_undo_options *options)
+static bool is_undoable(struct ctl *ctl)
 {
-    return options->to == 0 || past_is_kept(ctl, span_of_string(ctl->argv[0]));
+    return !ctl_option(ctl, "to") || past_is_kept(ctl, span_of_string(ctl->argv[0]));
 }
 
 static json_t *id_json(struct cairn_commit commit)
@@ -322,7 +346,7 @@ static void print_result(struct ctl *ctl, struct job *job, const struct cairn_un
                past_plural(report->conflict_count));
     }
     putchar('\n');
-    if (count > 0 && !is_undoable(ctl, options)) {
+    if (count > 0 && !is_undoable(ctl)) {
         puts(options->is_dry_run
                  ? "no rule keeps these keys, so create a snapshot first if you may "
                    "want their present values back"
@@ -431,6 +455,9 @@ static int undo_target(struct ctl *ctl, struct job *job, size_t index)
             print_commits(job);
         }
     }
+    if (status == 0 && !ctl_is_json(ctl)) {
+        print_series(ctl, &job->last);
+    }
     fflush(stdout);
     if (report && (options.to != 0 || ctl_flag(ctl, "last")) && job->scope.key.size == 0) {
         filter_note_skipped(ctl, job->scope.prefix);
@@ -454,6 +481,7 @@ int ctl_undo(struct ctl *ctl)
               "read, those are not undone\n",
               stderr);
     }
+    series_clear(&job.last.series);
     mem_free(job.targets);
     mem_free(job.done);
     return exit_code;

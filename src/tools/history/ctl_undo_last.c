@@ -2,12 +2,16 @@
  *
  * The newest entry of a log is often nothing that a user did. A mount stores the time of a directory
  * after a file was added or removed, and a file's ctime after a change of its extended attributes.
- * The search passes over such entries, and over expiries. */
+ * The search passes over such entries, and over expiries.
+ *
+ * The newest transaction of `rm -r` removes an empty directory, which is not what the user wants
+ * back. So the search goes on to the beginning of that series of deletions. */
 #include "tools/history/ctl_undo_last.h"
 
 #include <stdlib.h>
 
 #include "base/file_id.h"
+#include "base/internal_key.h"
 
 enum { FIRST_LIMIT = 16, LIMIT_GROWTH = 8 };
 
@@ -73,6 +77,10 @@ static int search_page(struct ctl *ctl, struct cairn_log_options *options, struc
             best->commit = entry.commit;
             best->date_us = entry.time_us;
             past_author(entry.user, entry.claim, best->author);
+            series_author(&entry, cairn_log_label(log), best->by);
+            best->is_deletion = series_is_deletion(&entry) && options->key_size == 0;
+            snprintf(best->prefix, sizeof best->prefix, "%.*s", (int)options->prefix_size,
+                     options->prefix_size > 0 ? (const char *)options->prefix : "");
         }
         if (status != 0) {
             break;
@@ -119,6 +127,47 @@ static int search_rules(struct ctl *ctl, struct span prefix, const char *by, str
     return searched > 0 ? status : search(ctl, prefix, span_of(NULL, 0), by, best);
 }
 
+/* Sets last->directory if the transaction has removed a directory and changed no other key. */
+static int find_directory(struct ctl *ctl, struct undo_last *last)
+{
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    struct cairn_log_options options = { .commit = last->commit };
+    int status = cairn_log_open(ctl_open(ctl), &options, &log);
+    if (status != 0) {
+        return status;
+    }
+    for (size_t count = 0; count < 2 && (status = cairn_log_next(log, &entry)) == 1;) {
+        struct span key = span_of(entry.key, entry.key_size);
+        if (!internal_key_is_inside(key)) {
+            bool is_directory = ++count == 1 && key_is_directory(key);
+            last->directory_size = is_directory ? key.size : 0;
+            memcpy(last->directory, key.data, last->directory_size);
+        }
+    }
+    cairn_log_close(log);
+    return status < 0 ? status : 0;
+}
+
+static int find_series(struct ctl *ctl, struct undo_last *last)
+{
+    struct past_scope all = { .prefix = span_of_string(last->prefix) };
+    struct deletion_series inside = { 0 };
+    int status = find_directory(ctl, last);
+    if (status == 0 && last->directory_size > 0) {
+        struct past_scope directory = { .prefix = span_of(last->directory, last->directory_size) };
+        status = series_extend(ctl, &directory, last->by, last->commit.time, &inside);
+    }
+    if (inside.transactions > 1) {
+        last->first = inside.oldest;
+        last->date_us = inside.oldest_us;
+    } else {
+        last->directory_size = 0;
+    }
+    series_clear(&inside);
+    return status ? status : series_extend(ctl, &all, last->by, last->commit.time, &last->series);
+}
+
 int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *by,
                    struct undo_last *out)
 {
@@ -126,6 +175,8 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
     int status = scope->key.size > 0 || past_is_kept(ctl, scope->prefix)
                      ? search(ctl, scope->prefix, scope->key, by, out)
                      : search_rules(ctl, scope->prefix, by, out);
+    out->first = out->commit;
+    status = status == 0 && out->is_deletion ? find_series(ctl, out) : status;
     if (status != 0) {
         return past_fail(ctl, status, scope);
     }

@@ -2,16 +2,25 @@
 #ifndef TOOLS_CTL_UNDO_LAST_H
 #define TOOLS_CTL_UNDO_LAST_H
 
-#include "tools/history/ctl_past.h"
+#include "tools/history/ctl_series.h"
 
 struct undo_last {
     struct cairn_commit commit;
-    uint64_t date_us;
+    uint64_t date_us; /* of `first` */
     char author[PAST_AUTHOR_BYTES];
+    char by[SERIES_BY_BYTES];
+    char prefix[CAIRN_KEY_BYTES_MAX + 1]; /* under which it was found */
+    bool is_deletion;
+    struct deletion_series series; /* the one under that prefix that ends with the transaction */
+    /* If it has completed the removal of a directory, the author's changes in that directory are to
+     * be undone from `first` on. Otherwise directory_size is 0, and `first` is `commit`. */
+    struct cairn_commit first;
+    size_t directory_size;
+    uint8_t directory[CAIRN_KEY_BYTES_MAX];
 };
 
 /* Finds the newest transaction that has changed a key in the scope. `by` selects an author, and may
- * be NULL. Returns 0, or prints an error and returns the exit code. */
+ * be NULL. Returns 0, or prints an error and returns the exit code. The caller clears out->series. */
 int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *by,
                    struct undo_last *out);
 

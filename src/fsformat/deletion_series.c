@@ -1,0 +1,84 @@
+/* See deletion_series.h. */
+#include "fsformat/deletion_series.h"
+
+#include "base/file_id.h"
+
+enum { BUSY_PAUSE_S = 1, PAUSE_S = 60, DIRECTORY_PAUSE_S = 3600 };
+
+void series_clear(struct deletion_series *series)
+{
+    hashtab_fini(&series->deleted);
+    *series = (struct deletion_series){ 0 };
+}
+
+/* A mount that deletes a file also sets the times of its directory and its linked inode. It creates the marker of a
+ * directory that has none, before it deletes the last key there. */
+bool series_is_write(const struct cairn_log_entry *entry)
+{
+    bool is_marker = key_is_directory(span_of(entry->key, entry->key_size));
+    switch (entry->kind) {
+    case CAIRN_LOG_ATTRIBUTES:
+        return !is_marker && entry->internal_key_size == 0;
+    case CAIRN_LOG_CREATE:
+        return !is_marker || entry->other_key_size > 0;
+    default:
+        return entry->kind != CAIRN_LOG_EXPIRE;
+    }
+}
+
+static bool has_directory_of(const struct deletion_series *series, struct span key)
+{
+    return series->directory_size > 0 &&
+           span_has_prefix(key, span_of(series->directory, series->directory_size));
+}
+
+static bool is_at(const struct deletion_series *series, struct cairn_commit commit)
+{
+    return series->oldest.time == commit.time && series->oldest.partition == commit.partition;
+}
+
+static bool is_deleted_later(const struct deletion_series *series,
+                             const struct cairn_log_entry *entry)
+{
+    const void *time = hashtab_find(&series->deleted, hash_bytes(entry->key, entry->key_size));
+    return (uintptr_t)time > entry->commit.time;
+}
+
+bool series_ends_at(const struct deletion_series *series, const struct cairn_log_entry *entry,
+                    bool is_deletion)
+{
+    bool is_in_directory = is_deletion
+                               ? has_directory_of(series, span_of(entry->key, entry->key_size))
+                               : series->directory_size > 0;
+    uint64_t pause_s = series->follows_other_write ? BUSY_PAUSE_S
+                       : is_in_directory           ? DIRECTORY_PAUSE_S
+                                                   : PAUSE_S;
+    return series->count > 0 && !is_at(series, entry->commit) &&
+           (series->follows_own_write || (is_deletion && is_deleted_later(series, entry)) ||
+            entry->time_us + pause_s * 1000000 < series->oldest_us);
+}
+
+void series_add(struct deletion_series *series, const struct cairn_log_entry *entry)
+{
+    struct span key = span_of(entry->key, entry->key_size);
+    if (!is_at(series, entry->commit)) {
+        series->transactions++;
+        series->follows_other_write = false;
+    }
+    hashtab_put(&series->deleted, hash_bytes(key.data, key.size),
+                (void *)(uintptr_t)entry->commit.time);
+    series->count++;
+    series->oldest = entry->commit;
+    series->oldest_us = entry->time_us;
+    if (key_is_directory(key) && entry->other_key_size == 0 &&
+        key.size <= sizeof series->directory && !has_directory_of(series, key)) {
+        memcpy(series->directory, key.data, key.size);
+        series->directory_size = key.size;
+    }
+}
+
+void series_note_write(struct deletion_series *series, bool is_own)
+{
+    series->follows_own_write |= series->count > 0 && is_own;
+    series->follows_other_write |= series->count > 0 && !is_own;
+}

@@ -1,0 +1,39 @@
+/* Finds where a *series of deletions* begins. `rm -r` makes one transaction for each file, and a
+ * user who wants the directory back needs the time before the first of them. `cairn log`, `cairn
+ * undo --last` and the mount's `.cairn-history` use this.
+ *
+ * The caller reads a log newest first. For each entry it first asks series_ends_at, and then passes
+ * a deletion to series_add, and a write (series_is_write) to series_note_write. A series ends at:
+ *
+ * - a write by its author, because the state before the series must have that write
+ * - a write by another author, unless the deletions went on meanwhile
+ * - an earlier deletion of one of its keys, which somebody has restored in between
+ * - a pause of a minute, or of an hour within a directory that the series has removed */
+#ifndef FSFORMAT_DELETION_SERIES_H
+#define FSFORMAT_DELETION_SERIES_H
+
+#include "base/hashtab.h"
+#include "client/cairn.h"
+
+/* A zeroed struct is empty. */
+struct deletion_series {
+    uint64_t count, transactions;
+    struct hashtab deleted; /* by the hash of a key: the commit time of its deletion */
+    struct cairn_commit oldest;
+    uint64_t oldest_us;
+    bool follows_own_write, follows_other_write; /* such a write precedes `oldest` */
+    size_t directory_size;                       /* of the removed directory; 0: there is none */
+    uint8_t directory[CAIRN_KEY_BYTES_MAX];
+};
+
+/* Frees its memory, and makes it empty. */
+void series_clear(struct deletion_series *series);
+/* Whether the series is not empty, and neither this entry nor an older one can belong to it. */
+bool series_ends_at(const struct deletion_series *series, const struct cairn_log_entry *entry,
+                    bool is_deletion);
+void series_add(struct deletion_series *series, const struct cairn_log_entry *entry);
+/* Whether an entry that is no deletion changes what a user would want back. */
+bool series_is_write(const struct cairn_log_entry *entry);
+void series_note_write(struct deletion_series *series, bool is_own);
+
+#endif

@@ -1,0 +1,98 @@
+/* See ctl_series.h. */
+#include "tools/history/ctl_series.h"
+
+/* A log without a limit searches the whole history for hard links before its first entry. */
+enum { FIRST_LIMIT = 256, LIMIT_GROWTH = 8 };
+
+void series_author(const struct cairn_log_entry *entry, const char *label,
+                   char out[SERIES_BY_BYTES])
+{
+    if (label[0]) {
+        snprintf(out, SERIES_BY_BYTES, "label:%.*s", (int)strcspn(label, ","), label);
+    } else {
+        snprintf(out, SERIES_BY_BYTES, "%s", entry->user[0] ? entry->user : entry->claim);
+    }
+}
+
+bool series_is_deletion(const struct cairn_log_entry *entry)
+{
+    return entry->kind == CAIRN_LOG_DELETE && entry->other_key_size == 0;
+}
+
+void series_take(struct deletion_series *series, const struct cairn_log_entry *entry)
+{
+    if (series_is_deletion(entry)) {
+        series_add(series, entry);
+    } else if (series_is_write(entry)) {
+        series_note_write(series, true);
+    }
+}
+
+/* Returns 1 if the limit was too low, 0, or an error. */
+static int read_series(struct ctl *ctl, const struct cairn_log_options *options,
+                       struct deletion_series *series)
+{
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    uint64_t count = 0;
+    int status = cairn_log_open(ctl_open(ctl), options, &log);
+    if (status != 0) {
+        return status;
+    }
+    while ((status = cairn_log_next(log, &entry)) == 1 &&
+           !series_ends_at(series, &entry, series_is_deletion(&entry))) {
+        series_take(series, &entry);
+        count++;
+    }
+    cairn_log_close(log);
+    return status < 0 ? status : count == options->limit;
+}
+
+int series_extend(struct ctl *ctl, const struct past_scope *scope, const char *by, uint64_t until,
+                  struct deletion_series *series)
+{
+    struct cairn_log_options options = { .prefix = scope->prefix.data,
+                                         .prefix_size = scope->prefix.size,
+                                         .key = scope->key.data,
+                                         .key_size = scope->key.size,
+                                         .by = by[0] ? by : NULL,
+                                         .until = until,
+                                         .newest_first = true,
+                                         .limit = FIRST_LIMIT };
+    struct deletion_series known = *series;
+    int status;
+    while ((status = read_series(ctl, &options, series)) == 1) {
+        options.limit *= LIMIT_GROWTH;
+        known.deleted = series->deleted; /* adding the same deletions again does not change it */
+        *series = known;
+    }
+    return status;
+}
+
+void series_print_undo(const struct ctl *ctl, const struct past_scope *scope, const char *by,
+                       struct cairn_commit first)
+{
+    bool is_path = ctl->path && strcmp(scope->text, ctl->path_key) == 0;
+    const char *argument = is_path ? ctl->path : scope->text;
+    bool is_literal = !is_path && (argument[0] == '-' || ctl->literal_from == 0);
+    char id[CAIRN_COMMIT_ID_BYTES];
+    cairn_commit_format(first, id);
+    fputs("cairn undo", stdout);
+    if (scope->prefix.size > 0 && !key_is_directory(scope->prefix)) {
+        fputs(" --prefix", stdout);
+    }
+    if (!is_literal) {
+        putchar(' ');
+        past_print_word(argument);
+    }
+    printf(" --to %s~", id);
+    if (by[0]) {
+        fputs(" --by ", stdout);
+        past_print_word(by);
+    }
+    if (is_literal) {
+        fputs(" -- ", stdout);
+        past_print_word(argument);
+    }
+    putchar('\n');
+}

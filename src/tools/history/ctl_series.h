@@ -1,0 +1,27 @@
+/* One author's series of deletions (fsformat/deletion_series.h), and the command that undoes
+ * it. Others' writes do not end such a series, because an undo with --by leaves them alone. */
+#ifndef TOOLS_CTL_SERIES_H
+#define TOOLS_CTL_SERIES_H
+
+#include "base/file_id.h"
+#include "fsformat/deletion_series.h"
+#include "tools/history/ctl_past.h"
+
+enum { SERIES_BY_BYTES = CAIRN_CLAIM_BYTES_MAX + 1 };
+
+/* Writes the argument of --by that selects the entry's author. It is "" if there is none. */
+void series_author(const struct cairn_log_entry *entry, const char *label,
+                   char out[SERIES_BY_BYTES]);
+/* A rename is no deletion. */
+bool series_is_deletion(const struct cairn_log_entry *entry);
+/* Takes an entry of the series' author at which the series does not end. */
+void series_take(struct deletion_series *series, const struct cairn_log_entry *entry);
+/* Reads the author's changes from the commit time `until` backwards, as far as the series goes.
+ * Returns a status. */
+int series_extend(struct ctl *ctl, const struct past_scope *scope, const char *by, uint64_t until,
+                  struct deletion_series *series);
+/* Prints the line "cairn undo …" that undoes the author's changes from `first` on. */
+void series_print_undo(const struct ctl *ctl, const struct past_scope *scope, const char *by,
+                       struct cairn_commit first);
+
+#endif

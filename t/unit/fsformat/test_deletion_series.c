@@ -1,0 +1,81 @@
+/* Tests where a series of deletions ends, with pauses that a system test could not wait for. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "fsformat/deletion_series.h"
+
+struct step {
+    uint64_t age_s;
+    enum cairn_log_kind kind;
+    const char *key;
+    bool is_by_others;
+};
+
+/* Returns the number of deletions in the newest series. */
+static uint64_t count_series(const struct step *steps, size_t count)
+{
+    struct deletion_series series = { 0 };
+    for (size_t i = 0; i < count; i++) {
+        struct cairn_log_entry entry = { .kind = steps[i].kind,
+                                         .key = steps[i].key,
+                                         .key_size = strlen(steps[i].key),
+                                         .commit.time = count - i,
+                                         .time_us = (100000 - steps[i].age_s) * 1000000 };
+        bool is_deletion = entry.kind == CAIRN_LOG_DELETE;
+        if (series_ends_at(&series, &entry, is_deletion)) {
+            break;
+        }
+        if (is_deletion) {
+            series_add(&series, &entry);
+        } else if (series_is_write(&entry)) {
+            series_note_write(&series, !steps[i].is_by_others);
+        }
+    }
+    uint64_t found = series.count;
+    series_clear(&series);
+    return found;
+}
+
+#define ASSERT_SERIES(expected, ...)                                                               \
+    assert_int_equal(count_series((struct step[]){ __VA_ARGS__ },                                  \
+                                  sizeof((struct step[]){ __VA_ARGS__ }) / sizeof(struct step)),   \
+                     expected)
+#define OWN(age_s, kind, key)                                                                      \
+    {                                                                                              \
+        age_s, CAIRN_LOG_##kind, key, false                                                        \
+    }
+#define OTHER(age_s, kind, key)                                                                    \
+    {                                                                                              \
+        age_s, CAIRN_LOG_##kind, key, true                                                         \
+    }
+
+static void test_pauses(void **state)
+{
+    ASSERT_SERIES(2, OWN(0, DELETE, "d/a"), OWN(50, DELETE, "d/b"), OWN(200, DELETE, "d/c"));
+    ASSERT_SERIES(4, OWN(0, DELETE, "d/"), OWN(0, DELETE, "d/e/"), OWN(900, ATTRIBUTES, "d/"),
+                  OWN(900, DELETE, "d/e/a"), OWN(1800, DELETE, "d/b"), OWN(9000, DELETE, "d/c"));
+    ASSERT_SERIES(2, OWN(0, DELETE, "d/"), OWN(0, DELETE, "d/a"), OWN(900, DELETE, "other"));
+}
+
+static void test_writes(void **state)
+{
+    ASSERT_SERIES(1, OWN(0, DELETE, "d/a"), OWN(0, UPDATE, "d/a"), OWN(0, DELETE, "d/b"));
+    ASSERT_SERIES(1, OWN(0, DELETE, "d/a"), OTHER(0, CREATE, "d/a"), OWN(0, DELETE, "d/a"));
+    ASSERT_SERIES(2, OWN(0, DELETE, "d/a"), OWN(0, CREATE, "d/"), OWN(0, DELETE, "d/b"));
+    ASSERT_SERIES(3, OWN(0, DELETE, "d/a"), OTHER(0, UPDATE, "d/a"), OWN(0, DELETE, "d/b"),
+                  OWN(30, DELETE, "d/c"), OTHER(35, CREATE, "d/c"), OWN(40, DELETE, "d/e"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_pauses),
+        cmocka_unit_test(test_writes),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
