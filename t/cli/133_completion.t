@@ -32,6 +32,7 @@ is(choices('get', '--consistency', ''), 'lease linearizable stale', 'values of a
 is(choices('scan', '--output', '=', 'js'), 'json jsonl', 'behind a =, too');
 is(choices('get', ''), 'fruit/ music/', 'folders of keys, none that the shell would have to quote');
 is(choices('get', 'fruit/ap'), 'fruit/apple fruit/apricot', 'keys');
+is(choices(@$_, 'fruit/b'), 'fruit/berry', "also where a path would do: @$_") for ['log'], [qw(history purge)];
 is(choices('mget', 'a', 'fruit/b'), 'fruit/berry', 'each of many');
 is(choices('put', 'fruit/apple', 'fruit/'), '', 'a value is nobody\'s guess');
 is(choices('health', ''), '', 'nothing, where there is nothing to say');

@@ -100,8 +100,9 @@ _cairn() {
         local name=''
         ((count < 0)) || name=${names[count]}
         case ${name//[][…]/} in
-        KEY | PREFIX | *'KEY|PREFIX')
+        KEY | PREFIX | *'|PATH')
             _cairn_keys
+            [[ $name == *PATH* && $word == [./]* ]] && compopt -o default 2>/dev/null
             return
             ;;
         WHEN) choice=$(_cairn_snapshots) ;;

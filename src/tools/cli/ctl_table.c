@@ -435,7 +435,7 @@ const struct ctl_command ctl_commands[] = {
         .name = "history keep",
         .group = group_history,
         .summary = "keep the old versions of the keys under a prefix",
-        .arguments = "PREFIX",
+        .arguments = "PREFIX|PATH",
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_history_keep,
@@ -476,7 +476,7 @@ const struct ctl_command ctl_commands[] = {
         .name = "history stop",
         .group = group_history,
         .summary = "remove a rule and the history that it keeps",
-        .arguments = "PREFIX",
+        .arguments = "PREFIX|PATH",
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_history_stop,
@@ -490,7 +490,7 @@ const struct ctl_command ctl_commands[] = {
         .name = "history purge",
         .group = group_history,
         .summary = "erase a key's old values, such as a leaked secret",
-        .arguments = "KEY",
+        .arguments = "KEY|PATH",
         .arguments_min = 1,
         .arguments_max = 1,
         .run = ctl_history_purge,
@@ -504,7 +504,7 @@ const struct ctl_command ctl_commands[] = {
         .name = "snapshot create",
         .group = group_history,
         .summary = "keep the present state under a name",
-        .arguments = "NAME [PREFIX]",
+        .arguments = "NAME [PREFIX|PATH]",
         .arguments_min = 1,
         .arguments_max = 2,
         .run = ctl_snapshot_create,
@@ -607,12 +607,12 @@ const struct ctl_command ctl_commands[] = {
         .name = "undo",
         .group = group_history,
         .summary = "bring back deleted or changed files, or undo a transaction",
-        .arguments = "[TRANSACTION…|KEY|PREFIX]",
+        .arguments = "[TRANSACTION…|KEY|PREFIX|PATH]",
         .arguments_max = -1,
         .run = ctl_undo,
         .options = {
-            { "to", 0, "WHEN", "undo the changes of KEY or PREFIX after this point" },
-            { "last", 0, NULL, "undo the newest transaction that changed KEY or PREFIX, or any key" },
+            { "to", 0, "WHEN", "undo the changes of KEY, PREFIX or PATH after this point" },
+            { "last", 0, NULL, "undo the newest change of KEY, PREFIX or PATH (default: of any key)" },
             { "by", 0, "USER", "undo only the changes of this user, claim (uid:1000) or label (label:NAME)" },
             { "dry-run", 'n', NULL, "list what would change, and change nothing" },
             { "skip-conflicts", 0, NULL, "leave conflicting keys as they are, and undo the rest" },
@@ -622,27 +622,29 @@ const struct ctl_command ctl_commands[] = {
             AS_PREFIX,
         },
         .details =
-            "To bring back a deleted directory, find the oldest of its deletes with `cairn log "
-            "DIR/`, and run `cairn undo DIR/ --to ID~` with that transaction's id; the ~ means "
-            "just before it. A time such as 10m (ago) works too. This needs a history rule or a "
-            "snapshot from before the mistake; `cairn history list` shows the rules.\n\n"
+            "To bring back a deleted directory, run `cairn undo --last ./DIR`. Or give a time with "
+            "--to, such as 10m (ago), or ID~ for just before a transaction in `cairn log`. This "
+            "needs a history rule or a snapshot from before the mistake; `cairn history list` "
+            "shows the rules.\n\n"
             "An undo restores values, modes, owners, times, links and extended attributes in one "
             "transaction, which can itself be undone while a rule keeps the keys. Locks and "
             "expired keys are not restored. Of a transaction, only the keys that have history and "
             "that you may read are undone.\n\n"
-            "--last undoes one whole transaction, and `rm -r` makes one for each file. Like `git "
-            "revert HEAD`, a second --last takes the first one back. To go further back, give "
-            "several transactions; they are undone one by one, newest first.\n\n"
+            "--last undoes one whole transaction. If that removed a directory, it also undoes the "
+            "deletions that emptied the directory. Like `git revert HEAD`, a second --last takes "
+            "the first one back. To go further back, give several transactions; they are undone "
+            "one by one, newest first.\n\n"
             "A file that was moved into PREFIX is moved out again. A file that was moved out is "
             "moved back only if it is exactly what the undo restores; a new or changed one stays "
-            "where it is. The output marks these keys as outside.\n\n"
+            "where it is. The output marks these keys as outside. Names that a rule excludes "
+            "count as outside too.\n\n"
             "With TRANSACTION, --last or --by, a key that others have changed since is a conflict. "
             "The command then changes nothing, names the conflicts and exits with 4. With --to "
             "alone, it undoes everyone's changes, and a key that is written all the time is a "
             "conflict.\n\n"
             "WHEN is as for `cairn diff`. The argument is a prefix if it is empty or ends in /.",
         .examples = {
-            "cairn undo project/src/ --to 10m",
+            "cairn undo ./src --to 10m",
             "cairn undo --last config/ --by alice --dry-run",
             "cairn undo 6629c1a04e7d3000-17",
         },
