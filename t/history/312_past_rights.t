@@ -75,6 +75,13 @@ shell('mv shared/gone shared/moved; rm shared/gone2');
 as_ann('undo', $id, '--overwrite-conflicts');
 is(shell('cat shared/moved'), "ann\n", 'also a write to an inode that has other names by now');
 
+shell('echo 1 > private/moved-in; echo 2 > private/linked-in; mkdir shared/drop');
+my $before_drop = last_transaction('shared/');
+shell('mv private/moved-in shared/drop; ln private/linked-in shared/drop; rm private/linked-in; cd shared/drop; echo 3 > new; ln new new2');
+is(join(' ', map { "$_->{key}:$_->{cause}" }
+    @{ json('--token-file', "$folder/ann", qw(undo shared/drop/ --skip-conflicts --to), $before_drop)->{conflicts} }),
+    'shared/drop/linked-in:only_copy shared/drop/moved-in:only_copy', 'her undo leaves files that came from keys that she may not read');
+
 cairn(qw(user add eve --read shared/ --save), "$folder/eve");
 shell('cd shared; echo 1 > plain; echo 1 > one; ln one two; setfattr -n user.a -v 1 plain');
 for my $change ('echo 2 > plain', 'echo 2 >> one', 'setfattr -n user.a -v 2 plain', 'rm two') {

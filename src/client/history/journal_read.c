@@ -386,3 +386,8 @@ struct span core_log_excluded_key(const struct core_log *log)
                ? span_of(log->source->excluded_key.data, log->source->excluded_key.len)
                : span_of(NULL, 0);
 }
+
+bool core_log_hides_other_key(const struct core_log *log)
+{
+    return log->source && log->source->hides_other_key;
+}

@@ -239,6 +239,9 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     note_selected(undo, record, entry);
     if (record->is_deleted) {
         set_origin(record, NULL, entry->commit.time);
+    } else if (core_log_hides_other_key(undo->log)) {
+        set_origin(record, NULL, entry->commit.time);
+        record->arrival.time = entry->commit.time;
     }
     return entry->other_key_size > 0 ? note_rename(undo, record, entry) : 0;
 }

@@ -1,14 +1,16 @@
 /* Keeps an undo from removing the only copy of a file that is older than the undone changes.
  *
  * An undo deletes or overwrites what the selected changes have put at a key. If they brought the
- * file in from an outside key, it normally returns there. It cannot in three cases, and the inside
+ * file in from an outside key, it normally returns there. It cannot in four cases, and the inside
  * key then has a conflict:
  *
  * - Another file is at the outside key now.
+ * - The user may not read the outside key.
  * - Several files came through that key. Only the first one returns. The log does not say where the
  *   others were before, so their modification time must tell whether they are new.
  * - The file came as a hard link, and its other names have been removed since. */
 #include "base/hlc.h"
+#include "client/history/journal_merge.h"
 #include "client/history/undo_private.h"
 
 /* Returns the commit time after which the selected changes lie. */
@@ -42,7 +44,8 @@ static int note_creation(struct undo *undo, const struct cairn_log_entry *entry)
         struct span key = span_of(entry->other_key, entry->other_key_size);
         const struct undo_record *first = key.size > 0 ? undo_find(undo, key) : NULL;
         undo->plan.records[undo->at]->is_native |=
-            key.size == 0 || (first && first->is_selected && !first->is_outside);
+            key.size == 0 ? !core_log_hides_other_key(undo->log)
+                          : first && first->is_selected && !first->is_outside;
     }
     return 0;
 }
@@ -103,7 +106,10 @@ static bool gets_old_value(const struct undo_record *record)
 static bool loses_arrival(const struct undo *undo, const struct undo_record *record)
 {
     const struct undo_record *from = record->arrival.from, *origin = record->origin;
-    if (!from || (from->may_be_temporary && !from->has_old)) {
+    if (!from) {
+        return record->arrival.time != 0;
+    }
+    if (from->may_be_temporary && !from->has_old) {
         return false;
     }
     if (record->arrival.time == from->moved_time) {

@@ -30,8 +30,8 @@ struct undo_change {
 
 /* The last rename that has brought a file in from an outside key. */
 struct undo_arrival {
-    struct undo_record *from; /* NULL: there was none */
-    uint64_t time;
+    struct undo_record *from; /* NULL if the user may not read it */
+    uint64_t time;            /* 0: there was none */
 };
 
 /* One stored record that the undo may write, or needs to know. */

@@ -74,18 +74,16 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
                                                : may_list(request, entry->key);
 }
 
-static void hide_unreadable(struct request *request, ProtobufCBinaryData *key)
-{
-    if (key->len > 0 && !tickets_may_read(request, span_of(key->data, key->len))) {
-        key->len = 0;
-    }
-}
-
 /* Returns false if out of memory. */
 static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
 {
-    hide_unreadable(request, &entry->other_key);
-    hide_unreadable(request, &entry->excluded_key);
+    ProtobufCBinaryData *key =
+        entry->excluded_key.len > 0 ? &entry->excluded_key : &entry->other_key;
+    struct span other = span_of(key->data, key->len);
+    if (other.size > 0 && !tickets_may_read(request, other)) {
+        entry->hides_other_key = !internal_key_is_inside(other);
+        key->len = 0;
+    }
     if (!entry->old_attributes) {
         return true;
     }
