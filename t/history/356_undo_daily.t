@@ -67,6 +67,11 @@ subtest '--last' => sub {
     syscall(188, my $path = $mount->path('k/m/f'), my $name = 'user.a', my $value = '1', 1, 0) == 0 or die "setxattr: $!";
     cairn(qw(undo --last k/m/f));
     is(xattr($mount->path('k/m/f'), 'user.a'), undef, "and over a file's ctime");
+    cairn('put', 'k/m/copy', $_) for '', 'text';
+    cairn(qw(undo --last k/m/));
+    is(contents('k/m/copy'), '', 'a file that was created and then filled is gone');
+    cairn(qw(undo --last k/m/));
+    is(contents('k/m/copy'), 'k/m/copy=text', 'and returns full');
 };
 
 subtest 'the resolved time' => sub {

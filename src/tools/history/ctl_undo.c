@@ -80,14 +80,15 @@ static int read_last(struct ctl *ctl, struct job *job)
     char name[PAST_KEY_TEXT_BYTES], what[PAST_KEY_TEXT_BYTES + PAST_AUTHOR_BYTES + 32];
     job->target_count = 1;
     job->options.by = NULL;
-    if (last->directory_size > 0) {
-        job->options.prefix = last->directory;
-        job->options.prefix_size = last->directory_size;
+    if (last->key_size > 0) {
+        job->options.prefix = job->options.key = last->key;
+        *(last->is_deletion ? &job->options.prefix_size : &job->options.key_size) = last->key_size;
         job->options.to = last->first.time - 1;
         job->options.by = last->by[0] ? last->by : NULL;
         job->to_us = last->date_us;
-        snprintf(what, sizeof what, "the removal of %s by %s at",
-                 past_prefix(last->directory, last->directory_size, name), last->author);
+        snprintf(what, sizeof what, "the %s of %s by %s at",
+                 last->is_deletion ? "removal" : "creation",
+                 past_prefix(last->key, last->key_size, name), last->author);
     } else {
         job->targets[0] = last->commit;
         cairn_commit_format(last->commit, name);

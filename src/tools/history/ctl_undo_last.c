@@ -5,7 +5,8 @@
  * The search passes over such entries, and over expiries.
  *
  * The newest transaction of `rm -r` removes an empty directory, which is not what the user wants
- * back. So the search goes on to the beginning of that series of deletions. */
+ * back. So the search goes on to the beginning of that series of deletions. Likewise, `cp` can create
+ * an empty file in one transaction and fill it in the next. */
 #include "tools/history/ctl_undo_last.h"
 
 #include <stdlib.h>
@@ -13,7 +14,7 @@
 #include "base/file_id.h"
 #include "base/internal_key.h"
 
-enum { FIRST_LIMIT = 16, LIMIT_GROWTH = 8 };
+enum { FIRST_LIMIT = 16, LIMIT_GROWTH = 8, FILL_US = 5 * 1000 * 1000 };
 
 static int read_meta(struct ctl *ctl, struct span key, uint64_t time, struct cairn_meta *out)
 {
@@ -79,6 +80,7 @@ static int search_page(struct ctl *ctl, struct cairn_log_options *options, struc
             past_author(entry.user, entry.claim, best->author);
             series_author(&entry, cairn_log_label(log), best->by);
             best->is_deletion = series_is_deletion(&entry) && options->key_size == 0;
+            best->is_first_write = entry.kind == CAIRN_LOG_UPDATE && entry.old_size == 0;
             snprintf(best->prefix, sizeof best->prefix, "%.*s", (int)options->prefix_size,
                      options->prefix_size > 0 ? (const char *)options->prefix : "");
         }
@@ -127,8 +129,8 @@ static int search_rules(struct ctl *ctl, struct span prefix, const char *by, str
     return searched > 0 ? status : search(ctl, prefix, span_of(NULL, 0), by, best);
 }
 
-/* Sets last->directory if the transaction has removed a directory and changed no other key. */
-static int find_directory(struct ctl *ctl, struct undo_last *last)
+/* Sets last->key if the transaction has changed only one key. */
+static int find_only_key(struct ctl *ctl, struct undo_last *last)
 {
     struct cairn_log *log;
     struct cairn_log_entry entry;
@@ -140,9 +142,8 @@ static int find_directory(struct ctl *ctl, struct undo_last *last)
     for (size_t count = 0; count < 2 && (status = cairn_log_next(log, &entry)) == 1;) {
         struct span key = span_of(entry.key, entry.key_size);
         if (!internal_key_is_inside(key)) {
-            bool is_directory = ++count == 1 && key_is_directory(key);
-            last->directory_size = is_directory ? key.size : 0;
-            memcpy(last->directory, key.data, last->directory_size);
+            last->key_size = ++count == 1 ? key.size : 0;
+            memcpy(last->key, key.data, last->key_size);
         }
     }
     cairn_log_close(log);
@@ -152,20 +153,59 @@ static int find_directory(struct ctl *ctl, struct undo_last *last)
 static int find_series(struct ctl *ctl, struct undo_last *last)
 {
     struct past_scope all = { .prefix = span_of_string(last->prefix) };
+    struct past_scope directory = { .prefix = span_of(last->key, last->key_size) };
     struct deletion_series inside = { 0 };
-    int status = find_directory(ctl, last);
-    if (status == 0 && last->directory_size > 0) {
-        struct past_scope directory = { .prefix = span_of(last->directory, last->directory_size) };
-        status = series_extend(ctl, &directory, last->by, last->commit.time, &inside);
-    }
+    int status = key_is_directory(directory.prefix)
+                     ? series_extend(ctl, &directory, last->by, last->commit.time, &inside)
+                     : 0;
     if (inside.transactions > 1) {
         last->first = inside.oldest;
         last->date_us = inside.oldest_us;
-    } else {
-        last->directory_size = 0;
     }
     series_clear(&inside);
     return status ? status : series_extend(ctl, &all, last->by, last->commit.time, &last->series);
+}
+
+/* `cairn log` shows these two transactions as one, too. */
+static int find_creation(struct ctl *ctl, struct undo_last *last)
+{
+    struct cairn_log_options options = { .key = last->key,
+                                         .key_size = last->key_size,
+                                         .until = last->commit.time - 1,
+                                         .newest_first = true,
+                                         .limit = 1 };
+    struct cairn_log *log;
+    struct cairn_log_entry entry;
+    char by[SERIES_BY_BYTES];
+    if (last->key_size == 0 || key_is_directory(span_of(last->key, last->key_size))) {
+        return 0;
+    }
+    int status = cairn_log_open(ctl_open(ctl), &options, &log);
+    if (status != 0) {
+        return status;
+    }
+    if ((status = cairn_log_next(log, &entry)) == 1) {
+        series_author(&entry, cairn_log_label(log), by);
+        if (entry.kind == CAIRN_LOG_CREATE && entry.size == 0 && entry.other_key_size == 0 &&
+            entry.time_us + FILL_US >= last->date_us && strcmp(by, last->by) == 0) {
+            last->first = entry.commit;
+            last->date_us = entry.time_us;
+        }
+    }
+    cairn_log_close(log);
+    return status < 0 ? status : 0;
+}
+
+static int find_first(struct ctl *ctl, struct undo_last *last)
+{
+    int status = 0;
+    last->first = last->commit;
+    if (last->is_deletion || last->is_first_write) {
+        status = find_only_key(ctl, last);
+        status = status ? status : (last->is_deletion ? find_series : find_creation)(ctl, last);
+    }
+    last->key_size = last->first.time == last->commit.time ? 0 : last->key_size;
+    return status;
 }
 
 int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *by,
@@ -175,8 +215,7 @@ int undo_last_find(struct ctl *ctl, const struct past_scope *scope, const char *
     int status = scope->key.size > 0 || past_is_kept(ctl, scope->prefix)
                      ? search(ctl, scope->prefix, scope->key, by, out)
                      : search_rules(ctl, scope->prefix, by, out);
-    out->first = out->commit;
-    status = status == 0 && out->is_deletion ? find_series(ctl, out) : status;
+    status = status ? status : find_first(ctl, out);
     if (status != 0) {
         return past_fail(ctl, status, scope);
     }

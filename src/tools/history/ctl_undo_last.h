@@ -10,13 +10,13 @@ struct undo_last {
     char author[PAST_AUTHOR_BYTES];
     char by[SERIES_BY_BYTES];
     char prefix[CAIRN_KEY_BYTES_MAX + 1]; /* under which it was found */
-    bool is_deletion;
+    bool is_deletion, is_first_write;     /* the latter: it has filled an empty file */
     struct deletion_series series; /* the one under that prefix that ends with the transaction */
-    /* If it has completed the removal of a directory, the author's changes in that directory are to
-     * be undone from `first` on. Otherwise directory_size is 0, and `first` is `commit`. */
+    /* If it has completed the removal of a directory or the creation of a file, the author's changes
+     * of `key` are to be undone from `first` on. Otherwise key_size is 0, and `first` is `commit`. */
     struct cairn_commit first;
-    size_t directory_size;
-    uint8_t directory[CAIRN_KEY_BYTES_MAX];
+    size_t key_size;
+    uint8_t key[CAIRN_KEY_BYTES_MAX];
 };
 
 /* Finds the newest transaction that has changed a key in the scope. `by` selects an author, and may
