@@ -71,6 +71,10 @@ END
     undo($err);
     is((shell('cat edited deleted mode link2; ls'))[1] =~ s/\n/ /gr, 'old old old old deleted edited link2 linked mode ', 'which works');
     is((shell('cairn run --label idle -- true'))[2], "cairn: run idle changed no file or key that has history\n", 'a run without changes');
+    unlike((shell(q{cairn run -- sh -c 'touch brief; rm brief'}))[2], qr/to undo/, 'or without lasting ones, has no undo');
+    like((shell(q{cairn -o json run --label j -- sh -c 'printf partial >&2; touch json' 2>&1 | tail -1; rm json}))[1],
+        qr{\A\{"label":"j","complete":true,"conflicts":0,.*"created":1,"undo":"cairn undo w/p/ --to [^"]*"\}\n\z}, 'the report in JSON');
+    like((shell('cd ..; cairn run -- true'))[2], qr{changes under w/p/ can be undone}, 'the warning names the rules further down');
     $err = (shell(q{unset CAIRN_ENDPOINTS; cairn run -- sh -c 'mkdir many; cd many; touch $(seq 30)'}))[2];
     like($err, qr/\A.*the mount's cluster.*\n(?:  created .*\n){10}  \.\.\.\ncairn: run \S+: 31 created\nto undo this run: cairn --endpoints \S+ undo /, "it is bounded, and names the mount's cluster if necessary");
     delete local $ENV{CAIRN_ENDPOINTS};

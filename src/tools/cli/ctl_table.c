@@ -670,8 +670,9 @@ const struct ctl_command ctl_commands[] = {
             "Only keys that a history rule keeps can be undone. If no rule keeps the working "
             "directory, it warns first, and on a terminal asks whether to go on.\n\n"
             "Signals and the terminal are passed on. Exits with the command's status, or with 125 "
-            "if it has not started the command. `cairn log` and `cairn undo` select the run with "
-            "--by label:NAME. The variable CAIRN_LABEL labels a cairn command without a run.",
+            "if it cannot set up the run. With -o json, the report is the last line of standard "
+            "error. `cairn log` and `cairn undo` select the run with --by label:NAME. The variable "
+            "CAIRN_LABEL labels a cairn command without a run.",
         .examples = {
             "cairn run -- ./refactor.sh",
             "cairn run --label migration-42 -- psql -f migrate.sql",

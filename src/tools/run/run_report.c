@@ -47,13 +47,13 @@ static struct span directory_of(const struct run *run)
     return span_of(run->directory.key, run->directory.key_size);
 }
 
-static void print_cairn(const struct run *run)
+static void print_cairn(const struct run *run, FILE *file)
 {
-    fputs("cairn ", stderr);
+    fputs("cairn ", file);
     if (run->names_endpoints) {
-        fputs("--endpoints ", stderr);
-        past_write_word(stderr, run->ctl->endpoints);
-        fputc(' ', stderr);
+        fputs("--endpoints ", file);
+        past_write_word(file, run->ctl->endpoints);
+        fputc(' ', file);
     }
 }
 
@@ -71,6 +71,17 @@ static size_t find_rule(const struct run *run, const struct cairn_history_report
         }
     }
     return best;
+}
+
+static bool is_outermost(const struct cairn_history_report *catalog, size_t index)
+{
+    for (size_t i = 0; i < catalog->rule_count; i++) {
+        if (i != index && span_has_prefix(prefix_of_rule(&catalog->rules[index]),
+                                          prefix_of_rule(&catalog->rules[i]))) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Only the nodes match patterns. They refuse the log of an excluded directory's marker. */
@@ -131,8 +142,15 @@ bool run_check_history(const struct run *run, const struct cairn_history_report 
              run->is_on_mount && run->directory.key_size > 0
                  ? past_prefix(run->directory.key, run->directory.key_size, shown)
                  : "the cluster's keys");
+    for (size_t i = 0; !has_rule && i < catalog->rule_count; i++) {
+        const struct cairn_history_rule *below = &catalog->rules[i];
+        if (span_has_prefix(prefix_of_rule(below), directory_of(run)) && is_outermost(catalog, i)) {
+            fprintf(stderr, "cairn: changes under %s can be undone, because it has its own rule\n",
+                    past_prefix(below->prefix, below->prefix_size, shown));
+        }
+    }
     fputs("cairn: to keep it, run this first: ", stderr);
-    print_cairn(run);
+    print_cairn(run, stderr);
     fputs("history keep ", stderr);
     past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
     fputs(" --for 7d\n", stderr);
@@ -215,17 +233,6 @@ static bool find_part(struct report *report, struct span prefix, struct part *pa
     return status == 0 && part->first.time != 0;
 }
 
-static bool is_outermost(const struct cairn_history_report *catalog, size_t index)
-{
-    for (size_t i = 0; i < catalog->rule_count; i++) {
-        if (i != index && span_has_prefix(prefix_of_rule(&catalog->rules[index]),
-                                          prefix_of_rule(&catalog->rules[i]))) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* --- Printing */
 
 /* What the run did to a key, by the action that undoes it. */
@@ -248,7 +255,7 @@ static void print_item(struct report *report, const struct cairn_undo_item *item
     ctl_escape(item->key, item->key_size, name, sizeof name);
     CHECK(item->is_conflict || (item->action > 0 && item->action <= CAIRN_LOG_DELETE));
     if (item->is_conflict) {
-        if (report->conflicts++ < CONFLICTS_SHOWN) {
+        if (report->conflicts++ < CONFLICTS_SHOWN && !ctl_is_json(report->run->ctl)) {
             fprintf(stderr, "  conflict  %s  (%s)\n", name, explain_conflict(item));
         }
     } else {
@@ -291,8 +298,10 @@ static void print_items(struct report *report, const struct cairn_undo_options *
     cairn_diff_close(diff);
 }
 
-static void print_part(struct report *report, struct part *part)
+/* Returns whether there may be something to undo. */
+static bool print_part(struct report *report, struct part *part)
 {
+    uint64_t earlier = report->changes + report->conflicts;
     struct ctl *ctl = report->run->ctl;
     struct cairn_undo_options options = { .prefix = part->prefix,
                                           .prefix_size = part->prefix_size,
@@ -314,6 +323,7 @@ static void print_part(struct report *report, struct part *part)
         print_items(report, &options, undo);
     }
     free(undo);
+    return status != 0 || report->changes + report->conflicts > earlier;
 }
 
 static void print_totals(const struct report *report)
@@ -347,24 +357,76 @@ static void print_totals(const struct report *report)
           stderr);
 }
 
-static void print_undo(const struct report *report, const struct part *part)
+static void print_undo(const struct report *report, const struct part *part, FILE *file)
 {
     char id[CAIRN_COMMIT_ID_BYTES];
     bool is_directory = part->prefix_size == 0 || part->prefix[part->prefix_size - 1] == '/';
     bool is_like_option = part->prefix[0] == '-';
     cairn_commit_format(part->first, id);
-    print_cairn(report->run);
-    fputs("undo", stderr);
+    print_cairn(report->run, file);
+    fputs("undo", file);
     if (!is_like_option) {
-        fputc(' ', stderr);
-        past_write_word(stderr, part->prefix);
+        fputc(' ', file);
+        past_write_word(file, part->prefix);
     }
-    fprintf(stderr, "%s --to %s~ --by %s --skip-conflicts%s", is_directory ? "" : " --prefix", id,
+    fprintf(file, "%s --to %s~ --by %s --skip-conflicts%s", is_directory ? "" : " --prefix", id,
             report->by, part->needs_parts ? " --in-parts" : "");
     if (is_like_option) {
-        fputs(" -- ", stderr);
-        past_write_word(stderr, part->prefix);
+        fputs(" -- ", file);
+        past_write_word(file, part->prefix);
     }
+}
+
+/* Returns the line that undoes all parts, which may be empty. Free it with free(3). */
+static char *format_undo(const struct report *report, const struct part *parts, size_t count)
+{
+    char *text;
+    size_t size;
+    FILE *file = open_memstream(&text, &size);
+    CHECK(file);
+    for (size_t i = 0; i < count; i++) {
+        fputs(i == 0 ? "" : " && ", file);
+        print_undo(report, &parts[i], file);
+    }
+    int status = fclose(file);
+    CHECK(status == 0);
+    return text;
+}
+
+static void print_text(const struct report *report, const char *undo)
+{
+    const struct run *run = report->run;
+    print_totals(report);
+    if (undo[0]) {
+        fprintf(stderr, "to undo this run: %s\n", undo);
+    }
+    if (report->is_incomplete) {
+        fputs("to see its changes: ", stderr);
+        print_cairn(run, stderr);
+        fputs("log ", stderr);
+        past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
+        fprintf(stderr, " --by %s\n", report->by);
+    }
+}
+
+/* One line, so that a script finds it after whatever the command has written to standard error. */
+static void print_json(const struct report *report, const char *undo)
+{
+    json_t *object = json_pack("{s:s,s:b,s:I}", "label", report->run->label, "complete",
+                               !report->is_incomplete, "conflicts", (json_int_t)report->conflicts);
+    for (size_t action = CAIRN_LOG_CREATE; action <= CAIRN_LOG_DELETE; action++) {
+        json_object_set_new(object, done_names[action],
+                            json_integer((json_int_t)report->kinds[action]));
+    }
+    if (undo[0]) {
+        ctl_json_bytes(object, "undo", undo, strlen(undo));
+    } else {
+        json_object_set_new(object, "undo", json_null());
+    }
+    fputc('\n', stderr);
+    json_dumpf(object, stderr, JSON_COMPACT);
+    fputc('\n', stderr);
+    json_decref(object);
 }
 
 void run_report(const struct run *run)
@@ -382,22 +444,12 @@ void run_report(const struct run *run)
     for (size_t i = 0; i < rule_count; i++) {
         if (is_outermost(catalog, i) &&
             find_part(&report, prefix_of_rule(&catalog->rules[i]), &parts[count])) {
-            print_part(&report, &parts[count++]);
+            count += print_part(&report, &parts[count]);
         }
     }
-    print_totals(&report);
-    for (size_t i = 0; i < count; i++) {
-        fputs(i == 0 ? "to undo this run: " : " && ", stderr);
-        print_undo(&report, &parts[i]);
-        fputs(i + 1 == count ? "\n" : "", stderr);
-    }
-    if (report.is_incomplete) {
-        fputs("to see its changes: ", stderr);
-        print_cairn(run);
-        fputs("log ", stderr);
-        past_write_word(stderr, run->is_on_mount ? run->directory.key : "PREFIX");
-        fprintf(stderr, " --by %s\n", report.by);
-    }
+    char *undo = format_undo(&report, parts, count);
+    (ctl_is_json(run->ctl) ? print_json : print_text)(&report, undo);
+    free(undo);
     free(parts);
     free(catalog);
 }
