@@ -84,7 +84,7 @@ for my $kept ('snapshot', 'rule') {
 }
 
 prepare('echo old > a; ln a b; setfattr -n user.a -v old a');
-shell('rm a b');
+shell('rm a b; touch .');    # otherwise the mount may store the directory's time between the undos
 is(undo() . undo(), '10', 'under a rule, a repeated undo writes nothing');
 
 is($mount->unmount, 0, 'unmounted');
