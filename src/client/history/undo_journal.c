@@ -201,6 +201,7 @@ static int note_internal(struct undo *undo, struct undo_record *record,
         int status = record && !record->is_deleted ? note_other(undo, record, entry) : 0;
         return status || !internal ? status : note_other(undo, internal, entry);
     }
+    CHECK(record); /* note_entry has added it */
     int status = undo_add(undo, key, &internal);
     if (status == 0 && internal->role != UNDO_COUNT) {
         note_selected(undo, internal, entry);
@@ -222,11 +223,12 @@ static int note_entry(struct undo *undo, const struct cairn_log_entry *entry)
     if (record && record->is_excluded) {
         return 0; /* the exclusion was lifted later, but the key's earlier past is still unknown */
     }
-    int status = is_selected(undo, entry) ? undo_add(undo, key, &record) : 0;
+    bool is_own = is_selected(undo, entry);
+    int status = is_own ? undo_add(undo, key, &record) : 0;
     if (status != 0 || entry->internal_key_size > 0) {
         return status ? status : note_internal(undo, record, entry);
     }
-    if (!is_selected(undo, entry)) {
+    if (!is_own) {
         if (record && entry->kind == CAIRN_LOG_DELETE && entry->other_key_size > 0) {
             record->is_moved_out |=
                 !undo_is_in_scope(undo, span_of(entry->other_key, entry->other_key_size));

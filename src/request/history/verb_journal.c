@@ -67,8 +67,8 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
 {
     const Cairn__V1__JournalRequest *asked = request->journal->asked;
     if (is_internal_scope(asked)) {
-        bool is_forwarded = request->origin && request->origin->is_node;
-        return !asked->is_commit || is_forwarded || !may_list(request, entry->key);
+        return !asked->is_commit || !may_list(request, entry->key) ||
+               (request->origin && request->origin->is_node);
     }
     return request->journal->keys.key.size > 0 ? entry->time <= request->journal->shown_until
                                                : may_list(request, entry->key);
