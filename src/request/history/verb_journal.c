@@ -67,8 +67,8 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
 {
     const Cairn__V1__JournalRequest *asked = request->journal->asked;
     if (is_internal_scope(asked)) {
-        bool is_forwarded = request->origin && request->origin->is_node;
-        return !asked->is_commit || is_forwarded || !may_list(request, entry->key);
+        return !asked->is_commit || !may_list(request, entry->key) ||
+               (request->origin && request->origin->is_node);
     }
     return request->journal->keys.key.size > 0 ? entry->time <= request->journal->shown_until
                                                : may_list(request, entry->key);
@@ -77,9 +77,12 @@ static bool is_shown(const struct request *request, const Cairn__V1__JournalEntr
 /* Returns false if out of memory. */
 static bool adapt_entry(struct request *request, Cairn__V1__JournalEntry *entry)
 {
-    struct span other = span_of(entry->other_key.data, entry->other_key.len);
+    ProtobufCBinaryData *key =
+        entry->excluded_key.len > 0 ? &entry->excluded_key : &entry->other_key;
+    struct span other = span_of(key->data, key->len);
     if (other.size > 0 && !tickets_may_read(request, other)) {
-        entry->other_key.len = 0;
+        entry->hides_other_key = !internal_key_is_inside(other);
+        key->len = 0;
     }
     if (!entry->old_attributes) {
         return true;
