@@ -263,6 +263,19 @@ static void sent(void *arg, struct cairn_result *result)
     }
 }
 
+/* The file's new chunks were uploaded for another key. Appends are copied to the stored version,
+ * whose chunks show readers that it is the same log. After other changes, the whole file is copied. */
+static void upload_again(struct data *data)
+{
+    if (data->changes.kind == DATA_APPENDED && !data->is_created) {
+        read_rival(data);
+    } else {
+        data->task->other_meta.version = 0;
+        data->task->offset = 0;
+        rebase(data);
+    }
+}
+
 static void send(struct data *data)
 {
     struct task *task = data->task;
@@ -283,9 +296,7 @@ static void send(struct data *data)
     }
     if (has_bytes_to_store(data) && content != NULL &&
         cairn_content_rename(content, data->key, data->key_size) != 0) {
-        task->other_meta.version = 0; /* its chunks were uploaded for another key */
-        task->offset = 0;
-        rebase(data);
+        upload_again(data);
         return;
     }
     struct cairn_request request = {

@@ -104,8 +104,10 @@ void task_take_version(struct data *data, struct cairn_result *result, task_step
     task->other_meta = result->meta;
     task->offset = task->range = 0;
     task->taken = taken;
-    task->is_extension =
-        content != NULL && cairn_content_compare(content, result) != CAIRN_CONTENT_OTHER;
+    /* Readers have seen the base, unless there are edits. */
+    bool shows_base = data->changes.kind == DATA_CLEAN || data->changes.kind == DATA_APPENDED;
+    task->is_extension = shows_base && content != NULL &&
+                         cairn_content_compare(content, result) != CAIRN_CONTENT_OTHER;
     int error = buffer_take(&task->other, result);
     if (error != 0) {
         task_end(data, error);

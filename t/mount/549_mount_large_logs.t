@@ -85,6 +85,30 @@ sub make_large {
     is(join('|', $followed =~ s/late//r, length $followed), 'first..........|19', 'and all lines are there');
 }
 
+# --- A reader on an appender's host, whose lines are not stored yet when another host appends
+my $mib = 1 << 20;
+for my $case ([ 'a large log', 9_000_000 ], [ 'a log whose chunk fills up', 9 * $mib - 5 ],
+    [ 'a log that passes 1 MiB', $mib - 5 ], [ 'a log that passes 8 MiB', 8 * $mib - 5 ],
+    [ 'a large log that is renamed', 9_000_000, 'renamed' ]) {
+    my ($what, $start, $renamed) = @$case;
+    write_bytes("$m/both", 'x' x $start);
+    my @readers = map { follower("$_/both") } $m, $n;
+    my ($ours, $theirs) = map { opened("$_/both", O_WRONLY | O_APPEND) } $m, $n;
+    my @followed = ('', '');
+    for my $round (1 .. 3) {
+        # More than a chunk begins an upload, which belongs to the old name.
+        syswrite $ours, 'a longer line;' x ($renamed ? 160_000 : 1) or die "write: $!";
+        rename "$n/both", "$n/$renamed" or die "rename: $!" if $renamed && $round == 1;
+        syswrite $theirs, "$round;" and $theirs->sync and $ours->sync or die "append: $!";
+        for my $i (0, 1) {
+            stat $readers[$i];
+            1 while sysread $readers[$i], $followed[$i], $mib, length $followed[$i];
+        }
+    }
+    my $lines = substr read_bytes("$m/" . ($renamed // 'both')), $start;
+    is(scalar(grep { $_ eq $lines } @followed), 2, "readers on both appenders' hosts follow $what");
+}
+
 # --- Rotation
 mkdir "$m/d" or die;
 for my $case (['to a longer name', 'd/log', 'd/log.1', 'd/log.1'], ['to another name', 'd/log', 'd/old', 'd/old'], ['with its folder', 'd', 'e', 'e/log']) {

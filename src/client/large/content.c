@@ -69,6 +69,12 @@ struct body {
     uint64_t sum;
 };
 
+/* Identifies what appends leave unchanged in a reference: the chunks of all cells but the last. */
+struct stem {
+    uint64_t size; /* of the value; 0: it is no reference, or empty */
+    uint64_t sum;
+};
+
 struct core_content {
     struct core *core;
     uint32_t chunk_bytes;
@@ -84,6 +90,7 @@ struct core_content {
     uint64_t base_sum,
         sent_sum; /* sum_value of the record that this is based on, and of the last put */
     struct body base_body, sent_body; /* of the same two */
+    struct stem base_stem, sent_stem;
     uint64_t base_version;            /* under `key`; 0: unknown */
     bool has_base; /* based on a stored value, so more appends are likely */
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
@@ -194,6 +201,22 @@ static struct body body_of(struct span value, size_t size_max)
     return (struct body){ reference.count, size, hash_bytes(reference.pieces, size) };
 }
 
+/* Looks at the first `size_max` bytes of the value that the reference stands for. */
+static struct stem stem_of(struct span value, uint64_t size_max)
+{
+    struct reference reference;
+    CHECK(reference_unpack(value, &reference));
+    struct stem stem = { .size = reference.size < size_max ? reference.size : size_max };
+    for (uint32_t i = 0; ((uint64_t)i + 1) * reference.chunk_bytes < stem.size; i++) {
+        struct reference_piece piece = { 0 };
+        if (i < reference.count) {
+            reference_piece(&reference, i, &piece);
+        }
+        stem.sum = hash_key(stem.sum, span_of(piece.key, sizeof piece.key));
+    }
+    return stem;
+}
+
 void core_content_note_version(struct core_content *content, uint64_t version)
 {
     content->base_version = version;
@@ -232,6 +255,9 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
     }
     if (is_reference && key.size > 0) {
         content->base_body = body_of(value, SIZE_MAX);
+    }
+    if (is_reference) {
+        content->base_stem = stem_of(value, UINT64_MAX);
     }
     *out = content;
     return 0;
@@ -705,6 +731,7 @@ static void published(void *arg, struct cairn_result *result)
         content->has_base = true;
         content->base_sum = content->sent_sum;
         content->base_body = content->sent_body;
+        content->base_stem = content->sent_stem;
         content->base_version = result->meta.version;
         if (!is_chunked(content)) {
             give_up_upload(content); /* the value was truncated and stored inline */
@@ -822,6 +849,7 @@ static void publish(struct core_content *content)
     content->is_publishing = status == 0;
     content->sent_sum = sum_value(buf_span(&value), has_chunks);
     content->sent_body = has_chunks ? body_of(buf_span(&value), SIZE_MAX) : (struct body){ 0 };
+    content->sent_stem = has_chunks ? stem_of(buf_span(&value), UINT64_MAX) : (struct stem){ 0 };
     size_t appended = status == 0 ? count_appended(content, &request) : 0;
     if (appended > 0) {
         core_note_append(content->core, content->publishing, appended);
@@ -869,28 +897,16 @@ int core_content_store(struct core_content *content, const struct cairn_request 
     return 0;
 }
 
-/* Returns whether the reference `value` is at least as long and has the same chunks in all cells
- * but the last. The last cell cannot be compared without reading it. */
+/* Returns whether the reference `value` is at least as long as the base and has the same chunks in
+ * all of the base's cells but the last. The last cell cannot be compared without reading it. The
+ * content's own cells say nothing about the base, because they have the unstored changes. */
 static bool is_continued(const struct core_content *content, struct span value)
 {
+    const struct stem *base = &content->base_stem;
     struct reference reference;
-    if (!reference_unpack(value, &reference) || reference.size < content->size ||
-        reference.chunk_bytes != content->chunk_bytes) {
-        return false;
-    }
-    for (uint32_t i = 0; i + 1 < content->count; i++) {
-        const struct cell *cell = &content->cells[i];
-        struct reference_piece piece = { 0 };
-        if (i < reference.count) {
-            reference_piece(&reference, i, &piece);
-        }
-        bool is_same = cell->stored > 0 ? memcmp(cell->key, piece.key, sizeof cell->key) == 0
-                                        : !cell->bytes && reference_piece_is_hole(&piece);
-        if (!is_same) {
-            return false;
-        }
-    }
-    return true;
+    return base->size > 0 && reference_unpack(value, &reference) && reference.size >= base->size &&
+           reference.chunk_bytes == content->chunk_bytes &&
+           stem_of(value, base->size).sum == base->sum;
 }
 
 int core_content_compare(const struct core_content *content, struct span value, bool is_reference)
