@@ -22,6 +22,10 @@
  * client's file (creator.c). rmdir leaves no note that would refuse the put, so the directory is
  * verified afterwards, under a lease from the cache. If it is gone, the file is deleted again.
  *
+ * After a conflict, an attempt takes a read and perhaps an upload before its put. The host that won
+ * needs only the put, and could win every time. So an appender that keeps losing marks the record,
+ * which asks other mounts to yield (meta_yield_mark). Its put removes the mark.
+ *
  * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
  * take it for another client's change, and appends nothing twice. If that put was to create the
  * file, the next commit first locates the file by its id: another host may have renamed it.
@@ -41,6 +45,7 @@
 enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
     YIELDS_MAX = 300,
+    DEFEATS_MAX = 4,       /* then an appender asks the others to yield */
     GUESSES_MAX = 8,       /* of the version to replace; then the id is the condition */
     LATELY_US = 10 * 1000, /* so soon after an open or a write, a commit counts as simultaneous */
 };
@@ -253,6 +258,7 @@ static void sent(void *arg, struct cairn_result *result)
         task_locate(data, data->inode->parent, parent_located);
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
                status == CAIRN_NOT_FOUND) {
+        task->defeats++;
         read_rival(data);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
@@ -585,6 +591,49 @@ static void resume(struct data *data)
     read_rival(data);
 }
 
+static void marked(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    int status = result->status;
+    if (status == 0 || status == CAIRN_CONDITION_FAILED || status == CAIRN_NOT_FOUND) {
+        data->task->mark_version = status == 0 ? result->meta.version : 0;
+        read_rival(data);
+    } else {
+        task_end(data, data_errno(status));
+    }
+}
+
+static void ask_to_yield(struct data *data, const struct cairn_meta *meta)
+{
+    struct cairn_request mark = {
+        .verb = CAIRN_SETATTR,
+        .condition = CAIRN_IF_ID,
+        .id = meta->id,
+        .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = meta_yield_mark(meta) },
+        .ctime_us = meta_ctime_us(meta),
+    };
+    data->task->defeats = 0;
+    task_submit(data, mark, marked);
+}
+
+/* Another mount's mark says that it is renaming the file, or that its appends keep losing. A record
+ * without an id was not written by a mount, and other clients ignore marks. */
+static void take_turn(struct data *data, struct cairn_result *result)
+{
+    struct task *task = data->task;
+    const struct cairn_meta *meta = &result->meta;
+    bool is_marked = meta_asks_to_yield(meta, clock_wall_us(data->mount));
+    task->yields = is_marked ? task->yields : 0;
+    if (is_marked && meta->version != task->mark_version && task->yields++ < YIELDS_MAX) {
+        task_yield(data, resume);
+    } else if (!is_marked && task->defeats >= DEFEATS_MAX && data->changes.kind == DATA_APPENDED &&
+               meta->id != 0) {
+        ask_to_yield(data, meta);
+    } else {
+        meet_version(data, result);
+    }
+}
+
 static void rival_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
@@ -597,11 +646,8 @@ static void rival_read(void *arg, struct cairn_result *result)
         read_rival(data); /* moved, or written to, since the request */
     } else if (data->is_created) {
         meet_first_creator(data, result);
-    } else if (data_is_found(data, result) && task->yields++ < YIELDS_MAX &&
-               meta_asks_to_yield(&result->meta, clock_wall_us(data->mount))) {
-        task_yield(data, resume); /* another mount is renaming the file */
     } else if (data_is_found(data, result)) {
-        meet_version(data, result);
+        take_turn(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
     } else if (result->status == 0 && !task->has_moved) {

@@ -18,7 +18,9 @@ struct task {
     uint64_t marker_version;  /* of the directory, before the file was read */
     uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */
     task_step after_yield;
-    unsigned yields;
+    unsigned yields;       /* in a row */
+    unsigned defeats;      /* puts that another version has got ahead of */
+    uint64_t mark_version; /* of its own request that others yield; or 0 */
     /* A put in flight. */
     bool is_sending;
     struct buffer_digest sent;

@@ -7,7 +7,8 @@ use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT :seek);
 use IO::Handle;
-use Cairn::Cluster qw(run_command);
+use POSIX ();
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -107,6 +108,27 @@ for my $case ([ 'a large log', 9_000_000 ], [ 'a log whose chunk fills up', 9 * 
     }
     my $lines = substr read_bytes("$m/" . ($renamed // 'both')), $start;
     is(scalar(grep { $_ eq $lines } @followed), 2, "readers on both appenders' hosts follow $what");
+}
+
+# --- A host whose append needs a chunk takes longer for each attempt than one that adds short lines
+{
+    make_large('busy');
+    link "$m/busy", "$m/busy.link" or die "link: $!";
+    my $stop = $cluster->folder . '/stop';
+    my $pid  = fork // die "fork: $!";
+    if ($pid == 0) {
+        sysopen my $log, "$m/busy", O_WRONLY | O_APPEND | O_SYNC or POSIX::_exit(1);
+        syswrite $log, '.' or POSIX::_exit(1) until -e $stop;
+        POSIX::_exit(0);
+    }
+    wait_until('the first short line', sub { -s "$n/busy" > $size });
+    my @results = map { append("$n/busy.link", $_ x 70_000) } 'a' .. 'c';
+    write_bytes($stop, '');
+    waitpid $pid, 0;
+    is("@results $?", '1 1 1 0', 'the appends of a slow host and of a busy one all succeed');
+    ok(substr(read_bytes("$m/busy"), $size) =~ tr/.//dr eq join('', map { $_ x 70_000 } 'a' .. 'c'),
+        'and each is stored once');
+    cmp_ok(abs((stat "$n/busy")[9] - time), '<', 3600, 'with a plausible time');
 }
 
 # --- Rotation
