@@ -41,6 +41,7 @@
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
+#include "writeback.h"
 
 enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
@@ -183,6 +184,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
+        writeback_note_put(data, task->sent.size);
         meta->attributes.mask &= META_KEPT_BY_PUT;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;

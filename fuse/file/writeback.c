@@ -12,8 +12,9 @@
  * W4  After a loss, its user's renames, links, symlinks, removals and fsyncs fail with EIO, until an
  *     fsync of a directory above the file has reported it. One failure would not be enough: any
  *     other process could use it up, and `rm -r` goes on after an error.
- * W5  A directory above a lost file cannot be renamed or synced, until the file is created again
- *     or its directory is gone.
+ * W5  A directory above a lost file cannot be renamed or synced, until this mount has stored other
+ *     contents under the file's name, or until its directory is removed. A removal that came first
+ *     has caused the loss, and does not end it: the rest of the new tree still lacks the file.
  *
  * Nothing here depends on a lease. The kernel's lookup has just found the name absent, and W2 makes
  * it safe if that is no longer true. The store begins at FLUSH, because RELEASE can arrive after the
@@ -49,8 +50,10 @@ struct turn {
 struct loss {
     struct list link;        /* in pool.writeback.losses */
     struct inode *directory; /* a reference */
+    struct inode *holder;    /* a reference to the directory whose removal ends the loss */
+    uint64_t serial;
     uid_t user;
-    bool is_reported, is_created_again;
+    bool was_empty, is_reported, is_ended;
     char name[];
 };
 
@@ -59,13 +62,43 @@ struct loss {
 
 /* --- Losses */
 
+static bool is_removed(const struct inode *directory)
+{
+    return inode_path_error(directory) == ENOENT;
+}
+
+static void place_loss(struct loss *loss, struct inode *directory)
+{
+    struct inode *holder = directory;
+    while (is_removed(holder) && holder->parent->new_until_us != 0) {
+        holder = holder->parent;
+    }
+    loss->directory = inode_ref(directory);
+    loss->holder = inode_ref(holder);
+}
+
+static void unplace_loss(struct mount *mount, const struct loss *loss)
+{
+    inode_unref(&mount->inodes, loss->directory);
+    inode_unref(&mount->inodes, loss->holder);
+}
+
+/* Whether the file belongs in this directory, which may have replaced a removed one. */
+static bool belongs_in(const struct loss *loss, const struct inode *directory)
+{
+    return loss->directory == directory ||
+           (is_removed(loss->directory) && strcmp(loss->directory->path, directory->path) == 0);
+}
+
 static void note_loss(struct data *data, uid_t user, int error)
 {
     struct writeback *self = &data->mount->pool.writeback;
     const struct inode *inode = data->inode;
     size_t size = strlen(inode->name) + 1;
     struct loss *loss = mem_zalloc(sizeof *loss + size);
-    loss->directory = inode_ref(inode->parent);
+    place_loss(loss, inode->parent);
+    loss->serial = ++data->mount->pool.last_serial;
+    loss->was_empty = data_size(data) == 0;
     loss->user = user;
     memcpy(loss->name, inode->name, size);
     list_append(&self->losses, &loss->link);
@@ -80,7 +113,7 @@ static void note_loss(struct data *data, uid_t user, int error)
 
 static bool is_missed(const struct loss *loss)
 {
-    return !loss->is_created_again && inode_path_error(loss->directory) == 0;
+    return !loss->is_ended && !is_removed(loss->holder);
 }
 
 static void forget_settled(struct mount *mount)
@@ -91,7 +124,7 @@ static void forget_settled(struct mount *mount)
         if (loss->is_reported && !is_missed(loss)) {
             list_remove(link);
             mount->pool.writeback.loss_count--;
-            inode_unref(&mount->inodes, loss->directory);
+            unplace_loss(mount, loss);
             free(loss);
         }
     }
@@ -134,6 +167,53 @@ int writeback_report(struct mount *mount, const struct inode *directory)
     return error;
 }
 
+struct inode *writeback_next_holder(const struct mount *mount, const struct inode *directory,
+                                    uint64_t *cursor)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        const struct loss *loss = LOSS(link);
+        if (loss->serial > *cursor && is_missed(loss) && inode_is_within(loss->holder, directory)) {
+            *cursor = loss->serial;
+            return loss->holder;
+        }
+    }
+    return NULL;
+}
+
+void writeback_note_removal(struct mount *mount, const struct inode *holder)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        LOSS(link)->is_ended |= LOSS(link)->holder == holder;
+    }
+}
+
+static void end_losses(struct mount *mount, const struct inode *directory, const char *name,
+                       bool only_empty)
+{
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        struct loss *loss = LOSS(link);
+        loss->is_ended |= (loss->was_empty || !only_empty) && belongs_in(loss, directory) &&
+                          strcmp(loss->name, name) == 0;
+    }
+}
+
+void writeback_note_name(struct mount *mount, const struct inode *directory, const char *name)
+{
+    end_losses(mount, directory, name, false);
+}
+
+/* O_EXCL stores an empty file before its contents are written. */
+void writeback_note_put(const struct data *data, uint64_t size)
+{
+    if (data->is_created || data->is_new || data->changes.kind == DATA_REPLACED) {
+        end_losses(data->mount, data->inode->parent, data->inode->name,
+                   data->is_exclusive && size == 0);
+    }
+}
+
 /* --- Which files */
 
 void writeback_note_mkdir(struct mount *mount, struct inode *directory)
@@ -141,6 +221,15 @@ void writeback_note_mkdir(struct mount *mount, struct inode *directory)
     if (mount->pool.writeback.is_on) {
         directory->new_until_us = clock_now_us() + NEW_FOR_US;
         forget_settled(mount);
+    }
+    LIST_FOR(link, &mount->pool.writeback.losses)
+    {
+        struct loss *loss = LOSS(link);
+        if (is_missed(loss) && belongs_in(loss, directory)) {
+            struct loss former = *loss;
+            place_loss(loss, directory);
+            unplace_loss(mount, &former);
+        }
     }
 }
 
@@ -157,20 +246,11 @@ bool writeback_covers(const struct mount *mount, const struct inode *directory,
            !(creator->flags & O_APPEND) && may_risk(mount, creator->uid);
 }
 
-void writeback_note_create(struct data *data, bool is_covered)
+void writeback_cover(struct data *data)
 {
-    const struct inode *inode = data->inode;
-    if (is_covered) {
-        data->is_covered = true;
-        data->must_be_first = data->is_exclusive; /* W2 */
-        data->is_exclusive = false;
-    }
-    LIST_FOR(link, &data->mount->pool.writeback.losses)
-    {
-        struct loss *loss = LOSS(link);
-        loss->is_created_again |=
-            loss->directory == inode->parent && strcmp(loss->name, inode->name) == 0;
-    }
+    data->is_covered = true;
+    data->must_be_first = data->is_exclusive; /* W2 */
+    data->is_exclusive = false;
 }
 
 /* --- Stores */

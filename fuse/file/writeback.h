@@ -11,8 +11,8 @@ void writeback_note_mkdir(struct mount *mount, struct inode *directory);
 /* Whether the option applies to a file that the creator opens in this directory now (W1). */
 bool writeback_covers(const struct mount *mount, const struct inode *directory,
                       const struct creator *creator);
-/* A new file has got its name. If it `is_covered`, it is no longer to be stored at once. */
-void writeback_note_create(struct data *data, bool is_covered);
+/* The option applies to this new file, which is therefore not stored at its open. */
+void writeback_cover(struct data *data);
 /* At the last close: starts the store, and returns true if the close need not wait for it. */
 bool writeback_start(struct data *data);
 /* Attributes were set that go with the next commit. */
@@ -33,6 +33,16 @@ void op_check_writeback(struct op *op, op_step step);
 bool writeback_is_incomplete(struct mount *mount, const struct inode *directory);
 /* For fsync of the directory: returns EIO and counts the losses below it as reported, or 0. */
 int writeback_report(struct mount *mount, const struct inode *directory);
+/* Visits the directories within `directory` whose removal would end a loss. Start with *cursor 0;
+ * NULL is the end. Another host may have moved or removed them. */
+struct inode *writeback_next_holder(const struct mount *mount, const struct inode *directory,
+                                    uint64_t *cursor);
+/* Such a directory was not found. */
+void writeback_note_removal(struct mount *mount, const struct inode *holder);
+/* A put of `size` bytes has succeeded. Call this before the data counts as stored. */
+void writeback_note_put(const struct data *data, uint64_t size);
+/* A rename or link has given this name to a stored file. */
+void writeback_note_name(struct mount *mount, const struct inode *directory, const char *name);
 /* Before the process exits: logs the stores that have not ended. Returns false if there are any, or
  * if a loss has not been reported. */
 bool writeback_end(struct mount *mount);

@@ -133,7 +133,9 @@ static void create_name(struct op *op, int error)
     struct data *data = self->data;
     inode_move(table, data->inode, name->directory, name->text);
     data_take_name(data);
-    writeback_note_create(data, self->is_covered);
+    if (self->is_covered) {
+        writeback_cover(data);
+    }
     if (data->is_exclusive) {
         op_data(op, data, DATA_COMMIT, create_stored);
     } else {

@@ -72,12 +72,38 @@ void ops_releasedir(fuse_req_t request, fuse_ino_t number, struct fuse_file_info
 struct fsyncdir {
     struct op op;
     const struct inode *directory;
+    struct inode *holder; /* of a lost file, while it is located; a reference */
+    uint64_t cursor;
+    struct locate locate;
 };
 
+static void fsyncdir_reply(struct op *op, int error);
+
+static void holder_located(struct op *op, int error)
+{
+    struct fsyncdir *self = OP_STATE(struct fsyncdir, op);
+    if (error == ESTALE) {
+        writeback_note_removal(op->mount, self->holder);
+    } else if (error != 0) {
+        self->cursor = UINT64_MAX; /* in an outage, all losses stand */
+    }
+    inode_unref(&op->mount->inodes, self->holder);
+    fsyncdir_reply(op, error == EINTR ? error : 0);
+}
+
+/* Another host may have moved a lost file's directory, or ended the loss by removing it. */
 static void fsyncdir_reply(struct op *op, int error)
 {
-    const struct inode *directory = OP_STATE(struct fsyncdir, op)->directory;
-    op_fail(op, error != 0 ? error : writeback_report(op->mount, directory));
+    struct fsyncdir *self = OP_STATE(struct fsyncdir, op);
+    if (op_failed(op, error)) {
+        return;
+    }
+    self->holder = writeback_next_holder(op->mount, self->directory, &self->cursor);
+    if (self->holder != NULL) {
+        op_locate(op, &self->locate, inode_ref(self->holder), holder_located);
+    } else {
+        op_fail(op, writeback_report(op->mount, self->directory));
+    }
 }
 
 /* Changes to a directory are durable when they return, except new files under -o writeback. */

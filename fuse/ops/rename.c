@@ -125,6 +125,7 @@ static void move_inode(struct mount *mount, const struct side *from, const struc
         inode_move(&mount->inodes, inode, to->name.directory, to->name.text);
     }
     dentry_change_moved(mount, &from->name, &to->name, inode);
+    writeback_note_name(mount, to->name.directory, to->name.text);
 }
 
 static void drop_replaced(struct rename *self)

@@ -130,6 +130,63 @@ is(sync("$root/other"), 'EIO', 'another loss is reported');
 unlink "$root/other/f" and rmdir "$root/other" or die "removing: $!";
 is(sync($root), 'none', 'and ends with its directory');
 
+# --- What ends a loss
+my %repairs = (
+    'a rewrite' => sub { write_bytes($_[0], 'again') eq '1' },
+    'a rename'  => sub { write_bytes("$_[0].tmp", 'again') eq '1' and rename "$_[0].tmp", $_[0] },
+    'a link'    => sub { write_bytes("$_[0].2", 'again') eq '1' and unlink $_[0] and link "$_[0].2", $_[0] },
+);
+for my $how (sort keys %repairs) {
+    make_directories($how);
+    lose("$how/f");
+    is(sync("$root/$how"), 'EIO', 'a loss is reported');
+    write_bytes("$root/$how/f", 'more', O_WRONLY | O_APPEND) eq '1' or die "append: $!";
+    is(sync("$root/$how"), 'EIO', 'an append to the other host\'s file does not end it');
+    $repairs{$how}->("$root/$how/f") or die "$how: $!";
+    is(error_of(sub { rename "$root/$how", "$root/$how.done" }), 'none', "$how does");
+}
+{
+    make_directories('retried');
+    lose('retried/f');
+    is(sync("$root/retried"), 'EIO', 'a loss is reported');
+    unlink "$root/retried/f" or die "unlink: $!";
+    my $file = create('retried/f', O_APPEND);    # not covered, so it is stored empty first
+    close $file or die "close: $!";
+    is(sync("$root/retried"), 'none', 'a file that is not covered ends it');
+}
+{
+    make_directories('failed');
+    lose('failed/f');
+    is(sync("$root/failed"), 'EIO', 'a loss is reported');
+    unlink "$root/failed/f" or die "unlink: $!";
+    sysopen my $file, "$root/failed/f", O_WRONLY | O_CREAT or die "open: $!";
+    unlink "$root/failed/f" and close $file or die "unlink: $!";
+    is(sync("$root/failed"), 'EIO', 'a new file that is never stored does not end it');
+    rmdir "$root/failed" or die "rmdir: $!";
+}
+{
+    make_directories('cut', 'cut/sub');
+    my $file = create('cut/sub/f');
+    rmdir $there->path('cut/sub') or die "rmdir: $!";
+    close $file or die "close: $!";
+    is(sync("$root/cut"), 'EIO', "sync $_ of a tree that lost a file with its directory") for 1, 2;
+    is(error_of(sub { rename "$root/cut", "$root/cut.done" }), 'EIO', 'which cannot be renamed');
+    make_directories('cut/sub');
+    is(sync("$root/cut"), 'EIO', 'a new directory is not enough');
+    close create('cut/sub/f') or die "close: $!";
+    is(sync("$root/cut"), 'none', 'the file is');
+}
+{
+    make_directories('outer', 'outer/moved');
+    lose('outer/moved/f');
+    is(sync("$root/outer"), 'EIO', 'a loss is reported');
+    rename $there->path('outer/moved'), $there->path('outer/there') or die "rename: $!";
+    ok(!-e "$root/outer/moved", 'another host renames its directory');
+    is(sync("$root/$_"), 'EIO', "the loss is still in $_") for 'outer', 'outer/there';
+    unlink $there->path('outer/there/f') and rmdir $there->path('outer/there') or die "removing: $!";
+    is(sync($root), 'none', 'until that host removes the directory');
+}
+
 # --- The end of the mount
 make_directories('last');
 {
