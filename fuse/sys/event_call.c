@@ -27,7 +27,10 @@ static int describe(int fd, struct statx *out)
 }
 
 /* Setting the modification time alone gives IN_MODIFY, and setting both times IN_ATTRIB. For a
- * regular file fallocate is better, because its reply does not overwrite the kernel's size. */
+ * regular file fallocate is better, because its reply does not overwrite the kernel's size.
+ *
+ * IN_CLOSE_WRITE needs an open for writing. A program could not be started meanwhile, and only a
+ * regular file can be opened without effect. For the others, ETXTBSY asks for a stand-in. */
 static int touch(int directory, const char *name, enum notifier_event event)
 {
     struct statx found;
@@ -35,9 +38,9 @@ static int touch(int directory, const char *name, enum notifier_event event)
     if (fd < 0 || describe(fd, &found) != 0) {
         return -1;
     }
-    bool should_open = event == NOTIFIER_WRITE && S_ISREG(found.stx_mode);
-    bool is_program = should_open && (found.stx_mode & 0111);
-    if (should_open && !is_program) {
+    bool should_open = event == NOTIFIER_WRITE && !S_ISDIR(found.stx_mode);
+    bool needs_stand_in = should_open && (!S_ISREG(found.stx_mode) || (found.stx_mode & 0111));
+    if (should_open && !needs_stand_in) {
         char again[sizeof "/proc/self/fd/2147483647"];
         snprintf(again, sizeof again, "/proc/self/fd/%d", fd);
         int writer = open(again, O_WRONLY | O_NONBLOCK);
@@ -48,7 +51,7 @@ static int touch(int directory, const char *name, enum notifier_event event)
     struct timespec times[2] = { { .tv_nsec = event == NOTIFIER_ATTRIB ? UTIME_NOW : UTIME_OMIT },
                                  { .tv_nsec = UTIME_NOW } };
     int status = utimensat(fd, "", times, AT_EMPTY_PATH);
-    if (status == 0 && is_program) {
+    if (status == 0 && needs_stand_in) {
         errno = ETXTBSY;
         return -1;
     }

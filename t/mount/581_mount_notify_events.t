@@ -59,6 +59,12 @@ subtest 'files' => sub {
     symlink 'f', $there->path('d/link');
     is(events(), created('link'), 'a symbolic link');
     is(readlink $here->path('d/link'), 'f', 'which is one');
+    for my $target ('early', 'end') {
+        system('ln', '-sfn', $target, $there->path('outside/link')) == 0 or die 'ln';
+        rename $there->path('outside/link'), $there->path('d/link') or die "rename: $!";
+        like(events(), qr/^(MODIFY link; )+CLOSE_WRITE link$/, 'a symbolic link is replaced');
+        is(readlink $here->path('d/link'), $target, 'and has its new target');
+    }
     cairn('put', 'app/d/brief', 'x', '--ttl', '1s');
     like($watcher->until(qr/^DELETE/), qr/DELETE brief$/, 'expiry');
 };
