@@ -22,6 +22,10 @@
  * client's file (creator.c). rmdir leaves no note that would refuse the put, so the directory is
  * verified afterwards, under a lease from the cache. If it is gone, the file is deleted again.
  *
+ * After a conflict, an attempt takes a read and perhaps an upload before its put. The host that won
+ * needs only the put, and could win every time. So an appender that keeps losing marks the record,
+ * which asks other mounts to yield (meta_yield_mark). Its put removes the mark.
+ *
  * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
  * take it for another client's change, and appends nothing twice. If that put was to create the
  * file, the next commit first locates the file by its id: another host may have renamed it.
@@ -37,10 +41,12 @@
 #include "fuse/op/clock.h"
 #include "fuse/op/errors.h"
 #include "fuse/op/own_change.h"
+#include "writeback.h"
 
 enum {
     ATTEMPTS_MAX = 64, /* then EBUSY */
     YIELDS_MAX = 300,
+    DEFEATS_MAX = 4,       /* then an appender asks the others to yield */
     GUESSES_MAX = 8,       /* of the version to replace; then the id is the condition */
     LATELY_US = 10 * 1000, /* so soon after an open or a write, a commit counts as simultaneous */
 };
@@ -178,6 +184,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool was_put = task->sent.size != UINT64_MAX;
     bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
+        writeback_note_put(data, task->sent.size);
         meta->attributes.mask &= META_KEPT_BY_PUT;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;
@@ -253,6 +260,7 @@ static void sent(void *arg, struct cairn_result *result)
         task_locate(data, data->inode->parent, parent_located);
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
                status == CAIRN_NOT_FOUND) {
+        task->defeats++;
         read_rival(data);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
@@ -260,6 +268,19 @@ static void sent(void *arg, struct cairn_result *result)
             data->unknown[data->unknown_count++] = task->sent;
         }
         task_end(data, data_errno(status));
+    }
+}
+
+/* The file's new chunks were uploaded for another key. Appends are copied to the stored version,
+ * whose chunks show readers that it is the same log. After other changes, the whole file is copied. */
+static void upload_again(struct data *data)
+{
+    if (data->changes.kind == DATA_APPENDED && !data->is_created) {
+        read_rival(data);
+    } else {
+        data->task->other_meta.version = 0;
+        data->task->offset = 0;
+        rebase(data);
     }
 }
 
@@ -283,9 +304,7 @@ static void send(struct data *data)
     }
     if (has_bytes_to_store(data) && content != NULL &&
         cairn_content_rename(content, data->key, data->key_size) != 0) {
-        task->other_meta.version = 0; /* its chunks were uploaded for another key */
-        task->offset = 0;
-        rebase(data);
+        upload_again(data);
         return;
     }
     struct cairn_request request = {
@@ -574,6 +593,49 @@ static void resume(struct data *data)
     read_rival(data);
 }
 
+static void marked(void *arg, struct cairn_result *result)
+{
+    struct data *data = arg;
+    int status = result->status;
+    if (status == 0 || status == CAIRN_CONDITION_FAILED || status == CAIRN_NOT_FOUND) {
+        data->task->mark_version = status == 0 ? result->meta.version : 0;
+        read_rival(data);
+    } else {
+        task_end(data, data_errno(status));
+    }
+}
+
+static void ask_to_yield(struct data *data, const struct cairn_meta *meta)
+{
+    struct cairn_request mark = {
+        .verb = CAIRN_SETATTR,
+        .condition = CAIRN_IF_ID,
+        .id = meta->id,
+        .attributes = { .mask = CAIRN_ATTR_MTIME, .mtime_us = meta_yield_mark(meta) },
+        .ctime_us = meta_ctime_us(meta),
+    };
+    data->task->defeats = 0;
+    task_submit(data, mark, marked);
+}
+
+/* Another mount's mark says that it is renaming the file, or that its appends keep losing. A record
+ * without an id was not written by a mount, and other clients ignore marks. */
+static void take_turn(struct data *data, struct cairn_result *result)
+{
+    struct task *task = data->task;
+    const struct cairn_meta *meta = &result->meta;
+    bool is_marked = meta_asks_to_yield(meta, clock_wall_us(data->mount));
+    task->yields = is_marked ? task->yields : 0;
+    if (is_marked && meta->version != task->mark_version && task->yields++ < YIELDS_MAX) {
+        task_yield(data, resume);
+    } else if (!is_marked && task->defeats >= DEFEATS_MAX && data->changes.kind == DATA_APPENDED &&
+               meta->id != 0) {
+        ask_to_yield(data, meta);
+    } else {
+        meet_version(data, result);
+    }
+}
+
 static void rival_read(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
@@ -586,11 +648,8 @@ static void rival_read(void *arg, struct cairn_result *result)
         read_rival(data); /* moved, or written to, since the request */
     } else if (data->is_created) {
         meet_first_creator(data, result);
-    } else if (data_is_found(data, result) && task->yields++ < YIELDS_MAX &&
-               meta_asks_to_yield(&result->meta, clock_wall_us(data->mount))) {
-        task_yield(data, resume); /* another mount is renaming the file */
     } else if (data_is_found(data, result)) {
-        meet_version(data, result);
+        take_turn(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
     } else if (result->status == 0 && !task->has_moved) {

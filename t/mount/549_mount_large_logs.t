@@ -7,7 +7,8 @@ use warnings;
 use Test::More;
 use Fcntl qw(:DEFAULT :seek);
 use IO::Handle;
-use Cairn::Cluster qw(run_command);
+use POSIX ();
+use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -83,6 +84,51 @@ sub make_large {
     my $followed = read_on($reader);
     is($followed, substr(read_bytes("$m/middle"), $size), 'a reader follows both');
     is(join('|', $followed =~ s/late//r, length $followed), 'first..........|19', 'and all lines are there');
+}
+
+# --- A reader on an appender's host, whose lines are not stored yet when another host appends
+my $mib = 1 << 20;
+for my $case ([ 'a large log', 9_000_000 ], [ 'a log whose chunk fills up', 9 * $mib - 5 ],
+    [ 'a log that passes 1 MiB', $mib - 5 ], [ 'a log that passes 8 MiB', 8 * $mib - 5 ],
+    [ 'a large log that is renamed', 9_000_000, 'renamed' ]) {
+    my ($what, $start, $renamed) = @$case;
+    write_bytes("$m/both", 'x' x $start);
+    my @readers = map { follower("$_/both") } $m, $n;
+    my ($ours, $theirs) = map { opened("$_/both", O_WRONLY | O_APPEND) } $m, $n;
+    my @followed = ('', '');
+    for my $round (1 .. 3) {
+        # More than a chunk begins an upload, which belongs to the old name.
+        syswrite $ours, 'a longer line;' x ($renamed ? 160_000 : 1) or die "write: $!";
+        rename "$n/both", "$n/$renamed" or die "rename: $!" if $renamed && $round == 1;
+        syswrite $theirs, "$round;" and $theirs->sync and $ours->sync or die "append: $!";
+        for my $i (0, 1) {
+            stat $readers[$i];
+            1 while sysread $readers[$i], $followed[$i], $mib, length $followed[$i];
+        }
+    }
+    my $lines = substr read_bytes("$m/" . ($renamed // 'both')), $start;
+    is(scalar(grep { $_ eq $lines } @followed), 2, "readers on both appenders' hosts follow $what");
+}
+
+# --- A host whose append needs a chunk takes longer for each attempt than one that adds short lines
+{
+    make_large('busy');
+    link "$m/busy", "$m/busy.link" or die "link: $!";
+    my $stop = $cluster->folder . '/stop';
+    my $pid  = fork // die "fork: $!";
+    if ($pid == 0) {
+        sysopen my $log, "$m/busy", O_WRONLY | O_APPEND | O_SYNC or POSIX::_exit(1);
+        syswrite $log, '.' or POSIX::_exit(1) until -e $stop;
+        POSIX::_exit(0);
+    }
+    wait_until('the first short line', sub { -s "$n/busy" > $size });
+    my @results = map { append("$n/busy.link", $_ x 70_000) } 'a' .. 'c';
+    write_bytes($stop, '');
+    waitpid $pid, 0;
+    is("@results $?", '1 1 1 0', 'the appends of a slow host and of a busy one all succeed');
+    ok(substr(read_bytes("$m/busy"), $size) =~ tr/.//dr eq join('', map { $_ x 70_000 } 'a' .. 'c'),
+        'and each is stored once');
+    cmp_ok(abs((stat "$n/busy")[9] - time), '<', 3600, 'with a plausible time');
 }
 
 # --- Rotation
