@@ -29,7 +29,7 @@ my ($status, $body) = get(1, '/readyz');
 is($status, 503, 'a node that waits for others lives and is not ready');
 like($body, qr/waiting to join its cluster/, 'and says why');
 start(2, 3);
-$cluster->wait_ready;
+$cluster->wait_settled;    # a node is briefly unready while primaries move to their preferred nodes
 wait_until('readiness without a warning', sub { join(' ', get(1, '/readyz')) eq "200 ok\n" });
 pass('with them it is');
 
