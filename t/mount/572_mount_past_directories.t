@@ -80,16 +80,16 @@ subtest 'permissions' => sub {
 
 subtest 'removing snapshots' => sub {
     my $refused = qr/Operation not permitted/;
-    as($ANN, 'mkdir -m 777 top/work');
-    cairn(qw(snapshot create nightly top/work/));
-    like(as($ANN, 'rmdir top/work/.cairn-snap/nightly'), $refused, "the directory's owner cannot remove an administrator's");
-    is(as($BOB, 'cd top/work/.cairn-snap; mkdir bob1 bob2'), '', 'Bob creates two');
-    like(as($ANN, 'rmdir top/work/.cairn-snap/bob1'), $refused, 'nor can she remove his');
-    is(names("$root/top/work/.cairn-snap"), 'bob1 bob2 nightly', 'all are there');
+    as($ANN, 'mkdir -m 777 top/team');
+    cairn(qw(snapshot create nightly top/team/));
+    like(as($ANN, 'rmdir top/team/.cairn-snap/nightly'), $refused, "the directory's owner cannot remove an administrator's");
+    is(as($BOB, 'cd top/team/.cairn-snap; mkdir bob1 bob2'), '', 'Bob creates two');
+    like(as($ANN, 'rmdir top/team/.cairn-snap/bob1'), $refused, 'nor can she remove his');
+    is(names("$root/top/team/.cairn-snap"), 'bob1 bob2 nightly', 'all are there');
     $mount->unmount;
     $mount->mount;
-    is(as($BOB, 'rmdir top/work/.cairn-snap/bob1'), '', 'he can, also after the mount has restarted');
-    is(as(0, 'cd top/work/.cairn-snap; rmdir bob2 nightly'), '', 'root can remove any');
+    is(as($BOB, 'rmdir top/team/.cairn-snap/bob1'), '', 'he can, also after the mount has restarted');
+    is(as(0, 'cd top/team/.cairn-snap; rmdir bob2 nightly'), '', 'root can remove any');
 };
 
 subtest 'mkdir stores open files first' => sub {
