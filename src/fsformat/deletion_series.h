@@ -1,6 +1,6 @@
-/* Finds where a *series of deletions* begins. `rm -r` makes one transaction for each file, and a
- * user who wants the directory back needs the time before the first of them. `cairn log`, `cairn
- * undo --last` and the mount's `.cairn-history` use this.
+/* Finds where a *series of deletions* begins. `rm -r` makes one transaction for each file, so
+ * restoring the directory needs a time before the first deletion. The callers are `cairn log`,
+ * `cairn undo --last` and the mount's `.cairn-history`.
  *
  * The caller reads a log newest first. For each entry it first asks series_ends_at, and then passes
  * a deletion to series_add, and a write (series_is_write) to series_note_write. A series ends at:
