@@ -126,7 +126,7 @@ int fences_read_layer(struct fences *fences, const struct backup_set *set, size_
     struct layer_reader reader;
     struct layer_record record;
     struct layer_end end;
-    int code = layer_open(&reader, set->directory, set->layers[at].number, &end, err);
+    int code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
     while (code >= 0 && (code = layer_next(&reader, &record, err)) == 1) {
         if (record.kind != LAYER_FENCES) {
             continue;

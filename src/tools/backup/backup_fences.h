@@ -6,7 +6,10 @@
  *
  * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records, after
  * its keys. A record's body has the format in which nodes list fences: for each key, fence u64, key
- * size u16, key. If a layer has no such record, its writer could not list the fences. */
+ * size u16, key. If a layer has no such record, its writer could not list the fences.
+ *
+ * The fence of a file with hard links is stored under each of its names. `backup --follow` stores
+ * it under the key of the linked inode instead, because finding the names takes a scan. */
 #ifndef TOOLS_BACKUP_FENCES_H
 #define TOOLS_BACKUP_FENCES_H
 

@@ -8,34 +8,67 @@
 #include <unistd.h>
 
 #include "base/attributes.h"
+#include "base/check.h"
 #include "base/mem.h"
 #include "base/name.h"
+#include "client/files/names.h"
 #include "tools/transfer/local_file.h"
 
 enum {
-    FORMAT = 1,
     HEAD_BYTES = 128,
     NAME_AT = 64,
     RECORD_HEAD_BYTES = 8,
     RECORD_MAY_SKIP = 1,
     VALUE_BYTES = 32 + ATTRIBUTES_PACKED_BYTES,
-    END_BYTES = 64,
+    IDENTITY_BYTES = 16, /* the file id and the change time */
+    RANGE_BYTES = 16,
+    END_BYTES_MIN = 64,
+    END_BYTES = 72,
     END_SIZE_MAX = 4096, /* leaves room for larger end records in future versions */
     BODY_BYTES_MAX = 64 << 20,
 };
 
-enum { END_COMPLETE = 1, END_PAST = 2, END_NO_HISTORY = 4 };
+enum { HEAD_FULL = 1, HEAD_FOLLOWED = 2 };
+enum { END_COMPLETE = 1, END_PAST = 2, END_NO_HISTORY = 4, END_COUNTS = 8 };
 
 static const char magic[16] = "cairn backup";
 
-char *layer_keys_path(const char *directory, uint32_t number)
+static char *path_of(const char *directory, struct layer_name name, const char *suffix)
 {
-    return mem_printf("%s/%06u.keys", directory, number);
+    return name.first ? mem_printf("%s/%06u-%06u%s", directory, name.first, name.number, suffix)
+                      : mem_printf("%s/%06u%s", directory, name.number, suffix);
 }
 
-char *layer_values_path(const char *directory, uint32_t number, uint64_t stream)
+char *layer_keys_path(const char *directory, struct layer_name name)
 {
-    return mem_printf("%s/%06u-%016llx.values", directory, number, (unsigned long long)stream);
+    return path_of(directory, name, ".keys");
+}
+
+char *layer_values_path(const char *directory, struct layer_name name, uint64_t stream)
+{
+    char suffix[32];
+    snprintf(suffix, sizeof suffix, "-%016llx.values", (unsigned long long)stream);
+    return path_of(directory, name, suffix);
+}
+
+size_t layer_range_count(const struct layer_record *record)
+{
+    return record->is_patch ? record->ranges.size / RANGE_BYTES : 1;
+}
+
+struct layer_range layer_range_at(const struct layer_record *record, size_t index)
+{
+    CHECK(index < layer_range_count(record));
+    if (!record->is_patch) {
+        return (struct layer_range){ 0, record->meta.size };
+    }
+    const uint8_t *at = record->ranges.data + index * RANGE_BYTES;
+    return (struct layer_range){ get_u64(at), get_u64(at + 8) };
+}
+
+bool layer_is_count(struct span key)
+{
+    return span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER)) && name_read_number(key) == 0;
 }
 
 /* --- Writing */
@@ -54,10 +87,12 @@ int layer_create(struct layer_writer *writer, const char *directory, uint32_t nu
                  const struct layer_head *head, struct err *err)
 {
     uint8_t packed[HEAD_BYTES] = { 0 };
-    *writer = (struct layer_writer){ .directory = mem_strdup(directory), .number = number };
+    *writer = (struct layer_writer){ .directory = mem_strdup(directory),
+                                     .name = { head->first, number } };
+    CHECK(head->is_format_2 || (!head->is_followed && head->first == 0));
     memcpy(packed, magic, sizeof magic);
-    put_u32(packed + 16, FORMAT);
-    put_u32(packed + 20, head->is_full);
+    put_u32(packed + 16, head->is_format_2 ? 2 : 1);
+    put_u32(packed + 20, (head->is_full ? HEAD_FULL : 0) | (head->is_followed ? HEAD_FOLLOWED : 0));
     put_u64(packed + 24, head->id);
     put_u64(packed + 32, head->before);
     memcpy(packed + 40, head->cluster_id, sizeof head->cluster_id);
@@ -68,8 +103,15 @@ int layer_create(struct layer_writer *writer, const char *directory, uint32_t nu
     if (code != 0) {
         return code;
     }
-    char *values = layer_values_path(directory, number, stream),
-         *keys = mem_printf("%s/keys.part", directory);
+    /* A merge runs beside the backup. A program that copies the directory meanwhile can leave out
+     * all growing files by their suffix. */
+    char *values = layer_values_path(directory, writer->name, stream),
+         *keys = mem_printf("%s/%s.part", directory, head->first ? "merge" : "keys");
+    if (head->is_format_2) {
+        char *growing = mem_printf("%s.part", values);
+        mem_free(values);
+        values = growing;
+    }
     /* The keys file is created first and removed last, so a values file without keys.part or a
      * .keys file shows that the keys were lost. */
     code = stream_create(&writer->keys, keys, stream, err);
@@ -79,19 +121,31 @@ int layer_create(struct layer_writer *writer, const char *directory, uint32_t nu
     return code ? code : stream_write(&writer->keys, packed, sizeof packed, err);
 }
 
+/* Starts a record in writer->record. The caller appends `body_size` bytes and writes it. */
+static void begin_record(struct layer_writer *writer, enum layer_kind kind, struct span key,
+                         size_t body_size)
+{
+    if (layer_is_count(key)) {
+        CHECK(kind != LAYER_PATCH);
+        kind = kind == LAYER_GONE ? LAYER_COUNT_GONE : LAYER_COUNT;
+    }
+    writer->added += kind == LAYER_VALUE || kind == LAYER_NAME || kind == LAYER_PATCH;
+    writer->gone += kind == LAYER_GONE;
+    buf_clear(&writer->record);
+    uint8_t *head = buf_extend(&writer->record, RECORD_HEAD_BYTES);
+    head[0] = (uint8_t)kind;
+    head[1] = kind >= LAYER_FENCES && kind != LAYER_PATCH ? RECORD_MAY_SKIP : 0;
+    put_u16(head + 2, (uint16_t)key.size);
+    put_u32(head + 4, (uint32_t)body_size);
+    buf_append_span(&writer->record, key);
+}
+
 int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
               struct err *err)
 {
-    struct buf *record = &writer->record;
-    buf_clear(record);
-    uint8_t *head = buf_extend(record, RECORD_HEAD_BYTES);
-    head[0] = (uint8_t)kind;
-    head[1] = kind == LAYER_FENCES ? RECORD_MAY_SKIP : 0;
-    put_u16(head + 2, (uint16_t)key.size);
-    put_u32(head + 4, (uint32_t)body.size);
-    buf_append_span(record, key);
-    buf_append_span(record, body);
-    return stream_write(&writer->keys, record->data, record->size, err);
+    begin_record(writer, kind, key, body.size);
+    buf_append_span(&writer->record, body);
+    return stream_write(&writer->keys, writer->record.data, writer->record.size, err);
 }
 
 static struct attributes attributes_of(const struct cairn_attributes *from)
@@ -105,19 +159,42 @@ static struct attributes attributes_of(const struct cairn_attributes *from)
                                 .expires_at_us = from->expires_at_us };
 }
 
+int layer_add_written(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
+                      const struct layer_range *ranges, size_t range_count, struct err *err)
+{
+    struct attributes attributes = attributes_of(&meta->attributes);
+    bool has_identity = ranges || meta->id != 0 || meta->ctime_us != 0;
+    size_t size = VALUE_BYTES + (has_identity ? IDENTITY_BYTES : 0) + range_count * RANGE_BYTES;
+    uint64_t stored = ranges ? 0 : meta->size;
+    enum layer_kind kind = meta->attributes.form == CAIRN_NAME ? LAYER_NAME : LAYER_VALUE;
+    begin_record(writer, ranges ? LAYER_PATCH : kind, key, size);
+    uint8_t *body = buf_extend(&writer->record, size);
+    for (size_t i = 0; ranges && i < range_count; i++) {
+        uint8_t *at = body + VALUE_BYTES + IDENTITY_BYTES + i * RANGE_BYTES;
+        put_u64(at, ranges[i].offset);
+        put_u64(at + 8, ranges[i].size);
+        stored += ranges[i].size;
+    }
+    CHECK(stored <= writer->values.size);
+    put_u64(body, meta->version);
+    put_u64(body + 8, meta->time_us);
+    put_u64(body + 16, writer->values.size - stored);
+    put_u64(body + 24, meta->size);
+    attributes_pack(&attributes, body + 32);
+    if (has_identity) {
+        put_u64(body + VALUE_BYTES, meta->id);
+        put_u64(body + VALUE_BYTES + 8, meta->ctime_us);
+    }
+    return stream_write(&writer->keys, writer->record.data, writer->record.size, err);
+}
+
 int layer_add_value(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
                     struct span value, struct err *err)
 {
-    uint8_t body[VALUE_BYTES];
-    struct attributes attributes = attributes_of(&meta->attributes);
-    put_u64(body, meta->version);
-    put_u64(body + 8, meta->time_us);
-    put_u64(body + 16, writer->values.size);
-    put_u64(body + 24, value.size);
-    attributes_pack(&attributes, body + 32);
+    struct cairn_meta sized = *meta;
+    sized.size = value.size;
     int code = stream_write(&writer->values, value.data, value.size, err);
-    enum layer_kind kind = meta->attributes.form == CAIRN_NAME ? LAYER_NAME : LAYER_VALUE;
-    return code ? code : layer_add(writer, kind, key, span_of(body, sizeof body), err);
+    return code ? code : layer_add_written(writer, key, &sized, NULL, 0, err);
 }
 
 static int add_end(struct layer_writer *writer, const struct layer_end *end, struct err *err)
@@ -131,8 +208,10 @@ static int add_end(struct layer_writer *writer, const struct layer_end *end, str
     put_u64(body + 40, end->gone);
     put_u64(body + 48, end->values_size);
     put_u32(body + 56, (end->is_complete ? END_COMPLETE : 0) | (end->is_past ? END_PAST : 0) |
-                           (end->had_no_history ? END_NO_HISTORY : 0));
-    put_u32(body + 60, RECORD_HEAD_BYTES + END_BYTES);
+                           (end->had_no_history ? END_NO_HISTORY : 0) |
+                           (end->has_counts ? END_COUNTS : 0));
+    put_u64(body + 60, end->commit_time);
+    put_u32(body + 68, RECORD_HEAD_BYTES + END_BYTES);
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
 
@@ -146,17 +225,34 @@ static int sync_directory(const char *directory, struct err *err)
     return code;
 }
 
+/* Gives the values file its final name, if it does not have it yet. */
+static int rename_values(struct layer_writer *writer, struct err *err)
+{
+    char *path = layer_values_path(writer->directory, writer->name, writer->values.id);
+    if (strcmp(path, writer->values.path) != 0 && rename(writer->values.path, path) != 0) {
+        int code = local_file_fail(err, writer->values.path, "renaming");
+        mem_free(path);
+        return code;
+    }
+    mem_free(writer->values.path);
+    writer->values.path = path;
+    return 0;
+}
+
 int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err)
 {
     end->values_size = writer->values.size;
+    end->added = writer->added;
+    end->gone = writer->gone;
     int code = add_end(writer, end, err);
     code = code ? code : stream_end(&writer->values, err);
     code = code ? code : stream_end(&writer->keys, err);
+    code = code ? code : rename_values(writer, err);
     code = code ? code : sync_directory(writer->directory, err);
     if (code != 0) {
         return code;
     }
-    char *path = layer_keys_path(writer->directory, writer->number);
+    char *path = layer_keys_path(writer->directory, writer->name);
     if (rename(writer->keys.path, path) != 0) {
         code = local_file_fail(err, writer->keys.path, "renaming");
     }
@@ -203,12 +299,15 @@ static int read_head(struct layer_reader *reader, struct err *err)
     if (memcmp(packed, magic, sizeof magic) != 0) {
         return damaged(reader, "it is not a backup file", err);
     }
-    if (get_u32(packed + 16) != FORMAT) {
+    uint32_t format = get_u32(packed + 16);
+    if (format != 1 && format != 2) {
         return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
                        reader->keys.path);
     }
     struct layer_head *head = &reader->head;
-    *head = (struct layer_head){ .is_full = get_u32(packed + 20) & 1,
+    *head = (struct layer_head){ .is_full = get_u32(packed + 20) & HEAD_FULL,
+                                 .is_format_2 = format == 2,
+                                 .is_followed = get_u32(packed + 20) & HEAD_FOLLOWED,
                                  .id = get_u64(packed + 24),
                                  .before = get_u64(packed + 32),
                                  .begun_us = get_u64(packed + 56) };
@@ -225,7 +324,7 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     int code = stream_read(&reader->keys, packed, 4, err);
     uint32_t size = code == 0 ? get_u32(packed) : 0;
     if (code == 0 &&
-        (size < RECORD_HEAD_BYTES + END_BYTES || size > sizeof packed || size > all - HEAD_BYTES)) {
+        (size < RECORD_HEAD_BYTES + END_BYTES_MIN || size > sizeof packed || size > all - HEAD_BYTES)) {
         return damaged(reader, "its end record is missing", err);
     }
     reader->end_at = all - size;
@@ -247,26 +346,29 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
                                .values_size = get_u64(body + 48),
                                .is_complete = get_u32(body + 56) & END_COMPLETE,
                                .is_past = get_u32(body + 56) & END_PAST,
-                               .had_no_history = get_u32(body + 56) & END_NO_HISTORY };
+                               .had_no_history = get_u32(body + 56) & END_NO_HISTORY,
+                               .has_counts = get_u32(body + 56) & END_COUNTS };
+    end->commit_time = size >= RECORD_HEAD_BYTES + END_BYTES ? get_u64(body + 60) : 0;
     /* 0.2.0 did not set the flag. A backup of the present takes its snapshot after it has begun. */
     end->is_past |= end->snapshot_us < reader->head.begun_us;
     return 0;
 }
 
-int layer_open(struct layer_reader *reader, const char *directory, uint32_t number,
+int layer_open(struct layer_reader *reader, const char *directory, struct layer_name name,
                struct layer_end *end, struct err *err)
 {
     *reader = (struct layer_reader){ .values = { .fd = -1 } };
-    char *path = layer_keys_path(directory, number);
+    char *path = layer_keys_path(directory, name);
     int code = stream_open(&reader->keys, path, 0, err);
     mem_free(path);
     code = code ? code : read_head(reader, err);
     code = code ? code : read_end(reader, end, err);
+    reader->head.first = name.first;
     stream_seek(&reader->keys, HEAD_BYTES);
     if (code != 0) {
         return code;
     }
-    path = layer_values_path(directory, number, reader->keys.id);
+    path = layer_values_path(directory, name, reader->keys.id);
     code = stream_open(&reader->values, path, reader->keys.id, err);
     mem_free(path);
     if (code == ERR_NOT_FOUND) {
@@ -285,6 +387,22 @@ static int read_into(struct layer_reader *reader, struct buf *out, size_t size, 
     return stream_read(&reader->keys, buf_extend(out, size), size, err);
 }
 
+/* Sets record->stored, and checks that the ranges are ascending and within the value. */
+static bool take_ranges(struct layer_record *record)
+{
+    uint64_t end = 0;
+    for (size_t i = 0; i < layer_range_count(record); i++) {
+        struct layer_range range = layer_range_at(record, i);
+        if (range.offset < end || range.offset > record->meta.size ||
+            range.size > record->meta.size - range.offset) {
+            return false;
+        }
+        end = range.offset + range.size;
+        record->stored += range.size;
+    }
+    return record->ranges.size % RANGE_BYTES == 0;
+}
+
 static bool take_value(const struct layer_reader *reader, struct layer_record *record)
 {
     struct reader body = reader_of(record->body);
@@ -294,8 +412,16 @@ static bool take_value(const struct layer_reader *reader, struct layer_record *r
     record->value_at = reader_u64(&body);
     record->meta.size = reader_u64(&body);
     struct span packed = reader_span(&body, ATTRIBUTES_PACKED_BYTES);
-    if (body.bad || record->key.size == 0 || record->value_at > reader->values.size ||
-        record->meta.size > reader->values.size - record->value_at) {
+    if (record->is_patch || record->body.size >= VALUE_BYTES + IDENTITY_BYTES) {
+        record->meta.id = reader_u64(&body);
+        record->meta.ctime_us = reader_u64(&body);
+    }
+    if (record->is_patch && !body.bad) {
+        record->ranges = reader_span(&body, record->body.size - VALUE_BYTES - IDENTITY_BYTES);
+    }
+    if (body.bad || record->key.size == 0 || !take_ranges(record) ||
+        record->value_at > reader->values.size ||
+        record->stored > reader->values.size - record->value_at) {
         return false;
     }
     struct reader inner = reader_of(packed);
@@ -333,7 +459,11 @@ static int take_record(struct layer_reader *reader, const uint8_t *head,
     if (code != 0) {
         return code;
     }
-    *record = (struct layer_record){ .kind = head[0],
+    bool is_value = head[0] == LAYER_COUNT || head[0] == LAYER_PATCH;
+    *record = (struct layer_record){ .kind = is_value                      ? LAYER_VALUE
+                                             : head[0] == LAYER_COUNT_GONE ? LAYER_GONE
+                                                                           : head[0],
+                                     .is_patch = head[0] == LAYER_PATCH,
                                      .key = buf_span(&reader->key),
                                      .body = buf_span(&reader->body) };
     if (key_size > 0 && span_compare(buf_span(&reader->before), record->key) >= 0) {
@@ -357,7 +487,7 @@ int layer_next(struct layer_reader *reader, struct layer_record *record, struct 
         if (code != 0) {
             return code;
         }
-        bool is_known = head[0] >= LAYER_VALUE && head[0] <= LAYER_FENCES;
+        bool is_known = head[0] >= LAYER_VALUE && head[0] <= LAYER_PATCH;
         if (!is_known && !(head[1] & RECORD_MAY_SKIP)) {
             return err_set(err, ERR_FORMAT, "%s was written by a newer version of Cairn",
                            reader->keys.path);

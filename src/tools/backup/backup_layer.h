@@ -9,12 +9,17 @@
  * part of the values file's name. A layer can therefore be rewritten atomically: the new keys file
  * replaces the old one and identifies its own values.
  *
+ * A merged layer replaces several consecutive ones (backup_merge.h). It has the number, id and date
+ * of the last of them, and its files are named after the first and the last: 000003-000007.keys and
+ * 000003-000007-0123456789abcdef.values.
+ *
  * Integers are little-endian. The header:
  *
  *   offset size field
  *        0   16 "cairn backup", padded with zeroes
- *       16    4 format, 1
- *       20    4 1 if the layer is full (it needs no earlier layer)
+ *       16    4 format: 1, or 2 if the layer or one that it needs was written by `backup --follow`.
+ *               Only format 2 has patches and merged layers. Releases before 0.3.0 refuse it
+ *       20    4 flags: 1 if the layer is full (it needs no earlier layer), 2 if --follow wrote it
  *       24    8 id of the layer
  *       32    8 id of the previous layer; 0 if there is none
  *       40   16 id of the cluster
@@ -31,20 +36,26 @@
  *
  * The body of a value, with sizes in bytes: version 8, write time (µs) 8, offset in the values
  * stream 8, size 8, attributes 40 (mask 4, mode 4, uid 4, gid 4, flags 4, zero 4, mtime 8, expiry
- * 8). More fields may follow.
+ * 8). The file id 8 and the change time 8 follow unless both are 0. More fields may follow.
+ *
+ * A patch is a value of which only some byte ranges are stored. All other bytes are those of the
+ * key's previous value, at the same offsets. Its body is that of a value with the file id and the
+ * change time, then for each range its offset 8 and size 8, in ascending order. The ranges' bytes
+ * are adjacent in the values stream.
  *
  * A file with hard links is stored once, as in the cluster. Each link is a record without a value,
  * whose attributes identify the linked inode (base/name.h). The inode is a value under its own key.
- * The link count is not stored, because a reader can count the links.
+ * So is the link count, but its records have kinds of their own, which releases before 0.3.0 skip.
  *
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
- * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, and size of the
- * whole record 4. Readers find the record by that last field. The flags are 1 if the layer
- * completes a backup, 2 if it was taken with --at, and 4 if the cluster had no history rules and no
- * named snapshots. Releases before 0.3.0 write and read only the first.
+ * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, commit time of
+ * the snapshot 8 (since 0.3.0), and size of the whole record 4. Readers find the record by that
+ * last field. The flags are 1 if the layer completes a backup, 2 if it was taken with --at, 4 if
+ * the cluster had no history rules and no named snapshots, and 8 if the backup has link counts.
+ * Releases before 0.3.0 write and read only the first.
  *
- * To write a layer, ctl_backup.c and backup_retention.c call layer_create, add the records, and
- * call layer_finish. To read one, backup_set.c and backup_verify.c call layer_open and layer_next.
+ * To write a layer, backup_copy.c and backup_merge.c call layer_create, add the records, and
+ * call layer_finish. To read one, backup_walk.c and backup_verify.c call layer_open and layer_next.
  * The caller owns the writer or reader and must call its fini function, even after an error. A
  * failure or crash before the rename leaves the existing layers unchanged. A reader reports damage
  * as ERR_CORRUPT, and a newer format as ERR_FORMAT. */
@@ -64,10 +75,37 @@ enum layer_kind {
          * would restore empty files */
     4,
     LAYER_FENCES = 5, /* no key; see backup_fences.h. Readers of 0.1.0 skip it */
+    LAYER_SETTINGS = 6, /* no key; see ctl_settings.h; precedes the keys. It may be skipped */
+    LAYER_ABSORBED = 7, /* no key; the ids of the earlier layers that a merged, incremental layer
+                         * replaces, 8 bytes each; precedes the keys */
+    /* The remaining kinds exist only in files. layer_next reports them as LAYER_VALUE or
+     * LAYER_GONE, and the writer chooses them by itself. */
+    LAYER_COUNT = 8,      /* the link count of an inode, laid out as a value. It may be skipped */
+    LAYER_COUNT_GONE = 9, /* it may be skipped */
+    LAYER_PATCH = 10,
+};
+
+/* Releases before 0.3.0 see only layers with six digits. A directory whose numbers have grown
+ * beyond them has an empty layer of format 2 with this number, so that those releases refuse the
+ * directory instead of restoring an old backup. It is part of no backup. */
+enum { LAYER_NUMBER_GUARD = 999999 };
+
+/* Identifies a layer's keys file. */
+struct layer_name {
+    uint32_t first; /* of a merged layer: the lowest number that it replaces; otherwise 0 */
+    uint32_t number;
+};
+
+/* A byte range of a value. */
+struct layer_range {
+    uint64_t offset, size;
 };
 
 struct layer_head {
     bool is_full;
+    bool is_format_2;
+    bool is_followed; /* `backup --follow` wrote it, and may merge it; implies is_format_2 */
+    uint32_t first;   /* as in struct layer_name */
     uint64_t id, before, begun_us;
     uint8_t cluster_id[16];
     char cluster_name[65];
@@ -79,7 +117,10 @@ struct layer_end {
     bool is_complete;
     bool is_past;        /* it was taken with --at, so its data may be older than earlier layers' */
     bool had_no_history; /* the cluster is known to have had no rules and no named snapshots */
-    uint64_t snapshot_us, keys, bytes, version_max, added, gone, values_size;
+    bool has_counts;     /* the backup has the link counts of all linked inodes */
+    uint64_t commit_time; /* of the named snapshot or point that was read; 0 for a read snapshot */
+    uint64_t snapshot_us, keys, bytes, version_max, values_size;
+    uint64_t added, gone; /* records in this layer, without those of link counts */
 };
 
 struct layer_record {
@@ -89,7 +130,17 @@ struct layer_record {
     uint64_t at, value_at;
     /* for LAYER_VALUE (size is the value's) and LAYER_NAME (form is CAIRN_NAME) */
     struct cairn_meta meta;
+    bool is_patch;      /* a LAYER_VALUE of which only `ranges` are stored */
+    struct span ranges; /* packed; see layer_range_at */
+    uint64_t stored;    /* bytes in the values stream */
 };
+
+/* Returns the number of byte ranges that a key's record stores, and one of them. A value that is no
+ * patch has one range. */
+size_t layer_range_count(const struct layer_record *record);
+struct layer_range layer_range_at(const struct layer_record *record, size_t index);
+/* Returns whether this is the key of a link count. */
+bool layer_is_count(struct span key);
 
 /* Returns whether the record describes an existing key. */
 static inline bool layer_is_key(const struct layer_record *record)
@@ -104,8 +155,9 @@ int layer_new_id(uint64_t *out, struct err *err);
 
 struct layer_writer {
     char *directory;
-    uint32_t number;
+    struct layer_name name;
     struct stream_writer keys, values;
+    uint64_t added, gone; /* as in struct layer_end */
     bool is_there; /* the keys file has been renamed into place */
     struct buf record;
 };
@@ -116,10 +168,14 @@ int layer_create(struct layer_writer *writer, const char *directory, uint32_t nu
 /* Adds a value or a hard link, depending on meta->attributes.form. Keys must come in order. */
 int layer_add_value(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
                     struct span value, struct err *err);
-/* Adds a record without a value: LAYER_GONE, LAYER_USERS or LAYER_FENCES. */
+/* Adds a value whose bytes the caller has just appended to writer->values. If `ranges` is NULL,
+ * these are all meta->size bytes. Otherwise the record is a patch, which needs format 2. */
+int layer_add_written(struct layer_writer *writer, struct span key, const struct cairn_meta *meta,
+                      const struct layer_range *ranges, size_t range_count, struct err *err);
+/* Adds a record without a value: LAYER_GONE, or one of the kinds without a key. */
 int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
               struct err *err);
-/* Syncs both files, then commits the layer. Sets end->values_size. */
+/* Syncs both files, then commits the layer. Sets end->values_size, ->added and ->gone. */
 int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err);
 /* Returns the total size of the layer's two files. Call it after layer_finish. */
 uint64_t layer_file_bytes(const struct layer_writer *writer);
@@ -137,7 +193,7 @@ struct layer_reader {
 
 /* Reads the header and the end record. Fails with ERR_CORRUPT, ERR_FORMAT, ERR_NOT_FOUND or ERR_IO.
  * Call layer_reader_fini even after an error. */
-int layer_open(struct layer_reader *reader, const char *directory, uint32_t number,
+int layer_open(struct layer_reader *reader, const char *directory, struct layer_name name,
                struct layer_end *end, struct err *err);
 /* Returns 1 with the next record of any known kind, 0 at the end, or an error. */
 int layer_next(struct layer_reader *reader, struct layer_record *record, struct err *err);
@@ -146,7 +202,7 @@ void layer_seek(struct layer_reader *reader, uint64_t at);
 void layer_reader_fini(struct layer_reader *reader);
 
 /* Return "DIR/000007.keys" and "DIR/000007-0123456789abcdef.values". The caller frees them. */
-char *layer_keys_path(const char *directory, uint32_t number);
-char *layer_values_path(const char *directory, uint32_t number, uint64_t stream);
+char *layer_keys_path(const char *directory, struct layer_name name);
+char *layer_values_path(const char *directory, struct layer_name name, uint64_t stream);
 
 #endif

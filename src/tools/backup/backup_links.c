@@ -1,5 +1,5 @@
 /* See backup_links.h. The shared records are adjacent and sort before most keys, but not before
- * all, so the backup is read in two passes. The index takes 32 bytes for each shared record. */
+ * all, so the backup is read in two passes. The index takes 48 bytes for each shared record. */
 #include "tools/backup/backup_links.h"
 
 #include <stdlib.h>
@@ -9,14 +9,14 @@
 #include "client/files/names.h"
 #include "fsformat/xattr_list.h"
 
-static void add(struct backup_contents *contents, uint64_t number, uint64_t at, size_t layer)
+static void add(struct backup_contents *contents, uint64_t number, const struct backup_walk *walk)
 {
     if ((contents->count & (contents->count - 1)) == 0) { /* 0, 1, 2, 4, … */
         size_t capacity = contents->count ? 2 * contents->count : 1;
         contents->items = mem_realloc(contents->items, capacity * sizeof *contents->items);
     }
     contents->items[contents->count++] =
-        (struct backup_content){ .number = number, .at = at, .layer = (uint32_t)layer };
+        (struct backup_content){ .number = number, .mark = backup_walk_mark(walk) };
 }
 
 static int compare(const void *left, const void *right)
@@ -57,9 +57,9 @@ static int find_contents(struct backup_links *links, struct err *err)
         uint64_t number = name_read_number(record.key);
         uint32_t id = read_id(record.key);
         if (number != 0) {
-            add(&links->files, number, record.at, links->walk.current);
+            add(&links->files, number, &links->walk);
         } else if (id != 0) {
-            add(&links->xattrs, id, record.at, links->walk.current);
+            add(&links->xattrs, id, &links->walk);
         } else if (span_compare(record.key, last) > 0 && !span_has_prefix(record.key, last)) {
             break;
         }
@@ -115,14 +115,22 @@ struct backup_content *backup_links_find_xattrs(const struct backup_links *links
 int backup_links_read(struct backup_links *links, const struct backup_content *content,
                       struct layer_record *record, struct buf *value, struct err *err)
 {
-    int code = backup_walk_return(&links->walk, content->layer, content->at, record, err);
+    int code = backup_walk_return(&links->walk, &content->mark, record, err);
     return code ? code : backup_walk_value(&links->walk, record, value, err);
+}
+
+static void free_contents(struct backup_contents *contents)
+{
+    for (size_t i = 0; i < contents->count; i++) {
+        backup_mark_fini(&contents->items[i].mark);
+    }
+    mem_free(contents->items);
 }
 
 void backup_links_fini(struct backup_links *links)
 {
     backup_walk_fini(&links->walk);
-    mem_free(links->files.items);
-    mem_free(links->xattrs.items);
+    free_contents(&links->files);
+    free_contents(&links->xattrs);
     *links = (struct backup_links){ 0 };
 }

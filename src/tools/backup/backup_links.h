@@ -9,12 +9,11 @@
 #ifndef TOOLS_BACKUP_LINKS_H
 #define TOOLS_BACKUP_LINKS_H
 
-#include "tools/backup/backup_set.h"
+#include "tools/backup/backup_walk.h"
 
 struct backup_content {
     uint64_t number; /* the number by which keys refer to it */
-    uint64_t at;     /* for backup_walk_return */
-    uint32_t layer;
+    struct backup_mark mark;
     uint32_t names; /* of an inode: its hard links that match the prefix */
     bool is_stored; /* for the caller's use */
 };

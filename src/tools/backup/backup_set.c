@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -22,25 +21,53 @@ static int fail(struct err *err, const char *doing, const char *path)
 
 /* --- Files */
 
-/* Returns the layer number in the name of a keys file, or 0 for any other name. */
-static uint32_t parse_keys(const char *name)
+/* Consumes a layer's number, spelled as in the names of its files. Returns 0 if there is none. */
+static uint32_t take_number(const char **text)
 {
-    unsigned number;
-    int size = 0;
-    return sscanf(name, "%6u.keys%n", &number, &size) == 1 && size == 11 && name[size] == '\0'
-               ? number
-               : 0;
+    size_t digits = strspn(*text, "0123456789");
+    if (digits < 6 || digits > 10 || (digits > 6 && **text == '0') ||
+        ((*text)[digits] != '.' && (*text)[digits] != '-')) {
+        return 0;
+    }
+    unsigned long long number = strtoull(*text, NULL, 10);
+    if (number > UINT32_MAX) {
+        return 0;
+    }
+    *text += digits;
+    return (uint32_t)number;
 }
 
-/* Does the same for a values file, and also returns its stream id. */
-static uint32_t parse_values(const char *name, unsigned long long *stream)
+/* Consumes "000007" or "000003-000007". The number is 0 for any other text. */
+static struct layer_name take_name(const char **text)
 {
-    unsigned number;
-    int size = 0;
-    return sscanf(name, "%6u-%16llx.values%n", &number, stream, &size) == 2 && size == 30 &&
-                   name[size] == '\0'
-               ? number
-               : 0;
+    uint32_t first = take_number(text);
+    const char *rest = *text + 1;
+    /* A stream id has 16 digits, and so is no number. */
+    uint32_t last = first && **text == '-' ? take_number(&rest) : 0;
+    if (last == 0) {
+        return (struct layer_name){ 0, first };
+    }
+    *text = rest;
+    return (struct layer_name){ first, first <= last ? last : 0 };
+}
+
+/* Parses the name of a keys file. The number is 0 for any other name. */
+static struct layer_name parse_keys(const char *text)
+{
+    struct layer_name name = take_name(&text);
+    return strcmp(text, ".keys") == 0 ? name : (struct layer_name){ 0 };
+}
+
+/* Does the same for a values file with this suffix, and also returns its stream id. */
+static struct layer_name parse_values(const char *text, const char *suffix, uint64_t *stream)
+{
+    struct layer_name name = take_name(&text);
+    if (text[0] != '-' || strspn(text + 1, "0123456789abcdef") != 16 ||
+        strcmp(text + 17, suffix) != 0) {
+        return (struct layer_name){ 0 };
+    }
+    *stream = strtoull(text + 1, NULL, 16);
+    return name;
 }
 
 static bool has_file(const char *directory, const char *name)
@@ -51,18 +78,19 @@ static bool has_file(const char *directory, const char *name)
     return is_there;
 }
 
-/* Returns whether the file is a leftover: an unfinished keys file, or values that no keys file
- * refers to. */
-static bool is_leftover(const char *directory, const char *name)
+/* Returns whether the file is a leftover: an unfinished file, or values that no keys file refers
+ * to. */
+static bool is_leftover(const char *directory, const char *file)
 {
-    unsigned long long stream;
-    uint32_t number = parse_values(name, &stream);
-    if (number == 0) {
-        return strcmp(name, "keys.part") == 0;
+    uint64_t stream = 0;
+    struct layer_name name = parse_values(file, ".values", &stream);
+    if (name.number == 0) {
+        return strcmp(file, "keys.part") == 0 || strcmp(file, "merge.part") == 0 ||
+               parse_values(file, ".values.part", &stream).number != 0;
     }
     struct stream_reader keys;
     struct err err;
-    char *path = layer_keys_path(directory, number);
+    char *path = layer_keys_path(directory, name);
     /* if the keys are damaged, keep the values for recovery */
     int code = stream_open(&keys, path, 0, &err);
     bool is_named = code == 0 ? keys.id == stream : code != ERR_NOT_FOUND;
@@ -106,47 +134,91 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
 
 /* --- Layers */
 
-static void inspect_layer(struct backup_layer *layer, const char *directory)
+static struct backup_layer inspect_layer(const char *directory, struct layer_name name)
 {
+    struct backup_layer layer = { .number = name.number };
     struct layer_reader reader;
-    layer_open(&reader, directory, layer->number, &layer->end, &layer->err);
-    if (layer->err.code == ERR_NOT_FOUND) {
-        err_set(&layer->err, ERR_CORRUPT, "%s/%06u.keys is missing", directory, layer->number);
+    layer_open(&reader, directory, name, &layer.end, &layer.err);
+    if (layer.err.code == ERR_NOT_FOUND) {
+        layer.err.code = ERR_CORRUPT;
     }
-    layer->head = reader.head;
+    layer.head = reader.head;
     layer_reader_fini(&reader);
+    return layer;
 }
 
-static int compare_layers(const void *left, const void *right)
+/* The highest number comes first, and among equal ones the layer that replaces the most. */
+static int compare_names(const void *left, const void *right)
 {
-    const struct backup_layer *a = left, *b = right;
-    return (a->number > b->number) - (a->number < b->number);
+    const struct layer_name *a = left, *b = right;
+    uint32_t a_first = a->first - 1, b_first = b->first - 1; /* 0 sorts last */
+    return a->number != b->number ? (a->number < b->number) - (a->number > b->number)
+                                  : (a_first > b_first) - (a_first < b_first);
 }
 
-static void add_layer(struct backup_set *set, uint32_t number)
-{
-    set->layers = mem_realloc(set->layers, (set->count + 1) * sizeof *set->layers);
-    set->layers[set->count++] = (struct backup_layer){ .number = number };
-}
-
-/* Detects that the newest layer has lost its keys file. No later layer refers to it, so only its
- * values file reveals the loss. It is added as a layer that cannot be opened. A run that is active
- * or has crashed is different: it has keys.part beside its values. */
-static void add_lost_layer(struct backup_set *set, DIR *listing)
+/* Appends the names of all layers to `names`, in the order of compare_names.
+ *
+ * If the newest layer has lost its keys file, no later layer refers to it, so only its values file
+ * reveals the loss. It is listed as a layer that cannot be opened. A run that is active or has
+ * crashed is different: it has keys.part beside its values. */
+static void list_layers(const struct backup_set *set, struct buf *names)
 {
     uint32_t newest = 0;
-    for (size_t i = 0; i < set->count; i++) {
-        newest = set->layers[i].number > newest ? set->layers[i].number : newest;
-    }
-    rewinddir(listing);
-    for (struct dirent *entry; (entry = readdir(listing));) {
-        unsigned long long stream;
-        uint32_t number = parse_values(entry->d_name, &stream);
-        if (number > newest && !has_file(set->directory, "keys.part") &&
-            has_file(set->directory, entry->d_name)) {
-            add_layer(set, number);
+    for (struct dirent *entry; (entry = readdir(set->listing));) {
+        struct layer_name name = parse_keys(entry->d_name);
+        if (name.number != 0 && name.number != LAYER_NUMBER_GUARD) {
+            buf_append(names, &name, sizeof name);
+            newest = name.number > newest ? name.number : newest;
         }
     }
+    rewinddir(set->listing);
+    for (struct dirent *entry; (entry = readdir(set->listing));) {
+        uint64_t stream;
+        struct layer_name name = parse_values(entry->d_name, ".values", &stream);
+        if (name.number > newest && name.number != LAYER_NUMBER_GUARD &&
+            !has_file(set->directory, "keys.part") && has_file(set->directory, entry->d_name)) {
+            buf_append(names, &name, sizeof name);
+        }
+    }
+    if (names->size > 0) {
+        qsort(names->data, names->size / sizeof(struct layer_name), sizeof(struct layer_name),
+              compare_names);
+    }
+}
+
+/* Chooses one layer for each number that no readable merged layer replaces. */
+static void choose_layers(struct backup_set *set, const struct layer_name *names, size_t count)
+{
+    struct buf chosen = { 0 }, unused = { 0 };
+    struct layer_name cover = { UINT32_MAX, 0 }; /* of the last readable layer */
+    set->replaced = mem_zalloc((count + 1) * sizeof *set->replaced);
+    for (size_t i = 0; i < count; i++) {
+        if (names[i].number >= cover.first) {
+            set->replaced[set->replaced_count++] =
+                (struct backup_replaced){ names[i], cover.number };
+            continue;
+        }
+        struct backup_layer layer = inspect_layer(set->directory, names[i]);
+        bool has_other = i + 1 < count && names[i + 1].number == layer.number;
+        buf_append(layer.err.code != 0 && has_other ? &unused : &chosen, &layer, sizeof layer);
+        if (layer.err.code == 0) {
+            cover = (struct layer_name){ names[i].first ? names[i].first : layer.number,
+                                         layer.number };
+        }
+    }
+    set->count = chosen.size / sizeof *set->layers;
+    set->layers = mem_zalloc((set->count + 1) * sizeof *set->layers);
+    for (size_t i = 0; i < set->count; i++) {
+        memcpy(&set->layers[set->count - 1 - i], chosen.data + i * sizeof *set->layers,
+               sizeof *set->layers);
+    }
+    set->unused_count = unused.size / sizeof *set->unused;
+    set->unused = mem_zalloc(unused.size + 1);
+    if (unused.size > 0) {
+        memcpy(set->unused, unused.data, unused.size);
+    }
+    buf_fini(&chosen);
+    buf_fini(&unused);
 }
 
 /* A backup of the present is newer than all that were taken before it, even if a clock was wrong.
@@ -171,27 +243,18 @@ static void order_backups(struct backup_set *set)
 
 int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err)
 {
-    DIR *listing = opendir(directory);
-    if (!listing) {
+    struct buf names = { 0 };
+    set->listing = opendir(directory);
+    if (!set->listing) {
         return fail(err, "opening", directory);
     }
+    (void)flock(dirfd(set->listing), LOCK_SH); /* not every file system can do this */
     set->directory = mem_strdup(directory);
-    for (struct dirent *entry; (entry = readdir(listing));) {
-        uint32_t number = parse_keys(entry->d_name);
-        if (number) {
-            add_layer(set, number);
-        }
-    }
-    add_lost_layer(set, listing);
-    closedir(listing);
+    list_layers(set, &names);
+    choose_layers(set, (const void *)names.data, names.size / sizeof(struct layer_name));
+    buf_fini(&names);
     if (set->count == 0 && !is_new) {
         return err_set(err, ERR_NOT_FOUND, "%s holds no backup", directory);
-    }
-    if (set->count > 0) {
-        qsort(set->layers, set->count, sizeof *set->layers, compare_layers);
-    }
-    for (size_t i = 0; i < set->count; i++) {
-        inspect_layer(&set->layers[i], directory);
     }
     order_backups(set);
     return 0;
@@ -202,7 +265,12 @@ void backup_set_fini(struct backup_set *set)
     if (set->lock >= 0) {
         close(set->lock);
     }
+    if (set->listing) {
+        closedir(set->listing);
+    }
     mem_free(set->directory);
+    mem_free(set->replaced);
+    mem_free(set->unused);
     mem_free(set->layers);
     mem_free(set->backups);
     *set = (struct backup_set){ .lock = -1 };
@@ -226,156 +294,81 @@ const struct backup_layer *backup_set_find_newer_damage(const struct backup_set 
     return damaged;
 }
 
-int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err)
+/* Returns whether a merged layer replaces the layer with this number and id. */
+static bool has_absorbed(const struct backup_set *set, const struct backup_layer *layer,
+                         uint32_t number, uint64_t id)
+{
+    struct layer_reader reader;
+    struct layer_record record;
+    struct layer_end end;
+    bool is_found = false;
+    if (layer->head.first == 0 || number < layer->head.first || number >= layer->number) {
+        return false;
+    }
+    int code = layer_open(&reader, set->directory, backup_layer_name(layer), &end, NULL);
+    while (code == 0 && layer_next(&reader, &record, NULL) == 1 && record.key.size == 0) {
+        for (size_t at = 0; record.kind == LAYER_ABSORBED && at + 8 <= record.body.size; at += 8) {
+            is_found = is_found || get_u64(record.body.data + at) == id;
+        }
+    }
+    layer_reader_fini(&reader);
+    return is_found;
+}
+
+int backup_set_find_changes(const struct backup_set *set, size_t last, uint32_t number, uint64_t id,
+                            size_t *first, struct err *err)
 {
     for (size_t i = last;; i--) {
         const struct backup_layer *layer = &set->layers[i];
         if (layer->err.code != 0) {
             return err_set(err, layer->err.code, "%s", layer->err.text);
         }
-        if (layer->head.is_full) {
+        if (layer->head.is_full ||
+            (id != 0 && (layer->head.before == id || has_absorbed(set, layer, number, id)))) {
             *first = i;
             return 0;
         }
         if (i == 0 || (set->layers[i - 1].err.code == 0 &&
                        set->layers[i - 1].head.id != layer->head.before)) {
-            return err_set(err, ERR_CORRUPT, "%s: the backup that %06u.keys depends on is missing",
-                           set->directory, layer->number);
+            char *path = layer_keys_path("", backup_layer_name(layer));
+            err_set(err, ERR_CORRUPT, "%s: the backup that %s depends on is missing",
+                    set->directory, path + 1);
+            mem_free(path);
+            return ERR_CORRUPT;
         }
     }
 }
 
-/* --- Walks */
-
-/* Raises the open file limit if necessary. Each layer needs two descriptors. */
-static void allow_files(size_t layers)
+int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err)
 {
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < 2 * layers + 64) {
-        limit.rlim_cur = limit.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &limit);
-    }
+    return backup_set_find_changes(set, last, 0, 0, first, err);
 }
 
-static int advance(struct backup_walk *walk, size_t at, struct err *err)
+bool backup_set_find_whole(const struct backup_set *set, int64_t until_us, size_t *last)
 {
-    int code = 0;
-    do {
-        code = layer_next(&walk->readers[at], &walk->heads[at], err);
-    } while (code == 1 && walk->heads[at].kind == LAYER_FENCES);
+    for (size_t i = set->backup_count; i-- > 0;) {
+        size_t first, at = set->backups[i];
+        if ((int64_t)set->layers[at].end.snapshot_us <= until_us &&
+            backup_set_chain(set, at, &first, NULL) == 0) {
+            *last = at;
+            return true;
+        }
+    }
+    return false;
+}
+
+int backup_set_remove(const struct backup_set *set, struct layer_name name, struct err *err)
+{
+    struct stream_reader reader;
+    char *keys = layer_keys_path(set->directory, name);
+    stream_open(&reader, keys, 0, NULL);
+    char *values = layer_values_path(set->directory, name, reader.id);
+    stream_reader_fini(&reader);
+    int code = unlink(keys) == 0 || errno == ENOENT ? 0 : local_file_fail(err, keys, "removing");
     if (code == 0) {
-        walk->heads[at] = (struct layer_record){ .kind = LAYER_END };
+        unlink(values); /* after a crash, the next run removes the file */
     }
-    return code < 0 ? code : 0;
-}
-
-/* The record with the users precedes all keys. */
-static int take_users(struct backup_walk *walk, size_t at, struct err *err)
-{
-    const struct layer_record *head = &walk->heads[at];
-    buf_clear(&walk->users); /* each layer has the complete list */
-    if (head->kind != LAYER_USERS) {
-        return 0;
-    }
-    buf_append_span(&walk->users, head->body);
-    return advance(walk, at, err);
-}
-
-int backup_walk_open(struct backup_walk *walk, const struct backup_set *set, size_t last,
-                     struct err *err)
-{
-    size_t first = last;
-    *walk = (struct backup_walk){ 0 };
-    int code = backup_set_chain(set, last, &first, err);
-    if (code != 0) {
-        return code;
-    }
-    size_t count = last - first + 1;
-    allow_files(count);
-    walk->readers = mem_zalloc(count * sizeof *walk->readers);
-    walk->heads = mem_zalloc(count * sizeof *walk->heads);
-    for (size_t i = 0; i < count && code == 0; i++) {
-        struct layer_end end;
-        walk->count = walk->current = i + 1;
-        code =
-            layer_open(&walk->readers[i], set->directory, set->layers[first + i].number, &end, err);
-        code = code ? code : advance(walk, i, err);
-        code = code ? code : take_users(walk, i, err);
-    }
+    mem_free(keys);
+    mem_free(values);
     return code;
-}
-
-/* Returns the newest reader that is at the lowest key, or walk->count if all are at their end. */
-static size_t find_lowest(const struct backup_walk *walk)
-{
-    size_t found = walk->count;
-    for (size_t i = walk->count; i-- > 0;) {
-        if (walk->heads[i].kind != LAYER_END &&
-            (found == walk->count ||
-             span_compare(walk->heads[i].key, walk->heads[found].key) < 0)) {
-            found = i;
-        }
-    }
-    return found;
-}
-
-/* Advances all readers past the key that was returned last. */
-static int leave_current(struct backup_walk *walk, struct err *err)
-{
-    int code = 0;
-    if (walk->current == walk->count) {
-        return 0;
-    }
-    struct span key = walk->heads[walk->current].key;
-    for (size_t i = 0; i < walk->current && code == 0; i++) { /* newer layers do not have the key */
-        if (walk->heads[i].kind != LAYER_END && span_equal(walk->heads[i].key, key)) {
-            code = advance(walk, i, err);
-        }
-    }
-    return code ? code : advance(walk, walk->current, err);
-}
-
-int backup_walk_next(struct backup_walk *walk, struct layer_record *record, struct err *err)
-{
-    do {
-        int code = leave_current(walk, err);
-        if (code != 0) {
-            return code;
-        }
-        walk->current = find_lowest(walk);
-        if (walk->current == walk->count) {
-            return 0;
-        }
-    } while (!layer_is_key(&walk->heads[walk->current]));
-    *record = walk->heads[walk->current];
-    return 1;
-}
-
-int backup_walk_value(struct backup_walk *walk, const struct layer_record *record,
-                      struct buf *value, struct err *err)
-{
-    struct stream_reader *values = &walk->readers[walk->current].values;
-    size_t size = record->meta.size;
-    stream_seek(values, record->value_at);
-    return size ? stream_read(values, buf_extend(value, size), size, err) : 0;
-}
-
-int backup_walk_return(struct backup_walk *walk, size_t current, uint64_t at,
-                       struct layer_record *record, struct err *err)
-{
-    walk->current = current;
-    layer_seek(&walk->readers[current], at);
-    int code = layer_next(&walk->readers[current], record, err);
-    return code < 0 ? code : 0;
-}
-
-void backup_walk_fini(struct backup_walk *walk)
-{
-    for (size_t i = 0; i < walk->count; i++) {
-        layer_reader_fini(&walk->readers[i]);
-    }
-    mem_free(walk->readers);
-    mem_free(walk->heads);
-    buf_fini(&walk->users);
-    *walk = (struct backup_walk){ 0 };
 }

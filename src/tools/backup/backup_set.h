@@ -7,24 +7,42 @@
  * Layers are numbered in the order in which they were written. `backup --at` can add older data, so
  * "the newest backup" always refers to the order of `backups` in struct backup_set.
  *
- * One process writes at a time, and holds a lock on the directory's file `lock`. Readers need no
- * lock: a layer's files never change, so a reader that has them open can continue.
+ * A merged layer hides the layers that it replaces, but only if it can be opened. Their files are
+ * removed later (backup_merge.h). So a copy of the directory that has any mix of old and new files
+ * still gives the right backups, or names what it lacks.
+ *
+ * One process writes at a time, and holds a lock on the directory's file `lock`. A layer's files
+ * never change. A set holds a shared lock on the directory itself, during which `backup --follow`
+ * removes no file; so do not keep a set for longer than necessary.
  *
  * A layer is the pair of files that one run of `cairn backup` adds, and a full layer has all keys.
  * The backup, restore and verify commands list the layers with backup_set_read, and read a backup's
- * keys with backup_walk_open and backup_walk_next. Errors are negative codes with a text in `err`.
- * The caller owns the set and the walk, and calls their fini functions even after an error. A set
- * that backup_set_lock has not initialized must start with `lock` at -1. */
+ * keys with backup_walk.h. Errors are negative codes with a text in `err`. The caller owns the set,
+ * and calls backup_set_fini even after an error. A set that backup_set_lock has not initialized
+ * must start zeroed, with `lock` at -1. */
 #ifndef TOOLS_BACKUP_SET_H
 #define TOOLS_BACKUP_SET_H
+
+#include <dirent.h>
 
 #include "tools/backup/backup_layer.h"
 
 struct backup_layer {
     uint32_t number;
-    struct layer_head head;
+    struct layer_head head; /* `first` is always valid */
     struct layer_end end;
     struct err err; /* code is 0 if head and end are valid */
+};
+
+static inline struct layer_name backup_layer_name(const struct backup_layer *layer)
+{
+    return (struct layer_name){ layer->head.first, layer->number };
+}
+
+/* A layer that is not used, because a merged layer replaces it. */
+struct backup_replaced {
+    struct layer_name name;
+    uint32_t by; /* the number of that layer */
 };
 
 struct backup_set {
@@ -33,6 +51,11 @@ struct backup_set {
     size_t count;
     size_t *backups; /* indexes of the readable layers that complete a backup, oldest data first */
     size_t backup_count;
+    struct backup_replaced *replaced;
+    size_t replaced_count;
+    struct backup_layer *unused; /* unreadable merged layers whose last layer exists separately */
+    size_t unused_count;
+    DIR *listing; /* holds the shared lock */
     int lock; /* descriptor of the lock file; -1 if not locked */
 };
 
@@ -53,27 +76,19 @@ const struct backup_layer *backup_set_find_newer_damage(const struct backup_set 
  * Returns ERR_CORRUPT if a layer in between is damaged or missing. */
 int backup_set_chain(const struct backup_set *set, size_t last, size_t *first, struct err *err);
 
-/* --- Iterating over all keys of a backup, in order */
+/* Finds the backup with the newest data up to a time whose layers can all be opened. Returns false
+ * if there is none. Use it for a directory that is still being copied. */
+bool backup_set_find_whole(const struct backup_set *set, int64_t until_us, size_t *last);
 
-struct backup_walk {
-    struct layer_reader *readers; /* oldest first */
-    struct layer_record *heads;   /* each reader's current record; LAYER_END at its end */
-    size_t count, current; /* `current`: the reader of the last record returned, or count if none */
-    struct buf users;      /* the newest user list; empty if there are no users */
-};
+/* Finds the layers that lead to the one at `last` from an earlier layer with this number and id,
+ * which need not exist any more. They are `first` to `last`; read them with backup_walk_open_range.
+ * If the layer at `first` is full, they hold the whole state instead of the changes. That happens
+ * if the earlier layer is unknown (use id 0 for none), or if a full layer was written or merged
+ * after it. The layer at `last` must not be the earlier one itself. Fails like backup_set_chain. */
+int backup_set_find_changes(const struct backup_set *set, size_t last, uint32_t number, uint64_t id,
+                            size_t *first, struct err *err);
 
-int backup_walk_open(struct backup_walk *walk, const struct backup_set *set, size_t last,
-                     struct err *err);
-/* Returns 1 with the next key's record (borrowed until the next call), 0 at the end, or an
- * error. */
-int backup_walk_next(struct backup_walk *walk, struct layer_record *record, struct err *err);
-/* Appends the value of the record that was returned last. */
-int backup_walk_value(struct backup_walk *walk, const struct layer_record *record,
-                      struct buf *value, struct err *err);
-/* Rereads an earlier record, identified by walk->current and record->at as they were at that time.
- * This ends the iteration: only this function and backup_walk_value may be called afterwards. */
-int backup_walk_return(struct backup_walk *walk, size_t current, uint64_t at,
-                       struct layer_record *record, struct err *err);
-void backup_walk_fini(struct backup_walk *walk);
+/* Removes a layer's two files, the keys first. It is no error if they do not exist. */
+int backup_set_remove(const struct backup_set *set, struct layer_name name, struct err *err);
 
 #endif

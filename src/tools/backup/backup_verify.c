@@ -41,15 +41,15 @@ int backup_verify(const struct backup_set *set, size_t at,
     struct layer_record record;
     struct layer_end end;
     uint64_t added = 0, gone = 0;
-    int got = 0, code = layer_open(&reader, set->directory, set->layers[at].number, &end, err);
+    int got = 0, code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
     while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
         uint64_t before = reader.values.position;
         if (layer_is_key(&record)) {
-            code = read_to(&reader.values, record.value_at + record.meta.size, err);
+            code = read_to(&reader.values, record.value_at + record.stored, err);
             code = name_key(code, record.key, err);
         }
-        added += layer_is_key(&record);
-        gone += record.kind == LAYER_GONE;
+        added += layer_is_key(&record) && !layer_is_count(record.key);
+        gone += record.kind == LAYER_GONE && !layer_is_count(record.key);
         *done += record.key.size + record.body.size + (reader.values.position - before);
         on_progress(ctx, *done);
     }

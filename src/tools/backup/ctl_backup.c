@@ -29,6 +29,7 @@
 #include "client/users.h"
 #include "health/cluster_view.h"
 #include "tools/backup/backup_retention.h"
+#include "tools/backup/backup_walk.h"
 #include "tools/cli/ctl.h"
 #include "tools/cli/ctl_batch.h"
 #include "tools/backup/ctl_fences.h"
@@ -301,15 +302,12 @@ static int take(struct run *run, const struct cairn_entry *entry)
     struct cairn_meta meta = entry->meta;
     bool is_name = meta.attributes.form == CAIRN_NAME;
     bool is_shared = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
-    if (is_shared && name_read_number(key) == 0) {
-        return 0; /* a link count, which a restore can recompute */
-    }
     if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
         return 0; /* its transaction has not committed */
     }
     meta.version &= ~NAME_VERSION;
     run->end.keys += !is_shared;
-    run->end.bytes += meta.size;
+    run->end.bytes += layer_is_count(key) ? 0 : meta.size;
     run->end.version_max =
         meta.version > run->end.version_max ? meta.version : run->end.version_max;
     progress_update(&run->progress, run->end.keys);
@@ -381,7 +379,7 @@ static int begin_layer(struct run *run)
 {
     struct backup_set *set = &run->set;
     uint32_t number = set->count > 0 ? set->layers[set->count - 1].number + 1 : 1;
-    run->end = (struct layer_end){ 0 };
+    run->end = (struct layer_end){ .has_counts = true };
     run->head.begun_us = now_us();
     int code = layer_new_id(&run->head.id, &run->err);
     if (code == 0 && !run->head.is_full) {

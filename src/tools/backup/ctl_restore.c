@@ -359,7 +359,7 @@ static int restore_key(struct restore *restore, const struct layer_record *recor
     }
     uint32_t id;
     bool is_shared =
-        name_read_number(record->key) != 0 ||
+        span_has_prefix(record->key, span_of_string(CAIRN_NAMES_FOLDER)) ||
         (!keeps_xattrs(restore) && xattrs_take_id(record->key.data, record->key.size, &id));
     return is_shared ? 0 : restore_value(restore, record, value, err);
 }

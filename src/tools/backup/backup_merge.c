@@ -1,0 +1,203 @@
+/* See backup_merge.h. Values are copied block by block, so memory does not depend on their size. */
+#include "tools/backup/backup_merge.h"
+
+#include <errno.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "tools/backup/backup_fences.h"
+#include "tools/backup/backup_verify.h"
+#include "tools/backup/backup_walk.h"
+
+enum { ABSORBED_RECORD_BYTES = 1 << 20 };
+
+struct merge {
+    struct backup_walk walk;
+    struct layer_writer writer;
+    const atomic_bool *is_stopped;
+    uint8_t block[STREAM_BLOCK_BYTES];
+};
+
+static int check_stopped(const struct merge *merge, struct err *err)
+{
+    return merge->is_stopped && *merge->is_stopped ? err_set(err, ERR_CANCELLED, "interrupted") : 0;
+}
+
+static int copy_piece(struct merge *merge, const struct backup_piece *piece, struct err *err)
+{
+    int code = 0;
+    for (uint64_t done = 0; done < piece->size && code == 0; done += sizeof merge->block) {
+        uint64_t left = piece->size - done;
+        size_t size = left < sizeof merge->block ? left : sizeof merge->block;
+        code = backup_walk_read(&merge->walk, piece, done, merge->block, size, err);
+        code = code ? code : stream_write(&merge->writer.values, merge->block, size, err);
+        code = code ? code : check_stopped(merge, err);
+    }
+    return code;
+}
+
+static int copy_value(struct merge *merge, const struct layer_record *record, struct err *err)
+{
+    const struct backup_walk *walk = &merge->walk;
+    struct layer_range *ranges =
+        record->is_patch ? mem_zalloc((walk->piece_count + 1) * sizeof *ranges) : NULL;
+    size_t count = 0;
+    int code = 0;
+    for (size_t i = 0; i < walk->piece_count && code == 0; i++) {
+        const struct backup_piece *piece = &walk->pieces[i];
+        code = copy_piece(merge, piece, err);
+        if (count > 0 && ranges[count - 1].offset + ranges[count - 1].size == piece->offset) {
+            ranges[count - 1].size += piece->size;
+        } else if (ranges) {
+            ranges[count++] = (struct layer_range){ piece->offset, piece->size };
+        }
+    }
+    code = code ? code
+                : layer_add_written(&merge->writer, record->key, &record->meta, ranges, count, err);
+    mem_free(ranges);
+    return code;
+}
+
+static int copy_keys(struct merge *merge, struct err *err)
+{
+    struct layer_record record;
+    int code = 0, got = 0;
+    while (code == 0 && (got = backup_walk_next(&merge->walk, &record, err)) == 1) {
+        code = record.kind == LAYER_GONE
+                   ? layer_add(&merge->writer, LAYER_GONE, record.key, span_of(NULL, 0), err)
+                   : copy_value(merge, &record, err);
+        code = code ? code : check_stopped(merge, err);
+    }
+    return code ? code : got;
+}
+
+static int add_unless_empty(struct merge *merge, enum layer_kind kind, struct span body,
+                            struct err *err)
+{
+    return body.size ? layer_add(&merge->writer, kind, span_of(NULL, 0), body, err) : 0;
+}
+
+/* Adds the records that precede the keys. */
+static int copy_front(struct merge *merge, struct err *err)
+{
+    struct backup_walk *walk = &merge->walk;
+    struct buf *ids = &walk->absorbed;
+    int code = add_unless_empty(merge, LAYER_USERS, buf_span(&walk->users), err);
+    code = code ? code : add_unless_empty(merge, LAYER_SETTINGS, buf_span(&walk->settings), err);
+    if (walk->is_full) {
+        return code;
+    }
+    for (size_t i = 0; i + 1 < walk->count; i++) {
+        put_u64(buf_extend(ids, 8), walk->readers[i].head.id);
+    }
+    for (size_t at = 0; at < ids->size && code == 0; at += ABSORBED_RECORD_BYTES) {
+        size_t size =
+            ids->size - at < ABSORBED_RECORD_BYTES ? ids->size - at : ABSORBED_RECORD_BYTES;
+        code = add_unless_empty(merge, LAYER_ABSORBED, span_of(ids->data + at, size), err);
+    }
+    return code;
+}
+
+static int copy_fences(struct merge *merge, const struct backup_set *set, size_t at,
+                       struct err *err)
+{
+    struct fences fences = { 0 };
+    int code = fences_read_layer(&fences, set, at, span_of_string(""), err);
+    code = code ? code : fences_write_layer(&fences, &merge->writer, err);
+    fences_fini(&fences);
+    return code;
+}
+
+int backup_merge(const struct backup_set *set, size_t first, size_t last, bool is_full,
+                 const atomic_bool *is_stopped, struct err *err)
+{
+    CHECK(first <= last && last < set->count);
+    const struct backup_layer *oldest = &set->layers[first], *newest = &set->layers[last];
+    struct layer_head head = newest->head;
+    struct layer_end end = newest->end;
+    size_t from = last;
+    int code = backup_set_find_changes(set, last, 0, is_full ? 0 : oldest->head.before, &from, err);
+    if (code != 0) {
+        return code;
+    }
+    head.is_full = set->layers[from].head.is_full;
+    head.before = oldest->head.before;
+    if (first < last) {
+        head.first = oldest->head.first ? oldest->head.first : oldest->number;
+    }
+    struct merge *merge = MEM_NEW(struct merge);
+    merge->is_stopped = is_stopped;
+    code = backup_walk_open_range(&merge->walk, set, from, last, err);
+    code = code ? code : layer_create(&merge->writer, set->directory, newest->number, &head, err);
+    code = code ? code : copy_front(merge, err);
+    code = code ? code : copy_keys(merge, err);
+    code = code ? code : copy_fences(merge, set, last, err);
+    code = code ? code : layer_finish(&merge->writer, &end, err);
+    if (code == 0 && first == last) {
+        /* If this fails, the next run removes the file. */
+        unlink(merge->walk.readers[merge->walk.count - 1].values.path);
+    }
+    layer_writer_fini(&merge->writer);
+    backup_walk_fini(&merge->walk);
+    mem_free(merge);
+    return code;
+}
+
+/* --- Removing what was replaced */
+
+static bool is_written_before(const struct backup_set *set, struct layer_name name,
+                              int64_t before_us)
+{
+    struct stat file;
+    char *path = layer_keys_path(set->directory, name);
+    bool is_there = stat(path, &file) == 0;
+    mem_free(path);
+    return is_there && file.st_mtim.tv_sec * 1000000 + file.st_mtim.tv_nsec / 1000 < before_us;
+}
+
+static void ignore_progress(void *ctx, uint64_t done)
+{
+}
+
+/* Removes set->replaced[from] to set->replaced[to - 1], which the layer at `at` replaces. */
+static int remove_replaced(const struct backup_set *set, size_t at, size_t from, size_t to,
+                           struct err *err)
+{
+    uint64_t done = 0;
+    int fd = dirfd(set->listing);
+    if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        return 0; /* do not verify in vain */
+    }
+    (void)flock(fd, LOCK_SH);
+    int code = backup_verify(set, at, ignore_progress, NULL, &done, err);
+    if (code != 0 || (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)) {
+        return code;
+    }
+    for (size_t i = from; i < to && code == 0; i++) {
+        code = backup_set_remove(set, set->replaced[i].name, err);
+    }
+    (void)flock(fd, LOCK_SH);
+    return code;
+}
+
+int backup_merge_remove_replaced(const struct backup_set *set, int64_t before_us, struct err *err)
+{
+    size_t from = 0;
+    int first_code = 0;
+    for (size_t at = set->count; at-- > 0;) { /* in the order of set->replaced */
+        const struct backup_layer *layer = &set->layers[at];
+        size_t to = from;
+        while (to < set->replaced_count && set->replaced[to].by == layer->number) {
+            to++;
+        }
+        if (to > from && is_written_before(set, backup_layer_name(layer), before_us)) {
+            int code = remove_replaced(set, at, from, to, first_code ? NULL : err);
+            first_code = first_code ? first_code : code;
+        }
+        from = to;
+    }
+    return first_code;
+}
