@@ -198,6 +198,24 @@ bool data_is_found(const struct data *data, const struct cairn_result *result)
            inode_is_file(&data->mount->inodes, data->inode, &result->meta);
 }
 
+/* Appends among edits do not move for readers, who keep their version after a conflict. Those that
+ * follow a put of edits do, once it has succeeded. With `-o stale` and no majority nothing can be
+ * stored, so the appends count as they are. */
+uint64_t data_settled_size(const struct data *data)
+{
+    const struct task *task = data->task;
+    if (!data_is_dirty(data) || data->is_conflicted || data->role != DATA_WORKING_COPY ||
+        data->mount->outage.began_us != 0) {
+        return data_size(data);
+    }
+    if (data->changes.kind == DATA_APPENDED) {
+        return data->base.size;
+    }
+    bool follows_put = task != NULL && task->is_sending && task->recent.kind == DATA_APPENDED &&
+                       task->recent.appends.count > 0;
+    return follows_put ? task->recent.appends.items[0].start : data_size(data);
+}
+
 bool data_is_current(struct data *data)
 {
     if (data->task != NULL || data_follow_inode(data) || !data->is_loaded) {

@@ -169,6 +169,8 @@ static inline bool data_is_behind(const struct data *data)
            (data->is_outdated || data->base_version < data->inode->meta.version);
 }
 
+/* The size without the unstored appends that another host's appends could still move. */
+uint64_t data_settled_size(const struct data *data);
 /* Whether the cache proves that the bytes are those of the newest version. */
 bool data_is_current(struct data *data);
 /* The record as it would be after a commit. The commit then keeps the times in it. */

@@ -10,7 +10,11 @@
  *     a size that is too large at the first short read.
  * P4  An invalidation makes the kernel ignore the replies that are on their way, and so end a read
  *     at the old size. A file that has only grown therefore gets none: the kernel drops the pages
- *     itself when it learns the new size. */
+ *     itself when it learns the new size.
+ * P5  The pages of a read-only description never get an unstored append, because another host's
+ *     append can take its position. A read has it stored first (ops/io.c). The size is raised by
+ *     placing the last byte, so it is raised only over the settled bytes. The open or write that
+ *     needs more has the appends stored, and then raises it again. */
 #include "pages.h"
 
 #include <errno.h>
@@ -67,6 +71,17 @@ bool pages_may_be_written(const struct knode *knode, const struct data *data)
     return false;
 }
 
+bool pages_have_reader(const struct knode *knode)
+{
+    LIST_FOR(link, &knode->descriptions)
+    {
+        if (!KNODE_DESCRIPTION(link)->can_write) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The time tells apart equal versions of two keys that the file has had. */
 static uint64_t version_of(const struct data *data)
 {
@@ -110,33 +125,41 @@ void pages_drop(struct mount *mount, struct knode *knode)
     notifier_drop_pages(mount->notifier, knode->number, dropped, drop_new(mount, knode, 0));
 }
 
-static bool may_be_short(const struct knode *knode, const struct data *data)
+static bool may_be_below(const struct knode *knode, uint64_t size)
 {
-    return data_size(data) > (knode->has_other_size ? 0 : knode->size);
+    return size > (knode->has_other_size ? 0 : knode->size);
 }
 
-static int read_last_byte(struct data *data, uint8_t *out)
+/* P5 */
+static uint64_t size_to_raise(const struct knode *knode, const struct data *data)
+{
+    return pages_have_reader(knode) ? data_settled_size(data) : data_size(data);
+}
+
+static int read_last_byte(struct data *data, uint64_t size, uint8_t *out)
 {
     size_t done = 0;
-    return buffer_read(&data->buffer, data_size(data) - 1, out, 1, &done);
+    return buffer_read(&data->buffer, size - 1, out, 1, &done);
 }
 
 bool pages_await_chunk(const struct knode *knode, struct data *data)
 {
+    uint64_t size = size_to_raise(knode, data);
     uint8_t last;
-    return may_be_short(knode, data) && read_last_byte(data, &last) == EAGAIN;
+    return may_be_below(knode, size) && read_last_byte(data, size, &last) == EAGAIN;
 }
 
 /* P3 */
 static void reload(struct knode *knode, struct data *data)
 {
-    uint64_t size = data_size(data);
+    uint64_t size = size_to_raise(knode, data);
     uint8_t last;
     knode->pages_version = version_of(data);
+    knode->lacks_appends = size < data_size(data) && may_be_below(knode, data_size(data));
     pages_drop(data->mount, knode);
-    if (may_be_short(knode, data) && read_last_byte(data, &last) == 0) {
+    if (may_be_below(knode, size) && read_last_byte(data, size, &last) == 0) {
         knode->size = size > knode->size ? size : knode->size;
-        knode->has_other_size = false;
+        knode->has_other_size &= knode->lacks_appends;
         notifier_grow(data->mount->notifier, knode->number, size, last, dropped,
                       drop_new(data->mount, knode, size));
     }
@@ -144,8 +167,36 @@ static void reload(struct knode *knode, struct data *data)
 
 void pages_raise_size(struct knode *knode, struct data *data)
 {
-    if (may_be_short(knode, data)) {
+    if (may_be_below(knode, data_size(data))) {
         reload(knode, data);
+    }
+}
+
+static bool lacks_appends(const struct description *description)
+{
+    return description->knode->lacks_appends && pages_owner(description->knode) == description;
+}
+
+/* While the cluster does not answer, writers go on with a size that is too small. */
+bool pages_await_commit(const struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        if (lacks_appends(DESCRIPTION(link))) {
+            return !data->has_background_failed;
+        }
+    }
+    return false;
+}
+
+void pages_note_commit(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        if (lacks_appends(DESCRIPTION(link))) {
+            DESCRIPTION(link)->knode->lacks_appends = false;
+            pages_raise_size(DESCRIPTION(link)->knode, data);
+        }
     }
 }
 

@@ -15,6 +15,8 @@ const struct description *pages_rival(const struct knode *knode, const struct da
 
 /* Whether a description of this data may have a writable shared mapping of the knode. */
 bool pages_may_be_written(const struct knode *knode, const struct data *data);
+/* Whether a read-only description can see the knode's pages. */
+bool pages_have_reader(const struct knode *knode);
 
 /* Sets is_direct and has_pages of a description that has not joined its knode yet. */
 void pages_choose_mode(struct description *description);
@@ -23,11 +25,15 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes);
 
 /* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
 bool pages_await_chunk(const struct knode *knode, struct data *data);
+/* Whether a size was left too small because of unstored appends (P5). Wait for one DATA_COMMIT then,
+ * and call pages_note_commit, whatever its result. */
+bool pages_await_commit(const struct data *data);
 
-/* These five may start invalidations. */
+/* These six may start invalidations. */
 
 /* Raises the kernel's size to that of the owner's data, if it may be smaller. */
 void pages_raise_size(struct knode *knode, struct data *data);
+void pages_note_commit(struct data *data);
 void pages_note_open(const struct description *description);
 /* The description has taken a lock, so the pages must be those of its data. */
 void pages_note_lock(const struct description *description);

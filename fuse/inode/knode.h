@@ -38,6 +38,7 @@ struct knode {
     uint64_t pages_version; /* of the bytes in its pages; 0: it has none */
     uint64_t size;          /* as last reported to the kernel */
     bool has_other_size;    /* the kernel may have ignored that report */
+    bool lacks_appends;     /* its size is to be raised when they are stored */
     struct shown_numbers shown;
 
     /* ops/replay.c: the sizes that the child of notify/ has got */

@@ -100,13 +100,12 @@ static bool meets_resize(const struct description *description, uint64_t end)
 
 /* Appended bytes move if another host's are stored before them, and tail -f would then repeat some
  * and skip others. So a reader has them stored first. Further appends wait until it has read.
- * With `-o stale` and no majority nothing can be stored, so the reader gets them as they are. */
+ * A writer's read may fill a reader's pages, and then counts as that reader's. */
 static bool meets_appends(const struct description *description, uint64_t end)
 {
-    const struct data *data = description->data;
-    return !description->can_write && data_rests_on_base(data) &&
-           data->changes.kind == DATA_APPENDED && end > data->base.size &&
-           data->mount->outage.began_us == 0;
+    uint64_t settled = data_settled_size(description->data);
+    return settled < data_size(description->data) && end > settled &&
+           pages_have_reader(description->knode);
 }
 
 static void read_loaded(struct op *op, int error)
@@ -236,11 +235,24 @@ static void write_stored(struct op *op, int error)
     }
 }
 
+/* If the commit was only for the readers' sake, the writer hears of a failure at its close. */
+static void write_committed(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    pages_note_commit(self->description->data);
+    write_stored(op, self->must_store ? error : 0);
+}
+
+static bool awaits_commit(const struct description *description, const struct data_write *write)
+{
+    return write->kind == DATA_APPENDED && pages_await_commit(description->data);
+}
+
 static void write_done(struct io *self)
 {
     release_drafts(self);
-    if (self->must_store) {
-        op_data(&self->op, self->description->data, DATA_COMMIT, write_stored);
+    if (self->must_store || awaits_commit(self->description, &self->write)) {
+        op_data(&self->op, self->description->data, DATA_COMMIT, write_committed);
     } else {
         write_stored(&self->op, 0);
     }
@@ -355,7 +367,8 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
         fuse_reply_err(request, error);
         return;
     }
-    if (error == 0 && !must_store && !awaits_pages(description, file->writepage)) {
+    if (error == 0 && !must_store && !awaits_commit(description, &write) &&
+        !awaits_pages(description, file->writepage)) {
         fuse_reply_write(request, size);
         return;
     }

@@ -75,6 +75,14 @@ static void open_reply(struct op *op, int error)
     op_free(op);
 }
 
+/* A failed commit is reported to its writers. */
+static void open_committed(struct op *op, int error)
+{
+    struct open *self = OP_STATE(struct open, op);
+    pages_note_commit(self->description->data);
+    op_await_pages(op, self->knode->inode, open_reply);
+}
+
 static void open_described(struct open *self)
 {
     struct op *op = &self->op;
@@ -87,7 +95,11 @@ static void open_described(struct open *self)
     self->description = description_open(knode, self->data, &self->file, &self->opener);
     if (!(self->file.flags & O_TRUNC)) {
         pages_note_open(self->description);
-        op_await_pages(op, knode->inode, open_reply);
+        if (self->description->can_read && pages_await_commit(self->data)) {
+            op_data(op, self->data, DATA_COMMIT, open_committed);
+        } else {
+            op_await_pages(op, knode->inode, open_reply);
+        }
         return;
     }
     file_truncate_at_open(op, self->description);

@@ -39,12 +39,14 @@ void replay_end_setattr(struct knode *knode)
     knode->has_other_size |= knode->size != knode->replayed.last;
 }
 
-/* The stored byte could replace one that was just written through a mapping. */
+/* The stored byte could replace one that was just written through a mapping, or could belong to an
+ * append that moves (P5). */
 static bool can_raise(const struct knode *knode, const struct data *data)
 {
     const struct description *owner = pages_owner(knode);
     return owner->data == data && (owner->can_read || owner->is_append) && data->is_loaded &&
-           reply_shows_data(data) && !pages_may_be_written(knode, data);
+           reply_shows_data(data) && !pages_may_be_written(knode, data) &&
+           data_settled_size(data) == data_size(data);
 }
 
 bool replay_correct_size(const struct op *op, struct knode *knode, struct data *data)

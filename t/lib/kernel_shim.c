@@ -4,6 +4,7 @@
  *   SHIM_NO_DIRECT_MMAP       if set, FUSE_INIT does not offer FUSE_DIRECT_IO_ALLOW_MMAP, as before
  *                             Linux 6.6
  *   SHIM_INVALIDATION_US      delays each invalidation of a file's pages
+ *   SHIM_STORE_US             waits before and after the mount places a byte in a file's pages
  *   SHIM_GETATTR_US           delays each reply to GETATTR */
 #include <linux/fuse.h>
 #include <stdbool.h>
@@ -52,6 +53,14 @@ ssize_t writev(int fd, const struct iovec *iovec, int count)
             delay_by("SHIM_INVALIDATION_US");
         } else if (header->unique != 0 && iovec[1].iov_len == sizeof(struct fuse_attr_out)) {
             delay_by("SHIM_GETATTR_US");
+        }
+    } else if (count == 3 && is_fuse_device(fd)) {
+        const struct fuse_out_header *header = iovec[0].iov_base;
+        if (header->unique == 0 && header->error == FUSE_NOTIFY_STORE) {
+            delay_by("SHIM_STORE_US");
+            ssize_t size = syscall(SYS_writev, fd, iovec, count);
+            delay_by("SHIM_STORE_US");
+            return size;
         }
     }
     return syscall(SYS_writev, fd, iovec, count);

@@ -102,6 +102,38 @@ sub finishes {
     is($mount->unmount, 0, 'umount');
 }
 
+# The mount raises the kernel's size by placing a file's last byte in the pages. If that byte belongs
+# to an unstored append, another host's append can take its position before it arrives.
+{
+    my $mount = mount_with('SHIM_STORE_US=300000');
+    my ($ours, $theirs) = map { $_->path('raised') } $mount, $other;
+    write_bytes($theirs, '0000');
+    my $reader = cached_reader($ours);
+    my $appender = opened($ours, O_WRONLY | O_APPEND);
+    write_bytes($theirs, 'bbbb', O_WRONLY | O_APPEND);
+    syswrite $appender, 'aaaa' and $appender->sync or die "append: $!";    # the kernel's size lags now
+    write_bytes($theirs, 'cccc', O_WRONLY | O_APPEND);
+
+    pipe my $from, my $to or die "pipe: $!";
+    my %seen;
+    my $send = sub {
+        my $size = syscall(40, fileno $to, fileno $reader, my $offset = pack('q', 0), 100);    # sendfile
+        $size > 0 and sysread $from, my $bytes, $size or die "sendfile: $!";
+        $seen{$bytes} = 1;
+        return $bytes;
+    };
+    my $pid = fork // die "fork: $!";
+    POSIX::_exit(syswrite($appender, 'dddd') ? 0 : 1) if $pid == 0;
+    wait_until('the append', sub { $send->(); waitpid($pid, WNOHANG) == $pid });
+    my $last = $send->();
+    close $_ or die "close: $!" for $reader, $appender;
+    my $log = read_bytes($theirs);
+    is($log, '0000bbbbaaaaccccdddd', 'two hosts append while the size is raised late');
+    is_deeply([ grep { index($log, $_) != 0 } sort keys %seen ], [], 'sendfile gets only bytes of that log');
+    is($last, $log, 'and all of them once the local append has returned');
+    is($mount->unmount, 0, 'umount');
+}
+
 # setarch makes uname report Linux 2.6.
 {
     my $mount = Cairn::Mount->new(source => $cluster->endpoints, launcher => [qw(setarch --uname-2.6)]);

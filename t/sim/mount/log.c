@@ -23,10 +23,11 @@ struct log_state {
     uint32_t rotations_begun, rotations_ended, rotations_max;
 };
 
+/* The first and the last byte both tell lines apart: the mount places a file's last byte in the pages. */
 static void format_line(uint32_t number, uint8_t *out)
 {
     put_u32(out, number);
-    put_u32(out + 4, ~number);
+    put_u32(out + 4, __builtin_bswap32(~number));
 }
 
 /* Another host may have rotated the log out of the appender's reach. */
@@ -67,13 +68,22 @@ static void append_lines(struct log_state *log, struct actor *actor)
     }
 }
 
-/* Reads to the end. Some readers then wait for more, as tail -f does. */
+/* Reads to the end. Some readers then wait for more, as tail -f does, and some use sendfile before
+ * each read. It must get the bytes that the read gets. */
 static int read_on(struct actor *actor, struct vfs_file *file, uint8_t *bytes)
 {
+    uint8_t sent[VFS_FILE_BYTES];
     int size = 0, got;
+    bool sends = random_one_in(&actor->random, 2);
     for (int polls = random_one_in(&actor->random, 3) ? POLLS : 0;; polls--) {
+        int sent_size = sends ? vfs_splice(file, sent, sizeof sent, 0) : 0;
         while ((got = vfs_pread(file, bytes + size, (size_t)(VFS_FILE_BYTES - size), size)) > 0) {
             size += got;
+        }
+        if (got == 0 && sent_size > 0 &&
+            (sent_size > size || memcmp(sent, bytes, (size_t)sent_size) != 0)) {
+            run_fail(actor->run, "log: pid %d got other bytes from sendfile than from read",
+                     actor->process.pid);
         }
         if (got < 0 || polls == 0) {
             return got < 0 ? got : size;

@@ -209,6 +209,9 @@ static void notifier_work(struct fiber *fiber)
         if (thread == &thread->notifier->visits) {
             vfs_stat(&thread->process, notice->name, &(struct stat){ 0 });
         } else if (notice->grows_to > 0) {
+            if (machine->store_delay_us > 0) {
+                fiber_sleep(fiber, machine->store_delay_us);
+            }
             vfs_notify_store(thread->notifier->vfs, fiber, notice->number,
                              (off_t)notice->grows_to - 1, &notice->last, 1);
         } else if (thread == &thread->notifier->pages) {

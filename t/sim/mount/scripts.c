@@ -23,6 +23,7 @@ struct round {
     /* Of the rename on host B. */
     unsigned flags;
     int result;
+    int step; /* of the appender in script_raise_size_late */
     char source[RUN_PATH_BYTES], target[RUN_PATH_BYTES], rival[RUN_PATH_BYTES];
 };
 
@@ -257,6 +258,87 @@ void script_rename_link_twice(struct fiber *fiber)
             run_fail(round->director->run, "two renames of one link fit no order");
         }
     }
+}
+
+/* --- Host B raises its kernel's size late, after host A has appended at the same position */
+
+static const char raised_log[] = "123bbbaaacccddd";
+
+static void append_on_a(struct round *round, const char *line)
+{
+    actor_expect(round->director,
+                 actor_write_file(round->director, round->source, O_WRONLY | O_APPEND, line, 3),
+                 "appending on host A");
+}
+
+/* Returns the size that sendfile got. */
+static int send_log(struct round *round, struct vfs_file *file)
+{
+    char bytes[sizeof raised_log] = "";
+    int size = vfs_splice(file, bytes, sizeof bytes - 1, 0);
+    if (size < 0 || memcmp(bytes, raised_log, (size_t)size) != 0) {
+        run_fail(round->reader->run, "a reader got \"%s\" from the log \"%s\"", bytes, raised_log);
+    }
+    return size;
+}
+
+static void append_twice(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct vfs_file *file;
+    CHECK(vfs_open(&round->renamer->process, round->source, O_WRONLY | O_APPEND, &file) == 0);
+    for (int step = 0; step < 2; step++) {
+        round->step = step; /* host A's turn */
+        fiber_wait(fiber);
+        CHECK(vfs_write(file, step == 0 ? "aaa" : "ddd", 3) == 3);
+        CHECK(step == 1 || vfs_fsync(file) == 0); /* the kernel's size lags from here on */
+    }
+    round->step = 2;
+    fiber_wait(fiber);
+    CHECK(vfs_close(file) == 0);
+}
+
+static void await_step(struct round *round, struct fiber *fiber, int step)
+{
+    while (round->step != step) {
+        fiber_sleep(fiber, POLL_US);
+    }
+}
+
+static void follow_log(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct vfs_file *file;
+    CHECK(vfs_open(&round->reader->process, round->source, O_RDONLY, &file) == 0);
+    start(round->renamer, append_twice);
+    await_step(round, fiber, 1);
+    while (round->step == 1) {
+        send_log(round, file);
+        fiber_sleep(fiber, POLL_US);
+    }
+    if (send_log(round, file) < (int)strlen("123bbbaaaddd")) {
+        run_fail(round->reader->run, "sendfile misses an append that has returned");
+    }
+    vfs_close(file);
+}
+
+void script_raise_size_late(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct fiber *appender = &round->renamer->process.fiber;
+    begin_round(round);
+    round->step = -1;
+    round->reader->machine->store_delay_us = 10 * SLOW_US;
+    start(round->reader, follow_log);
+    for (int step = 0; step < 2; step++) {
+        await_step(round, fiber, step);
+        append_on_a(round, step == 0 ? "bbb" : "ccc");
+        fiber_wake(appender, 0);
+    }
+    join(round, round->reader);
+    fiber_wake(appender, 0);
+    join(round, round->renamer);
+    round->reader->machine->store_delay_us = 0;
 }
 
 /* --- A create on host B times out although it has landed, and host A renames the file */
