@@ -27,14 +27,16 @@
  * which asks other mounts to yield (meta_yield_mark). Its put removes the mark.
  *
  * A put with an unknown outcome is remembered by its fingerprint, so that the next commit does not
- * take it for another client's change, and appends nothing twice. If that put was to create the
- * file, the next commit first locates the file by its id: another host may have renamed it.
+ * take it for another client's change, and appends nothing twice. A file in chunks has no
+ * fingerprint, so its appended bytes are compared instead. If that put was to create the file, the
+ * next commit first locates the file by its id: another host may have renamed it.
  */
 #include "task.h"
 
 #include <errno.h>
 
 #include "base/check.h"
+#include "base/mem.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
@@ -244,6 +246,17 @@ static void parent_located(struct data *data)
     }
 }
 
+/* Any of these puts can be the one that has landed, so none is forgotten. Each has taken a timeout. */
+static void note_unknown(struct data *data, const struct buffer_digest *put)
+{
+    const struct buffer_digest *last =
+        data->unknown_count > 0 ? &data->unknown[data->unknown_count - 1] : NULL;
+    if (last == NULL || last->size != put->size || last->hash != put->hash) {
+        data->unknown = mem_realloc(data->unknown, (data->unknown_count + 1) * sizeof *put);
+        data->unknown[data->unknown_count++] = *put;
+    }
+}
+
 static void sent(void *arg, struct cairn_result *result)
 {
     struct data *data = arg;
@@ -264,8 +277,7 @@ static void sent(void *arg, struct cairn_result *result)
         read_rival(data);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
-            data->unknown_count -= data->unknown_count == DATA_UNKNOWN_MAX;
-            data->unknown[data->unknown_count++] = task->sent;
+            note_unknown(data, &task->sent);
         }
         task_end(data, data_errno(status));
     }
@@ -445,6 +457,12 @@ static void refuse_bytes(struct data *data)
     task_end(data, 0);
 }
 
+static void note_landed(struct data *data, const struct buffer_digest *put)
+{
+    data->base = *put;
+    ranges_limit(&data->changes.appends, put->size, UINT64_MAX);
+}
+
 /* Whether the value is the base. A put of ours with an unknown outcome that it shows to have been
  * applied becomes the base first. The latest such put counts. */
 static bool is_base(struct data *data, const struct cairn_result *result)
@@ -454,14 +472,44 @@ static bool is_base(struct data *data, const struct cairn_result *result)
     for (unsigned i = data->unknown_count; i-- > 0;) {
         bool is_sent = relation == CAIRN_CONTENT_SENT && result->meta.size == data->unknown[i].size;
         if (is_sent || fingerprint_begins(&data->unknown[i], result)) {
-            data->base = data->unknown[i];
-            ranges_limit(&data->changes.appends, data->base.size, UINT64_MAX);
+            note_landed(data, &data->unknown[i]);
             data->unknown_count = 0;
             break;
         }
     }
     return relation >= CAIRN_CONTENT_SAME ||
            (result->value_size == data->base.size && fingerprint_begins(&data->base, result));
+}
+
+/* Finds the puts with an unknown outcome that fingerprints cannot show: those whose appends are in
+ * task->other, in the same place. task->range counts the puts that are done. */
+static void find_landed_appends(struct data *data)
+{
+    struct task *task = data->task;
+    const struct ranges *appends = &data->changes.appends;
+    bool has_chunks = data->buffer.content != NULL || task->other.content != NULL;
+    int error = 0;
+    for (; has_chunks && !task->was_replaced && task->range < data->unknown_count &&
+           appends->count > 0;
+         task->range++) {
+        const struct buffer_digest *put = &data->unknown[task->range];
+        if (put->size <= appends->items[0].start) {
+            continue;
+        }
+        task->offset = task->offset > appends->items[0].start ? task->offset : appends->items[0].start;
+        error = buffer_compare(&task->other, &data->buffer, &task->offset, put->size);
+        if (error != 0 || task->offset != put->size) {
+            break;
+        }
+        note_landed(data, put);
+    }
+    task->resume = error == EAGAIN ? find_landed_appends : NULL; /* writes wait meanwhile */
+    if (error == 0) {
+        task->offset = task->range = 0;
+        rebase(data);
+    } else if (error != EAGAIN) {
+        task_end(data, error);
+    }
 }
 
 static void meet_version(struct data *data, struct cairn_result *result)
@@ -475,7 +523,7 @@ static void meet_version(struct data *data, struct cairn_result *result)
         refuse(data);
     } else if ((needs_base(data) && !is_same) ||
                (kind == DATA_APPENDED && data->buffer.content != NULL)) {
-        task_take_version(data, result, rebase);
+        task_take_version(data, result, find_landed_appends);
     } else {
         data->meta = result->meta;
         data->base_version = is_same ? result->meta.version : data->base_version;

@@ -172,6 +172,7 @@ void data_close(struct data *data)
     changes_clear(&data->changes);
     openers_clear_absent(data);
     inode_unref(&data->mount->inodes, data->inode);
+    free(data->unknown);
     free(data);
 }
 

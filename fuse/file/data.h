@@ -34,8 +34,6 @@ struct changes {
     struct labels labels;               /* of all who have made them */
 };
 
-enum { DATA_UNKNOWN_MAX = 4 /* remembered puts with an unknown outcome */ };
-
 struct data {
     struct mount *mount;
     struct inode *inode; /* a reference */
@@ -101,7 +99,7 @@ struct data {
     bool is_pumping;
     uint32_t blocked_appends;
     struct op_queue progress; /* operations that got EAGAIN */
-    struct buffer_digest unknown[DATA_UNKNOWN_MAX];
+    struct buffer_digest *unknown; /* the puts on this base with an unknown outcome, oldest first */
     unsigned unknown_count;
 };
 

@@ -877,6 +877,21 @@ static void test_several_unknown_appends_are_not_doubled(void **state)
     assert_stored(world, "log", "1\nmine\nmine\nmine\n");
 }
 
+static void test_any_of_many_unknown_appends_can_have_landed(void **state)
+{
+    struct world *world = *state;
+    put(world->other, "log", "0");
+    open_key(world, "log");
+    assert_int_equal(refresh(world), 0);
+    for (char line[] = "1"; line[0] <= '8'; line[0]++) {
+        assert_int_equal(append_text(world, line), 0);
+        fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, line[0] == '6');
+        assert_int_equal(commit(world), EIO);
+    }
+    assert_int_equal(commit(world), 0);
+    assert_stored(world, "log", "012345678");
+}
+
 static void create_log_with_unknown_outcome(struct world *world, const char *text, bool is_applied)
 {
     create(world, "log", false);
@@ -1203,6 +1218,7 @@ int main(void)
         TEST(test_an_unknown_outcome_is_found_out),
         TEST(test_an_unknown_append_is_not_doubled),
         TEST(test_several_unknown_appends_are_not_doubled),
+        TEST(test_any_of_many_unknown_appends_can_have_landed),
         TEST(test_an_unknown_create_is_followed_past_a_successor),
         TEST(test_an_unknown_create_is_not_repeated_under_a_free_name),
         TEST(test_an_unknown_create_of_a_blank_file_erases_nothing),
