@@ -777,6 +777,7 @@ void data_abandon(struct data *data)
         return;
     }
     description_note_dropped(data, true);
+    writeback_note_dropped(data);
     if (data->is_created) {
         data_refuse_creator(data, 0);
     } else {

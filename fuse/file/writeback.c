@@ -18,7 +18,8 @@
  *
  * Nothing here depends on a lease. The kernel's lookup has just found the name absent, and W2 makes
  * it safe if that is no longer true. The store begins at FLUSH, because RELEASE can arrive after the
- * program's next call. A close that would exceed a bound waits for its own commit instead. */
+ * program's next call. A close that would exceed a bound waits for its own commit instead. If no
+ * FLUSH was known to be the last, the store begins at RELEASE, beyond the bounds if necessary. */
 #include "writeback.h"
 
 #include <errno.h>
@@ -43,6 +44,7 @@ struct turn {
     struct data *data; /* a reference; NULL in a wait */
     uint64_t bytes;
     uid_t user;
+    bool is_dropped; /* an earlier commit has failed, and has left it nothing to store */
     data_done done;
     void *arg;
 };
@@ -277,6 +279,7 @@ static void store_ended(void *arg, int error)
     self->store_bytes -= store->bytes;
     data->writebacks--;
     data->mount->pool.background_count--;
+    error = error == 0 && store->is_dropped ? EIO : error;
     if (error != 0) {
         note_loss(data, store->user, error);
     }
@@ -284,6 +287,8 @@ static void store_ended(void *arg, int error)
     if (error != 0 && data->is_created) {
         data_abandon(data);
         data_refuse_creator(data, EIO);
+    } else if (error != 0 && data->writers == 0) {
+        data_abandon(data);
     }
     free(store);
     data_close(data);
@@ -303,6 +308,13 @@ static void begin_store(struct data *data, uint64_t bytes)
     data_request(data, DATA_COMMIT, store_ended, store);
 }
 
+static void begin_first_store(struct data *data)
+{
+    data->must_be_first |= data->is_created && !data_is_blank(data); /* W2; a blank one gives way */
+    data->is_time_shown = true; /* a stat may come before the put's reply */
+    begin_store(data, data_size(data));
+}
+
 bool writeback_start(struct data *data)
 {
     const struct writeback *self = &data->mount->pool.writeback;
@@ -313,10 +325,25 @@ bool writeback_start(struct data *data)
         self->store_count >= STORES_MAX || self->store_bytes + data_size(data) > STORE_BYTES_MAX) {
         return false;
     }
-    data->must_be_first |= !data_is_blank(data); /* W2; a blank file gives way */
-    data->is_time_shown = true;                  /* a stat may come before the put's reply */
-    begin_store(data, data_size(data));
+    begin_first_store(data);
     return true;
+}
+
+bool writeback_start_late(struct data *data)
+{
+    bool starts = data->is_covered && (data_is_dirty(data) || data->lost_error != 0);
+    if (starts) {
+        begin_first_store(data);
+    }
+    return starts;
+}
+
+void writeback_note_dropped(const struct data *data)
+{
+    LIST_FOR(link, &data->mount->pool.writeback.turns)
+    {
+        TURN(link)->is_dropped |= TURN(link)->data == data;
+    }
 }
 
 /* No close will store them. A second store has not begun yet, so it takes all further ones along. */

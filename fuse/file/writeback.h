@@ -15,6 +15,11 @@ bool writeback_covers(const struct mount *mount, const struct inode *directory,
 void writeback_cover(struct data *data);
 /* At the last close: starts the store, and returns true if the close need not wait for it. */
 bool writeback_start(struct data *data);
+/* After a last close that has neither stored the file nor begun to: starts the store, if the option
+ * applies. Its failure is a loss, because no program can be told. */
+bool writeback_start_late(struct data *data);
+/* The file's changes are dropped, so its stores that still wait have failed. */
+void writeback_note_dropped(const struct data *data);
 /* Attributes were set that go with the next commit. */
 void writeback_note_attributes(struct data *data);
 

@@ -163,9 +163,11 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     /* The close has failed, but its put may have landed. Storing it again could undo a later write. */
     bool may_be_stored =
         description->is_closed && data->unknown_count > 0 && data->changes.kind == DATA_REPLACED;
+    bool is_late = has_written && !description->is_closed;
     lock_release(file);
     description_close(description);
-    if (data_is_dirty(data) && (has_written || data->writers == 0)) {
+    bool is_storing = is_late && writeback_start_late(data);
+    if (!is_storing && data_is_dirty(data) && (has_written || data->writers == 0)) {
         if (data_can_be_stored(data) && !may_be_stored) {
             background_start(data);
         } else if (data->writers == 0) {

@@ -7,6 +7,7 @@
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/background.h"
+#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/sys/caller.h"
@@ -127,7 +128,7 @@ void file_keep_end(struct file_keep *keep)
     struct data *data = keep->data;
     if (data != NULL && keep->made_local) {
         data->is_local = false;
-        if (data->writers == 0 && data_is_dirty(data)) {
+        if (data->writers == 0 && data_is_dirty(data) && !writeback_start_late(data)) {
             background_start(data); /* it was closed meanwhile */
         }
     }

@@ -187,6 +187,26 @@ for my $how (sort keys %repairs) {
     is(sync($root), 'none', 'until that host removes the directory');
 }
 
+# A mount in its own PID namespace cannot tell which close is the last. It stores a file that was
+# truncated and is still empty only when the kernel releases it.
+SKIP: {
+    my @unshare = qw(unshare --pid --kill-child);
+    skip 'cannot create a PID namespace', 5 if (Cairn::Cluster::run_command([ @unshare, 'true' ]))[0] ne '0';
+    my $blind = Cairn::Mount->new(source => $cluster->endpoints, options => 'writeback,timeout=30s', launcher => \@unshare);
+    my $tree = $blind->path('released');
+    mkdir $tree or die "mkdir: $!";
+    sysopen my $file, "$tree/f", O_WRONLY | O_CREAT | O_EXCL or die "open: $!";
+    syswrite $file, 'x' and truncate $file, 0 or die "truncate: $!";
+    write_bytes($there->path('released/f'), 'theirs') eq '1' or die "write: $!";
+    close $file or die "close: $!";
+    Cairn::Cluster::wait_until('the store to fail', sub { $blind->log_text =~ m{path=released/f} });
+    like($blind->log_text, qr{a closed file was not stored path=released/f}, 'a store that begins after the close is lost');
+    is(sync($tree), 'EIO', 'fsync of its directory fails');
+    is(error_of(sub { rename $tree, "$tree.done" }), 'EIO', 'so does the rename');
+    is(stored('released/f'), 'theirs', 'the other host\'s file stays');
+    is($blind->unmount, 0, 'unmounted');
+}
+
 # --- The end of the mount
 make_directories('last');
 {
