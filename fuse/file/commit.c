@@ -246,7 +246,7 @@ static void parent_located(struct data *data)
     }
 }
 
-/* Any of these puts can be the one that has landed, so none is forgotten. Each has taken a timeout. */
+/* Any of these puts can be the one that has landed, so none is forgotten. */
 static void note_unknown(struct data *data, const struct buffer_digest *put)
 {
     const struct buffer_digest *last =
@@ -493,10 +493,11 @@ static void find_landed_appends(struct data *data)
            appends->count > 0;
          task->range++) {
         const struct buffer_digest *put = &data->unknown[task->range];
-        if (put->size <= appends->items[0].start) {
+        uint64_t start = appends->items[0].start;
+        if (put->size <= start) {
             continue;
         }
-        task->offset = task->offset > appends->items[0].start ? task->offset : appends->items[0].start;
+        task->offset = task->offset > start ? task->offset : start;
         error = buffer_compare(&task->other, &data->buffer, &task->offset, put->size);
         if (error != 0 || task->offset != put->size) {
             break;

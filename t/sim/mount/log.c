@@ -23,7 +23,7 @@ struct log_state {
     uint32_t rotations_begun, rotations_ended, rotations_max;
 };
 
-/* The first and the last byte both tell lines apart: the mount places a file's last byte in the pages. */
+/* The last byte tells lines apart too, because the mount places it in the kernel's pages. */
 static void format_line(uint32_t number, uint8_t *out)
 {
     put_u32(out, number);
