@@ -24,7 +24,7 @@ $(BUILD)/t/kernel_shim.so: $(BUILD)/obj/t/lib/kernel_shim.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $<
 
-$(BUILD)/t/rename_by $(BUILD)/t/path_load: $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o
+$(BUILD)/t/claim_by $(BUILD)/t/path_load: $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $<
 
@@ -35,5 +35,5 @@ $(BUILD)/t/check_files: $(addprefix $(BUILD)/obj/t/,lib/check_files.o sim/mount/
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LIBS)
 
-MOUNT_TEST_PROGRAMS := $(BUILD)/t/kernel_shim.so $(BUILD)/t/rename_by $(BUILD)/t/check_files $(BUILD)/t/path_load
+MOUNT_TEST_PROGRAMS := $(BUILD)/t/kernel_shim.so $(BUILD)/t/claim_by $(BUILD)/t/check_files $(BUILD)/t/path_load
 TEST_PROGRAMS += $(MOUNT_TEST_PROGRAMS)
