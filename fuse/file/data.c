@@ -172,6 +172,7 @@ void data_close(struct data *data)
     changes_clear(&data->changes);
     openers_clear_absent(data);
     inode_unref(&data->mount->inodes, data->inode);
+    free(data->unknown);
     free(data);
 }
 
@@ -196,6 +197,24 @@ bool data_is_found(const struct data *data, const struct cairn_result *result)
 {
     return result->status == 0 && !key_is_marker(&result->meta) &&
            inode_is_file(&data->mount->inodes, data->inode, &result->meta);
+}
+
+/* Appends among edits do not move for readers, who keep their version after a conflict. Those that
+ * follow a put of edits do, once it has succeeded. With `-o stale` and no majority nothing can be
+ * stored, so the appends count as they are. */
+uint64_t data_settled_size(const struct data *data)
+{
+    const struct task *task = data->task;
+    if (!data_is_dirty(data) || data->is_conflicted || data->role != DATA_WORKING_COPY ||
+        data->mount->outage.began_us != 0) {
+        return data_size(data);
+    }
+    if (data->changes.kind == DATA_APPENDED) {
+        return data->base.size;
+    }
+    bool follows_put = task != NULL && task->is_sending && task->recent.kind == DATA_APPENDED &&
+                       task->recent.appends.count > 0;
+    return follows_put ? task->recent.appends.items[0].start : data_size(data);
 }
 
 bool data_is_current(struct data *data)
@@ -758,6 +777,7 @@ void data_abandon(struct data *data)
         return;
     }
     description_note_dropped(data, true);
+    writeback_note_dropped(data);
     if (data->is_created) {
         data_refuse_creator(data, 0);
     } else {

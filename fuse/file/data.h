@@ -34,8 +34,6 @@ struct changes {
     struct labels labels;               /* of all who have made them */
 };
 
-enum { DATA_UNKNOWN_MAX = 4 /* remembered puts with an unknown outcome */ };
-
 struct data {
     struct mount *mount;
     struct inode *inode; /* a reference */
@@ -101,7 +99,7 @@ struct data {
     bool is_pumping;
     uint32_t blocked_appends;
     struct op_queue progress; /* operations that got EAGAIN */
-    struct buffer_digest unknown[DATA_UNKNOWN_MAX];
+    struct buffer_digest *unknown; /* the puts on this base with an unknown outcome, oldest first */
     unsigned unknown_count;
 };
 
@@ -169,6 +167,8 @@ static inline bool data_is_behind(const struct data *data)
            (data->is_outdated || data->base_version < data->inode->meta.version);
 }
 
+/* The size without the unstored appends that another host's appends could still move. */
+uint64_t data_settled_size(const struct data *data);
 /* Whether the cache proves that the bytes are those of the newest version. */
 bool data_is_current(struct data *data);
 /* The record as it would be after a commit. The commit then keeps the times in it. */
