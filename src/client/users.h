@@ -2,8 +2,8 @@
  * message of control.proto; cluster/rights.h unpacks it.
  *
  * `cairn user`, backup and restore are the main callers, and client_users.c implements the calls.
- * Only an administrator may read the whole list or replace it; others get CAIRN_DENIED. The list is
- * always replaced as a whole, and the caller owns the buffers. */
+ * Only an administrator may replace the list, and a backup user may also read it; others get
+ * CAIRN_DENIED. The list is always replaced as a whole, and the caller owns the buffers. */
 #ifndef CLIENT_USERS_H
 #define CLIENT_USERS_H
 

@@ -45,8 +45,9 @@ static struct span end_of(struct span prefix)
     return span_of(end, size);
 }
 
-static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, struct rights_ranges *out,
-                       struct err *err)
+/* With `has_all`, the empty prefix is added. */
+static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, bool has_all,
+                       struct rights_ranges *out, struct err *err)
 {
     out->items = mem_zalloc((count + 1) * sizeof *out->items);
     for (size_t i = 0; i < count; i++) {
@@ -55,6 +56,9 @@ static int take_ranges(ProtobufCBinaryData *prefixes, size_t count, struct right
                            LIMIT_KEY_BYTES);
         }
         out->items[i].prefix = span_of(prefixes[i].data, prefixes[i].len);
+    }
+    if (has_all) {
+        out->items[count++].prefix = span_of_string("");
     }
     qsort(out->items, count, sizeof *out->items, compare_ranges);
     for (size_t i = 0; i < count; i++) {
@@ -116,13 +120,15 @@ static int take_user(const Cairn__Control__User *from, struct rights_user *out, 
     }
     out->name = from->name;
     out->is_admin = from->is_admin;
+    out->is_backup = from->is_backup;
     out->has_token = from->token_hash.len != 0;
     if (out->has_token) {
         memcpy(out->token_hash, from->token_hash.data, RIGHTS_HASH_BYTES);
     }
-    int status = take_ranges(from->reads, from->n_reads, &out->of[RIGHTS_READ], err);
-    status =
-        status ? status : take_ranges(from->writes, from->n_writes, &out->of[RIGHTS_WRITE], err);
+    int status =
+        take_ranges(from->reads, from->n_reads, from->is_backup, &out->of[RIGHTS_READ], err);
+    status = status ? status
+                    : take_ranges(from->writes, from->n_writes, false, &out->of[RIGHTS_WRITE], err);
     if (status == 0) {
         find_listed(&out->of[RIGHTS_READ], &out->listed);
         out->grants_mark = hash_u64(rights_mark(out, RIGHTS_READ)) + rights_mark(out, RIGHTS_WRITE);

@@ -42,6 +42,9 @@ struct rights_ranges {
 struct rights_user {
     const char *name;
     bool is_admin;
+    /* May read all keys, the fences and the list of users, create snapshots that expire, and report
+     * backups. of[RIGHTS_READ] then covers all keys. */
+    bool is_backup;
     bool has_token;
     uint8_t token_hash[RIGHTS_HASH_BYTES];
     struct rights_ranges of[RIGHTS_KINDS];

@@ -255,6 +255,40 @@ static void add_short_rules(json_t *troubles, const json_t *cluster)
     }
 }
 
+static void add_late_schedules(json_t *troubles, const json_t *cluster)
+{
+    long long count = greatest_counter(cluster, "snapshot_schedules_late");
+    if (count > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld snapshot %s", count,
+                 count == 1 ? "schedule cannot take its snapshot"
+                            : "schedules cannot take their snapshots");
+        troubles_add(troubles, NULL, text,
+                     "a snapshot needs all partitions, and a cluster can have 4096 snapshots; see "
+                     "`cairn snapshot schedules` and `cairn snapshot list`");
+    }
+}
+
+/* --- Backups */
+
+long long troubles_backup_age_ms(const json_t *cluster)
+{
+    return greatest_counter(cluster, "backup_age_ms");
+}
+
+static void add_silent_backups(json_t *troubles, const json_t *cluster)
+{
+    long long count = greatest_counter(cluster, "backups_silent");
+    if (count > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld continuous %s stopped reporting", count,
+                 count == 1 ? "backup has" : "backups have");
+        troubles_add(troubles, NULL, text,
+                     "`cairn backups list` says which; restart its `cairn backup --follow`, or run "
+                     "`cairn backups forget NAME` if it is retired");
+    }
+}
+
 /* --- Nodes */
 
 static bool is_replaced(const json_t *cluster, const char *name)
@@ -530,6 +564,8 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     add_links(troubles, cluster);
     add_grants(troubles, cluster);
     add_short_rules(troubles, cluster);
+    add_late_schedules(troubles, cluster);
+    add_silent_backups(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {
         add_node(troubles, cluster, member_name(cluster, i), now_s);
     }

@@ -25,13 +25,15 @@ enum { TROUBLES_TEXT_BYTES = 160 };
 /* "ok", "degraded" or "down". */
 const char *health_name(enum health health);
 
-/* Appends all troubles to the array: those of partitions, links, users and history, then those of
- * nodes. */
+/* Appends all troubles to the array: those of partitions, links, users, history and backups, then
+ * those of nodes. */
 enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *troubles);
 /* Returns a new array with the troubles of one member, its cut links included. */
 json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s);
 /* Returns a new trouble if partitions have too few replicas, else NULL. */
 json_t *troubles_of_copies(const json_t *cluster);
+/* The age of the newest state in any backup; 0 if the cluster knows of none. */
+long long troubles_backup_age_ms(const json_t *cluster);
 /* Describes a certificate that expires within 14 days. False if it lasts longer, or expiry_s is
  * 0. */
 bool troubles_describe_expiry(int64_t expiry_s, int64_t now_s, char text[TROUBLES_TEXT_BYTES]);

@@ -200,6 +200,11 @@ static inline bool request_is_by_admin(const struct request *request)
 {
     return !request_is_judged(request) || request->origin->principal->user->is_admin;
 }
+/* Whether the user is an administrator or has the backup right. */
+static inline bool request_may_back_up(const struct request *request)
+{
+    return request_is_by_admin(request) || request->origin->principal->user->is_backup;
+}
 /* Once, when it arrives. */
 static inline int request_judge_asker(struct request *request, const char **text)
 {

@@ -5,9 +5,9 @@
  *
  * The control group is Raft group 0, which holds the cluster's own settings. request.c calls
  * users_start for the calls in client/users.h. It validates the request and hands it to the
- * key-value verb (kv_start_control), which answers and frees it. Any user may read its own entry;
- * everything else needs an administrator. A malformed list, or one that has users but no
- * administrator, is refused with ERR_BAD_REQUEST. */
+ * key-value verb (kv_start_control), which answers and frees it. Any user may read its own entry,
+ * and a backup user the list; everything else needs an administrator. A malformed list, or one that
+ * has users but no administrator, is refused with ERR_BAD_REQUEST. */
 #include "base/check.h"
 #include "base/level.h"
 #include "request/verb_kv_private.h"
@@ -30,6 +30,7 @@ static void answer_self(struct request *request)
 {
     Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
     Cairn__Control__User user = CAIRN__CONTROL__USER__INIT, *item = &user;
+    ProtobufCBinaryData all_keys = { 0 };
     if (request_is_judged(request)) {
         const struct rights_user *found = request->origin->principal->user;
         const Cairn__Control__User *from =
@@ -40,6 +41,10 @@ static void answer_self(struct request *request)
         }
         user.name = (char *)(uintptr_t)found->name;
         user.is_admin = found->is_admin;
+        if (user.is_backup) { /* released clients know only the grants */
+            user.reads = &all_keys;
+            user.n_reads = 1;
+        }
         users.users = &item;
         users.n_users = 1;
     }
@@ -56,7 +61,7 @@ static void answer_self(struct request *request)
 }
 
 /* Validates a new list. Returns 0 or an error. */
-static int judge_list(struct span packed, struct err *err)
+static int judge_list(struct span packed, uint32_t level, struct err *err)
 {
     struct rights *rights;
     int status = rights_unpack(packed, 0, &rights, err);
@@ -65,6 +70,11 @@ static int judge_list(struct span packed, struct err *err)
     }
     if (!rights_have_admin(rights)) {
         status = err_set(err, ERR_BAD_REQUEST, "at least one user must be an administrator");
+    }
+    for (size_t i = 0; status == 0 && level < LEVEL_0_3 && i < rights->count; i++) {
+        if (rights->users[i].is_backup) {
+            status = err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
+        }
     }
     rights_free(rights);
     return status;
@@ -147,7 +157,7 @@ static void replace_users(struct request *request, struct span users, uint64_t v
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    if (judge_list(users, &err)) {
+    if (judge_list(users, request->host->groups->topology->feature_level, &err)) {
         request_fail(request, err.code, err.text);
         return;
     }
@@ -199,7 +209,7 @@ static void users_start(struct request *request, const struct frame *frame)
                      "users require a newer version of Cairn; upgrade all nodes");
         return;
     }
-    if (!request_is_by_admin(request)) {
+    if (message->is_change ? !request_is_by_admin(request) : !request_may_back_up(request)) {
         request_fail(request, ERR_DENIED, "only an administrator may see or change users");
         return;
     }

@@ -1,4 +1,4 @@
-/* The functions of cairn.h that administer history: wrappers of history/history_admin.c.
+/* The functions of cairn.h and schedules.h that administer history: wrappers of history_admin.c.
  *
  * They also translate points (base/point.h), which needs the host's clock and zone. A name with a
  * fallback, such as "yesterday", takes a second request if no snapshot has it. */
@@ -109,6 +109,60 @@ int cairn_history_rules(struct cairn *cairn, const struct cairn_rules_options *o
         .listing = *options,
     };
     return call_admin(cairn, &list, out);
+}
+
+int snapshot_create_expiring(struct cairn *cairn, const char *name, struct span prefix,
+                             uint64_t life_us, struct cairn_history_report **out)
+{
+    struct history_admin_request create = { .base = { .verb = CAIRN_HISTORY_SNAPSHOT_CREATE,
+                                                      .prefix = prefix.data,
+                                                      .prefix_size = prefix.size,
+                                                      .name = name },
+                                            .life_us = life_us };
+    return call_admin(cairn, &create, out);
+}
+
+static int change(struct cairn *cairn, const struct history_admin_request *request)
+{
+    struct cairn_history_report *report;
+    int status = call_admin(cairn, request, &report);
+    free(report);
+    return status;
+}
+
+int schedule_set(struct cairn *cairn, const struct snapshot_schedule *schedule, bool is_forced)
+{
+    struct history_admin_request set = { .base = { .prefix = schedule->prefix,
+                                                   .prefix_size = schedule->prefix_size,
+                                                   .name = schedule->name,
+                                                   .is_forced = is_forced },
+                                         .action = HISTORY_ADMIN_SCHEDULE_SET,
+                                         .every_us = schedule->every_us,
+                                         .keep_count = schedule->keep_count };
+    return change(cairn, &set);
+}
+
+int schedule_remove(struct cairn *cairn, const char *name, bool with_snapshots)
+{
+    struct history_admin_request removal = { .base = { .name = name, .is_forced = with_snapshots },
+                                             .action = HISTORY_ADMIN_SCHEDULE_REMOVE };
+    return change(cairn, &removal);
+}
+
+int backup_record_report(struct cairn *cairn, const char *name, uint64_t time, uint64_t every_us)
+{
+    struct history_admin_request report = { .base = { .name = name },
+                                            .action = HISTORY_ADMIN_BACKUP_REPORT,
+                                            .every_us = every_us,
+                                            .time = time };
+    return change(cairn, &report);
+}
+
+int backup_record_forget(struct cairn *cairn, const char *name)
+{
+    struct history_admin_request removal = { .base = { .name = name },
+                                             .action = HISTORY_ADMIN_BACKUP_FORGET };
+    return change(cairn, &removal);
 }
 
 /* An event-driven request for a name that has a fallback. */

@@ -13,15 +13,15 @@
 
 enum {
     EXCLUSIONS_BYTES_MAX = 4096, /* more than nodes accept, so that they say what is wrong */
-    MESSAGE_BYTES_MAX =
-        LIMIT_KEY_BYTES + POINT_TEXT_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX + EXCLUSIONS_BYTES_MAX + 128,
+    MESSAGE_BYTES_MAX = LIMIT_KEY_BYTES + BACKUP_NAME_BYTES_MAX + CAIRN_CLAIM_BYTES_MAX +
+                        EXCLUSIONS_BYTES_MAX + 192,
 };
 
 struct history_call {
     struct core *core;
     cairn_history_done done;
     void *arg;
-    bool is_filtered;
+    const char *too_old; /* the error if a node does not know the action; NULL: all know it */
 };
 
 /* The rest of a report's allocation: first arrays, and then text. */
@@ -89,6 +89,60 @@ const struct cairn_rule_details *cairn_rule_details(const struct cairn_history_r
     return (const struct cairn_rule_details *)(report + 1) + index;
 }
 
+/* The extras follow the snapshots, for the same reason. */
+const struct history_extras *history_extras_of(const struct cairn_history_report *report)
+{
+    return (const struct history_extras *)(report->snapshots + report->snapshot_count);
+}
+
+static size_t size_of_extras(const Cairn__V1__HistoryReport *from)
+{
+    return sizeof(struct history_extras) + from->n_snapshots * sizeof(struct snapshot_details) +
+           from->n_schedules * sizeof(struct snapshot_schedule) +
+           from->n_backups * sizeof(struct backup_record);
+}
+
+static const char *place_text(struct room *room, const char *text)
+{
+    return place(room, text, strlen(text));
+}
+
+static void make_extras(struct room *room, const Cairn__V1__HistoryReport *from)
+{
+    struct history_extras *extras = take_array(room, 1, sizeof *extras);
+    struct snapshot_details *details = take_array(room, from->n_snapshots, sizeof *details);
+    struct snapshot_schedule *schedules = take_array(room, from->n_schedules, sizeof *schedules);
+    struct backup_record *backups = take_array(room, from->n_backups, sizeof *backups);
+    *extras =
+        (struct history_extras){ details, schedules, from->n_schedules, backups, from->n_backups };
+    for (size_t i = 0; i < from->n_snapshots; i++) {
+        const Cairn__V1__NamedSnapshot *snapshot = from->snapshots[i];
+        details[i].expires_us = snapshot->life_us ? snapshot->life_from_us + snapshot->life_us : 0;
+        details[i].schedule = place_text(room, snapshot->schedule);
+    }
+    for (size_t i = 0; i < from->n_schedules; i++) {
+        const Cairn__V1__SnapshotSchedule *schedule = from->schedules[i];
+        schedules[i] =
+            (struct snapshot_schedule){ .prefix_size = schedule->prefix.len,
+                                        .every_us = schedule->every_us,
+                                        .keep_count = schedule->keep_count,
+                                        .last_us = schedule->has_begun ? schedule->last_us : 0,
+                                        .is_late = schedule->is_late };
+        schedules[i].name = place_text(room, schedule->name);
+        schedules[i].prefix = place(room, schedule->prefix.data, schedule->prefix.len);
+    }
+    for (size_t i = 0; i < from->n_backups; i++) {
+        const Cairn__V1__BackupRecord *backup = from->backups[i];
+        backups[i] = (struct backup_record){ .time = backup->time,
+                                             .every_us = backup->every_us,
+                                             .state_us = backup->state_us,
+                                             .reported_us = backup->reported_us,
+                                             .is_silent = backup->is_silent };
+        backups[i].name = place_text(room, backup->name);
+        backups[i].user = place_text(room, backup->user);
+    }
+}
+
 /* `packed_size` bounds the total size of the message's strings. Returns NULL if out of memory. */
 static struct cairn_history_report *
 make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t packed_size)
@@ -97,9 +151,10 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
     struct cairn_rule_details *details;
     struct cairn_history_rule *rules;
     struct cairn_named_snapshot *snapshots;
-    size_t array_bytes =
-        from->n_rules * (sizeof *details + sizeof *rules) + from->n_snapshots * sizeof *snapshots;
-    size_t string_count = 2 * from->n_rules + 3 * from->n_snapshots;
+    size_t array_bytes = from->n_rules * (sizeof *details + sizeof *rules) +
+                         from->n_snapshots * sizeof *snapshots + size_of_extras(from);
+    size_t string_count =
+        2 * (from->n_rules + from->n_schedules + from->n_backups) + 4 * from->n_snapshots;
     for (size_t i = 0; i < from->n_rules; i++) {
         array_bytes += count_exclusions(from->rules[i]) * sizeof(char *) +
                        from->rules[i]->n_largest * sizeof(struct cairn_key_usage);
@@ -113,6 +168,7 @@ make_report(struct core *core, const Cairn__V1__HistoryReport *from, size_t pack
     details = take_array(&room, from->n_rules, sizeof *details);
     rules = take_array(&room, from->n_rules, sizeof *rules);
     snapshots = take_array(&room, from->n_snapshots, sizeof *snapshots);
+    make_extras(&room, from);
     *report =
         (struct cairn_history_report){ rules,      from->n_rules, snapshots, from->n_snapshots,
                                        from->time, from->purged };
@@ -165,17 +221,18 @@ static void history_answered(void *arg, int status, const struct frame *frame)
     } else if (status == ERR_UNKNOWN_VERB) {
         status = ERR_UNSUPPORTED;
         core_set_error(call->core, status, "history needs Cairn 0.2.0 on all nodes");
-    } else if (status == ERR_BAD_REQUEST && call->is_filtered) {
+    } else if (status == ERR_BAD_REQUEST && call->too_old) {
         status = ERR_UNSUPPORTED;
-        core_set_error(call->core, status,
-                       "exclusions and limits on versions need Cairn 0.3.0 on all nodes");
+        core_set_error(call->core, status, call->too_old);
     }
     call->done(call->arg, status, report);
 }
 
 /* Checks only what packing needs. The nodes check the rest. */
-static int check_request(struct core *core, const struct cairn_history_request *request)
+static int check_request(struct core *core, const struct history_admin_request *whole)
 {
+    const struct cairn_history_request *request = &whole->base;
+    bool is_backup = whole->action >= HISTORY_ADMIN_BACKUP_REPORT;
     int status = ERR_USAGE;
     const char *detail = NULL;
     if ((unsigned)request->verb > CAIRN_HISTORY_SNAPSHOT_REMOVE ||
@@ -183,7 +240,9 @@ static int check_request(struct core *core, const struct cairn_history_request *
         detail = "malformed history request";
     } else if (request->prefix_size > LIMIT_KEY_BYTES) {
         status = ERR_KEY_TOO_LONG;
-    } else if (request->name && strlen(request->name) > POINT_TEXT_BYTES_MAX) {
+    } else if (is_backup && strlen(request->name) > BACKUP_NAME_BYTES_MAX) {
+        detail = "the name of a backup can have at most 255 bytes";
+    } else if (!is_backup && request->name && strlen(request->name) > POINT_TEXT_BYTES_MAX) {
         detail = request->verb == CAIRN_HISTORY_RESOLVE ? point_forms_text : point_name_text;
     } else {
         return 0;
@@ -211,6 +270,33 @@ static int pack_filter(struct core *core, const struct cairn_rule_filter *filter
     return 0;
 }
 
+#define ACTION(name) CAIRN__V1__HISTORY_REQUEST__ACTION__##name
+
+/* Sets the action. What a 0.2.0 node would ignore gets an action that it refuses. Returns the
+ * message for that case, or NULL. */
+static const char *choose_action(const struct history_admin_request *whole,
+                                 Cairn__V1__HistoryRequest *message)
+{
+    static const Cairn__V1__HistoryRequest__Action actions[] = {
+        [HISTORY_ADMIN_VERB] = ACTION(SNAPSHOT_CREATE_EXPIRING),
+        [HISTORY_ADMIN_SCHEDULE_SET] = ACTION(SCHEDULE_SET),
+        [HISTORY_ADMIN_SCHEDULE_REMOVE] = ACTION(SCHEDULE_REMOVE),
+        [HISTORY_ADMIN_BACKUP_REPORT] = ACTION(BACKUP_REPORT),
+        [HISTORY_ADMIN_BACKUP_FORGET] = ACTION(BACKUP_FORGET),
+    };
+    if (message->exclusions.len > 0 || message->max_versions > 0) {
+        message->action = ACTION(KEEP_FILTERED);
+        return "exclusions and limits on versions need Cairn 0.3.0 on all nodes";
+    }
+    if (whole->action != HISTORY_ADMIN_VERB || whole->life_us != 0) {
+        CHECK(whole->life_us == 0 || whole->base.verb == CAIRN_HISTORY_SNAPSHOT_CREATE);
+        message->action = actions[whole->action];
+        return "expiring snapshots, schedules and records of backups need Cairn 0.3.0 on all nodes";
+    }
+    message->action = (Cairn__V1__HistoryRequest__Action)whole->base.verb;
+    return NULL;
+}
+
 int core_history_submit(struct core *core, const struct cairn_history_request *request,
                         cairn_history_done done, void *arg, uint64_t now_us, uint64_t *id)
 {
@@ -224,16 +310,18 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     const struct cairn_history_request *request = &whole->base;
     Cairn__V1__HistoryRequest message = CAIRN__V1__HISTORY_REQUEST__INIT;
     uint8_t packed[MESSAGE_BYTES_MAX], exclusions[EXCLUSIONS_BYTES_MAX];
-    int status = check_request(core, request);
+    int status = check_request(core, whole);
     if (status == 0 && whole->filter && request->verb == CAIRN_HISTORY_KEEP) {
         status = pack_filter(core, whole->filter, &message, exclusions);
     }
     if (status != 0) {
         return status;
     }
-    bool is_filtered = message.exclusions.len > 0 || message.max_versions > 0;
-    message.action = is_filtered ? CAIRN__V1__HISTORY_REQUEST__ACTION__KEEP_FILTERED
-                                 : (Cairn__V1__HistoryRequest__Action)request->verb;
+    const char *too_old = choose_action(whole, &message);
+    message.life_us = whole->life_us;
+    message.every_us = whole->every_us;
+    message.keep_count = whole->keep_count;
+    message.time = whole->time;
     message.is_unmeasured = whole->listing.is_unmeasured;
     message.largest_count = whole->listing.largest_count;
     message.search_ms = whole->listing.search_ms;
@@ -245,11 +333,11 @@ int history_admin_submit(struct core *core, const struct history_admin_request *
     message.token = core_random(core) | 1;
     message.claim = core->claim;
     CHECK(message_size(&message.base) <= sizeof packed);
-    struct history_call call = { core, done, arg, is_filtered };
+    struct history_call call = { core, done, arg, too_old };
     struct ask_control asked = {
         .verb = VERB_HISTORY,
         .message = span_of(packed, message_pack(&message.base, packed)),
-        .is_change = request->verb != CAIRN_HISTORY_LIST && request->verb != CAIRN_HISTORY_RESOLVE,
+        .is_change = message.action != ACTION(LIST) && message.action != ACTION(RESOLVE),
         .timeout_ms = request->timeout_ms,
         .done = history_answered,
         .state = span_of(&call, sizeof call),

@@ -4,11 +4,26 @@
 #define CLIENT_HISTORY_ADMIN_H
 
 #include "client/core.h"
+#include "client/history/schedules.h"
+
+/* Actions beyond enum cairn_history_verb. They take base.name, and SCHEDULE_SET base.prefix. */
+enum history_admin_action {
+    HISTORY_ADMIN_VERB, /* base.verb applies */
+    HISTORY_ADMIN_SCHEDULE_SET,
+    HISTORY_ADMIN_SCHEDULE_REMOVE,
+    HISTORY_ADMIN_BACKUP_REPORT,
+    HISTORY_ADMIN_BACKUP_FORGET,
+};
 
 struct history_admin_request {
     struct cairn_history_request base;
     const struct cairn_rule_filter *filter; /* KEEP; NULL: the rule's filter stays */
     struct cairn_rules_options listing;     /* LIST; its timeout is ignored */
+    enum history_admin_action action;
+    uint64_t life_us;    /* SNAPSHOT_CREATE; 0: it does not expire */
+    uint64_t every_us;   /* SCHEDULE_SET, BACKUP_REPORT */
+    uint32_t keep_count; /* SCHEDULE_SET */
+    uint64_t time;       /* BACKUP_REPORT */
 };
 
 /* Like core_history_submit. */

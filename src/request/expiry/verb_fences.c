@@ -80,8 +80,8 @@ static void fences_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (!request_is_by_admin(request)) {
-        request_fail(request, ERR_DENIED, "only an administrator may list fences");
+    if (!request_may_back_up(request)) {
+        request_fail(request, ERR_DENIED, "only an administrator or a backup user may list fences");
         return;
     }
     if (topology->feature_level < LEVEL_0_2) {

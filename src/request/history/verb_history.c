@@ -1,5 +1,5 @@
-/* The verb history: a client's request about rules, named snapshots, points in the past or a purge.
- * verb_history_private.h lists the files that serve it.
+/* The verb history: a client's request about rules, named snapshots, schedules, backups, points in
+ * the past or a purge. verb_history_private.h lists the files that serve it.
  *
  * The node that receives the request validates it, checks the user's rights, and forwards it to the
  * coordinator with the user's name. The coordinator first confirms that it is still the primary of
@@ -48,11 +48,17 @@ void history_answer_snapshot(struct request *request, const NamedSnapshot *snaps
     history_answer(request, &report);
 }
 
-bool history_may_see(const struct history_request *history, struct span prefix)
+/* Returns NULL for an administrator, and for a user who has been removed. */
+static const struct rights_user *find_user(const struct history_request *history)
 {
     const struct rights *rights = request_owner(history->request)->access.rights;
-    const struct rights_user *user =
-        rights && !history->asked->is_admin ? rights_find_name(rights, history->asked->user) : NULL;
+    return rights && !history->asked->is_admin ? rights_find_name(rights, history->asked->user)
+                                               : NULL;
+}
+
+bool history_may_see(const struct history_request *history, struct span prefix)
+{
+    const struct rights_user *user = find_user(history);
     return history->asked->is_admin ||
            (user && (rights_list_some(user, prefix) || rights_allow(user, RIGHTS_WRITE, prefix)));
 }
@@ -66,6 +72,10 @@ void history_answer_listed(struct history_request *history)
     report.n_rules = history->listed->n_rules;
     report.snapshots = history->listed->snapshots;
     report.n_snapshots = history->listed->n_snapshots;
+    report.schedules = history->listed->schedules;
+    report.n_schedules = history->listed->n_schedules;
+    report.backups = history->listed->backups;
+    report.n_backups = history->listed->n_backups;
     history_answer(history->request, &report);
 }
 
@@ -113,6 +123,29 @@ static void select_listed(const struct history_request *history, HistoryCatalog 
     listed->n_snapshots = snapshot_count;
 }
 
+/* The same for the schedules and the backups, whose state it adds. */
+static void select_watched(const struct history_request *history, HistoryCatalog *listed)
+{
+    const struct history_admin *admin = history_of(history->request);
+    const struct rights_user *user = find_user(history);
+    bool is_list = history->asked->action == HISTORY_ACTION(LIST);
+    size_t count = 0;
+    for (size_t i = 0; is_list && i < listed->n_schedules; i++) {
+        SnapshotSchedule *schedule = listed->schedules[i];
+        if (history_may_see(history, span_of_field(schedule->prefix))) {
+            schedule->is_late = schedule_is_late(admin, schedule);
+            listed->schedules[count++] = schedule;
+        }
+    }
+    listed->n_schedules = count;
+    if (!is_list || !(history->asked->is_admin || (user && user->is_backup))) {
+        listed->n_backups = 0;
+    }
+    for (size_t i = 0; i < listed->n_backups; i++) {
+        listed->backups[i]->is_silent = backups_is_silent(admin, listed->backups[i]);
+    }
+}
+
 void history_list(struct history_request *history)
 {
     struct request *request = history->request;
@@ -122,6 +155,7 @@ void history_list(struct history_request *history)
         return;
     }
     select_listed(history, listed);
+    select_watched(history, listed);
     if (history->asked->action == HISTORY_ACTION(KEEP) && listed->n_rules == 0) {
         request_fail(request, ERR_NOT_FOUND,
                      "the rule was created, and another request has removed it since");
@@ -476,6 +510,35 @@ static int validate_filter(const struct request *request, HistoryRequest *asked,
                    : 0;
 }
 
+/* Checks the actions of feature level 14, and turns SNAPSHOT_CREATE_EXPIRING into a
+ * SNAPSHOT_CREATE. */
+static int validate_new(const struct request *request, HistoryRequest *asked, struct err *err)
+{
+    bool is_new = asked->action >= HISTORY_ACTION(SNAPSHOT_CREATE_EXPIRING) || asked->life_us != 0;
+    if (is_new && !request->origin->is_node &&
+        request->host->groups->topology->feature_level < LEVEL_0_3) {
+        return err_set(
+            err, ERR_UNSUPPORTED,
+            "expiring snapshots, schedules and records of backups need Cairn 0.3.0 on all nodes");
+    }
+    if (asked->life_us > keep_us_max || asked->every_us > keep_us_max) {
+        return err_set(err, ERR_USAGE, "a lifetime or an interval can be at most 100 years");
+    }
+    switch (asked->action) {
+    case HISTORY_ACTION(SNAPSHOT_CREATE_EXPIRING):
+        asked->action = HISTORY_ACTION(SNAPSHOT_CREATE);
+        return 0;
+    case HISTORY_ACTION(SCHEDULE_SET):
+    case HISTORY_ACTION(SCHEDULE_REMOVE):
+        return schedule_validate(asked, err);
+    case HISTORY_ACTION(BACKUP_REPORT):
+    case HISTORY_ACTION(BACKUP_FORGET):
+        return backups_validate(asked, err);
+    default:
+        return 0;
+    }
+}
+
 static int validate(const HistoryRequest *asked, struct err *err)
 {
     char text[ACCESS_TEXT_BYTES];
@@ -483,7 +546,9 @@ static int validate(const HistoryRequest *asked, struct err *err)
     bool has_name = asked->action == HISTORY_ACTION(SNAPSHOT_CREATE) ||
                     asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE);
     access_escape_quoted(span_of_string(asked->name), text);
-    if ((unsigned)asked->action > HISTORY_ACTION(SNAPSHOT_REMOVE) || asked->token == 0) {
+    if (!protobuf_c_enum_descriptor_get_value(&cairn__v1__history_request__action__descriptor,
+                                              (int)asked->action) ||
+        asked->token == 0) {
         return err_set(err, ERR_BAD_REQUEST, "malformed history request");
     }
     if (!author_claim_is_valid(span_of_string(asked->claim))) {
@@ -529,9 +594,26 @@ static int authorize(struct request *request, HistoryRequest *asked, struct err 
         asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE)) {
         return 0;
     }
+    if (asked->action == HISTORY_ACTION(BACKUP_REPORT)) {
+        return user->is_backup
+                   ? 0
+                   : err_set(err, request_deny(request, "administer", prefix),
+                             "only an administrator or a backup user may report a backup");
+    }
     if (asked->action != HISTORY_ACTION(SNAPSHOT_CREATE)) {
         return err_set(err, request_deny(request, "administer", prefix),
-                       "only an administrator may change history rules or purge history");
+                       "only an administrator may %s",
+                       asked->action == HISTORY_ACTION(BACKUP_FORGET) ? "forget a backup"
+                       : asked->action >= HISTORY_ACTION(SCHEDULE_SET)
+                           ? "change snapshot schedules"
+                           : "change history rules or purge history");
+    }
+    if (user->is_backup && !rights_allow(user, RIGHTS_WRITE, prefix)) {
+        return asked->life_us != 0
+                   ? 0
+                   : err_set(err, request_deny(request, "snapshot", prefix),
+                             "the backup user %s may create only snapshots that expire (--for)",
+                             name);
     }
     if (!rights_allow(user, RIGHTS_WRITE, prefix)) {
         return err_set(err, request_deny(request, "snapshot", prefix),
@@ -557,7 +639,8 @@ static void history_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (validate_filter(request, asked, &err) != 0 || validate(asked, &err) != 0 ||
+    if (validate_filter(request, asked, &err) != 0 || validate_new(request, asked, &err) != 0 ||
+        validate(asked, &err) != 0 ||
         (!request->origin->is_node && authorize(request, asked, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;

@@ -22,7 +22,7 @@
  *    ones above.
  * A4 Writes are paused only right after all primaries have answered a broadcast. So a dead or
  *    stalled node causes at most one pause, and each node ends its pause by its own timer.
- * A5 A pending snapshot for which no request waits is removed. */
+ * A5 A pending snapshot for which no request or schedule waits is removed. */
 #include "base/check.h"
 #include "base/level.h"
 #include "request/history/verb_history_private.h"
@@ -72,6 +72,24 @@ static struct replica *load(struct history_admin *admin)
     admin->term = term;
     admin->epoch = epoch;
     return control;
+}
+
+/* Sets the gauges from the loaded catalog. Only the coordinator reports them. */
+static void count_troubles(struct history_admin *admin, bool is_coordinator)
+{
+    struct counters *counters = admin->requests->host.counters;
+    const HistoryCatalog *all = admin->catalog.message;
+    counters->snapshot_schedules_late = counters->backups_silent = counters->backup_age_ms = 0;
+    if (!is_coordinator) {
+        return;
+    }
+    for (size_t i = 0; i < all->n_schedules; i++) {
+        counters->snapshot_schedules_late += schedule_is_late(admin, all->schedules[i]);
+    }
+    for (size_t i = 0; i < all->n_backups; i++) {
+        counters->backups_silent += backups_is_silent(admin, all->backups[i]);
+    }
+    counters->backup_age_ms = backups_age_ms(admin);
 }
 
 static void note_missing(struct history_admin *admin)
@@ -218,6 +236,7 @@ static void pushed(struct broadcast *broadcast)
         rest(admin);
         return;
     }
+    count_troubles(admin, true); /* before a client can act on its answer */
     answer_changes(admin);
     if (admin->pushed < admin->catalog.message->generation) {
         rest(admin);
@@ -236,7 +255,7 @@ static void push(struct history_admin *admin)
     HistoryCatalog policy = *admin->catalog.message;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(PUSH);
-    policy.n_tokens = 0;
+    policy.n_tokens = policy.n_schedules = policy.n_backups = 0;
     admin->pushing = policy.generation;
     struct broadcast_plan plan = { .message = &message,
                                    .catalog = &policy,
@@ -278,11 +297,13 @@ static bool edit_pending(struct history_admin *admin)
         if (snapshot->time != 0) {
             continue;
         }
-        if (!is_awaited(admin, snapshot->token)) {
+        if (!is_awaited(admin, snapshot->token) && !schedule_find(catalog, snapshot->schedule)) {
             catalog_remove_snapshot(catalog, snapshot);
-        } else if (admin->barrier.is_valid && snapshot->id <= admin->barrier.generation &&
-                   !catalog_finish_snapshot(catalog, snapshot, admin->barrier.time, date_us)) {
-            return false;
+        } else if (admin->barrier.is_valid && snapshot->id <= admin->barrier.generation) {
+            if (!catalog_finish_snapshot(catalog, snapshot, admin->barrier.time, date_us)) {
+                return false;
+            }
+            schedule_note_finished(admin, snapshot);
         }
     }
     admin->barrier.is_valid = false;
@@ -352,11 +373,11 @@ static bool edit(struct history_admin *admin)
     {
         const HistoryRequest *asked = container_of(link, struct history_request, link)->asked;
         if (catalog_judge(&admin->catalog, asked, &err) == CATALOG_APPLIES && count++ < EDITS_MAX &&
-            !catalog_apply(&admin->catalog, asked, history_date_us(&admin->requests->host))) {
+            !catalog_apply(admin, asked)) {
             return false;
         }
     }
-    return true;
+    return schedule_edit(admin);
 }
 
 static void write_catalog(struct history_admin *admin, struct replica *control)
@@ -388,6 +409,7 @@ static void run_cycle(struct env_timer *timer)
     admin->phase = ADMIN_IDLE;
     broadcast_stop(&admin->broadcast);
     struct replica *control = admin->requests->refusal == 0 ? load(admin) : NULL;
+    count_troubles(admin, control != NULL);
     if (!control) {
         admin->barrier.is_valid = false;
         hand_on_changes(admin);
@@ -435,7 +457,9 @@ bool requests_tend_history(struct requests *requests, const struct history_view 
     admin->trimmer.has_read = false;
     history_trim(admin, view);
     const struct replica *control = groups_find(requests->host.groups, 0);
-    if (admin->phase == ADMIN_IDLE && control && replica_is_primary(control)) {
+    if (!control || !replica_is_primary(control)) {
+        count_troubles(admin, false);
+    } else if (admin->phase == ADMIN_IDLE) {
         env_timer_stop(requests->host.env, &admin->timer);
         run_cycle(&admin->timer);
     }

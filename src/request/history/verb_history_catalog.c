@@ -1,4 +1,5 @@
-/* The catalog: the cluster's rules and named snapshots, stored as one key of the control group.
+/* The catalog: the cluster's rules, named snapshots, schedules and backups, stored as one key of
+ * the control group.
  *
  * Only the coordinator changes it (verb_history_admin.c). It edits the unpacked copy and stores the
  * result on the condition that the record is unchanged.
@@ -178,6 +179,11 @@ static int judge_create(const struct catalog *catalog, const HistoryRequest *ask
     if (snapshot) {
         return err_set(err, ERR_EXISTS, "a snapshot named %s already exists", asked->name);
     }
+    const SnapshotSchedule *namer = schedule_find_namer(catalog, asked->name);
+    if (namer) {
+        return err_set(err, ERR_USAGE, "the name %s is reserved for the schedule %s", asked->name,
+                       namer->name);
+    }
     if (catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX) {
         return err_set(err, ERR_LIMIT, "a cluster can have %d named snapshots; remove one first",
                        HISTORY_SNAPSHOTS_MAX);
@@ -190,6 +196,10 @@ static int judge_remove(const struct catalog *catalog, const HistoryRequest *ask
     const NamedSnapshot *snapshot = catalog_find_snapshot(catalog, asked->name);
     if (!snapshot || snapshot->time == 0) {
         return err_set(err, ERR_NOT_FOUND, "there is no snapshot named %s", asked->name);
+    }
+    if (!asked->is_admin && snapshot->schedule[0] != '\0') {
+        return err_set(err, ERR_DENIED,
+                       "only an administrator may remove the scheduled snapshot %s", asked->name);
     }
     if (!asked->is_admin && strcmp(snapshot->user, asked->user) != 0) {
         return err_set(err, ERR_DENIED,
@@ -210,9 +220,20 @@ int catalog_judge(const struct catalog *catalog, const HistoryRequest *asked, st
     if (catalog_has_token(catalog, asked->token)) {
         return CATALOG_WAITS; /* C2 */
     }
-    return asked->action == HISTORY_ACTION(SNAPSHOT_CREATE)   ? judge_create(catalog, asked, err)
-           : asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE) ? judge_remove(catalog, asked, err)
-                                                              : judge_rule(catalog, asked, err);
+    switch (asked->action) {
+    case HISTORY_ACTION(SNAPSHOT_CREATE):
+        return judge_create(catalog, asked, err);
+    case HISTORY_ACTION(SNAPSHOT_REMOVE):
+        return judge_remove(catalog, asked, err);
+    case HISTORY_ACTION(SCHEDULE_SET):
+    case HISTORY_ACTION(SCHEDULE_REMOVE):
+        return schedule_judge(catalog, asked, err);
+    case HISTORY_ACTION(BACKUP_REPORT):
+    case HISTORY_ACTION(BACKUP_FORGET):
+        return backups_judge(catalog, asked, err);
+    default:
+        return judge_rule(catalog, asked, err);
+    }
 }
 
 /* --- Edits */
@@ -242,6 +263,29 @@ static void erase(void *items, size_t *count, size_t at, size_t item_size)
     uint8_t *item = (uint8_t *)items + at * item_size;
     CHECK(at < *count);
     memmove(item, item + item_size, (--*count - at) * item_size);
+}
+
+void *catalog_append(struct catalog *catalog, void *array, size_t *count,
+                     const ProtobufCMessageDescriptor *type)
+{
+    void *item = arena_try_alloc(&catalog->arena, type->sizeof_message);
+    if (!item || !insert(catalog, array, count, *count, (void *)&item, sizeof item)) {
+        return NULL;
+    }
+    protobuf_c_message_init(type, item);
+    return item;
+}
+
+void catalog_erase(struct catalog *catalog, void *array, size_t *count, const void *item)
+{
+    uint8_t *items;
+    size_t at = 0;
+    memcpy((void *)&items, array, sizeof items);
+    while (at < *count && memcmp(items + at * sizeof item, (void *)&item, sizeof item) != 0) {
+        at++;
+    }
+    erase(items, count, at, sizeof item);
+    catalog->is_edited = true;
 }
 
 static uint64_t next_generation(struct catalog *catalog)
@@ -287,52 +331,61 @@ static bool keep(struct catalog *catalog, const HistoryRequest *asked, uint64_t 
     return true;
 }
 
-static bool add_pending(struct catalog *catalog, const HistoryRequest *asked)
+NamedSnapshot *catalog_add_pending(struct catalog *catalog, const HistoryRequest *asked)
 {
     HistoryCatalog *all = catalog->message;
-    NamedSnapshot *snapshot = arena_try_alloc(&catalog->arena, sizeof *snapshot);
+    NamedSnapshot *snapshot = catalog_append(catalog, (void *)&all->snapshots, &all->n_snapshots,
+                                             &cairn__v1__named_snapshot__descriptor);
     if (!snapshot) {
-        return false;
+        return NULL;
     }
-    cairn__v1__named_snapshot__init(snapshot);
     snapshot->id = next_generation(catalog);
     snapshot->name = asked->name;
     snapshot->user = asked->user;
     snapshot->claim = asked->claim;
     snapshot->prefix = asked->prefix;
     snapshot->token = asked->token;
-    return insert(catalog, (void *)&all->snapshots, &all->n_snapshots, all->n_snapshots,
-                  (void *)&snapshot, sizeof(void *));
+    snapshot->life_us = asked->life_us;
+    return snapshot;
 }
 
 void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snapshot)
 {
     HistoryCatalog *all = catalog->message;
-    size_t at = 0;
-    while (at < all->n_snapshots && all->snapshots[at] != snapshot) {
-        at++;
-    }
-    erase((void *)all->snapshots, &all->n_snapshots, at, sizeof(void *));
+    catalog_erase(catalog, (void *)&all->snapshots, &all->n_snapshots, snapshot);
     next_generation(catalog);
 }
 
-bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked, uint64_t date_us)
+bool catalog_apply(struct history_admin *admin, const HistoryRequest *asked)
 {
+    struct catalog *catalog = &admin->catalog;
     CHECK(!catalog_has_token(catalog, asked->token)); /* C2 */
     HistoryCatalog *all = catalog->message;
-    if (asked->action == HISTORY_ACTION(SNAPSHOT_CREATE)) {
-        return add_pending(catalog, asked);
-    }
-    if (asked->action == HISTORY_ACTION(SNAPSHOT_REMOVE)) {
+    bool is_applied = true;
+    switch (asked->action) {
+    case HISTORY_ACTION(SNAPSHOT_CREATE):
+        return catalog_add_pending(catalog, asked) != NULL;
+    case HISTORY_ACTION(SNAPSHOT_REMOVE):
         catalog_remove_snapshot(catalog, catalog_find_snapshot(catalog, asked->name));
-    } else if (asked->action == HISTORY_ACTION(STOP)) {
+        break;
+    case HISTORY_ACTION(SCHEDULE_SET):
+    case HISTORY_ACTION(SCHEDULE_REMOVE):
+        is_applied = schedule_apply(admin, asked);
+        break;
+    case HISTORY_ACTION(BACKUP_REPORT):
+    case HISTORY_ACTION(BACKUP_FORGET):
+        is_applied = backups_apply(admin, asked);
+        break;
+    case HISTORY_ACTION(STOP):
         erase((void *)all->rules, &all->n_rules, locate_rule(catalog, span_of_field(asked->prefix)),
               sizeof(void *));
         next_generation(catalog);
-    } else if (!keep(catalog, asked, date_us)) {
-        return false;
+        break;
+    default:
+        is_applied = keep(catalog, asked, history_date_us(&admin->requests->host));
+        break;
     }
-    return add_token(catalog, asked->token);
+    return is_applied && add_token(catalog, asked->token);
 }
 
 bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
@@ -342,7 +395,7 @@ bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, u
     snapshot->time = time;
     snapshot->created_us = date_us;
     next_generation(catalog);
-    return add_token(catalog, snapshot->token);
+    return snapshot->token == 0 || add_token(catalog, snapshot->token); /* a schedule has none */
 }
 
 bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
@@ -367,7 +420,7 @@ bool catalog_adopt(struct catalog *catalog, const struct store_replica *store)
     for (size_t i = 0; (stored = store_history_snapshot(store, i)); i++) {
         asked.prefix = field_of_span(stored->snapshot.prefix);
         asked.name = arena_try_alloc(&catalog->arena, NAME_BYTES);
-        if (!asked.name || !add_pending(catalog, &asked)) {
+        if (!asked.name || !catalog_add_pending(catalog, &asked)) {
             return false;
         }
         NamedSnapshot *snapshot = all->snapshots[all->n_snapshots - 1];

@@ -5,6 +5,8 @@
  *   verb_history_resolve.c    turns points into commit times, and watches the clocks for that
  *   verb_history_catalog.c    the catalog of rules and named snapshots, and its changes
  *   verb_history_admin.c      the coordinator: writes the catalog, pushes it, and creates snapshots
+ *   verb_history_schedule.c   takes and thins scheduled snapshots, and removes expired ones
+ *   verb_history_backups.c    remembers the backups, and notices those that fall silent
  *   verb_history_broadcast.c  sends one step to all nodes and collects the answers
  *   verb_history_step.c       a node's part in such a step
  *   verb_history_trim.c       each primary trims its own partition's history
@@ -29,6 +31,8 @@ typedef Cairn__V1__HistoryCatalog HistoryCatalog;
 typedef Cairn__V1__HistoryRule HistoryRule;
 typedef Cairn__V1__KeyUsage KeyUsage;
 typedef Cairn__V1__NamedSnapshot NamedSnapshot;
+typedef Cairn__V1__SnapshotSchedule SnapshotSchedule;
+typedef Cairn__V1__BackupRecord BackupRecord;
 typedef Cairn__V1__HistoryStepRequest StepRequest;
 typedef Cairn__V1__HistoryStepResponse StepResponse;
 
@@ -163,8 +167,7 @@ struct catalog {
  * ERR_NO_MEMORY or an error of the store. */
 int catalog_load(struct catalog *catalog, const struct request_host *host, struct replica *control);
 void catalog_fini(struct catalog *catalog);
-/* Returns a copy in the arena that has only the generation, the rules and the snapshots, or NULL if
- * out of memory. */
+/* Returns a copy in the arena without the tokens and the skews, or NULL if out of memory. */
 HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena);
 /* Returns the command that stores it if the record is unchanged, or NULL if out of memory. */
 struct blob *catalog_make_command(const struct catalog *catalog, const struct request_host *host);
@@ -181,13 +184,47 @@ enum { CATALOG_APPLIES = 0, CATALOG_WAITS = 1 };
 int catalog_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
 
 /* The edits return false if out of memory. The catalog must then be loaded again. */
-bool catalog_apply(struct catalog *catalog, const HistoryRequest *asked, uint64_t date_us);
+bool catalog_apply(struct history_admin *admin, const HistoryRequest *asked);
+/* Adds a pending snapshot, which borrows from `asked`, and returns it; NULL if out of memory. */
+NamedSnapshot *catalog_add_pending(struct catalog *catalog, const HistoryRequest *asked);
 bool catalog_finish_snapshot(struct catalog *catalog, NamedSnapshot *snapshot, uint64_t time,
                              uint64_t date_us);
 void catalog_remove_snapshot(struct catalog *catalog, const NamedSnapshot *snapshot);
 /* Fills an empty catalog with the policy of a partition. The snapshots get new names. */
 bool catalog_adopt(struct catalog *catalog, const struct store_replica *store);
 bool catalog_add_skew(struct catalog *catalog, uint64_t from_us, uint64_t until_us);
+/* For the catalog's arrays of messages, such as &all->backups with &all->n_backups. catalog_append
+ * returns a new item of this type, or NULL if out of memory. */
+void *catalog_append(struct catalog *catalog, void *array, size_t *count,
+                     const ProtobufCMessageDescriptor *type);
+void catalog_erase(struct catalog *catalog, void *array, size_t *count, const void *item);
+
+/* --- verb_history_schedule.c */
+
+/* These three serve SCHEDULE_SET and SCHEDULE_REMOVE, like catalog_judge and catalog_apply. */
+int schedule_validate(const HistoryRequest *asked, struct err *err);
+int schedule_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
+bool schedule_apply(struct history_admin *admin, const HistoryRequest *asked);
+/* These return NULL if there is none: the schedule of this name, and the one that can give this
+ * name to a snapshot. */
+SnapshotSchedule *schedule_find(const struct catalog *catalog, const char *name);
+const SnapshotSchedule *schedule_find_namer(const struct catalog *catalog, const char *name);
+/* Call it in the edit that gives a pending snapshot its time. */
+void schedule_note_finished(struct history_admin *admin, NamedSnapshot *snapshot);
+/* Removes the snapshots that have expired, and begins those that are due. Returns false if out of
+ * memory. */
+bool schedule_edit(struct history_admin *admin);
+bool schedule_is_late(const struct history_admin *admin, const SnapshotSchedule *schedule);
+
+/* --- verb_history_backups.c */
+
+/* These three serve BACKUP_REPORT and BACKUP_FORGET. */
+int backups_validate(const HistoryRequest *asked, struct err *err);
+int backups_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
+bool backups_apply(struct history_admin *admin, const HistoryRequest *asked);
+bool backups_is_silent(const struct history_admin *admin, const BackupRecord *backup);
+/* The age of the newest state in any backup of the loaded catalog. It is 0 only without one. */
+uint64_t backups_age_ms(const struct history_admin *admin);
 
 /* --- The state of a node */
 
@@ -239,9 +276,9 @@ struct history_trimmer {
     uint64_t latest_us; /* the latest that it could be */
     int64_t offset_us;  /* of that date from the monotonic clock; 0: not known yet */
     uint64_t jump_us, jumped_us; /* the sum of its forward jumps, and when the last one was seen */
-    uint64_t log_offset_us, log_jumped_us; /* likewise for the log's time */
-    bool is_needed;                        /* a replica here has had a policy */
-    uint32_t sampled;                      /* the group that was last asked for one */
+    uint64_t log_offset_us, log_jumped_us;   /* likewise for the log's time */
+    bool is_needed;                          /* a replica here has had a policy */
+    uint32_t sampled;                        /* the group that was last asked for one */
     uint64_t short_rules[HISTORY_RULES_MAX]; /* at the last tick: hashes of their prefixes */
     size_t short_count;
     struct broadcast broadcast; /* of GROWN */
@@ -364,6 +401,13 @@ void history_find_largest(struct history_request *history);
 void history_trim_init(struct history_admin *admin);
 void history_trim(struct history_admin *admin, const struct history_view *view);
 void history_trim_fini(struct history_admin *admin);
+/* The latest that the date can be. An age that is counted from it is never too high. */
+uint64_t history_latest_us(const struct history_admin *admin);
+/* The date that counts for a period of this length (T1, T2); 0 if it is unknown. */
+uint64_t history_trusted_us(const struct history_admin *admin, uint64_t period_us);
+/* Whether a period has certainly passed since an event with this date and commit time. */
+bool history_has_passed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
+                        uint64_t time);
 /* Returns the group's replica if it is a primary that has a policy, and has applied its
  * predecessors' entries. */
 struct replica *history_find_primary(const struct request_host *host, uint32_t group);

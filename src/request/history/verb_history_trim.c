@@ -147,30 +147,61 @@ static void watch_date(struct history_admin *admin, const struct history_view *v
     trimmer->latest_us = now_us + (uint64_t)view->latest_us;
 }
 
+uint64_t history_latest_us(const struct history_admin *admin)
+{
+    const struct request_host *host = &admin->requests->host;
+    uint64_t own_us = history_date_us(host);
+    uint64_t latest_us = env_now_us(host->env) + (uint64_t)admin->clock.latest_us;
+    return admin->clock.latest_us != 0 && latest_us > own_us ? latest_us : own_us;
+}
+
+uint64_t history_trusted_us(const struct history_admin *admin, uint64_t period_us)
+{
+    const struct history_trimmer *trimmer = &admin->trimmer;
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    bool is_jump_old = now_us - trimmer->jumped_us >= period_us + JUMP_US;
+    uint64_t ignored_us = is_jump_old ? 0 : trimmer->jump_us; /* T2 */
+    return trimmer->date_us > ignored_us ? trimmer->date_us - ignored_us : 0;
+}
+
+/* A date after the latest possible one is from a wrong clock. The log's time then decides alone,
+ * unless it has jumped within the period. */
+static bool is_aged_by_log(const struct history_admin *admin, uint64_t period_us, uint64_t date_us)
+{
+    const struct history_trimmer *trimmer = &admin->trimmer;
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    bool is_steady =
+        trimmer->log_jumped_us == 0 || now_us - trimmer->log_jumped_us >= period_us + JUMP_US;
+    return is_steady && date_us > trimmer->latest_us + JUMP_US;
+}
+
+bool history_has_passed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
+                        uint64_t time)
+{
+    uint64_t trusted_us = history_trusted_us(admin, period_us);
+    uint64_t log_us = hlc_to_us(request_time(&admin->requests->host));
+    return date_us + period_us <= trusted_us ||
+           (trusted_us != 0 && is_aged_by_log(admin, period_us, date_us) &&
+            hlc_to_us(time) + period_us + SECOND_US <= log_us);
+}
+
 /* Returns the commit time up to which a rule's changes are too old; 0 if none is. The oldest of
  * them has the commit time `oldest` and the date `wall_us`. */
 static uint64_t age_horizon(const struct history_admin *admin, uint64_t keep_us, uint64_t oldest,
                             uint64_t wall_us)
 {
-    const struct history_trimmer *trimmer = &admin->trimmer;
     const struct request_host *host = &admin->requests->host;
-    bool is_jump_old = env_now_us(host->env) - trimmer->jumped_us >= keep_us + JUMP_US;
-    uint64_t back_us = keep_us + (is_jump_old ? 0 : trimmer->jump_us);
-    if (trimmer->date_us <= back_us) {
+    uint64_t trusted_us = history_trusted_us(admin, keep_us);
+    if (trusted_us <= keep_us) {
         return 0;
     }
-    uint64_t limit_us = trimmer->date_us - back_us;
+    uint64_t limit_us = trusted_us - keep_us;
     if (oldest <= hlc_from_us(limit_us)) {
         return hlc_from_us(limit_us);
     }
     /* The log's time may have been ahead. Such changes go about a second at a time, when both their
-     * date and the log's time say that they are old. A date after the latest possible one is from a
-     * wrong clock. The log's time then decides alone, unless it has jumped within the retention
-     * time. */
-    bool is_steady = trimmer->log_jumped_us == 0 ||
-                     env_now_us(host->env) - trimmer->log_jumped_us >= keep_us + JUMP_US;
-    bool is_misdated = wall_us > trimmer->latest_us + JUMP_US;
-    bool is_old = (wall_us + SECOND_US <= limit_us || (is_misdated && is_steady)) &&
+     * date and the log's time say that they are old. */
+    bool is_old = (wall_us + SECOND_US <= limit_us || is_aged_by_log(admin, keep_us, wall_us)) &&
                   hlc_to_us(oldest) + keep_us + SECOND_US <= hlc_to_us(request_time(host));
     return is_old ? oldest + hlc_from_us(SECOND_US / 2) : 0;
 }
@@ -424,7 +455,7 @@ static void measure(struct history_admin *admin)
         return;
     }
     limited->n_rules = count;
-    limited->n_snapshots = 0;
+    limited->n_snapshots = limited->n_schedules = limited->n_backups = 0;
     sizer->limited = limited;
     StepRequest message = CAIRN__V1__HISTORY_STEP_REQUEST__INIT;
     message.step = HISTORY_STEP(MEASURE);

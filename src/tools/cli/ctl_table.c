@@ -67,6 +67,8 @@ const struct ctl_option ctl_globals[] = {
       "permission to read keys that begin with PREFIX ('' for all keys); may be repeated" },       \
     { "write", 0, "PREFIX",                                                                        \
       "permission to write keys that begin with PREFIX ('' for all keys); may be repeated" },      \
+    { "backup", 0, NULL,                                                                           \
+      "permission to run `cairn backup`: to read all keys and users, but to write nothing" },      \
     { "admin", 0, NULL,                                                                            \
       "permission to do everything, including managing users and the cluster" }
 #define SNAPSHOT                                                                                   \
@@ -508,12 +510,18 @@ const struct ctl_command ctl_commands[] = {
         .arguments_min = 1,
         .arguments_max = 2,
         .run = ctl_snapshot_create,
+        .options = {
+            { "for", 0, "DURATION", "remove the snapshot after this time, such as 7d (default: never)" },
+        },
         .details =
             "The snapshot covers the keys that begin with PREFIX (default: all keys) until it is "
             "removed. It copies nothing and needs no rule; it takes space as keys change. Use NAME "
             "wherever a command takes WHEN. NAME is a letter followed by up to 63 letters, "
             "digits, dots, underscores or dashes.",
-        .examples = { "cairn snapshot create before-upgrade config/" },
+        .examples = {
+            "cairn snapshot create before-upgrade config/",
+            "cairn snapshot create before-import --for 7d",
+        },
     },
     {
         .name = "snapshot list",
@@ -534,6 +542,56 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_snapshot_remove,
         .details = "Needs the snapshot's creator or an administrator.",
         .examples = { "cairn snapshot remove before-upgrade" },
+    },
+    {
+        .name = "snapshot schedule",
+        .group = group_history,
+        .summary = "take snapshots regularly, and keep the newest",
+        .arguments = "[PREFIX|PATH]",
+        .arguments_max = 1,
+        .run = ctl_snapshot_schedule,
+        .options = {
+            { "hourly", 0, "N", "take one every hour, and keep N" },
+            { "daily", 0, "N", "take one every day at 00:00 UTC, and keep N" },
+            { "weekly", 0, "N", "take one every Monday at 00:00 UTC, and keep N" },
+            { "every", 0, "DURATION", "take one at this interval, such as 15min; needs --keep and --name" },
+            { "keep", 0, "N", "with --every: how many to keep" },
+            { "name", 0, "NAME",
+              "the schedule's name; with --hourly, --daily or --weekly it becomes NAME-hourly and so on" },
+            { "force", 0, NULL,
+              "allow a change that discards snapshots: a lower N, a shorter interval, or another prefix" },
+        },
+        .details =
+            "The cluster itself takes the snapshots of PREFIX (default: all keys), and the first "
+            "one at once. They have names like hourly-20261227T0500Z. Each of --hourly, --daily, "
+            "--weekly and --every creates or changes one schedule, and leaves the others as they "
+            "are. Needs an administrator.",
+        .examples = {
+            "cairn snapshot schedule --hourly 24 --daily 7 --weekly 4",
+            "cairn snapshot schedule config/ --name config --every 15min --keep 8",
+        },
+    },
+    {
+        .name = "snapshot schedules",
+        .group = group_history,
+        .summary = "list the snapshot schedules",
+        .arguments = "",
+        .run = ctl_snapshot_schedules,
+        .examples = { "cairn snapshot schedules" },
+    },
+    {
+        .name = "snapshot unschedule",
+        .group = group_history,
+        .summary = "remove snapshot schedules",
+        .arguments = "NAME...",
+        .arguments_min = 1,
+        .arguments_max = -1,
+        .run = ctl_snapshot_unschedule,
+        .options = {
+            { "snapshots", 0, NULL, "also remove their snapshots (default: they stay until they are removed)" },
+        },
+        .details = "Needs an administrator.",
+        .examples = { "cairn snapshot unschedule hourly daily weekly config --snapshots" },
     },
     {
         .name = "log",
@@ -792,6 +850,32 @@ const struct ctl_command ctl_commands[] = {
             "cairn backup --keep 7 ./backups",
             "cairn snapshot create nightly && cairn backup --at nightly ./backups",
         },
+    },
+    {
+        .name = "backups list",
+        .group = group_backup,
+        .summary = "list the backups that have reported to the cluster",
+        .arguments = "",
+        .run = ctl_backups_list,
+        .details =
+            "STATE is the instant whose data the backup's newest layer has. EVERY is the interval "
+            "of a continuous backup. The cluster knows only what `cairn backup` has reported; "
+            "`cairn verify` checks the files. Needs an administrator or a backup user.",
+        .examples = { "cairn backups list" },
+    },
+    {
+        .name = "backups forget",
+        .group = group_backup,
+        .summary = "stop watching a backup that has been retired",
+        .arguments = "NAME",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_backups_forget,
+        .details =
+            "A continuous backup that stops reporting makes `cairn health` report the cluster as "
+            "degraded, until it continues or is forgotten. This command touches no files. NAME is "
+            "from `cairn backups list`. Needs an administrator.",
+        .examples = { "cairn backups forget host1:/var/backups/cairn" },
     },
     {
         .name = "verify",

@@ -38,6 +38,22 @@ static int load_settled(struct ctl *ctl, json_t **cluster)
     }
 }
 
+static void print_backup_age(long long age_ms)
+{
+    long long s = age_ms / 1000, minutes = s / 60, hours = minutes / 60;
+    if (age_ms > 0) {
+        printf("last backup: %lld %s ago\n",
+               s < 120         ? s
+               : minutes < 120 ? minutes
+               : hours < 48    ? hours
+                               : hours / 24,
+               s < 120         ? "s"
+               : minutes < 120 ? "min"
+               : hours < 48    ? "h"
+                               : "days");
+    }
+}
+
 static void print_health(enum health health, const json_t *troubles, const json_t *cluster)
 {
     size_t i;
@@ -51,6 +67,7 @@ static void print_health(enum health health, const json_t *troubles, const json_
         printf("%s%s%s; %s\n", node ? node : "", node ? ": " : "", cluster_text(trouble, "trouble"),
                cluster_text(trouble, "do"));
     }
+    print_backup_age(troubles_backup_age_ms(cluster));
 }
 
 int ctl_health(struct ctl *ctl)
@@ -64,8 +81,13 @@ int ctl_health(struct ctl *ctl)
                      "start the nodes, or pass other addresses with --endpoints");
     }
     if (ctl_is_json(ctl)) {
-        ctl_print_json(json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles),
-                       ctl->output == CTL_JSON);
+        json_t *result =
+            json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles);
+        if (troubles_backup_age_ms(cluster) > 0) {
+            json_object_set_new(result, "backup_age_ms",
+                                json_integer(troubles_backup_age_ms(cluster)));
+        }
+        ctl_print_json(result, ctl->output == CTL_JSON);
     } else if (cluster) {
         print_health(health, troubles, cluster);
     }

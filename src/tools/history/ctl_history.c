@@ -1,5 +1,5 @@
 /* `cairn history …` and `cairn snapshot …`: retention rules and named snapshots. Purging is in
- * ctl_purge.c. */
+ * ctl_purge.c, and schedules are in ctl_schedule.c. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -7,36 +7,15 @@
 
 #include "base/mem.h"
 #include "base/units.h"
+#include "client/history/schedules.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/history/ctl_past.h"
 
 enum {
-    DURATION_BYTES = 24,
     LARGEST_DEFAULT = 3,
     LARGEST_MAX = 100,
     SEARCH_DEFAULT_MS = 1000, /* for the largest keys, without --keys */
 };
-
-static const char *format_duration(uint64_t us, char out[DURATION_BYTES])
-{
-    static const struct {
-        uint64_t ms;
-        const char *name;
-    } units[] = { { 86400000, "d" }, { 3600000, "h" }, { 60000, "m" }, { 1000, "s" }, { 1, "ms" } };
-    size_t at = 0;
-    while (us / 1000 % units[at].ms != 0) {
-        at++;
-    }
-    snprintf(out, DURATION_BYTES, "%" PRIu64 "%s", us / 1000 / units[at].ms, units[at].name);
-    return out;
-}
-
-static json_t *date_json(uint64_t time_us)
-{
-    char date[PAST_DATE_BYTES];
-    ctl_format_time((int64_t)time_us, date);
-    return json_string(date);
-}
 
 static json_t *rule_json(const struct cairn_history_report *report, size_t index)
 {
@@ -48,7 +27,8 @@ static json_t *rule_json(const struct cairn_history_report *report, size_t index
     json_object_set_new(object, "max_bytes",
                         rule->max_bytes ? json_integer((json_int_t)rule->max_bytes) : json_null());
     json_object_set_new(object, "bytes", json_integer((json_int_t)rule->bytes));
-    json_object_set_new(object, "since", rule->since_us ? date_json(rule->since_us) : json_null());
+    json_object_set_new(object, "since",
+                        rule->since_us ? past_json_date(rule->since_us) : json_null());
     filter_add_json(&details->filter, object);
     json_object_set_new(object, "linked_bytes", json_integer((json_int_t)details->linked_bytes));
     json_object_set_new(object, "short", json_boolean(details->is_short));
@@ -70,14 +50,22 @@ static void add_largest_json(const struct cairn_rule_details *details, json_t *o
     json_object_set_new(object, "largest_partial", json_boolean(details->is_largest_partial));
 }
 
-static json_t *snapshot_json(const struct cairn_named_snapshot *snapshot)
+static json_t *snapshot_json(const struct cairn_history_report *report, size_t index)
 {
+    const struct cairn_named_snapshot *snapshot = &report->snapshots[index];
+    const struct snapshot_details *details = &history_extras_of(report)->snapshots[index];
     json_t *object = json_pack("{s:s}", "name", snapshot->name);
     ctl_json_bytes(object, "prefix", snapshot->prefix, snapshot->prefix_size);
-    json_object_set_new(object, "created_at", date_json(snapshot->created_us));
+    json_object_set_new(object, "created_at", past_json_date(snapshot->created_us));
     ctl_json_bytes(object, "user", snapshot->user, strlen(snapshot->user));
     json_object_set_new(object, "bytes", json_integer((json_int_t)snapshot->bytes));
     json_object_set_new(object, "incomplete", json_boolean(snapshot->is_incomplete));
+    if (details->expires_us != 0) {
+        json_object_set_new(object, "expires_at", past_json_date(details->expires_us));
+    }
+    if (details->schedule[0] != '\0') {
+        json_object_set_new(object, "schedule", json_string(details->schedule));
+    }
     return object;
 }
 
@@ -94,10 +82,10 @@ static struct cairn_history_request request_for(enum cairn_history_verb verb, co
 static char *describe_limits(uint64_t keep_us, uint64_t max_bytes,
                              const struct cairn_rule_filter *filter)
 {
-    char kept[DURATION_BYTES], size[UNITS_TEXT_BYTES], *filtered = filter_describe(filter);
-    char *text = mem_printf(
-        "%s%s%s%s%s", format_duration(keep_us, kept), max_bytes ? ", up to " : "",
-        max_bytes ? units_format_bytes(max_bytes, size) : "", filtered[0] ? ", " : "", filtered);
+    char kept[PAST_DURATION_BYTES], size[UNITS_TEXT_BYTES], *filtered = filter_describe(filter);
+    char *text = mem_printf("%s%s%s%s%s", past_duration(keep_us, kept), max_bytes ? ", up to " : "",
+                            max_bytes ? units_format_bytes(max_bytes, size) : "",
+                            filtered[0] ? ", " : "", filtered);
     mem_free(filtered);
     return text;
 }
@@ -234,9 +222,9 @@ static void print_rules(const struct cairn_history_report *report)
     printf("%8s %10s %10s  %-20s  %s\n", "KEEP", "LIMIT", "USED", "SINCE", "PREFIX");
     for (size_t i = 0; i < report->rule_count; i++) {
         const struct cairn_history_rule *rule = &report->rules[i];
-        char prefix[PAST_KEY_TEXT_BYTES], kept[DURATION_BYTES], since[PAST_DATE_BYTES];
+        char prefix[PAST_KEY_TEXT_BYTES], kept[PAST_DURATION_BYTES], since[PAST_DATE_BYTES];
         char limit[UNITS_TEXT_BYTES], used[UNITS_TEXT_BYTES];
-        printf("%8s %10s %10s  %-20s  %s\n", format_duration(rule->keep_us, kept),
+        printf("%8s %10s %10s  %-20s  %s\n", past_duration(rule->keep_us, kept),
                rule->max_bytes ? units_format_bytes(rule->max_bytes, limit) : "-",
                units_format_bytes(rule->bytes, used), past_date_since(rule->since_us, since),
                past_prefix(rule->prefix, rule->prefix_size, prefix));
@@ -347,16 +335,29 @@ int ctl_history_stop(struct ctl *ctl)
 
 /* --- Named snapshots */
 
+static void end_snapshot_line(const struct cairn_history_report *report, size_t index)
+{
+    char date[PAST_DATE_BYTES];
+    uint64_t expires_us = history_extras_of(report)->snapshots[index].expires_us;
+    if (expires_us != 0) {
+        printf("  (expires %s)", past_date(expires_us, date));
+    }
+    putchar('\n');
+}
+
 int ctl_snapshot_create(struct ctl *ctl)
 {
-    struct cairn_history_request request =
-        request_for(CAIRN_HISTORY_SNAPSHOT_CREATE, ctl->argc > 1 ? ctl->argv[1] : "");
+    const char *name = ctl->argv[0], *life = ctl_option(ctl, "for");
+    struct span keys = span_of_string(ctl->argc > 1 ? ctl->argv[1] : "");
     struct cairn_history_report *report;
-    request.name = ctl->argv[0];
-    int status = cairn_history_call(ctl_open(ctl), &request, &report);
+    uint64_t life_us = 0;
+    if (life && !past_parse_period("--for", life, &life_us)) {
+        return CTL_USAGE_EXIT;
+    }
+    int status = snapshot_create_expiring(ctl_open(ctl), name, keys, life_us, &report);
     if (status == CAIRN_EXISTS) {
         return ctl_fail(status, "the snapshot %s exists; choose another name, or remove it first",
-                        request.name);
+                        name);
     }
     if (status != 0) {
         return ctl_fail_last(ctl, status);
@@ -365,10 +366,11 @@ int ctl_snapshot_create(struct ctl *ctl)
         const struct cairn_named_snapshot *snapshot = &report->snapshots[i];
         char prefix[PAST_KEY_TEXT_BYTES];
         if (ctl_is_json(ctl)) {
-            ctl_print_json(snapshot_json(snapshot), ctl->output == CTL_JSON);
+            ctl_print_json(snapshot_json(report, i), ctl->output == CTL_JSON);
         } else {
-            printf("created the snapshot %s of %s\n", snapshot->name,
+            printf("created the snapshot %s of %s", snapshot->name,
                    past_prefix(snapshot->prefix, snapshot->prefix_size, prefix));
+            end_snapshot_line(report, i);
         }
     }
     free(report);
@@ -390,11 +392,12 @@ static void print_snapshots(const struct cairn_history_report *report)
         const struct cairn_named_snapshot *snapshot = &report->snapshots[i];
         char prefix[PAST_KEY_TEXT_BYTES], date[PAST_DATE_BYTES], user[PAST_AUTHOR_BYTES];
         char used[UNITS_TEXT_BYTES];
-        printf("%-*s  %-20s  %-*s %10s  %s%s\n", name_width, snapshot->name,
+        printf("%-*s  %-20s  %-*s %10s  %s%s", name_width, snapshot->name,
                past_date(snapshot->created_us, date), user_width,
                past_author(snapshot->user, "", user), units_format_bytes(snapshot->bytes, used),
                past_prefix(snapshot->prefix, snapshot->prefix_size, prefix),
                snapshot->is_incomplete ? "  (incomplete: a recovery lost part of it)" : "");
+        end_snapshot_line(report, i);
     }
 }
 
@@ -409,7 +412,7 @@ int ctl_snapshot_list(struct ctl *ctl)
     if (ctl_is_json(ctl)) {
         uint64_t count = 0;
         for (size_t i = 0; i < report->snapshot_count; i++) {
-            past_json_add(ctl, snapshot_json(&report->snapshots[i]), &count);
+            past_json_add(ctl, snapshot_json(report, i), &count);
         }
         past_json_end(ctl, count);
     } else if (report->snapshot_count > 0) {

@@ -2,9 +2,11 @@
 #include "tools/history/ctl_past.h"
 
 #include <ctype.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/hlc.h"
+#include "base/units.h"
 
 int past_resolve(struct ctl *ctl, const char *when, struct past_point *out)
 {
@@ -207,6 +209,42 @@ const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES])
 const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES])
 {
     return time_us ? past_date(time_us + 999999, out) : "unknown";
+}
+
+const char *past_duration(uint64_t us, char out[PAST_DURATION_BYTES])
+{
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } units[] = { { 86400000, "d" }, { 3600000, "h" }, { 60000, "m" }, { 1000, "s" }, { 1, "ms" } };
+    size_t at = 0;
+    while (us / 1000 % units[at].ms != 0) {
+        at++;
+    }
+    snprintf(out, PAST_DURATION_BYTES, "%" PRIu64 "%s", us / 1000 / units[at].ms, units[at].name);
+    return out;
+}
+
+json_t *past_json_date(uint64_t time_us)
+{
+    char date[PAST_DATE_BYTES];
+    ctl_format_time((int64_t)time_us, date);
+    return json_string(date);
+}
+
+bool past_parse_period(const char *option, const char *text, uint64_t *period_us)
+{
+    uint64_t ms;
+    if (!units_parse_ms(text, 0, &ms) || ms == 0 || units_ms_warning(text, 0)) {
+        ctl_usage("%s: \"%s\" is not a number above 0 with a unit (s, min, h, d or w), such as 7d",
+                  option, text);
+        return false;
+    }
+    if (!ctl_parse_life_ms(option, text, &ms)) {
+        return false;
+    }
+    *period_us = ms * 1000;
+    return true;
 }
 
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES])

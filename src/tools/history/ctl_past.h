@@ -11,6 +11,7 @@ enum {
     PAST_KEY_TEXT_BYTES = 4 * CAIRN_KEY_BYTES_MAX + 1, /* an escaped key */
     PAST_AUTHOR_BYTES = 800,
     PAST_DATE_BYTES = 40,
+    PAST_DURATION_BYTES = 24,
 };
 
 /* A resolved point in the past. */
@@ -55,6 +56,11 @@ void past_add_label(const char *label, const char *host, char author[PAST_AUTHOR
 const char *past_date(uint64_t time_us, char out[PAST_DATE_BYTES]);
 /* Formats the date at which history begins. It is rounded up, so that it can be read. */
 const char *past_date_since(uint64_t time_us, char out[PAST_DATE_BYTES]);
+/* Formats a duration exactly, in its largest whole unit: "90m". Returns `out`. */
+const char *past_duration(uint64_t us, char out[PAST_DURATION_BYTES]);
+json_t *past_json_date(uint64_t time_us);
+/* Parses an option's duration, which must have a unit. Prints an error and returns false if not. */
+bool past_parse_period(const char *option, const char *text, uint64_t *period_us);
 /* Returns the escaped prefix, or "(all keys)". */
 const char *past_prefix(const void *prefix, size_t size, char out[PAST_KEY_TEXT_BYTES]);
 /* Prints text as one word of a shell command. */

@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/level.h"
 #include "base/mem.h"
 #include "client/transport/sockets.h"
 #include "client/users.h"
@@ -145,9 +146,27 @@ static int edit_prefixes(const struct ctl *ctl, struct list *list, const char *o
     return 0;
 }
 
-static int edit_rights(const struct ctl *ctl, struct list *list, User *user, bool is_grant)
+/* Returns false if the nodes are known to be too old. They would store the right and ignore it. */
+static bool has_backup_users(struct ctl *ctl)
+{
+    char *text;
+    if (cairn_status_json(ctl_open(ctl), NULL, &text) != 0) {
+        return true;
+    }
+    json_t *cluster = json_loads(text, 0, NULL);
+    bool has = cluster_number(cluster, "feature_level") >= LEVEL_0_3;
+    json_decref(cluster);
+    free(text);
+    return has;
+}
+
+static int edit_rights(struct ctl *ctl, struct list *list, User *user, bool is_grant)
 {
     user->is_admin = ctl_flag(ctl, "admin") ? is_grant : user->is_admin;
+    user->is_backup = ctl_flag(ctl, "backup") ? is_grant : user->is_backup;
+    if (is_grant && ctl_flag(ctl, "backup") && !has_backup_users(ctl)) {
+        return ctl_fail(CAIRN_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
+    }
     int exit_code = edit_prefixes(ctl, list, "read", is_grant, &user->reads, &user->n_reads);
     return exit_code ? exit_code
                      : edit_prefixes(ctl, list, "write", is_grant, &user->writes, &user->n_writes);
@@ -451,7 +470,8 @@ static int check_given(const struct ctl *ctl)
 {
     return ctl->given_count || ctl_flag(ctl, "admin")
                ? 0
-               : ctl_usage("%s needs --read PREFIX, --write PREFIX or --admin", ctl->command->name);
+               : ctl_usage("%s needs --read PREFIX, --write PREFIX, --backup or --admin",
+                           ctl->command->name);
 }
 
 int ctl_user_grant(struct ctl *ctl)
@@ -537,6 +557,9 @@ static json_t *prefixes_json(const ProtobufCBinaryData *prefixes, size_t count)
 static json_t *user_json(const User *user, bool is_self)
 {
     json_t *out = json_pack("{s:s, s:b}", "name", user->name, "admin", user->is_admin);
+    if (user->is_backup) {
+        json_object_set_new(out, "backup", json_true());
+    }
     if (!is_self) {
         json_object_set_new(out, "has_token", json_boolean(user->token_hash.len));
     }
@@ -566,6 +589,9 @@ static void print_user(const User *user, bool is_self)
                : " (no token)");
     if (user->is_admin) {
         printf("  administrator\n");
+    }
+    if (user->is_backup) {
+        printf("  backup\n");
     }
     print_prefixes("read", user->reads, user->n_reads);
     print_prefixes("write", user->writes, user->n_writes);

@@ -1,0 +1,95 @@
+/* Blocking calls for the tools: snapshots that expire, snapshot schedules, and the cluster's record
+ * of its backups. All three are in the history catalog; see docs/internals/history-snapshots.md.
+ *
+ * Each call returns 0 or an error, whose details cairn_last_error has. It is repeated until the
+ * handle's timeout, and takes effect at most once. Until all nodes run 0.3.0, the calls return
+ * CAIRN_UNSUPPORTED (also on 0.1.0), and listings have no schedules and no backups.
+ *
+ * A *backup user* (`cairn user add NAME --backup`) may read all keys and their past, the journal,
+ * the fences, the list of users, and the whole catalog. It may also create snapshots that expire,
+ * remove its own, and report backups. */
+#ifndef CLIENT_HISTORY_SCHEDULES_H
+#define CLIENT_HISTORY_SCHEDULES_H
+
+#include "base/bytes.h"
+#include "client/cairn.h"
+
+/* --- Snapshots that expire */
+
+/* Like cairn_history_call for CAIRN_HISTORY_SNAPSHOT_CREATE, but the cluster removes the snapshot
+ * once life_us has passed. A wrong clock can delay that, but not advance it. With a life_us of 0,
+ * the snapshot does not expire. Free *out with free(3); (*out)->time is the snapshot's commit time.
+ * CAIRN_HISTORY_SNAPSHOT_REMOVE removes it earlier. */
+int snapshot_create_expiring(struct cairn *cairn, const char *name, struct span prefix,
+                             uint64_t life_us, struct cairn_history_report **out);
+
+struct snapshot_details {
+    uint64_t expires_us;  /* microseconds since 1970; 0: never */
+    const char *schedule; /* the name of the schedule that took it; "": none */
+};
+
+/* --- Schedules */
+
+struct snapshot_schedule {
+    const char *name; /* like a snapshot's, but at most 47 bytes */
+    const void *prefix;
+    size_t prefix_size;
+    uint64_t every_us;   /* whole seconds */
+    uint32_t keep_count; /* 1 to 1,000 */
+    /* Only in listings: */
+    uint64_t last_us; /* the date of its last snapshot; 0: none yet */
+    bool is_late;     /* its snapshot is overdue */
+};
+
+/* Creates or changes a schedule; for administrators. A new schedule takes its first snapshot at
+ * once. Setting the same values again changes nothing. Without `is_forced`, another prefix, a lower
+ * count or a shorter interval gives CAIRN_CONDITION_FAILED. */
+int schedule_set(struct cairn *cairn, const struct snapshot_schedule *schedule, bool is_forced);
+/* Removes a schedule; for administrators. Returns CAIRN_NOT_FOUND if there is none. */
+int schedule_remove(struct cairn *cairn, const char *name, bool with_snapshots);
+
+/* --- Backups */
+
+enum { BACKUP_NAME_BYTES_MAX = 255 };
+
+struct backup_record {
+    const char *name, *user;
+    uint64_t time;        /* the commit time whose state its newest layer has */
+    uint64_t state_us;    /* the same as a date */
+    uint64_t reported_us; /* the date of its last report */
+    uint64_t every_us;    /* 0: it does not follow */
+    bool is_silent;       /* it follows, and its report is overdue */
+};
+
+/* Tells the cluster that a backup durably has the state at the commit time `time`. Call it after
+ * every cycle, also if nothing has changed. It needs an administrator or a backup user.
+ *
+ * `name` identifies the backup across runs, for example "HOST:/absolute/directory". It has 1 to
+ * BACKUP_NAME_BYTES_MAX bytes of any kind. A report replaces the last one of that name.
+ *
+ * `every_us` is the interval of a backup that follows, and 0 for a single run. One that follows is
+ * *silent*, and the cluster degraded, when it has not reported for two intervals plus a margin of
+ * ten intervals or five minutes, whichever is less.
+ *
+ * The cluster remembers 64 backups, and then forgets the oldest that does not follow. It returns
+ * CAIRN_LIMIT if all of them follow. */
+int backup_record_report(struct cairn *cairn, const char *name, uint64_t time, uint64_t every_us);
+/* Forgets a backup until it reports again; for administrators. Returns CAIRN_NOT_FOUND if there is
+ * none. */
+int backup_record_forget(struct cairn *cairn, const char *name);
+
+/* --- Listing */
+
+struct history_extras {
+    const struct snapshot_details *snapshots;  /* one for each of report->snapshots */
+    const struct snapshot_schedule *schedules; /* those that overlap the user's grants */
+    size_t schedule_count;
+    const struct backup_record *backups; /* only for administrators and backup users */
+    size_t backup_count;
+};
+
+/* Returns the rest of a report, which is valid as long as the report. Only a listing has schedules
+ * and backups. cairn_history_rules with `is_unmeasured` is the cheapest listing. */
+const struct history_extras *history_extras_of(const struct cairn_history_report *report);
+
+#endif
