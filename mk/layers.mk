@@ -79,7 +79,7 @@ SIBLINGS_door/grpc        := api http
 SIBLINGS_door/rest        := api http
 
 SIBLINGS_tools/cli        := cluster/inspect.h dev/dev.h history/ctl_past.h history/ctl_path.h
-SIBLINGS_tools/backup     := cli history transfer watch
+SIBLINGS_tools/backup     := cli history transfer watch standby/ctl_standby.h
 SIBLINGS_tools/bench      := cli
 SIBLINGS_tools/cluster    := cli dev/dev_process.h
 SIBLINGS_tools/dev        := cli security sql
@@ -89,6 +89,7 @@ SIBLINGS_tools/lock       := cli
 SIBLINGS_tools/run        := cli history lock/job.h
 SIBLINGS_tools/security   := cli
 SIBLINGS_tools/sql        := cli
+SIBLINGS_tools/standby    := backup cli watch
 SIBLINGS_tools/transfer   := cli history watch
 SIBLINGS_tools/watch      := cli
 

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "client/file_access.h"
 #include "fuse/file/pages.h"
 #include "fuse/inode/known.h"
 #include "fuse/names/name_cache.h"
@@ -177,7 +178,9 @@ static void open_begin(struct op *op, int error)
     /* Without a cache, the lookup just before has refreshed a file that has readers. */
     bool is_fresh =
         !cache_is_enabled(op->mount->cache) && data_is_held(data) && data_is_ready(data);
-    if (is_change(self) && !cairn_may_write(op->mount->cairn, data->key, data->key_size)) {
+    if (is_change(self) && file_access_is_standby(op->mount->cairn)) {
+        op_fail(op, EROFS);
+    } else if (is_change(self) && !cairn_may_write(op->mount->cairn, data->key, data->key_size)) {
         op_fail(op, EACCES); /* few programs would notice an error from close */
     } else if (draft != NULL || is_fresh || !needs_bytes(self)) {
         open_checked(op, 0);

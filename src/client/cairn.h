@@ -125,6 +125,7 @@ enum {
     CAIRN_MOVED = -56,
     CAIRN_NO_HISTORY = -57,
     CAIRN_PURGED = -58,
+    CAIRN_READ_ONLY = -59, /* the cluster is a standby */
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
     CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */

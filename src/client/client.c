@@ -33,6 +33,7 @@ _Static_assert((int)CAIRN_NOT_FOUND == (int)ERR_NOT_FOUND &&
                    (int)CAIRN_LINKED == (int)ERR_LINKED && (int)CAIRN_TOO_OLD == (int)ERR_TOO_OLD &&
                    (int)CAIRN_UNAUTHENTICATED == (int)ERR_UNAUTHENTICATED &&
                    (int)CAIRN_DENIED == (int)ERR_DENIED &&
+                   (int)CAIRN_READ_ONLY == (int)ERR_READ_ONLY &&
                    (int)CAIRN_CANCELLED == (int)ERR_CANCELLED,
                "the header's codes are the table's");
 

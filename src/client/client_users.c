@@ -86,6 +86,13 @@ void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, cons
     }
 }
 
+bool file_access_is_standby(const struct cairn *cairn)
+{
+    const struct topology *topology = cairn->core->topology;
+    return topology && standby_is_active(topology->standby_role) &&
+           cairn->core->heard_epoch <= topology->epoch;
+}
+
 void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES])
 {
     const struct core *core = cairn->core;

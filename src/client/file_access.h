@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. The last five functions are no hints.
+ * base/internal_key.h defines the terms. The last six functions are no hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -41,6 +41,9 @@ void file_access_keep_names(struct cairn_keep *keep,
 /* Removes the extended attributes and dead locks of a file that has no name and is no longer open
  * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */
 void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, const char *claim);
+
+/* Returns whether the cluster is known to be a standby, which refuses writes. It does not block. */
+bool file_access_is_standby(const struct cairn *cairn);
 
 /* Writes the id of the handle's cluster in hexadecimal, or "" if no node has answered yet. */
 enum { FILE_ACCESS_CLUSTER_BYTES = 33 };

@@ -212,6 +212,9 @@ int topology_unpack(struct span packed, struct topology **out, struct err *err)
     topology->feature_level = message->feature_level;
     topology->has_users = message->has_users;
     topology->is_paused = message->paused;
+    topology->standby_role =
+        message->standby_role <= STANDBY_PROMOTED ? message->standby_role : STANDBY_LOADING;
+    topology->standby_turn = message->standby_turn;
     topology->held_below = message->held_below;
     topology->needs_balance = message->needs_balance;
     topology->versions_above = message->versions_above;
@@ -308,6 +311,8 @@ void topology_pack(const struct topology *topology, struct buf *out)
     message.feature_level = topology->feature_level;
     message.has_users = topology->has_users;
     message.paused = topology->is_paused;
+    message.standby_role = topology->standby_role;
+    message.standby_turn = topology->standby_turn;
     message.needs_balance = topology->needs_balance;
     message.held_below = topology->held_below;
     message.versions_above = topology->versions_above;

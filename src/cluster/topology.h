@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "base/fingerprint.h"
 #include "base/limits.h"
+#include "base/standby.h"
 
 enum { TOPOLOGY_REVOKED_MAX = 2048 }; /* about 200 KiB; the topology travels in one message */
 
@@ -61,6 +62,8 @@ struct topology {
     uint32_t feature_level;
     bool has_users; /* a node that has not heard yet who they are lets nobody in */
     bool is_paused; /* no partition moves for the sake of balance */
+    enum standby_role standby_role;
+    uint64_t standby_turn;
     bool needs_balance;  /* nodes, weights or zones changed, and the load is not evened out yet */
     uint64_t held_below; /* moves to replicas with smaller ids, planned before the pause, wait */
     uint64_t versions_above; /* after a recovery: each primary lifts its partition's versions above that */

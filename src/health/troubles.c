@@ -12,6 +12,7 @@
 #include "base/bytes.h"
 #include "base/units.h"
 #include "health/cluster_view.h"
+#include "health/standby_lag.h"
 
 enum {
     CERTIFICATE_WARNING_S = 14 * 24 * 3600,
@@ -563,6 +564,7 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     }
     add_links(troubles, cluster);
     add_grants(troubles, cluster);
+    standby_lag_add_troubles(troubles, cluster);
     add_short_rules(troubles, cluster);
     add_late_schedules(troubles, cluster);
     add_silent_backups(troubles, cluster);

@@ -176,6 +176,7 @@ int node_open_cluster(struct node *node, struct err *err)
     rollback_sleep(node->recall);
     if (status == 0) {
         node_check_users(node); /* before the first client is heard */
+        node_follow_role(node);
         requests_admit(&node->requests, 0, NULL);
         lease_grace_begin(node, node->has_joined);
     }

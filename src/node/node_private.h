@@ -77,6 +77,8 @@ struct node {
     struct topology *followed; /* that links, arrays and replicas are of; NULL: none yet */
     bool lacks_replicas;       /* it names one here that could not be opened yet */
     bool has_surplus;          /* a replica here may be one that it doesn't name */
+    enum standby_role standby_role; /* as of the last node_follow_role */
+    uint64_t standby_turn;
     uint64_t saved_epoch;      /* the newest that the folder has, or soon will */
     uint64_t durable_epoch;    /* a restart begins with at least this epoch */
     struct replica **retired;  /* of groups that are gone; to be forgotten */
@@ -243,6 +245,14 @@ uint32_t node_known_level(const struct node *node);
 int node_refuse_stranger(const struct node *node, const struct topology *topology, struct err *err);
 /* The control group is led here from now on. */
 void node_publish_topology(struct node *node);
+
+/* node_standby.c */
+
+/* Edits the next topology for the admin request STANDBY_ROLE, and appends the answer to *text. */
+int node_change_role(struct topology *changed, const char *wanted, struct buf *text,
+                     struct err *err);
+void node_follow_role(struct node *node);
+void node_count_standby(struct node *node, struct counters *out);
 
 /* node_users.c */
 

@@ -300,6 +300,7 @@ int node_take_topology(struct node *node, struct span packed, struct err *err)
     if (node->log) {
         LOG_INFO(node->logger, "topology epoch=%lu", topology->epoch);
         use_level(node);
+        node_follow_role(node);
     }
     return 0;
 }

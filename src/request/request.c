@@ -31,7 +31,7 @@ void request_origin_init(struct request_origin *origin,
                          size_t (*room)(struct request_origin *origin),
                          void (*abandon)(struct request_origin *origin))
 {
-    origin->is_node = false;
+    origin->is_node = origin->is_restorer = false;
     origin->principal = NULL;
     origin->level = 0;
     list_init(&origin->requests);
@@ -462,6 +462,7 @@ static struct request *request_admit(struct requests *requests, struct request_o
                       ? 0
                       : requests->refusal;
     refusal = refusal ? refusal : request_judge_asker(request, &text);
+    refusal = refusal ? refusal : request_judge_loading(request, &text);
     if (refusal == 0) {
         return request;
     }

@@ -33,6 +33,7 @@ struct row_lock_voucher {
 
 struct request_origin {
     bool is_node;   /* another node of the cluster */
+    bool is_restorer; /* clients only: see request_standby.c */
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
     struct list requests;
@@ -160,6 +161,8 @@ void requests_fini(struct requests *requests);
 /* From now on accepts new requests (status 0) or refuses them with `status`. `text` is a string
  * constant or NULL. */
 void requests_admit(struct requests *requests, int status, const char *text);
+/* Answers the open reads of clients with ERR_BUSY. Call when a standby begins to load. */
+void requests_refuse_readers(struct requests *requests);
 /* Retries parked requests. With `is_expiry`, also ends the requests whose deadline has passed. */
 void requests_sweep(struct requests *requests, bool is_expiry);
 /* Settles abandoned transactions in the partitions whose primary is here (verb_txn_settle.c). Call

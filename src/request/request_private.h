@@ -184,6 +184,29 @@ static inline bool request_is_elsewhere(int status)
     return status == ERR_NOT_PRIMARY || status == ERR_UNAVAILABLE || status == ERR_WRONG_PARTITION || status == ERR_SHUTDOWN;
 }
 
+/* --- request_standby.c: what a standby refuses. The request_judge_… wrappers return 0 or an error,
+ * and cost an ordinary cluster one comparison or two. */
+
+int request_refuse_loading(const struct request *request, const char **text);
+int request_refuse_writer(struct request *request);
+static inline bool request_is_on_standby(const struct request *request)
+{
+    const struct topology *topology = request->host->groups->topology;
+    return topology && standby_is_active(topology->standby_role);
+}
+/* Once, when it arrives. */
+static inline int request_judge_loading(const struct request *request, const char **text)
+{
+    return request_is_on_standby(request) ? request_refuse_loading(request, text) : 0;
+}
+/* For each write of a key or chunk, and each row lock. */
+static inline int request_judge_writer(struct request *request)
+{
+    return request_is_on_standby(request) || (request->origin && request->origin->is_restorer)
+               ? request_refuse_writer(request)
+               : 0;
+}
+
 /* --- request_authorize.c: what clients may do; see request/access.h. 0, or the refusal, which is in the log then. */
 
 int request_refuse_asker(struct request *request, const char **text);
@@ -216,7 +239,9 @@ static inline int request_judge_read(struct request *request, struct span key)
 }
 static inline int request_judge_write(struct request *request, const struct batch_item *write)
 {
-    return request_is_judged(request) ? request_refuse_write(request, write) : 0;
+    int status = request_judge_writer(request);
+    return status == 0 && request_is_judged(request) ? request_refuse_write(request, write)
+                                                     : status;
 }
 /* Finds the author of a write that has just arrived; `session` may be NULL. The result is borrowed
  * for this turn, and empty below LEVEL_0_2. Returns false if the claim or a forwarded user is

@@ -160,7 +160,8 @@ static const char *text_of(const struct operation *operation)
     bool fits = operation->status == ERR_UNAVAILABLE || operation->status == ERR_UNKNOWN_OUTCOME ||
                 (operation->status == ERR_NOT_PRIMARY && operation->request->is_given_up) ||
                 operation->status == ERR_VALUE_TOO_LARGE || operation->status == ERR_UNSUPPORTED ||
-                operation->status == ERR_USAGE || operation->status == ERR_IO;
+                operation->status == ERR_USAGE || operation->status == ERR_IO ||
+                operation->status == ERR_DENIED;
     return fits ? operation->text : NULL;
 }
 

@@ -237,6 +237,10 @@ static bool begin_operation(struct request *request, struct operation *operation
                      : ERR_BAD_REQUEST;
         operation->text = status == ERR_UNSUPPORTED ? past_level_text : NULL;
     }
+    if (status == 0 && !operation->is_control && !kv_is_read(operation)) {
+        status = request_judge_writer(request);
+        operation->text = status != 0 ? request->refused : NULL;
+    }
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {
         status = kv_is_read(operation) || !from ? judge_read(request, operation)
                                                 : judge_write(request, from, value);

@@ -44,7 +44,7 @@ static struct blob *make_command(const struct request *request, uint64_t above)
     return command_try_pack(&command, env_gate(request->host->env, MEM_REQUEST));
 }
 
-static int judge(const struct request *request, uint64_t above, const char **text)
+static int judge(struct request *request, uint64_t above, const char **text)
 {
     *text = NULL;
     if (request_is_judged(request) && !request->origin->principal->user->is_admin) {
@@ -55,7 +55,7 @@ static int judge(const struct request *request, uint64_t above, const char **tex
         *text = "raising key versions requires a newer version of Cairn; upgrade all nodes";
         return ERR_UNSUPPORTED;
     }
-    return above > above_max ? ERR_LIMIT : 0;
+    return above > above_max ? ERR_LIMIT : request_judge_writer(request);
 }
 
 static void raise_start(struct request *request, const struct frame *frame)

@@ -226,6 +226,7 @@ static void on_hello(struct client *client, const struct frame *frame)
     if (hello && !is_node) {
         take_principal(client, hello);
         client->origin.level = hello->level;
+        client->origin.is_restorer = hello->is_restorer;
     }
     bool is_admitted =
         is_node && node_admit_peer(client->server->node, client->conn, hello, frame->request_id);

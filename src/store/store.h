@@ -262,6 +262,8 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
 bool store_take_due(struct store_replica *replica, uint64_t now_us, struct buf *out);
 /* Whether there is any, in whatever replica. */
 bool store_has_due(struct store *store, uint64_t now_us);
+/* While expiry is withheld, no key is due. Keys keep their expiries, which take effect afterwards. */
+void store_withhold_expiry(struct store *store, bool is_withheld);
 /* `wall_us` is the earliest that the date can be at `now_us`. Call it at every tick. */
 void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us);
 /* What is applied from now on was committed long ago: what remains of a life can't be measured from now. */

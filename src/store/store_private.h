@@ -295,6 +295,7 @@ struct store {
     uint64_t settled; /* see store_settled */
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
+    bool is_expiry_withheld;
     int64_t date_us;       /* what the wall clock shows when the monotonic one is 0 */
     uint64_t next_due_us;  /* nothing is due before */
     struct store_stats stats;

@@ -501,7 +501,8 @@ Cairn__V1__ErrorInfo *exchange_error_info(struct core *core, const struct link *
         message_unpack(&cairn__v1__error_info__descriptor, &core->allocator, frame->message);
     const char *text = info && info->text[0] ? info->text : err_info(frame->status)->text;
     /* All nodes say the same of rights and of history. */
-    bool is_of_node = link && frame->status != ERR_DENIED && frame->status != ERR_NO_HISTORY;
+    bool is_of_node = link && frame->status != ERR_DENIED && frame->status != ERR_NO_HISTORY &&
+                      frame->status != ERR_READ_ONLY;
     snprintf(core->trouble, sizeof core->trouble, "%s%s%s", is_of_node ? link->address : "",
              is_of_node ? ": " : "", text);
     bool is_redirect = frame->status == ERR_NOT_PRIMARY && !(info && info->text[0]);

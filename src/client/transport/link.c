@@ -251,6 +251,7 @@ void link_on_connected(struct core *core, struct link *link)
     hello.name = core->program;
     hello.token = core->token ? core->token : hello.token;
     hello.user = core->user ? core->user : hello.user;
+    hello.is_restorer = core->is_restorer;
     hello.epoch = core->topology ? core->topology->epoch : 0;
     hello.time = core->time;
     hello.level = LEVEL_KNOWN;
@@ -462,6 +463,7 @@ static int link_on_frame(struct core *core, struct link *link, const struct fram
         return ERR_PROTOCOL;
     }
     if (core->topology && frame->epoch > core->topology->epoch) {
+        core->heard_epoch = frame->epoch;
         route_want_topology(core, link);
     }
     if (frame->verb == VERB_GETS) {

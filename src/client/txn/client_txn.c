@@ -6,6 +6,7 @@
  * cairn_load_commit and cairn_load_abandon free the load whatever the result, and
  * cairn_snapshot_close frees the snapshot. */
 #include "client/client_private.h"
+#include "client/restorer.h"
 
 /* --- Transactions */
 
@@ -79,6 +80,7 @@ struct cairn_load {
     struct cairn *cairn;
     struct core_txn *txn;
     bool has_moved;
+    bool is_replacing; /* during restorer_load_replace */
 };
 
 static void load_moved(void *arg)
@@ -107,8 +109,9 @@ static int load_add(struct cairn_load *load, const struct cairn_request *write,
 {
     struct cairn *cairn = load->cairn;
     int status;
-    while ((status = range ? core_load_range(load->txn, range, sockets_now_us())
-                           : core_load_add(load->txn, write, check, sockets_now_us())) ==
+    while ((status = range                ? core_load_range(load->txn, range, sockets_now_us())
+                     : load->is_replacing ? core_load_replace(load->txn, write, sockets_now_us())
+                                          : core_load_add(load->txn, write, check, sockets_now_us())) ==
            CORE_LOAD_WAITS) {
         load->has_moved = false;
         status = client_turn(cairn, &load->has_moved);
@@ -129,6 +132,23 @@ static int load_add(struct cairn_load *load, const struct cairn_request *write,
 int cairn_load_write(struct cairn_load *load, const struct cairn_request *write)
 {
     return load_add(load, write, NULL, NULL);
+}
+
+int restorer_load_open(struct cairn *cairn, struct cairn_load **out)
+{
+    int status = cairn_load_open(cairn, out);
+    if (status == 0) {
+        core_load_keep_xattrs((*out)->txn);
+    }
+    return status;
+}
+
+int restorer_load_replace(struct cairn_load *load, const struct cairn_request *put)
+{
+    load->is_replacing = true;
+    int status = load_add(load, put, NULL, NULL);
+    load->is_replacing = false;
+    return status;
 }
 
 int cairn_load_check(struct cairn_load *load, const struct cairn_check *check)

@@ -152,6 +152,8 @@ static enum grpc_status status_of(int code)
         return GRPC_RESOURCE_EXHAUSTED;
     case ERR_CORRUPT:
         return GRPC_DATA_LOSS;
+    case ERR_READ_ONLY:
+        return GRPC_FAILED_PRECONDITION;
     case ERR_DENIED:
         return GRPC_PERMISSION_DENIED;
     case ERR_UNAUTHENTICATED:

@@ -289,6 +289,8 @@ static int change(struct admin *admin)
         return plan(admin, false);
     case CAIRN__V1__NODE_CHANGE__PARTITION_MOVE:
         return plan(admin, true);
+    case CAIRN__V1__NODE_CHANGE__STANDBY_ROLE:
+        return node_change_role(&admin->changed, admin->request->node, admin->text, admin->err);
     case CAIRN__V1__NODE_CHANGE__CERT_REVOKE:
     case CAIRN__V1__NODE_CHANGE__CERT_UNREVOKE:
     case CAIRN__V1__NODE_CHANGE__CERT_LIST:

@@ -177,6 +177,11 @@ static void start(struct request *request, const struct frame *frame)
         request_fail(request, ERR_UNAVAILABLE, "row locks need Cairn 0.3.0 or later on all nodes");
     } else if (message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__ACQUIRE &&
                message->n_locks == 1 && request->origin && !is_from_node) {
+        int refusal = request_judge_writer(request);
+        if (refusal != 0) {
+            request_fail(request, refusal, NULL);
+            return;
+        }
         /* The client counts this node as a voucher, also if it is not the primary. */
         lock_handover_vouch(locks, origin, message->locks[0]->owner);
         acquire(request, message->locks[0], message->wait_ms);

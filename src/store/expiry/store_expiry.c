@@ -359,9 +359,14 @@ void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us)
     }
 }
 
+void store_withhold_expiry(struct store *store, bool is_withheld)
+{
+    store->is_expiry_withheld = is_withheld;
+}
+
 bool store_has_due(struct store *store, uint64_t now_us)
 {
-    if (now_us < store->next_due_us) {
+    if (now_us < store->next_due_us || store->is_expiry_withheld) {
         return false;
     }
     store->next_due_us = EXPIRY_NEVER;
@@ -376,7 +381,7 @@ bool store_has_due(struct store *store, uint64_t now_us)
 
 bool store_is_due(const struct store_replica *replica, struct span key, uint64_t by_us)
 {
-    if (expiry_table_next_us(replica->expiries) > by_us) {
+    if (expiry_table_next_us(replica->expiries) > by_us || replica->store->is_expiry_withheld) {
         return false; /* nearly always */
     }
     const struct expiry *expiry = expiry_table_find(replica->expiries, key);
@@ -401,7 +406,9 @@ bool store_range_is_due(const struct store_replica *replica, struct span from, s
                         uint64_t by_us)
 {
     struct range range = { from, to, false };
-    expiry_table_visit(replica->expiries, by_us, check_range, &range);
+    if (!replica->store->is_expiry_withheld) {
+        expiry_table_visit(replica->expiries, by_us, check_range, &range);
+    }
     return range.has_met;
 }
 
@@ -422,7 +429,8 @@ bool store_txn_is_due(const struct store_replica *replica, struct span value, ui
 {
     struct txn_part part;
     struct batch_item item;
-    if (expiry_table_next_us(replica->expiries) > by_us || !txn_part_unpack(value, &part)) {
+    if (expiry_table_next_us(replica->expiries) > by_us || replica->store->is_expiry_withheld ||
+        !txn_part_unpack(value, &part)) {
         return false;
     }
     if (part.is_staged) {

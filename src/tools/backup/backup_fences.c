@@ -88,6 +88,22 @@ struct fence *fences_find(const struct fences *fences, struct span key)
                : bsearch(&wanted, fences->items, fences->count, sizeof wanted, compare_keys);
 }
 
+/* A lock's fence is a version of its key, which may have been deleted before the backup. So a fence
+ * can exceed all versions in the backup, and new locks must get greater ones. A number far beyond
+ * all versions was chosen by an application, and no lock could write under it before either. */
+uint64_t fences_raise_floor(const struct fences *fences, uint64_t version)
+{
+    const uint64_t reach = 1ULL << 40; /* more log entries than a partition ever has */
+    uint64_t greatest = version;
+    for (size_t i = 0; i < fences->count; i++) {
+        uint64_t number = fences->items[i].number;
+        if (number > greatest && number - version < reach) {
+            greatest = number;
+        }
+    }
+    return greatest;
+}
+
 void fences_fini(struct fences *fences)
 {
     for (size_t i = 0; i < fences->count; i++) {

@@ -38,6 +38,8 @@ bool fences_add_packed(struct fences *fences, struct span packed, bool is_in_clu
 void fences_sort(struct fences *fences);
 /* Returns NULL if the key has no fence. */
 struct fence *fences_find(const struct fences *fences, struct span key);
+/* Returns the greatest of `version` and of those fences that may be versions of locks. */
+uint64_t fences_raise_floor(const struct fences *fences, uint64_t version);
 void fences_fini(struct fences *fences);
 
 /* Adds the set to a layer, after the layer's keys. Writes nothing unless fences->is_known.

@@ -32,6 +32,7 @@
 #include "tools/backup/ctl_restore_users.h"
 #include "tools/backup/ctl_verify.h"
 #include "tools/cli/iso_time.h"
+#include "tools/standby/ctl_standby.h"
 #include "tools/transfer/xattrs.h"
 
 static uint64_t now_us(void)
@@ -186,22 +187,6 @@ static int check_target(struct restore *restore)
                : 0;
 }
 
-/* A lock's fence is a version of its key, which may have been deleted before the backup. So a fence
- * can exceed all versions in the backup, and new locks must get greater ones. A number far beyond
- * all versions was chosen by an application, and no lock could write under it before either. */
-static uint64_t include_fences(const struct fences *fences, uint64_t version)
-{
-    const uint64_t reach = 1ULL << 40; /* more log entries than a partition ever has */
-    uint64_t greatest = version;
-    for (size_t i = 0; i < fences->count; i++) {
-        uint64_t number = fences->items[i].number;
-        if (number > greatest && number - version < reach) {
-            greatest = number;
-        }
-    }
-    return greatest;
-}
-
 /* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
 static int raise_versions(struct restore *restore)
 {
@@ -225,7 +210,7 @@ static int raise_versions(struct restore *restore)
     /* in case this clock is behind */
     above = above > backup->end.snapshot_us ? above : backup->end.snapshot_us;
     above = above > backup->end.version_max ? above : backup->end.version_max;
-    return versions_raise(ctl_open(restore->ctl), include_fences(&restore->fences, above) + 1);
+    return versions_raise(ctl_open(restore->ctl), fences_raise_floor(&restore->fences, above) + 1);
 }
 
 /* Handles a value that cannot be read. Returns an exit code, or 0 to continue with the other
@@ -508,6 +493,9 @@ int ctl_restore(struct ctl *ctl)
 {
     struct restore restore = { .ctl = ctl };
     size_t at = 0;
+    if (ctl_standby_is_asked(ctl)) {
+        return ctl_standby(ctl);
+    }
     if (ctl->argc > 1) {
         restore.prefix = span_of_string(ctl->argv[1]);
     }

@@ -914,6 +914,18 @@ const struct ctl_command ctl_commands[] = {
             { "skip-damaged", 0, NULL,
               "restore the intact part of a damaged backup and list the rest; exit 1 if "
               "anything was skipped" },
+            { "follow", 0, NULL,
+              "make an empty cluster a read-only standby, and keep applying the backups that "
+              "arrive in DIR" },
+            { "promote", 0, NULL,
+              "make the standby the live cluster, with the newest intact backup in DIR; stop the "
+              "old cluster first" },
+            { "max-lag", 0, "DURATION",
+              "with --follow: the age of the standby's data from which `cairn health` warns "
+              "(default: the last value given, at first 5m)" },
+            { "max-keys", 0, "N",
+              "with --follow or --promote: the most keys in one transaction; readers wait while "
+              "a backup with more changes is loaded (default and maximum: 100000)" },
         },
         .details =
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "health/standby_lag.h"
 #include "tools/cluster/ctl_cluster.h"
 
 enum {
@@ -61,6 +62,11 @@ static void print_health(enum health health, const json_t *troubles, const json_
     size_t nodes = json_array_size(json_object_get(cluster, "members"));
     printf("%s: %zu node%s, %zu partitions\n", health_name(health), nodes, nodes == 1 ? "" : "s",
            json_array_size(json_object_get(cluster, "partitions")) - 1);
+    json_t *standby = standby_lag_describe(cluster);
+    if (standby) {
+        printf("%s\n", cluster_text(standby, "text"));
+        json_decref(standby);
+    }
     json_array_foreach(troubles, i, trouble)
     {
         const char *node = json_string_value(json_object_get(trouble, "node"));
@@ -81,8 +87,8 @@ int ctl_health(struct ctl *ctl)
                      "start the nodes, or pass other addresses with --endpoints");
     }
     if (ctl_is_json(ctl)) {
-        json_t *result =
-            json_pack("{s:s, s:O}", "status", health_name(health), "troubles", troubles);
+        json_t *result = json_pack("{s:s, s:O, s:o*}", "status", health_name(health), "troubles",
+                                   troubles, "standby", standby_lag_describe(cluster));
         if (troubles_backup_age_ms(cluster) > 0) {
             json_object_set_new(result, "backup_age_ms",
                                 json_integer(troubles_backup_age_ms(cluster)));

@@ -1,0 +1,204 @@
+/* `cairn restore DIR --follow`: applies the layers of a backup directory as they arrive.
+ *
+ * Each round begins by reading the mark, and keeps nothing of the round before. So a failed round is
+ * simply repeated, and several copies of the command can run at once. The command ends at a signal,
+ * when the standby is promoted, or at an error that only a user can correct. */
+#include "tools/standby/ctl_standby.h"
+
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/standby/standby_apply.h"
+#include "tools/standby/standby_choose.h"
+#include "tools/standby/standby_large.h"
+#include "tools/watch/ctl_follow.h"
+
+enum {
+    TICK_US = 100 * 1000, /* between two looks at the directory's time */
+    RETRY_TICKS = 10,
+    /* A file that is copied in place does not change that time. */
+    IDLE_TICKS = 50,
+    PROMOTED = 1,
+};
+
+static void print_applied(const struct standby *standby, uint64_t changed)
+{
+    char when[40];
+    ctl_format_time((int64_t)standby->mark.data_us, when);
+    if (ctl_is_json(standby->ctl)) {
+        ctl_print_json(json_pack("{s:I, s:s, s:I}", "number", (json_int_t)standby->mark.layer_number,
+                                 "moment", when, "changed", (json_int_t)changed),
+                       false);
+    } else {
+        printf("applied backup %u of %s: %" PRIu64 " keys changed\n", standby->mark.layer_number,
+               when, changed);
+    }
+    fflush(stdout);
+}
+
+int ctl_standby_catch_up(struct standby *standby, const struct backup_set *set)
+{
+    size_t first, last;
+    uint64_t changed;
+    int status = standby_choose(standby, set, &first, &last);
+    if (status != 1) {
+        return status;
+    }
+    status = standby->mark_version ? 0 : standby_create(standby, set->layers[last].head.cluster_id);
+    status = status ? status : standby_announce(standby);
+    status = status ? status : standby_apply(standby, set, first, last, &changed);
+    if (status != 0) {
+        return status;
+    }
+    status = standby_announce(standby);
+    print_applied(standby, changed);
+    return status;
+}
+
+/* Finishes what an earlier process may have left undone. */
+static int resume(struct standby *standby)
+{
+    int status = standby_announce(standby);
+    if (status == 0 && standby->has_leftovers) {
+        status = large_delete_all(standby);
+    }
+    if (status == 0 && standby->lag_limit_s && standby->lag_limit_s != standby->mark.lag_limit_s) {
+        struct standby_mark next = standby_next_mark(standby);
+        status = standby_write(standby, &next);
+    }
+    return status;
+}
+
+/* Returns 0, PROMOTED or an error. */
+static int follow_once(struct standby *standby)
+{
+    standby->damage.code = 0;
+    int status = standby_read(standby);
+    if (status != 0) {
+        return status;
+    }
+    if (standby->mark_version ? standby->mark.is_promoting : standby->mark.turn != 0) {
+        return PROMOTED;
+    }
+    status = standby->mark_version ? resume(standby) : standby_check_empty(standby);
+    if (status != 0) {
+        return status;
+    }
+    struct backup_set set = { .lock = -1 };
+    if (backup_set_read(&set, standby->directory, false, &standby->damage) == 0) {
+        status = ctl_standby_catch_up(standby, &set);
+    }
+    backup_set_fini(&set);
+    return status;
+}
+
+/* The last three are errors of the directory, which changes while it is read. */
+static bool is_temporary(int status)
+{
+    return standby_may_retry(status) || status == ERR_CANCELLED || status == ERR_CORRUPT ||
+           status == ERR_IO || status == ERR_NOT_FOUND;
+}
+
+/* Whether a write was denied because the standby has been promoted meanwhile. */
+static bool was_promoted(struct standby *standby, int status)
+{
+    struct standby probe = *standby;
+    return (status == ERR_DENIED || status == ERR_EXISTS) && standby->mark.turn != 0 &&
+           standby_read(&probe) == 0 && (probe.mark_version == 0 || probe.mark.is_promoting);
+}
+
+static struct timespec directory_time(const struct standby *standby)
+{
+    struct stat found;
+    return stat(standby->directory, &found) == 0 ? found.st_mtim : (struct timespec){ 0 };
+}
+
+static void await_change(const struct standby *standby, struct timespec before, int ticks)
+{
+    for (int i = 0; i < ticks && !follow_is_over(); i++) {
+        usleep(TICK_US);
+        struct timespec now = directory_time(standby);
+        if (now.tv_sec != before.tv_sec || now.tv_nsec != before.tv_nsec) {
+            return;
+        }
+    }
+}
+
+/* A trouble is printed when it has lasted for two rounds, and then not again. Every layer is
+ * incomplete for a moment, while it is written or copied. */
+struct warning {
+    struct err err;
+    unsigned rounds;
+};
+
+static void warn(struct warning *warning, const struct err *err, unsigned rounds, const char *effect)
+{
+    bool is_same = err->code == warning->err.code && strcmp(err->text, warning->err.text) == 0;
+    warning->rounds = is_same ? warning->rounds + 1 : 1;
+    warning->err = *err;
+    if (err->code != 0 && warning->rounds == rounds) {
+        ctl_warn("%s; %s", err->text, effect);
+    }
+}
+
+static int follow(struct standby *standby)
+{
+    struct warning failure = { 0 }, damage = { 0 };
+    while (!follow_is_over()) {
+        struct timespec before = directory_time(standby);
+        int status = follow_once(standby);
+        if (status == PROMOTED || was_promoted(standby, status)) {
+            fprintf(stderr, "cairn: the standby was promoted, and follows no backup any more\n");
+            return 0;
+        }
+        if (status != 0 && !is_temporary(status)) {
+            return ctl_fail(status, "%s", standby->err.text);
+        }
+        standby->err.code = follow_is_over() ? 0 : status;
+        warn(&failure, &standby->err, 1, "trying again");
+        warn(&damage, &standby->damage, 2, "the standby waits for an intact backup");
+        bool is_new = standby->damage.code != 0 && damage.rounds == 1;
+        await_change(standby, before, status != 0 || is_new ? RETRY_TICKS : IDLE_TICKS);
+    }
+    return 0;
+}
+
+bool ctl_standby_is_asked(const struct ctl *ctl)
+{
+    return ctl_flag(ctl, "follow") || ctl_flag(ctl, "promote") || ctl_option(ctl, "max-lag") ||
+           ctl_option(ctl, "max-keys");
+}
+
+static int check_options(const struct ctl *ctl)
+{
+    bool is_promotion = ctl_flag(ctl, "promote");
+    const char *mode = is_promotion ? "promote" : "follow";
+    if (is_promotion == ctl_flag(ctl, "follow")) {
+        return ctl_usage(is_promotion ? "--follow and --promote exclude each other"
+                                      : "--max-lag and --max-keys need --follow");
+    }
+    if (ctl->argc > 1) {
+        return ctl_usage("--%s takes no PREFIX: a standby has all keys", mode);
+    }
+    for (size_t i = 0; i < ctl->given_count; i++) {
+        const char *name = ctl->command->options[ctl->given[i].option].name;
+        if (strcmp(name, mode) != 0 && strcmp(name, "max-keys") != 0 &&
+            strcmp(name, is_promotion ? "skip-damaged" : "max-lag") != 0) {
+            return ctl_usage("--%s cannot be used with --%s", name, mode);
+        }
+    }
+    return 0;
+}
+
+int ctl_standby(struct ctl *ctl)
+{
+    struct standby standby;
+    int exit_code = check_options(ctl);
+    exit_code = exit_code ? exit_code : standby_init(&standby, ctl);
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    follow_until_signal();
+    return ctl_flag(ctl, "promote") ? ctl_promote(&standby) : follow(&standby);
+}

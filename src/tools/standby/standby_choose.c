@@ -1,0 +1,127 @@
+/* See standby_choose.h. */
+#include "tools/standby/standby_choose.h"
+
+#include "base/mem.h"
+#include "tools/backup/backup_verify.h"
+#include "tools/cli/ctl_progress.h"
+
+enum verdict { UNREAD, INTACT, DAMAGED };
+
+static bool is_wanted(const struct standby *standby, const struct backup_layer *layer)
+{
+    const struct standby_mark *mark = &standby->mark;
+    if (standby->mark_version == 0) {
+        return true;
+    }
+    /* A load that cannot be finished may return to the last whole layer. */
+    return layer->end.snapshot_us > mark->data_us ||
+           (mark->is_loading && layer->head.id == mark->layer_id);
+}
+
+static void note_damage(struct standby *standby, const struct err *err)
+{
+    if (standby->damage.code == 0) {
+        standby->damage = *err;
+    }
+}
+
+/* The changes suffice for a standby that is loading only if they include those of the load. */
+static bool covers_load(const struct standby_mark *mark, const struct backup_set *set, size_t first,
+                        size_t last)
+{
+    bool is_covered = !mark->is_loading;
+    for (size_t i = first; i <= last; i++) {
+        is_covered |= set->layers[i].head.id == mark->target_id;
+    }
+    return is_covered;
+}
+
+static int find_first(const struct standby *standby, const struct backup_set *set, size_t last,
+                      size_t *first, struct err *err)
+{
+    const struct standby_mark *mark = &standby->mark;
+    if (standby->mark_version == 0 || set->layers[last].head.id == mark->layer_id) {
+        return backup_set_chain(set, last, first, err);
+    }
+    int status = backup_set_find_changes(set, last, mark->layer_number, mark->layer_id, first, err);
+    return status != 0 || covers_load(mark, set, *first, last)
+               ? status
+               : backup_set_chain(set, last, first, err);
+}
+
+static void on_progress(void *progress, uint64_t done)
+{
+    progress_update(progress, done);
+}
+
+/* `verdicts` remembers each layer's result, so that no layer is read twice. */
+static bool are_intact(struct standby *standby, const struct backup_set *set, size_t first,
+                       size_t last, uint8_t *verdicts)
+{
+    struct progress progress;
+    uint64_t done = 0;
+    bool is_intact = true;
+    progress_begin(&progress, "verifying", NULL, 0);
+    for (size_t i = first; i <= last && is_intact; i++) {
+        struct err err = { 0 };
+        if (verdicts[i] == UNREAD) {
+            verdicts[i] = backup_verify(set, i, on_progress, &progress, &done, &err) ? DAMAGED : INTACT;
+        }
+        if (err.code != 0) {
+            note_damage(standby, &err);
+        }
+        is_intact = verdicts[i] == INTACT;
+    }
+    progress_end(&progress);
+    return is_intact;
+}
+
+static int check_source(struct standby *standby, const struct backup_set *set,
+                        const struct backup_layer *layer)
+{
+    if (standby->mark_version == 0 ||
+        memcmp(layer->head.cluster_id, standby->mark.source_id, sizeof layer->head.cluster_id) == 0) {
+        return 0;
+    }
+    char name[100];
+    const char *raw = layer->head.cluster_name;
+    return err_set(&standby->err, ERR_CLUSTER_MISMATCH,
+                   "%s holds backups of another cluster (\"%s\") than the one that this standby "
+                   "follows",
+                   set->directory, ctl_escape(raw, strlen(raw), name, sizeof name));
+}
+
+int standby_choose(struct standby *standby, const struct backup_set *set, size_t *first,
+                   size_t *last)
+{
+    uint8_t *verdicts = mem_zalloc(set->count + 1);
+    int status = 0;
+    for (size_t i = set->backup_count; i-- > 0 && status == 0;) {
+        const struct backup_layer *layer = &set->layers[set->backups[i]];
+        struct err err = { 0 };
+        *last = set->backups[i];
+        status = check_source(standby, set, layer);
+        if (status != 0 || !is_wanted(standby, layer)) {
+            break;
+        }
+        if (!layer->end.has_counts) {
+            err_set(&err, ERR_FORMAT,
+                    "backup %u in %s lacks the link counts that a standby needs; take a backup "
+                    "with Cairn 0.3.0 or later",
+                    layer->number, set->directory);
+        }
+        if (err.code != 0 || find_first(standby, set, *last, first, &err) != 0) {
+            note_damage(standby, &err);
+        } else {
+            status = are_intact(standby, set, *first, *last, verdicts);
+        }
+    }
+    mem_free(verdicts);
+    uint32_t reached = status == 1 ? set->layers[*last].number : standby->mark.layer_number;
+    for (size_t i = 0; i < set->count; i++) {
+        if (set->layers[i].number > reached && set->layers[i].err.code != 0) {
+            note_damage(standby, &set->layers[i].err);
+        }
+    }
+    return status;
+}

@@ -1,0 +1,16 @@
+/* Chooses the layers of a backup directory that a standby applies next. The directory may be
+ * damaged, or be copied while it is read. */
+#ifndef TOOLS_STANDBY_CHOOSE_H
+#define TOOLS_STANDBY_CHOOSE_H
+
+#include "tools/backup/backup_set.h"
+#include "tools/standby/standby_state.h"
+
+/* Finds the newest backup that is newer than the standby and whose needed layers are intact, which
+ * it verifies. Returns 1 if those are set->layers[*first] to set->layers[*last], 0 if there is no
+ * such backup, or an error with its text in standby->err. ERR_CLUSTER_MISMATCH means that the
+ * backup is of another cluster. If it passes over a newer layer, standby->damage says why. */
+int standby_choose(struct standby *standby, const struct backup_set *set, size_t *first,
+                   size_t *last);
+
+#endif

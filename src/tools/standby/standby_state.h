@@ -1,0 +1,65 @@
+/* The restorer's view of a standby cluster: its mark and its role (base/standby.h).
+ *
+ * The mark is authoritative, and the role follows it. So after a crash, standby_read and
+ * standby_announce are all the recovery that is needed. The functions block. They return 0, or an
+ * error with its text in standby->err, and are safe to repeat. */
+#ifndef TOOLS_STANDBY_STATE_H
+#define TOOLS_STANDBY_STATE_H
+
+#include "base/err.h"
+#include "client/restorer.h"
+#include "tools/cli/ctl.h"
+
+struct standby {
+    struct ctl *ctl;
+    struct cairn *cairn;
+    const char *directory;
+    uint64_t keys_max;    /* a layer with more changed keys is loaded in parts */
+    uint32_t lag_limit_s; /* for the mark; 0 leaves it unchanged */
+    struct standby_mark mark;
+    uint64_t mark_version;   /* 0: there is no mark */
+    uint64_t announced_turn; /* all nodes that answer are known to have this turn's role */
+    uint64_t changes;        /* counts from a random number; identifies this process's writes */
+    bool has_leftovers;      /* uploads may remain that nobody will move */
+    struct err damage;       /* the layer that keeps the standby from being newer; code 0: none */
+    struct err err;
+};
+
+/* Opens the handle, and reads the options. Returns 0 or an exit code. */
+int standby_init(struct standby *standby, struct ctl *ctl);
+/* Unless `status` is 0, copies the handle's last error to standby->err. Returns `status`. */
+int standby_note(struct standby *standby, int status);
+/* Whether another attempt may succeed without a user's action on the command or the cluster. */
+bool standby_may_retry(int status);
+
+/* Reads the mark. Its absence is no error. */
+int standby_read(struct standby *standby);
+/* Asks for a role (or for none, with NULL), and waits until all nodes that answer know the
+ * result. */
+int standby_change_role(struct standby *standby, const struct restorer_role *wanted,
+                        struct restorer_role *out);
+/* Gives the cluster the role that the mark calls for. */
+int standby_announce(struct standby *standby);
+
+/* For a cluster without a mark. Returns ERR_EXISTS if it has keys, and ERR_ABORTED if another
+ * process has just made it a standby. */
+int standby_check_empty(struct standby *standby);
+/* Makes such a cluster a standby of the cluster with this id. */
+int standby_create(struct standby *standby, const uint8_t source_id[16]);
+/* Makes all later versions greater than `above` and than the time in µs (see ctl_restore.c), and
+ * sets *out to the greater of the two. */
+int standby_raise(struct standby *standby, uint64_t above, uint64_t *out);
+
+/* Returns a copy of the mark for the caller to edit and write. */
+struct standby_mark standby_next_mark(struct standby *standby);
+/* Returns the put that replaces the mark by `next`, if it is unchanged. It borrows from `room`. */
+struct cairn_request standby_make_put(const struct standby *standby,
+                                      const struct standby_mark *next,
+                                      uint8_t room[STANDBY_MARK_BYTES]);
+/* Replaces only the mark. Returns ERR_ABORTED if another process has changed it. */
+int standby_write(struct standby *standby, const struct standby_mark *next);
+/* Call this with the status of a write that has replaced the mark by `next`. It updates the view,
+ * or returns an error as standby_write does. */
+int standby_conclude(struct standby *standby, const struct standby_mark *next, int status);
+
+#endif
