@@ -38,9 +38,13 @@ subtest 'a full store' => sub {
 subtest 'an undo that does not fit' => sub {
     my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16 --map-bytes 48MiB --flush-idle-ms 100)]);
     must($cluster, 'history', 'keep', 'f/', '--for', '1h');
-    must($cluster, 'mput', lines('f/', 240, 'a' x 100_000));
+    # A flush needs room for its pages beside those that it replaces. If all 24 MB became history in one
+    # flush, this small store would be full, and would trim them before the undo.
+    my $flushed = sub { must($cluster, @_); wait_until('a flush', sub { !counter($cluster, 1, 'store_overlay_bytes') }) };
+    $flushed->('mput', lines("f/$_/", 30, 'a' x 100_000)) for 1 .. 8;
     my $point = json_of($cluster, 'log', 'f/', '--limit', 1)->[0]{transaction};
-    must($cluster, 'del', '--prefix', 'f/');
+    $flushed->('del', '--prefix', "f/$_/") for 1 .. 8;
+    is(counter($cluster, 1, 'history_trims_for_space'), 0, 'the history of the deleted keys fits');
     like(fails($cluster, 'undo', 'f/', '--to', $point), qr/export --at.*ERR_STORE_FULL/s, 'fails');
     ok(wait_until('room', sub { !fails($cluster, 'put', 'other', 'x' x 100_000) }, 30),
         'its staged writes do not keep the store full for their minute');
