@@ -142,7 +142,7 @@ int schedule_set(struct cairn *cairn, const struct snapshot_schedule *schedule, 
     return change(cairn, &set);
 }
 
-int schedule_remove(struct cairn *cairn, const char *name, bool with_snapshots)
+int schedule_delete(struct cairn *cairn, const char *name, bool with_snapshots)
 {
     struct history_admin_request removal = { .base = { .name = name, .is_forced = with_snapshots },
                                              .action = HISTORY_ADMIN_SCHEDULE_REMOVE };

@@ -46,7 +46,7 @@ struct snapshot_schedule {
  * count or a shorter interval gives CAIRN_CONDITION_FAILED. */
 int schedule_set(struct cairn *cairn, const struct snapshot_schedule *schedule, bool is_forced);
 /* Removes a schedule; for administrators. Returns CAIRN_NOT_FOUND if there is none. */
-int schedule_remove(struct cairn *cairn, const char *name, bool with_snapshots);
+int schedule_delete(struct cairn *cairn, const char *name, bool with_snapshots);
 
 /* --- Backups */
 

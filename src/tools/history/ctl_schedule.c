@@ -168,7 +168,7 @@ int ctl_snapshot_unschedule(struct ctl *ctl)
     int exit_code = 0;
     for (int i = 0; exit_code == 0 && i < ctl->argc; i++) {
         const char *name = ctl->argv[i];
-        int status = schedule_remove(ctl_open(ctl), name, with_snapshots);
+        int status = schedule_delete(ctl_open(ctl), name, with_snapshots);
         if (status != 0) {
             exit_code = ctl_fail_last(ctl, status);
         } else if (ctl_is_json(ctl)) {
