@@ -264,8 +264,8 @@ static void add_late_schedules(json_t *troubles, const json_t *cluster)
                  count == 1 ? "schedule cannot take its snapshot"
                             : "schedules cannot take their snapshots");
         troubles_add(troubles, NULL, text,
-                     "a snapshot needs all partitions, and a cluster can have 4096 snapshots; see "
-                     "`cairn snapshot schedules` and `cairn snapshot list`");
+                     "a snapshot needs all partitions, so fix the other troubles first; `cairn "
+                     "snapshot schedules` says which is late");
     }
 }
 

@@ -297,7 +297,7 @@ static bool edit_pending(struct history_admin *admin)
         if (snapshot->time != 0) {
             continue;
         }
-        if (!is_awaited(admin, snapshot->token) && !schedule_find(catalog, snapshot->schedule)) {
+        if (!is_awaited(admin, snapshot->token) && !schedule_awaits(admin, snapshot)) {
             catalog_remove_snapshot(catalog, snapshot);
         } else if (admin->barrier.is_valid && snapshot->id <= admin->barrier.generation) {
             if (!catalog_finish_snapshot(catalog, snapshot, admin->barrier.time, date_us)) {
@@ -366,6 +366,7 @@ static bool edit(struct history_admin *admin)
 {
     size_t count = 0;
     struct err err;
+    bool is_pushed = admin->pushed >= admin->catalog.message->generation;
     if (!edit_after_recovery(admin) || !history_note_skew(admin) || !edit_pending(admin)) {
         return false;
     }
@@ -377,7 +378,7 @@ static bool edit(struct history_admin *admin)
             return false;
         }
     }
-    return schedule_edit(admin);
+    return schedule_edit(admin, is_pushed);
 }
 
 static void write_catalog(struct history_admin *admin, struct replica *control)

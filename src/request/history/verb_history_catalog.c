@@ -188,6 +188,13 @@ static int judge_create(const struct catalog *catalog, const HistoryRequest *ask
         return err_set(err, ERR_LIMIT, "a cluster can have %d named snapshots; remove one first",
                        HISTORY_SNAPSHOTS_MAX);
     }
+    size_t reserved = schedule_count_reserved(catalog);
+    if (catalog->message->n_snapshots + reserved >= HISTORY_SNAPSHOTS_MAX) {
+        return err_set(err, ERR_LIMIT,
+                       "a cluster can have %d named snapshots, and the last %zu are reserved for "
+                       "its schedules; remove one first",
+                       HISTORY_SNAPSHOTS_MAX, reserved);
+    }
     return CATALOG_APPLIES;
 }
 

@@ -205,15 +205,17 @@ void catalog_erase(struct catalog *catalog, void *array, size_t *count, const vo
 int schedule_validate(const HistoryRequest *asked, struct err *err);
 int schedule_judge(const struct catalog *catalog, const HistoryRequest *asked, struct err *err);
 bool schedule_apply(struct history_admin *admin, const HistoryRequest *asked);
-/* These return NULL if there is none: the schedule of this name, and the one that can give this
- * name to a snapshot. */
-SnapshotSchedule *schedule_find(const struct catalog *catalog, const char *name);
+/* Returns the schedule that can give this name to a snapshot, or NULL. */
 const SnapshotSchedule *schedule_find_namer(const struct catalog *catalog, const char *name);
+/* How many more snapshots the schedules can come to have. */
+size_t schedule_count_reserved(const struct catalog *catalog);
+/* Whether a schedule still wants this pending snapshot. */
+bool schedule_awaits(const struct history_admin *admin, const NamedSnapshot *pending);
 /* Call it in the edit that gives a pending snapshot its time. */
 void schedule_note_finished(struct history_admin *admin, NamedSnapshot *snapshot);
-/* Removes the snapshots that have expired, and begins those that are due. Returns false if out of
- * memory. */
-bool schedule_edit(struct history_admin *admin);
+/* Removes the snapshots that have expired, and begins those that are due. `is_pushed` says whether
+ * all partitions have the committed catalog. Returns false if out of memory. */
+bool schedule_edit(struct history_admin *admin, bool is_pushed);
 bool schedule_is_late(const struct history_admin *admin, const SnapshotSchedule *schedule);
 
 /* --- verb_history_backups.c */
@@ -403,11 +405,16 @@ void history_trim(struct history_admin *admin, const struct history_view *view);
 void history_trim_fini(struct history_admin *admin);
 /* The latest that the date can be. An age that is counted from it is never too high. */
 uint64_t history_latest_us(const struct history_admin *admin);
+/* The earliest that the date can be (T1); 0 if it is unknown. */
+uint64_t history_earliest_us(const struct history_admin *admin);
 /* The date that counts for a period of this length (T1, T2); 0 if it is unknown. */
 uint64_t history_trusted_us(const struct history_admin *admin, uint64_t period_us);
 /* Whether a period has certainly passed since an event with this date and commit time. */
 bool history_has_passed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
                         uint64_t time);
+/* The same without T2: it believes a forward jump of most clocks at once. */
+bool history_has_elapsed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
+                         uint64_t time);
 /* Returns the group's replica if it is a primary that has a policy, and has applied its
  * predecessors' entries. */
 struct replica *history_find_primary(const struct request_host *host, uint32_t group);

@@ -11,10 +11,14 @@
  * S1 The edit that finishes a snapshot also records its date in the schedule, and a schedule has at
  *    most one pending snapshot. So no slot gets two, whoever the coordinator is. Slots that have
  *    passed are not made up for.
- * S2 Slots and lifetimes pass by T1 and T2 of verb_history_trim.c. So a wrong clock neither hastens
- *    a schedule nor ends a lifetime early.
+ * S2 Slots pass by T1 of verb_history_trim.c, and lifetimes also by T2. So one wrong clock neither
+ *    hastens a schedule nor ends a lifetime early. A jump of all clocks costs a schedule one extra
+ *    snapshot; T2 would instead delay the first snapshot after a single node's downtime.
  * S3 A schedule's snapshots are removed by count, never by age, and only finished ones count. So an
- *    old one goes only when a new one has come. */
+ *    old one goes only when a new one has come.
+ * S4 A pending snapshot makes every partition keep all changes. So it is given up after PENDING_US,
+ *    and the next one begins only when all partitions have the catalog's generation.
+ * S5 The room for all snapshots of the schedules is reserved, so other snapshots cannot stop them. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -32,12 +36,13 @@ enum {
     /* A snapshot is late after one interval, but within these bounds. */
     LATE_US_MIN = 10 * SECOND_US,
     LATE_US_MAX = MINUTE_US,
+    PENDING_US = 30 * SECOND_US,
 };
 
 /* No user can have this name, so only an administrator can remove the snapshots. */
 static const char schedule_user[] = "(schedule)";
 
-SnapshotSchedule *schedule_find(const struct catalog *catalog, const char *name)
+static SnapshotSchedule *schedule_find(const struct catalog *catalog, const char *name)
 {
     for (size_t i = 0; i < catalog->message->n_schedules; i++) {
         if (strcmp(catalog->message->schedules[i]->name, name) == 0) {
@@ -47,9 +52,35 @@ SnapshotSchedule *schedule_find(const struct catalog *catalog, const char *name)
     return NULL;
 }
 
-static bool is_of(const NamedSnapshot *snapshot, const SnapshotSchedule *schedule)
+static bool is_of(const NamedSnapshot *snapshot, const char *schedule_name)
 {
-    return strcmp(snapshot->schedule, schedule->name) == 0;
+    return strcmp(snapshot->schedule, schedule_name) == 0;
+}
+
+static size_t count_snapshots(const HistoryCatalog *all, const char *schedule_name)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < all->n_snapshots; i++) {
+        count += is_of(all->snapshots[i], schedule_name);
+    }
+    return count;
+}
+
+/* How many more snapshots a schedule can come to have, with its pending one. */
+static size_t count_lacking(const HistoryCatalog *all, const char *name, size_t keep_count)
+{
+    size_t count = count_snapshots(all, name);
+    return count <= keep_count ? keep_count + 1 - count : 0;
+}
+
+size_t schedule_count_reserved(const struct catalog *catalog)
+{
+    const HistoryCatalog *all = catalog->message;
+    size_t count = 0;
+    for (size_t i = 0; i < all->n_schedules; i++) {
+        count += count_lacking(all, all->schedules[i]->name, all->schedules[i]->keep_count);
+    }
+    return count;
 }
 
 /* --- Names */
@@ -110,22 +141,22 @@ int schedule_validate(const HistoryRequest *asked, struct err *err)
     return 0;
 }
 
-/* Each schedule also needs room for its pending snapshot. */
-static int judge_room(const HistoryCatalog *all, const SnapshotSchedule *replaced,
+static int judge_room(const struct catalog *catalog, const SnapshotSchedule *old,
                       const HistoryRequest *asked, struct err *err)
 {
-    size_t needed = asked->keep_count + 1;
-    for (size_t i = 0; i < all->n_schedules; i++) {
-        needed += all->schedules[i] != replaced ? all->schedules[i]->keep_count + 1 : 0;
-    }
-    if (!replaced && all->n_schedules >= SCHEDULES_MAX) {
+    const HistoryCatalog *all = catalog->message;
+    size_t needed = all->n_snapshots + schedule_count_reserved(catalog) +
+                    count_lacking(all, asked->name, asked->keep_count) -
+                    (old ? count_lacking(all, old->name, old->keep_count) : 0);
+    if (!old && all->n_schedules >= SCHEDULES_MAX) {
         return err_set(err, ERR_LIMIT, "a cluster can have %d schedules; remove one first",
                        SCHEDULES_MAX);
     }
-    if (needed > HISTORY_SNAPSHOTS_MAX) {
+    if (needed > HISTORY_SNAPSHOTS_MAX) { /* S5 */
         return err_set(err, ERR_LIMIT,
-                       "the schedules would need %zu snapshots, and a cluster can have %d", needed,
-                       HISTORY_SNAPSHOTS_MAX);
+                       "the cluster would need %zu named snapshots, and can have %d; keep fewer, "
+                       "or remove some",
+                       needed, HISTORY_SNAPSHOTS_MAX);
     }
     return CATALOG_APPLIES;
 }
@@ -136,7 +167,7 @@ static bool discards_snapshots(const HistoryCatalog *all, const HistoryRequest *
     size_t count = 0;
     for (size_t i = 0; i < all->n_snapshots; i++) {
         const NamedSnapshot *snapshot = all->snapshots[i];
-        if (snapshot->time != 0 && strcmp(snapshot->schedule, asked->name) == 0 &&
+        if (snapshot->time != 0 && is_of(snapshot, asked->name) &&
             (++count > asked->keep_count ||
              !span_equal(span_of_field(snapshot->prefix), span_of_field(asked->prefix)))) {
             return true;
@@ -150,7 +181,8 @@ int schedule_judge(const struct catalog *catalog, const HistoryRequest *asked, s
     char text[ACCESS_TEXT_BYTES];
     const SnapshotSchedule *old = schedule_find(catalog, asked->name);
     if (asked->action == HISTORY_ACTION(SCHEDULE_REMOVE)) {
-        return old ? CATALOG_APPLIES
+        return old || (asked->is_forced && count_snapshots(catalog->message, asked->name) > 0)
+                   ? CATALOG_APPLIES
                    : err_set(err, ERR_NOT_FOUND, "there is no schedule named %s", asked->name);
     }
     if (!asked->is_forced && old &&
@@ -168,16 +200,16 @@ int schedule_judge(const struct catalog *catalog, const HistoryRequest *asked, s
                        "--force to do that",
                        asked->name);
     }
-    return judge_room(catalog->message, old, asked, err);
+    return judge_room(catalog, old, asked, err);
 }
 
 /* Removes the schedule's finished snapshots except the newest `keep_count` (S3). */
-static void thin(struct catalog *catalog, const SnapshotSchedule *schedule, size_t keep_count)
+static void thin(struct catalog *catalog, const char *schedule_name, size_t keep_count)
 {
     size_t count = 0;
     for (size_t i = catalog->message->n_snapshots; i > 0; i--) {
         const NamedSnapshot *snapshot = catalog->message->snapshots[i - 1];
-        if (is_of(snapshot, schedule) && snapshot->time != 0 && ++count > keep_count) {
+        if (is_of(snapshot, schedule_name) && snapshot->time != 0 && ++count > keep_count) {
             catalog_remove_snapshot(catalog, snapshot);
         }
     }
@@ -186,7 +218,7 @@ static void thin(struct catalog *catalog, const SnapshotSchedule *schedule, size
 static NamedSnapshot *find_pending(const HistoryCatalog *all, const SnapshotSchedule *schedule)
 {
     for (size_t i = all->n_snapshots; i > 0; i--) {
-        if (all->snapshots[i - 1]->time == 0 && is_of(all->snapshots[i - 1], schedule)) {
+        if (all->snapshots[i - 1]->time == 0 && is_of(all->snapshots[i - 1], schedule->name)) {
             return all->snapshots[i - 1];
         }
     }
@@ -205,11 +237,11 @@ bool schedule_apply(struct history_admin *admin, const HistoryRequest *asked)
         if (pending) {
             catalog_remove_snapshot(catalog, pending);
         }
-        if (is_removed && asked->is_forced) {
-            thin(catalog, schedule, 0);
-        }
         catalog_erase(catalog, (void *)&all->schedules, &all->n_schedules, schedule);
         schedule = NULL;
+    }
+    if (is_removed && asked->is_forced) {
+        thin(catalog, asked->name, 0);
     }
     if (is_removed) {
         return true;
@@ -228,7 +260,7 @@ bool schedule_apply(struct history_admin *admin, const HistoryRequest *asked)
     schedule->every_us = asked->every_us;
     schedule->keep_count = asked->keep_count;
     catalog->is_edited = true;
-    thin(catalog, schedule, schedule->keep_count);
+    thin(catalog, schedule->name, schedule->keep_count);
     return true;
 }
 
@@ -241,12 +273,12 @@ static bool is_due(const struct history_admin *admin, const SnapshotSchedule *sc
     static const uint64_t since_monday_us = 3ULL * 24 * 60 * MINUTE_US; /* of 1 January 1970 */
     if (!schedule->has_begun) {
         return margin_us == 0 ||
-               history_has_passed(admin, margin_us, schedule->last_us, schedule->last_time);
+               history_has_elapsed(admin, margin_us, schedule->last_us, schedule->last_time);
     }
     uint64_t slot_us =
         schedule->last_us - (schedule->last_us + since_monday_us) % schedule->every_us;
-    return history_has_passed(admin, schedule->every_us + margin_us, slot_us,
-                              schedule->last_time); /* S2 */
+    return history_has_elapsed(admin, schedule->every_us + margin_us, slot_us,
+                               schedule->last_time); /* S2 */
 }
 
 bool schedule_is_late(const struct history_admin *admin, const SnapshotSchedule *schedule)
@@ -267,30 +299,35 @@ void schedule_note_finished(struct history_admin *admin, NamedSnapshot *snapshot
     }
 }
 
-/* Adds the schedule's pending snapshot, or brings its name up to date. Returns false if out of
- * memory. */
-static bool begin(struct history_admin *admin, const SnapshotSchedule *schedule)
+bool schedule_awaits(const struct history_admin *admin, const NamedSnapshot *pending)
+{
+    uint64_t date_us = history_earliest_us(admin);
+    return schedule_find(&admin->catalog, pending->schedule) &&
+           date_us < pending->life_from_us + PENDING_US && /* S4 */
+           date_us + PENDING_US > pending->life_from_us;
+}
+
+/* Adds the schedule's pending snapshot. Returns false if out of memory. */
+static bool begin(struct history_admin *admin, const SnapshotSchedule *schedule, uint64_t date_us)
 {
     struct catalog *catalog = &admin->catalog;
-    NamedSnapshot *snapshot = find_pending(catalog->message, schedule);
     HistoryRequest asked = CAIRN__V1__HISTORY_REQUEST__INIT;
     char name[POINT_NAME_BYTES_MAX + 1];
-    format_name(schedule, admin->trimmer.date_us, name);
+    format_name(schedule, date_us, name);
     if (catalog_find_snapshot(catalog, name) ||
-        (!snapshot && catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX)) {
-        return true;
+        catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX) {
+        return true; /* the name changes with the date, and S5 leaves room */
     }
     asked.name = arena_try_alloc(&catalog->arena, sizeof name);
     asked.user = (char *)(uintptr_t)schedule_user;
     asked.prefix = schedule->prefix;
-    snapshot = snapshot || !asked.name ? snapshot : catalog_add_pending(catalog, &asked);
-    if (!snapshot || !asked.name) {
+    NamedSnapshot *snapshot = asked.name ? catalog_add_pending(catalog, &asked) : NULL;
+    if (!snapshot) {
         return false;
     }
-    snapshot->name = memcpy(asked.name, name, sizeof name);
+    memcpy(snapshot->name, name, sizeof name);
     snapshot->schedule = schedule->name;
-    snapshot->life_from_us = admin->trimmer.date_us;
-    catalog->is_edited = true;
+    snapshot->life_from_us = date_us;
     return true;
 }
 
@@ -300,8 +337,9 @@ static bool has_expired(const struct history_admin *admin, const NamedSnapshot *
            history_has_passed(admin, snapshot->life_us, snapshot->life_from_us, snapshot->time);
 }
 
-bool schedule_edit(struct history_admin *admin)
+bool schedule_edit(struct history_admin *admin, bool is_pushed)
 {
+    uint64_t date_us = history_earliest_us(admin);
     struct catalog *catalog = &admin->catalog;
     const HistoryCatalog *all = catalog->message;
     for (size_t i = all->n_snapshots; i > 0; i--) {
@@ -312,9 +350,11 @@ bool schedule_edit(struct history_admin *admin)
     for (size_t i = 0; i < all->n_schedules; i++) {
         const SnapshotSchedule *schedule = all->schedules[i];
         if (catalog->is_edited) { /* a snapshot may have been finished */
-            thin(catalog, schedule, schedule->keep_count);
+            thin(catalog, schedule->name, schedule->keep_count);
         }
-        if (admin->trimmer.date_us != 0 && is_due(admin, schedule, 0) && !begin(admin, schedule)) {
+        bool may_begin = is_pushed && date_us != 0; /* S4 */
+        if (may_begin && is_due(admin, schedule, 0) && !find_pending(all, schedule) &&
+            !begin(admin, schedule, date_us)) {
             return false;
         }
     }

@@ -155,6 +155,12 @@ uint64_t history_latest_us(const struct history_admin *admin)
     return admin->clock.latest_us != 0 && latest_us > own_us ? latest_us : own_us;
 }
 
+uint64_t history_earliest_us(const struct history_admin *admin)
+{
+    uint64_t now_us = env_now_us(admin->requests->host.env);
+    return admin->trimmer.date_us != 0 ? now_us + (uint64_t)admin->trimmer.offset_us : 0;
+}
+
 uint64_t history_trusted_us(const struct history_admin *admin, uint64_t period_us)
 {
     const struct history_trimmer *trimmer = &admin->trimmer;
@@ -175,14 +181,25 @@ static bool is_aged_by_log(const struct history_admin *admin, uint64_t period_us
     return is_steady && date_us > trimmer->latest_us + JUMP_US;
 }
 
+static bool has_passed_at(const struct history_admin *admin, uint64_t today_us, uint64_t period_us,
+                          uint64_t date_us, uint64_t time)
+{
+    uint64_t log_us = hlc_to_us(request_time(&admin->requests->host));
+    return date_us + period_us <= today_us ||
+           (today_us != 0 && is_aged_by_log(admin, period_us, date_us) &&
+            hlc_to_us(time) + period_us + SECOND_US <= log_us);
+}
+
 bool history_has_passed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
                         uint64_t time)
 {
-    uint64_t trusted_us = history_trusted_us(admin, period_us);
-    uint64_t log_us = hlc_to_us(request_time(&admin->requests->host));
-    return date_us + period_us <= trusted_us ||
-           (trusted_us != 0 && is_aged_by_log(admin, period_us, date_us) &&
-            hlc_to_us(time) + period_us + SECOND_US <= log_us);
+    return has_passed_at(admin, history_trusted_us(admin, period_us), period_us, date_us, time);
+}
+
+bool history_has_elapsed(const struct history_admin *admin, uint64_t period_us, uint64_t date_us,
+                         uint64_t time)
+{
+    return has_passed_at(admin, history_earliest_us(admin), period_us, date_us, time);
 }
 
 /* Returns the commit time up to which a rule's changes are too old; 0 if none is. The oldest of
