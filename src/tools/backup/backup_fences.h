@@ -6,7 +6,10 @@
  *
  * Each layer that completes a backup holds all fences of that backup in LAYER_FENCES records, after
  * its keys. A record's body has the format in which nodes list fences: for each key, fence u64, key
- * size u16, key. If a layer has no such record, its writer could not list the fences. */
+ * size u16, key. If a layer has no such record, its writer could not list the fences.
+ *
+ * The fence of a file with hard links is stored under each of its names. `backup --follow` stores
+ * it under the key of the linked inode instead, because finding the names takes a scan. */
 #ifndef TOOLS_BACKUP_FENCES_H
 #define TOOLS_BACKUP_FENCES_H
 
@@ -35,6 +38,8 @@ bool fences_add_packed(struct fences *fences, struct span packed, bool is_in_clu
 void fences_sort(struct fences *fences);
 /* Returns NULL if the key has no fence. */
 struct fence *fences_find(const struct fences *fences, struct span key);
+/* Returns the greatest of `version` and of those fences that may be versions of locks. */
+uint64_t fences_raise_floor(const struct fences *fences, uint64_t version);
 void fences_fini(struct fences *fences);
 
 /* Adds the set to a layer, after the layer's keys. Writes nothing unless fences->is_known.
