@@ -184,17 +184,16 @@ static void check_suspects(struct node *node)
 
 /* --- Summaries */
 
-static void burst_extend(struct burst *burst, const struct node *node)
+void burst_extend(struct burst *burst, uint64_t now_us)
 {
-    burst->last_us = env_now_us(node->env);
-    burst->first_us = burst->first_us ? burst->first_us : burst->last_us;
+    burst->last_us = now_us;
+    burst->first_us = burst->first_us ? burst->first_us : now_us;
 }
 
-/* Returns true, and resets the burst, if it is time to log it. */
-static bool burst_take(struct burst *burst, uint64_t now_us, uint64_t pause_us)
+bool burst_take(struct burst *burst, uint64_t now_us, uint64_t pause_us)
 {
-    bool is_due = burst->first_us != 0 &&
-                  (now_us - burst->last_us >= pause_us || now_us - burst->first_us >= BURST_MAX_US);
+    bool is_due = burst->first_us != 0 && (now_us >= burst->last_us + pause_us ||
+                                           now_us >= burst->first_us + BURST_MAX_US);
     if (is_due) {
         burst->first_us = 0;
     }
@@ -203,13 +202,13 @@ static bool burst_take(struct burst *burst, uint64_t now_us, uint64_t pause_us)
 
 void alarms_primary(struct node *node)
 {
-    burst_extend(&node->alarms.primary_changes, node);
+    burst_extend(&node->alarms.primary_changes, env_now_us(node->env));
 }
 
 void alarms_replica_left(struct node *node)
 {
     node->alarms.replicas_left++;
-    burst_extend(&node->alarms.departures, node);
+    burst_extend(&node->alarms.departures, env_now_us(node->env));
 }
 
 static void log_primaries(struct node *node)
@@ -232,7 +231,7 @@ static void log_images(struct node *node, uint64_t now_us)
 
     if (offered + received != alarms->images_seen) {
         alarms->images_seen = offered + received;
-        burst_extend(&alarms->images, node);
+        burst_extend(&alarms->images, env_now_us(node->env));
     }
     if (burst_take(&alarms->images, now_us, MOVES_PAUSE_US)) {
         LOG_INFO(node->logger, "event=replica_snapshots offered=%lu installed=%lu",

@@ -33,6 +33,11 @@ struct burst {
     uint64_t first_us, last_us; /* 0: no change since the last line */
 };
 
+void burst_extend(struct burst *burst, uint64_t now_us);
+/* Returns true, and resets the burst, if it is time to log it: `pause_us` after its last change, or
+ * five seconds after its first. `now_us` may be earlier than those changes. */
+bool burst_take(struct burst *burst, uint64_t now_us, uint64_t pause_us);
+
 struct alarms {
     uint64_t checked_us;
     struct alarm majority, copies, store, disk;
