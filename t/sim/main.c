@@ -3,8 +3,10 @@
  *   sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
+ *   sim --calendar DAYS [--seed N] [--seeds N] …
  *   sim --self-test
  *
+ * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
@@ -29,6 +31,7 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "sim/report.h"
+#include "sim/scenarios/calendar.h"
 #include "sim/world/world.h"
 
 enum { RUN_SECONDS_MAX = 600, KEEP_BYTES = 1 << 28, HEAP_BYTES = 1 << 27, JOBS_MAX = 64 };
@@ -38,6 +41,7 @@ struct arguments {
     uint64_t first, seeds, seconds, jobs;
     uint64_t cpu_seconds, patience_seconds; /* 0: unlimited; RUN_SECONDS_MAX */
     uint64_t twice_every; /* the n-th seed is run twice and its trace hashes compared; 0: none */
+    uint32_t calendar_days; /* 0: ordinary runs */
     bool has_seed, expects_violation;
 };
 
@@ -84,6 +88,10 @@ static void on_abort(int signal_number)
 static const char *replay_flags(const struct arguments *arguments, char *out, size_t size)
 {
     const struct world_options *world = &arguments->world;
+    if (arguments->calendar_days) {
+        snprintf(out, size, " SIM_FLAGS='--calendar %u'", arguments->calendar_days);
+        return out;
+    }
     char trouble[40] = "";
     if (world->fault_seconds) {
         snprintf(trouble, sizeof trouble, " --trouble %u", world->fault_seconds);
@@ -127,7 +135,11 @@ static void run_here(const struct arguments *arguments, uint64_t seed, struct wo
     panic_seed = seed;
     uint64_t seconds = arguments->patience_seconds ? arguments->patience_seconds : RUN_SECONDS_MAX;
     setrlimit(RLIMIT_CPU, &(struct rlimit){ seconds, seconds });
-    world_run(&options, report);
+    if (arguments->calendar_days) {
+        calendar_run(&options, arguments->calendar_days, report);
+    } else {
+        world_run(&options, report);
+    }
 }
 
 static void remove_leftovers(pid_t child, uint64_t seed)
@@ -312,6 +324,7 @@ static int usage(void)
         "none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation]\n"
+        "       sim --calendar DAYS [--seed N] [--seeds N]\n"
         "       sim --self-test\n");
     return 2;
 }
@@ -347,6 +360,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "trouble", required_argument, NULL, 'd' },
                                              { "least", required_argument, NULL, 'l' },
                                              { "like", required_argument, NULL, 'k' },
+                                             { "calendar", required_argument, NULL, 'y' },
                                              { "jobs", required_argument, NULL, 'j' },
                                              { "trace", no_argument, NULL, 'v' },
                                              { "twice", no_argument, NULL, 'w' },
@@ -394,6 +408,9 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             break;
         case 'k':
             arguments->world.like = number;
+            break;
+        case 'y':
+            arguments->calendar_days = (uint32_t)number;
             break;
         case 'v':
             arguments->world.trace = true;

@@ -215,7 +215,7 @@ void report_print(const struct report *report)
            report->calls, simulated > 0 ? (double)report->calls / simulated : 0, report->ok,
            report->refused, report->unknown, report->nothing, report->undecided, report->uploads,
            report->chunks);
-    if (report->history[CHECKED_WRITES] > 0) {
+    if (report->history[CHECKED_WRITES] + report->history[CHECKED_SNAPSHOTS] > 0) {
         print_history(report);
     }
     printf("simulated: %.0f seconds, the shortest run %.1f\n", simulated,
