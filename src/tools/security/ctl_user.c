@@ -468,7 +468,7 @@ static int take_away(struct ctl *ctl, struct list *list, void *ctx)
 
 static int check_given(const struct ctl *ctl)
 {
-    return ctl->given_count || ctl_flag(ctl, "admin")
+    return ctl->given_count || ctl_flag(ctl, "admin") || ctl_flag(ctl, "backup")
                ? 0
                : ctl_usage("%s needs --read PREFIX, --write PREFIX, --backup or --admin",
                            ctl->command->name);
