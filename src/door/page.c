@@ -7,6 +7,7 @@
 
 #include "door/door_private.h"
 #include "health/cluster_view.h"
+#include "health/standby_lag.h"
 #include "health/troubles.h"
 
 enum {
@@ -128,11 +129,15 @@ static json_t *page_of(const json_t *cluster, int64_t now_s)
             json_array_append_new(partitions, partition_of(item));
         }
     }
-    return json_pack(
-        "{s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:o}", "status", health_name(health), "cluster_name",
-        cluster_text(cluster, "cluster_name"), "cluster_id", cluster_text(cluster, "cluster_id"),
-        "epoch", (json_int_t)cluster_number(cluster, "epoch"), "partitions_without_primary",
-        (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions", partitions);
+    long long backup_age_ms = troubles_backup_age_ms(cluster);
+    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:o, s:o*, s:o*}", "status",
+                     health_name(health), "cluster_name", cluster_text(cluster, "cluster_name"),
+                     "cluster_id", cluster_text(cluster, "cluster_id"), "epoch",
+                     (json_int_t)cluster_number(cluster, "epoch"), "partitions_without_primary",
+                     (json_int_t)orphans, "troubles", troubles, "nodes", nodes, "partitions",
+                     partitions, "backup_age_ms",
+                     backup_age_ms > 0 ? json_integer(backup_age_ms) : NULL, "standby",
+                     standby_lag_describe(cluster));
 }
 
 /* --- Fetching and caching the state */

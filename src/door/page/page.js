@@ -159,6 +159,16 @@ function drawTroubles(cluster) {
     at('troubles').hidden = !items.length;
 }
 
+function drawBackup({ standby, backup_age_ms: age }) {
+  const parts = [];
+  if (standby) {
+    const lag = standby.lag_seconds;
+    parts.push(element('b', 'Read-only standby.'), lag === null ? ' The age of its data is not known.' : ' Its data is ' + duration(lag * 1000) + ' old.');
+  }
+  if (age !== undefined) parts.push(' Last backup: ' + duration(age) + ' ago.');
+  at('backup').replaceChildren(...(parts.length ? parts : ['No backup is known.']));
+}
+
 function drawCluster(cluster, now) {
   const color = new Map(cluster.nodes.map((node, i) => [node.name, 'c' + (i % 8)]));
   const led = new Map();
@@ -167,6 +177,7 @@ function drawCluster(cluster, now) {
   at('name').textContent = cluster.cluster_name;
   at('state').textContent = STATES[cluster.status];
   at('state').className = 'state ' + cluster.status;
+  drawBackup(cluster);
   drawTroubles(cluster);
   at('nodes').replaceChildren(...cluster.nodes.map((node) => drawNode(node, color.get(node.name), led.get(node.name) ?? 0, now)));
   at('partitions-text').textContent = cluster.partitions.length + ' partitions, each in the colour of its primary' +
