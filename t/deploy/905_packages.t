@@ -53,7 +53,8 @@ my $packages = Cairn::Packages::directory();
 my ($major) = (run_command([$ENV{PG_CONFIG} // 'pg_config', '--version']))[1] =~ /(\d+)/;
 my %holds = (
     'cairn-server' => [qw(/usr/bin/cairnd /etc/cairn/cairnd.conf /lib/systemd/system/cairnd.service /lib/systemd/system/cairnd@.service /usr/share/man/man8/cairnd.8.gz)],
-    'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn)],
+    'cairn-client' => [qw(/usr/bin/cairn /usr/share/man/man1/cairn.1.gz /usr/share/bash-completion/completions/cairn
+        /lib/systemd/system/cairn-backup.service /lib/systemd/system/cairn-standby.service /etc/cairn/backup.env /etc/cairn/standby.env)],
     'cairn-fuse'   => [qw(/usr/bin/cairn-fuse /sbin/mount.cairn /usr/share/man/man8/mount.cairn.8.gz)],
     "postgresql-$major-cairn" => ["/usr/lib/postgresql/$major/lib/cairn_fdw.so", "/usr/lib/postgresql/$major/lib/cairn/cairn_preload.so",
         "/usr/share/postgresql/$major/extension/cairn_fdw.control"],
@@ -77,6 +78,9 @@ for my $unit (qw(cairnd cairnd@)) {
 like((run_command(['dpkg-deb', '-f', glob("$packages/cairn-server_*.deb"), 'Depends']))[1], qr/\bprocps\b/, 'the units have their /bin/kill');
 my $depends = (run_command(['dpkg-deb', '-f', glob("$packages/cairn-client_*.deb"), 'Depends']))[1];
 unlike($depends, qr/libpq/, 'the command line does without libpq');
+my $postinst = (run_command(['dpkg-deb', '-I', glob("$packages/cairn-client_*.deb"), 'postinst']))[1];
+like($postinst, qr/adduser .* cairn-backup$/ms, "its services have their own user");
+unlike($postinst, qr/was-enabled defaults to true|deb-systemd-invoke start|_dh_action=(re)?start/, 'and an installation neither enables nor starts them');
 my @pages = (qw(README.md docs/images/architecture.svg), glob 'docs/*.md docs/*/*.md docs/*/*/*.md');
 for my $package (qw(cairn-server cairn-client cairn-fuse), "postgresql-$major-cairn") {
     is(join(' ', grep { !-f "$root/usr/share/doc/$package/$_" } @pages), '', "$package has the manual, uncompressed and as a tree");
@@ -103,7 +107,8 @@ sub load_units {
     close $file;
     my ($generator) = glob "$root/usr/lib/systemd/system-generators/*";
     my ($exit, $out, $err) = run_command([qw(sh -ec), <<'SH', 'sh', $root, $units, $generator, "$dir/fstab"]);
-find "$1" -name 'cairnd*.service' -exec cp {} "$2" ';'
+find "$1" -name 'cairn*.service' -exec cp {} "$2" ';'
+ln -s ../cairn-backup.service ../cairn-standby.service "$2/multi-user.target.wants"
 ln -s ../cairnd.service "$2/multi-user.target.wants/cairnd.service"
 ln -s ../cairnd@.service "$2/multi-user.target.wants/cairnd@n1.service"
 export SYSTEMD_FSTAB=$4
@@ -135,7 +140,8 @@ FSTAB
     is($nodes_before->($_), '', "$_ does not wait for a node") for qw(mnt-required.mount mnt-nfs.mount multi-user.target);
     like(text("$dir/units/mnt-users.mount"), qr/^After=.*\bcairnd\.service/m, "the manual's line needs no generator");
     unlike($complaints, qr/cairn|cycle/, 'systemd has no complaint');
-    like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@);
+    like(text("$dir/units/$_.service"), qr/^StartLimitIntervalSec=0\n(?s:.*)^\[Service\]/m, "systemd never gives up on $_") for qw(cairnd cairnd@ cairn-backup cairn-standby);
+    like($units->{"cairn-$_.service"}, qr/^\s*EnvironmentFile: \/etc\/cairn\/$_\.env$/m, "cairn-$_ loads") for qw(backup standby);
 }
 
 # --- What is in them runs
