@@ -166,6 +166,56 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "less far back than promised"
 
+      # One node at a time reports the schedules and the backups.
+      - alert: CairnSnapshotScheduleLate
+        expr: max by (job) (cairn_snapshot_schedules_late) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} snapshot schedules cannot take their snapshots"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "cannot take its snapshot"
+
+      - alert: CairnBackupSilent
+        expr: max by (job) (cairn_backups_silent) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} continuous backups have stopped reporting"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "stopped reporting"
+
+      # Suits a daily backup. It stays quiet in a cluster that has never been backed up.
+      - alert: CairnBackupOld
+        expr: max by (job) (cairn_backup_age_seconds) > 26 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup is {{ $value | humanizeDuration }} old"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "last backup"
+
+      # Only some nodes report the lag, and one of them may be behind the others.
+      - alert: CairnStandbyLate
+        expr: >-
+          min by (job) (cairn_standby_lag_seconds and cairn_standby_data_time_seconds > 0)
+          > max by (job) (cairn_standby_lag_limit_seconds)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby's data is {{ $value | humanizeDuration }} old"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "the standby is late"
+
+      - alert: CairnStandbyLoading
+        expr: max by (job) (cairn_standby_loading) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby has been loading a layer for 30 minutes, and cannot be read"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "loading a large layer"
+
       - alert: CairnDataDirectoryLost
         expr: cairn_data_directory_lost == 1
         labels: { severity: critical }

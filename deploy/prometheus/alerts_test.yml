@@ -296,6 +296,84 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnHistoryRuleShort", instance="short"}', value: 1 }
 
+  - name: CairnSnapshotScheduleLate
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_snapshot_schedules_late{job="bad", instance="n1"}', values: 0 1x2 0x9 }
+      - { series: 'cairn_snapshot_schedules_late{job="bad", instance="n2"}', values: 0x3 1x9 }
+      - { series: 'cairn_snapshot_schedules_late{job="good", instance="n1"}', values: 0 1x3 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnSnapshotScheduleLate"}', value: 1 }
+
+  - name: CairnBackupSilent
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_backups_silent{job="bad", instance="n1"}', values: 0 1x2 0x9 }
+      - { series: 'cairn_backups_silent{job="bad", instance="n2"}', values: 0x3 1x9 }
+      - { series: 'cairn_backups_silent{job="good", instance="n1"}', values: 0 1x3 0x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnBackupSilent"}', value: 1 }
+
+  - name: CairnBackupOld
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_backup_age_seconds{job="bad", instance="n1"}', values: 93570+60x9 }
+      - { series: 'cairn_backup_age_seconds{job="bad", instance="n2"}', values: 0x9 }
+      - { series: 'cairn_backup_age_seconds{job="good", instance="n1"}', values: 93000+60x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnBackupOld"}', value: 1 }
+
+  - name: CairnStandbyLate
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_standby_data_time_seconds{job="bad", instance="n1"}', values: 1000x12 }
+      - { series: 'cairn_standby_lag_seconds{job="bad", instance="n1"}', values: 240+60x12 }
+      - { series: 'cairn_standby_lag_limit_seconds{job="bad", instance="n1"}', values: 300x12 }
+      - { series: 'cairn_standby_data_time_seconds{job="bad", instance="n2"}', values: 0x12 }
+      - { series: 'cairn_standby_lag_seconds{job="bad", instance="n2"}', values: 0x12 }
+      - { series: 'cairn_standby_lag_limit_seconds{job="bad", instance="n2"}', values: 0x12 }
+      - { series: 'cairn_standby_data_time_seconds{job="good", instance="n1"}', values: 1000+60x12 }
+      - { series: 'cairn_standby_lag_seconds{job="good", instance="n1"}', values: 290x12 }
+      - { series: 'cairn_standby_lag_limit_seconds{job="good", instance="n1"}', values: 300x12 }
+      - { series: 'cairn_standby_data_time_seconds{job="good", instance="n2"}', values: 900x12 }
+      - { series: 'cairn_standby_lag_seconds{job="good", instance="n2"}', values: 390+60x12 }
+      - { series: 'cairn_standby_lag_limit_seconds{job="good", instance="n2"}', values: 300x12 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 6m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - { labels: '{alertname="CairnStandbyLate"}', value: 1 }
+
+  - name: CairnStandbyLoading
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_standby_loading{job="bad", instance="n1"}', values: 0 1x40 }
+      - { series: 'cairn_standby_loading{job="good", instance="n1"}', values: 0 1x25 0x15 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 30m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 32m
+        exp_samples:
+          - { labels: '{alertname="CairnStandbyLoading"}', value: 1 }
+
   - name: CairnDataDirectoryLost
     interval: 1m
     input_series:
