@@ -510,6 +510,9 @@ static void lose_partition(struct calendar *self, uint64_t hour_us)
     run(self, 3 * SECOND);
     expect(self, !has_pending(coordinator), "K6: a snapshot stays pending");
     expect(self, coordinator->counters.snapshot_schedules_late > 0, "K6: no schedule is late");
+    if (list(self)) {
+        check_kept(self, 0);
+    }
     self->since_us = today_us(self);
     boot_nodes(self);
 }
