@@ -9,6 +9,8 @@
  *       Submits COUNT creations with DISTINCT different names, many at a time, and counts the results.
  *   named_snapshots ENDPOINTS link KEY NAME
  *       Makes NAME a hard link to KEY.
+ *   named_snapshots ENDPOINTS report NAME COUNT EVERY_MS
+ *       Reports the present state as that of the backups NAME-0, NAME-1, … and counts the results.
  *
  * It prints one line of NAME=NUMBER pairs. */
 #include <signal.h>
@@ -22,6 +24,7 @@
 #include <unistd.h>
 
 #include "client/cairn.h"
+#include "client/history/schedules.h"
 
 enum { CHAIN_KEYS = 16, SNAPSHOTS_MAX = 2000, AT_ONCE = 200, TIMEOUT_MS = 60 * 1000 };
 
@@ -217,6 +220,26 @@ static int run_link(const char *endpoints, const char *key, const char *name)
     return 0;
 }
 
+static int run_report(const char *endpoints, const char *stem, size_t count, uint64_t every_ms)
+{
+    struct cairn *cairn = connect_to(endpoints);
+    struct cairn_history_request resolve = { .verb = CAIRN_HISTORY_RESOLVE, .name = "now" };
+    struct cairn_history_report *now;
+    size_t refused = 0;
+    need(cairn, cairn_history_call(cairn, &resolve, &now), "resolve");
+    for (size_t i = 0; i < count; i++) {
+        char name[BACKUP_NAME_BYTES_MAX + 1];
+        snprintf(name, sizeof name, "%s-%zu", stem, i);
+        int status = backup_record_report(cairn, name, now->time, every_ms * 1000);
+        refused += status == CAIRN_LIMIT;
+        need(cairn, status == CAIRN_LIMIT ? 0 : status, "report");
+    }
+    printf("reported=%zu limit=%zu\n", count - refused, refused);
+    free(now);
+    cairn_close(cairn);
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -232,7 +255,10 @@ int main(int argc, char **argv)
     if (argc == 6 && strcmp(argv[2], "many") == 0) {
         return run_many(argv[1], argv[3], strtoul(argv[4], NULL, 10), strtoul(argv[5], NULL, 10));
     }
+    if (argc == 6 && strcmp(argv[2], "report") == 0) {
+        return run_report(argv[1], argv[3], strtoul(argv[4], NULL, 10), strtoul(argv[5], NULL, 10));
+    }
     fprintf(stderr, "usage: named_snapshots ENDPOINTS strict NAME COUNT | many NAME COUNT DISTINCT "
-                    "| link KEY NAME\n");
+                    "| link KEY NAME | report NAME COUNT EVERY_MS\n");
     return 2;
 }

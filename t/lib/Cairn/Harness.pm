@@ -18,7 +18,7 @@ my @ALLOWED = (
     [qr/./, qr{^(no /dev/fuse here|needs /dev/fuse and root)$}, sub { !-e '/dev/fuse' }],
 
     # These need privileges that a user or a container may lack.
-    [qr/5(43|7[01])_/, qr{^needs /dev/fuse and root$}, sub { $> != 0 }],
+    [qr/386_|5(43|7[01])_/, qr{^needs /dev/fuse and root$}, sub { $> != 0 }],
     [qr/282_/, qr/^needs root$/,                sub { $> != 0 }],
     [qr/240_/, qr/^no tmpfs can be mounted/,    sub { !succeeds('unshare -m true') }],
     [qr/./,    qr/^no network namespaces here/, sub { !succeeds('unshare -n true') }],
@@ -27,7 +27,7 @@ my @ALLOWED = (
     [qr/710_/,     qr/^promtool is not installed/,  sub { !succeeds('command -v promtool') }],
     [qr/642_/,     qr/^pgaudit is not installed/,   sub { !succeeds('test -e "$(pg_config --pkglibdir)/pgaudit.so"') }],
     [qr/906_|922_/, qr/^prometheus is not installed/, sub { !succeeds('command -v prometheus') }],
-    [qr/7[46]0_/,  qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
+    [qr/387_|7[46]0_/, qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
     [qr/90[56]_/, qr/^debhelper is not installed/, sub { !succeeds('command -v dh') }],
     [qr/905_/,     qr/^systemd is not installed/,   sub { !succeeds('command -v systemd-analyze') }],
 
