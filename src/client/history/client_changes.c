@@ -1,6 +1,7 @@
 /* The functions of cairn.h for the log of changes and for differences. They are cursors
  * (client_cursor.h) over journal_read.c and journal_diff.c. */
 #include "client/client_cursor.h"
+#include "client/history/raw_log.h"
 
 /* --- The log */
 
@@ -13,6 +14,14 @@ static int journal_open(struct client_cursor *base, const void *options, uint64_
 {
     struct cairn_log *log = container_of(base, struct cairn_log, base);
     int status = core_log_open(base->cairn->core, options, now_us, &log->log);
+    base->inner = status == 0 ? core_log_cursor(log->log) : NULL;
+    return status;
+}
+
+static int raw_journal_open(struct client_cursor *base, const void *options, uint64_t now_us)
+{
+    struct cairn_log *log = container_of(base, struct cairn_log, base);
+    int status = core_log_open_raw(base->cairn->core, options, now_us, &log->log);
     base->inner = status == 0 ? core_log_cursor(log->log) : NULL;
     return status;
 }
@@ -35,15 +44,34 @@ static const struct client_cursor_kind journal_kind = {
     .close = journal_close,
 };
 
-int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
-                   struct cairn_log **out)
+static const struct client_cursor_kind raw_journal_kind = {
+    .size = sizeof(struct cairn_log),
+    .open = raw_journal_open,
+    .try_next = journal_try,
+    .close = journal_close,
+};
+
+static int open_log(struct cairn *cairn, const struct client_cursor_kind *kind,
+                    const struct cairn_log_options *options, struct cairn_log **out)
 {
     int status;
-    struct cairn_log *log = client_cursor_open(cairn, &journal_kind, options, &status);
+    struct cairn_log *log = client_cursor_open(cairn, kind, options, &status);
     if (status == 0) {
         *out = log;
     }
     return status;
+}
+
+int cairn_log_open(struct cairn *cairn, const struct cairn_log_options *options,
+                   struct cairn_log **out)
+{
+    return open_log(cairn, &journal_kind, options, out);
+}
+
+int raw_log_open(struct cairn *cairn, const struct cairn_log_options *options,
+                 struct cairn_log **out)
+{
+    return open_log(cairn, &raw_journal_kind, options, out);
 }
 
 int cairn_log_try(struct cairn_log *log, struct cairn_log_entry *entry)

@@ -23,13 +23,13 @@ enum {
     IDENTITY_BYTES = 16, /* the file id and the change time */
     RANGE_BYTES = 16,
     END_BYTES_MIN = 64,
-    END_BYTES = 72,
+    END_BYTES = 80,
     END_SIZE_MAX = 4096, /* leaves room for larger end records in future versions */
     BODY_BYTES_MAX = 64 << 20,
 };
 
 enum { HEAD_FULL = 1, HEAD_FOLLOWED = 2 };
-enum { END_COMPLETE = 1, END_PAST = 2, END_NO_HISTORY = 4, END_COUNTS = 8 };
+enum { END_COMPLETE = 1, END_PAST = 2, END_COUNTS = 8 };
 
 static const char magic[16] = "cairn backup";
 
@@ -176,6 +176,7 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
         stored += ranges[i].size;
     }
     CHECK(stored <= writer->values.size);
+    writer->count_bytes += layer_is_count(key) ? stored : 0;
     put_u64(body, meta->version);
     put_u64(body + 8, meta->time_us);
     put_u64(body + 16, writer->values.size - stored);
@@ -208,10 +209,10 @@ static int add_end(struct layer_writer *writer, const struct layer_end *end, str
     put_u64(body + 40, end->gone);
     put_u64(body + 48, end->values_size);
     put_u32(body + 56, (end->is_complete ? END_COMPLETE : 0) | (end->is_past ? END_PAST : 0) |
-                           (end->had_no_history ? END_NO_HISTORY : 0) |
                            (end->has_counts ? END_COUNTS : 0));
     put_u64(body + 60, end->commit_time);
-    put_u32(body + 68, RECORD_HEAD_BYTES + END_BYTES);
+    put_u64(body + 68, end->count_bytes);
+    put_u32(body + 76, RECORD_HEAD_BYTES + END_BYTES);
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
 
@@ -244,6 +245,7 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     end->values_size = writer->values.size;
     end->added = writer->added;
     end->gone = writer->gone;
+    end->count_bytes = writer->count_bytes;
     int code = add_end(writer, end, err);
     code = code ? code : stream_end(&writer->values, err);
     code = code ? code : stream_end(&writer->keys, err);
@@ -323,8 +325,8 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     stream_seek(&reader->keys, all - 4);
     int code = stream_read(&reader->keys, packed, 4, err);
     uint32_t size = code == 0 ? get_u32(packed) : 0;
-    if (code == 0 &&
-        (size < RECORD_HEAD_BYTES + END_BYTES_MIN || size > sizeof packed || size > all - HEAD_BYTES)) {
+    if (code == 0 && (size < RECORD_HEAD_BYTES + END_BYTES_MIN || size > sizeof packed ||
+                      size > all - HEAD_BYTES)) {
         return damaged(reader, "its end record is missing", err);
     }
     reader->end_at = all - size;
@@ -346,9 +348,11 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
                                .values_size = get_u64(body + 48),
                                .is_complete = get_u32(body + 56) & END_COMPLETE,
                                .is_past = get_u32(body + 56) & END_PAST,
-                               .had_no_history = get_u32(body + 56) & END_NO_HISTORY,
                                .has_counts = get_u32(body + 56) & END_COUNTS };
-    end->commit_time = size >= RECORD_HEAD_BYTES + END_BYTES ? get_u64(body + 60) : 0;
+    if (size >= RECORD_HEAD_BYTES + END_BYTES) {
+        end->commit_time = get_u64(body + 60);
+        end->count_bytes = get_u64(body + 68);
+    }
     /* 0.2.0 did not set the flag. A backup of the present takes its snapshot after it has begun. */
     end->is_past |= end->snapshot_us < reader->head.begun_us;
     return 0;

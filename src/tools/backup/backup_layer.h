@@ -49,12 +49,12 @@
  *
  * The body of the end record: snapshot time (µs) 8, keys in the backup 8, their bytes 8, greatest
  * version 8, values added 8, keys deleted 8, size of the values stream 8, flags 4, commit time of
- * the snapshot 8 (since 0.3.0), and size of the whole record 4. Readers find the record by that
- * last field. The flags are 1 if the layer completes a backup, 2 if it was taken with --at, 4 if
- * the cluster had no history rules and no named snapshots, and 8 if the backup has link counts.
- * Releases before 0.3.0 write and read only the first.
+ * the snapshot 8, bytes of link counts in the values stream 8, and size of the whole record 4.
+ * Readers find the record by that last field. The flags are 1 if the layer completes a backup, 2 if
+ * it was taken with --at, and 8 if the backup has link counts. Releases before 0.3.0 have only the
+ * first flag, and lack the two fields after the flags.
  *
- * To write a layer, backup_copy.c and backup_merge.c call layer_create, add the records, and
+ * To write a layer, backup_cycle.c and backup_merge.c call layer_create, add the records, and
  * call layer_finish. To read one, backup_walk.c and backup_verify.c call layer_open and layer_next.
  * The caller owns the writer or reader and must call its fini function, even after an error. A
  * failure or crash before the rename leaves the existing layers unchanged. A reader reports damage
@@ -116,12 +116,18 @@ struct layer_end {
      * The next run builds on the layer and need not fetch its values again. */
     bool is_complete;
     bool is_past;        /* it was taken with --at, so its data may be older than earlier layers' */
-    bool had_no_history; /* the cluster is known to have had no rules and no named snapshots */
     bool has_counts;     /* the backup has the link counts of all linked inodes */
     uint64_t commit_time; /* of the named snapshot or point that was read; 0 for a read snapshot */
     uint64_t snapshot_us, keys, bytes, version_max, values_size;
     uint64_t added, gone; /* records in this layer, without those of link counts */
+    uint64_t count_bytes; /* the part of values_size that is link counts */
 };
+
+/* Returns the size of the users' values that a layer stores. */
+static inline uint64_t layer_bytes_added(const struct layer_end *end)
+{
+    return end->values_size - end->count_bytes;
+}
 
 struct layer_record {
     enum layer_kind kind;
@@ -157,7 +163,7 @@ struct layer_writer {
     char *directory;
     struct layer_name name;
     struct stream_writer keys, values;
-    uint64_t added, gone; /* as in struct layer_end */
+    uint64_t added, gone, count_bytes; /* as in struct layer_end */
     bool is_there; /* the keys file has been renamed into place */
     struct buf record;
 };
@@ -175,7 +181,7 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
 /* Adds a record without a value: LAYER_GONE, or one of the kinds without a key. */
 int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
               struct err *err);
-/* Syncs both files, then commits the layer. Sets end->values_size, ->added and ->gone. */
+/* Syncs both files, then commits the layer. Sets the fields of `end` that the writer counts. */
 int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err);
 /* Returns the total size of the layer's two files. Call it after layer_finish. */
 uint64_t layer_file_bytes(const struct layer_writer *writer);

@@ -12,7 +12,7 @@
 #include "tools/backup/backup_verify.h"
 #include "tools/backup/backup_walk.h"
 
-enum { ABSORBED_RECORD_BYTES = 1 << 20 };
+enum { ABSORBED_RECORD_BYTES = 1 << 20, LOCK_TRIES = 100, LOCK_PAUSE_US = 30 * 1000 };
 
 struct merge {
     struct backup_walk walk;
@@ -162,42 +162,41 @@ static void ignore_progress(void *ctx, uint64_t done)
 {
 }
 
-/* Removes set->replaced[from] to set->replaced[to - 1], which the layer at `at` replaces. */
-static int remove_replaced(const struct backup_set *set, size_t at, size_t from, size_t to,
+/* Takes the directory's exclusive lock. It tries for a while, because a standby reads the directory
+ * after each new layer, which is just when merges run. */
+static int exclude_readers(const struct backup_set *set, const atomic_bool *is_stopped,
                            struct err *err)
 {
-    uint64_t done = 0;
-    int fd = dirfd(set->listing);
-    if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-        return 0; /* do not verify in vain */
+    for (int i = 0; i < LOCK_TRIES && !(is_stopped && *is_stopped); i++) {
+        if (flock(dirfd(set->listing), LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) {
+            return 0;
+        }
+        usleep(LOCK_PAUSE_US);
     }
-    (void)flock(fd, LOCK_SH);
-    int code = backup_verify(set, at, ignore_progress, NULL, &done, err);
-    if (code != 0 || (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)) {
-        return code;
-    }
-    for (size_t i = from; i < to && code == 0; i++) {
-        code = backup_set_remove(set, set->replaced[i].name, err);
-    }
-    (void)flock(fd, LOCK_SH);
-    return code;
+    return err_set(err, ERR_BUSY, "%s is being read", set->directory);
 }
 
-int backup_merge_remove_replaced(const struct backup_set *set, int64_t before_us, struct err *err)
+int backup_merge_remove_replaced(const struct backup_set *set, size_t at, int64_t before_us,
+                                 const atomic_bool *is_stopped, struct err *err)
 {
+    const struct backup_layer *layer = &set->layers[at];
+    uint64_t done = 0;
     size_t from = 0;
-    int first_code = 0;
-    for (size_t at = set->count; at-- > 0;) { /* in the order of set->replaced */
-        const struct backup_layer *layer = &set->layers[at];
-        size_t to = from;
-        while (to < set->replaced_count && set->replaced[to].by == layer->number) {
-            to++;
-        }
-        if (to > from && is_written_before(set, backup_layer_name(layer), before_us)) {
-            int code = remove_replaced(set, at, from, to, first_code ? NULL : err);
-            first_code = first_code ? first_code : code;
-        }
-        from = to;
+    while (from < set->replaced_count && set->replaced[from].by != layer->number) {
+        from++;
     }
-    return first_code;
+    if (from == set->replaced_count ||
+        !is_written_before(set, backup_layer_name(layer), before_us)) {
+        return 0;
+    }
+    int code = exclude_readers(set, is_stopped, err); /* so as not to verify in vain */
+    backup_set_release(set);
+    code = code ? code : backup_verify(set, at, ignore_progress, NULL, &done, err);
+    code = code ? code : exclude_readers(set, is_stopped, err);
+    for (size_t i = from;
+         code == 0 && i < set->replaced_count && set->replaced[i].by == layer->number; i++) {
+        code = backup_set_remove(set, set->replaced[i].name, err);
+    }
+    backup_set_release(set);
+    return code;
 }

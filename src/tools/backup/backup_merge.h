@@ -26,8 +26,10 @@
 int backup_merge(const struct backup_set *set, size_t first, size_t last, bool is_full,
                  const atomic_bool *is_stopped, struct err *err);
 
-/* Removes the layers that were replaced by a merged layer written before `before_us` (by the file
- * system's clock). It removes nothing while another set has the directory open. */
-int backup_merge_remove_replaced(const struct backup_set *set, int64_t before_us, struct err *err);
+/* Removes the layers that set->layers[at] replaces, if it was written before `before_us` (by the
+ * file system's clock). Returns ERR_BUSY if other sets keep the directory open for some seconds.
+ * Only set->replaced is stale afterwards. */
+int backup_merge_remove_replaced(const struct backup_set *set, size_t at, int64_t before_us,
+                                 const atomic_bool *is_stopped, struct err *err);
 
 #endif

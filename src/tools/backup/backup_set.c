@@ -202,8 +202,8 @@ static void choose_layers(struct backup_set *set, const struct layer_name *names
         bool has_other = i + 1 < count && names[i + 1].number == layer.number;
         buf_append(layer.err.code != 0 && has_other ? &unused : &chosen, &layer, sizeof layer);
         if (layer.err.code == 0) {
-            cover = (struct layer_name){ names[i].first ? names[i].first : layer.number,
-                                         layer.number };
+            cover =
+                (struct layer_name){ names[i].first ? names[i].first : layer.number, layer.number };
         }
     }
     set->count = chosen.size / sizeof *set->layers;
@@ -258,6 +258,37 @@ int backup_set_read(struct backup_set *set, const char *directory, bool is_new, 
     }
     order_backups(set);
     return 0;
+}
+
+void backup_set_release(const struct backup_set *set)
+{
+    (void)flock(dirfd(set->listing), LOCK_UN);
+}
+
+static int write_guard(const struct backup_set *set, struct err *err)
+{
+    struct layer_writer writer = { 0 };
+    struct layer_head head = { .is_format_2 = true };
+    struct layer_end end = { 0 };
+    int code = layer_new_id(&head.id, err);
+    code = code ? code : layer_create(&writer, set->directory, LAYER_NUMBER_GUARD, &head, err);
+    code = code ? code : layer_finish(&writer, &end, err);
+    layer_writer_fini(&writer);
+    return code;
+}
+
+int backup_set_next_number(const struct backup_set *set, uint32_t *out, struct err *err)
+{
+    uint32_t last = set->count > 0 ? set->layers[set->count - 1].number : 0;
+    if (last == UINT32_MAX) {
+        return err_set(err, ERR_LIMIT, "%s has used all layer numbers; use a new directory",
+                       set->directory);
+    }
+    *out = last + (last + 1 == LAYER_NUMBER_GUARD ? 2 : 1);
+    char *guard = layer_keys_path(set->directory, (struct layer_name){ 0, LAYER_NUMBER_GUARD });
+    bool is_due = *out > LAYER_NUMBER_GUARD && access(guard, F_OK) != 0;
+    mem_free(guard);
+    return is_due ? write_guard(set, err) : 0;
 }
 
 void backup_set_fini(struct backup_set *set)

@@ -66,7 +66,13 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
  * has lost its keys file, is recorded in the layer's `err`. A directory without layers is
  * ERR_NOT_FOUND unless is_new is set. May also return ERR_IO. */
 int backup_set_read(struct backup_set *set, const char *directory, bool is_new, struct err *err);
+/* Gives up the shared lock early. Walks that are open stay readable. */
+void backup_set_release(const struct backup_set *set);
 void backup_set_fini(struct backup_set *set);
+
+/* Returns the number for a new layer, and writes the layer LAYER_NUMBER_GUARD when that is due. The
+ * directory must be locked. */
+int backup_set_next_number(const struct backup_set *set, uint32_t *out, struct err *err);
 
 /* Returns the last unreadable layer that may have the newest data up to a time, or NULL. */
 const struct backup_layer *backup_set_find_newer_damage(const struct backup_set *set,

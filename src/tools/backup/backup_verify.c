@@ -41,7 +41,8 @@ int backup_verify(const struct backup_set *set, size_t at,
     struct layer_record record;
     struct layer_end end;
     uint64_t added = 0, gone = 0;
-    int got = 0, code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
+    int got = 0,
+        code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
     while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
         uint64_t before = reader.values.position;
         if (layer_is_key(&record)) {

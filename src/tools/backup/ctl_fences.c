@@ -16,7 +16,7 @@
 
 enum { BATCH_KEYS = 1024, RETRY_S = 60, PAUSE_US = 200 * 1000 };
 
-static int list_all(struct ctl *ctl, struct fences *fences)
+int fences_list_cluster(struct ctl *ctl, struct fences *fences)
 {
     struct fences_position position = { 0 };
     struct buf page = { 0 };
@@ -29,6 +29,7 @@ static int list_all(struct ctl *ctl, struct fences *fences)
         }
     } while (status == 0 && position.partition != 0);
     buf_fini(&page);
+    fences_sort(fences);
     return status;
 }
 
@@ -67,8 +68,7 @@ int fences_read_cluster(struct ctl *ctl, struct fences *fences)
 {
     struct fences listed = { 0 };
     bool has_inodes = false;
-    int status = list_all(ctl, &listed);
-    fences_sort(&listed);
+    int status = fences_list_cluster(ctl, &listed);
     for (size_t i = 0; i < listed.count; i++) {
         if (name_read_number(listed.items[i].key) != 0) {
             has_inodes = true;

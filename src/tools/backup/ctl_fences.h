@@ -16,6 +16,8 @@
  * ctl->snapshot if that is open. Returns 0 or a status; CAIRN_UNSUPPORTED means that a node is
  * older than 0.2.0. */
 int fences_read_cluster(struct ctl *ctl, struct fences *fences);
+/* The same, but such a fence stays under the key of its linked inode, which needs no scan. */
+int fences_list_cluster(struct ctl *ctl, struct fences *fences);
 
 enum fences_scope {
     FENCES_ABSENT_KEYS, /* the key keeps such a fence when it is created later */

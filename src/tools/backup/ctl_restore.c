@@ -431,7 +431,7 @@ static int restore_all(struct restore *restore)
 /* Nodes that cannot list their fences have no history either. */
 static void warn_of_history(const struct restore *restore)
 {
-    if (!restore->backup->end.had_no_history && restore->fences.is_known &&
+    if (restore->walk.settings.size == 0 && restore->fences.is_known &&
         !restore->is_same_cluster) {
         fprintf(stderr, "cairn: warning: a backup has no history, history rules or named "
                         "snapshots; create the rules that you need with `cairn history keep`, or "

@@ -5,6 +5,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "client/history/schedules.h"
 #include "tools/history/ctl_past.h"
 
 struct settings_kind {
@@ -110,10 +111,54 @@ static int create_rule(struct cairn *cairn, const json_t *setting)
     return status;
 }
 
+/* --- Snapshot schedules */
+
+static int list_schedules(struct cairn *cairn, json_t *settings)
+{
+    struct cairn_history_report *report;
+    const struct cairn_rules_options options = { .is_unmeasured = true };
+    int status = cairn_history_rules(cairn, &options, &report);
+    if (status != 0) {
+        return status;
+    }
+    const struct history_extras *extras = history_extras_of(report);
+    for (size_t i = 0; i < extras->schedule_count; i++) {
+        const struct snapshot_schedule *schedule = &extras->schedules[i];
+        json_array_append_new(settings,
+                              json_pack("{s:o, s:o, s:I, s:I}", "name",
+                                        text_of(schedule->name, strlen(schedule->name)), "prefix",
+                                        text_of(schedule->prefix, schedule->prefix_size),
+                                        "every_us", (json_int_t)schedule->every_us, "keep_count",
+                                        (json_int_t)schedule->keep_count));
+    }
+    free(report);
+    return 0;
+}
+
+static int create_schedule(struct cairn *cairn, const json_t *setting)
+{
+    size_t size;
+    char *name = bytes_of(json_object_get(setting, "name"), &size);
+    char *prefix = bytes_of(json_object_get(setting, "prefix"), &size);
+    const struct snapshot_schedule schedule = {
+        .name = name,
+        .prefix = prefix,
+        .prefix_size = size,
+        .every_us = number_of(setting, "every_us"),
+        .keep_count = (uint32_t)number_of(setting, "keep_count"),
+    };
+    int status = schedule_set(cairn, &schedule, false);
+    mem_free(name);
+    mem_free(prefix);
+    return status;
+}
+
 /* --- All kinds */
 
 static const struct settings_kind kinds[] = {
     { "history_rules", "history rule", "prefix", SETTINGS_BEFORE_KEYS, list_rules, create_rule },
+    { "snapshot_schedules", "snapshot schedule", "name", SETTINGS_AFTER_KEYS, list_schedules,
+      create_schedule },
 };
 
 enum { KIND_COUNT = sizeof kinds / sizeof *kinds };

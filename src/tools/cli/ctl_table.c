@@ -837,15 +837,25 @@ const struct ctl_command ctl_commands[] = {
             { "at", 0, "WHEN",
               "back up the past, such as a named snapshot of all keys; users and fencing tokens "
               "are the present ones" },
+            { "follow", 0, NULL, "keep running, and add a backup in every interval" },
+            { "every", 0, "DURATION", "the interval of --follow, at least 1s (default: 10s)" },
+            { "retain", 0, "TIERS",
+              "which backups of --follow stay, as STEP:AGE for each tier (default: "
+              "all:5min,1min:1h,1h:2d,1d:30d)" },
+            { "expire", 0, "DURATION",
+              "when the cluster removes the snapshot of a backup that has stopped (default: 1d)" },
         },
         .details =
             "Takes a consistent snapshot while the cluster keeps serving, and stores what has "
             "changed since the last backup in DIR. A backup covers values, modes, owners, times, "
-            "expiry, fencing tokens and users. The command reports the size of the values and the "
-            "bytes written to disk. An interrupted run leaves the earlier backups intact. A backup "
-            "holds no history, no history rules and no named snapshots.\n\n"
-            "If the cluster has users, run it as an administrator. Exits with 5 if the cluster is "
-            "unavailable, and with 1 on a local error such as a full disk.",
+            "expiry, fencing tokens, users, history rules and snapshot schedules, but no history "
+            "and no named snapshots. The command reports the size of the values and the bytes "
+            "written to disk. An interrupted run leaves the earlier backups intact.\n\n"
+            "With --follow, each backup reads only the keys that have changed, and old backups "
+            "are merged into coarser ones. The command waits out a cluster that is unavailable, "
+            "and ends at SIGINT or SIGTERM. It needs Cairn 0.3.0 on all nodes.\n\n"
+            "If the cluster has users, run it as an administrator or a backup user. Exits with 5 "
+            "if the cluster is unavailable, and with 1 on a local error such as a full disk.",
         .examples = {
             "cairn backup --keep 7 ./backups",
             "cairn snapshot create nightly && cairn backup --at nightly ./backups",

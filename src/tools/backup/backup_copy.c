@@ -1,0 +1,362 @@
+/* See backup_copy.h. */
+#include "tools/backup/backup_copy.h"
+
+#include "base/internal_key.h"
+#include "base/mem.h"
+#include "base/name.h"
+#include "base/reference.h"
+#include "tools/history/ctl_past.h"
+#include "tools/watch/ctl_follow.h"
+
+enum { FETCH_KEYS = 1024, FETCH_BYTES = 8 << 20 };
+
+/* A changed key that is written once the values of its batch have been fetched. */
+struct change {
+    struct span key; /* owned */
+    enum layer_kind kind;
+    struct cairn_meta name; /* for LAYER_NAME */
+};
+
+struct batch_of_gets {
+    size_t count;
+    struct cairn_request requests[2 * FETCH_KEYS];
+    struct cairn_result results[2 * FETCH_KEYS];
+};
+
+struct copying {
+    struct backup_copy copy;
+    struct backup_walk *base;
+    struct layer_record known; /* the base's next key */
+    bool has_known;
+    struct change changes[FETCH_KEYS];
+    size_t change_count;
+    uint64_t change_bytes;
+    struct batch_of_gets values, metas;
+    uint8_t chunk[CHUNK_BYTES];
+};
+
+/* --- Gets */
+
+/* The get returns the record as it is stored: a hard link is not followed, and a large value is its
+ * reference. */
+static struct cairn_request make_get(enum cairn_verb verb, struct span key,
+                                     const struct cairn_snapshot *snapshot)
+{
+    return (struct cairn_request){ .verb = verb,
+                                   .key = key.data,
+                                   .key_size = key.size,
+                                   .attributes.form = CAIRN_NAME,
+                                   .consistency = CAIRN_SNAPSHOT,
+                                   .snapshot = snapshot };
+}
+
+static int gets_send(struct batch_of_gets *gets, struct cairn *cairn)
+{
+    return gets->count ? cairn_call_many(cairn, gets->requests, gets->count, gets->results) : 0;
+}
+
+static void gets_clear(struct batch_of_gets *gets)
+{
+    for (size_t i = 0; i < gets->count; i++) {
+        cairn_result_free(&gets->results[i]);
+    }
+    gets->count = 0;
+}
+
+/* --- Values */
+
+static int add_value(struct copying *copying, struct span key, const struct cairn_meta *meta,
+                     struct span value)
+{
+    if (value.size != meta->size) { /* a kind of record that this client cannot read completely */
+        char text[100];
+        return err_set(copying->copy.err, ERR_UNSUPPORTED,
+                       "the value of %s was not received completely",
+                       ctl_escape(key.data, key.size, text, sizeof text));
+    }
+    return layer_add_value(copying->copy.writer, key, meta, value, copying->copy.err);
+}
+
+static int copy_range(struct copying *copying, struct cairn_content *content,
+                      struct layer_range range)
+{
+    int status = 0;
+    for (uint64_t done = 0; done < range.size && status == 0; done += sizeof copying->chunk) {
+        uint64_t left = range.size - done;
+        size_t size = left < sizeof copying->chunk ? left : sizeof copying->chunk;
+        int64_t got = cairn_content_read(content, range.offset + done, copying->chunk, size);
+        status = got < 0               ? (int)got
+                 : (size_t)got != size ? ERR_PROTOCOL
+                 : follow_is_over()    ? CAIRN_CANCELLED
+                                       : stream_write(&copying->copy.writer->values, copying->chunk,
+                                                      size, copying->copy.err);
+    }
+    return status;
+}
+
+/* Sets *is_patch if the base has a part of the large value, and appends the other parts to
+ * `ranges`. */
+static int find_patch(struct copying *copying, struct span key, const struct cairn_result *found,
+                      struct buf *ranges, bool *is_patch)
+{
+    struct cairn_result old = { 0 };
+    *is_patch = false;
+    if (!copying->copy.before) {
+        return 0;
+    }
+    struct cairn_request get = make_get(CAIRN_GET, key, copying->copy.before);
+    int status = cairn_call(copying->copy.cairn, &get, &old);
+    *is_patch = status == 0 && old.meta.attributes.form == CAIRN_LARGE &&
+                changes_find_ranges(span_of(old.value, old.value_size),
+                                    span_of(found->value, found->value_size), ranges);
+    cairn_result_free(&old);
+    return status == CAIRN_NOT_FOUND || status == CAIRN_PURGED ? 0 : status;
+}
+
+static int add_large(struct copying *copying, struct span key, const struct cairn_result *found)
+{
+    struct cairn_content *content = NULL;
+    struct cairn_meta meta = found->meta;
+    struct buf packed = { 0 };
+    bool is_patch;
+    int status = find_patch(copying, key, found, &packed, &is_patch);
+    status = status ? status : cairn_content_open(copying->copy.cairn, NULL, 0, found, &content);
+    meta.size = status ? 0 : cairn_content_size(content);
+    const struct layer_range whole = { 0, meta.size };
+    const struct layer_range *ranges = is_patch && packed.size ? (void *)packed.data : &whole;
+    size_t count = is_patch ? packed.size / sizeof *ranges : 1;
+    for (size_t i = 0; i < count && status == 0; i++) {
+        status = copy_range(copying, content, ranges[i]);
+    }
+    if (status == 0) {
+        status = layer_add_written(copying->copy.writer, key, &meta, is_patch ? ranges : NULL,
+                                   is_patch ? count : 0, copying->copy.err);
+    }
+    cairn_content_close(content);
+    buf_fini(&packed);
+    return status;
+}
+
+static int add_fetched(struct copying *copying, struct span key, const struct cairn_result *found)
+{
+    if (found->status == CAIRN_PURGED) {
+        char text[PAST_KEY_TEXT_BYTES];
+        return err_set(copying->copy.err, ERR_PURGED, "%s: %s", err_info(ERR_PURGED)->text,
+                       ctl_escape(key.data, key.size, text, sizeof text));
+    }
+    if (found->status == CAIRN_NOT_FOUND) {
+        return CAIRN_SNAPSHOT_LOST; /* the same snapshot had the key */
+    }
+    return found->status ? found->status
+           : found->meta.attributes.form == CAIRN_LARGE
+               ? add_large(copying, key, found)
+               : add_value(copying, key, &found->meta, span_of(found->value, found->value_size));
+}
+
+/* --- The queue of changes */
+
+static void clear_changes(struct copying *copying)
+{
+    for (size_t i = 0; i < copying->change_count; i++) {
+        mem_free((void *)(uintptr_t)copying->changes[i].key.data);
+    }
+    copying->change_count = copying->change_bytes = 0;
+}
+
+/* Fetches the values of the queued changes, and writes the changes. */
+static int fetch(struct copying *copying)
+{
+    const struct backup_copy *copy = &copying->copy;
+    struct batch_of_gets *gets = &copying->values;
+    const struct span nothing = span_of(NULL, 0);
+    for (size_t i = 0; i < copying->change_count; i++) {
+        if (copying->changes[i].kind == LAYER_VALUE) {
+            gets->requests[gets->count++] =
+                make_get(CAIRN_GET, copying->changes[i].key, copy->snapshot);
+        }
+    }
+    int status = gets_send(gets, copy->cairn);
+    status = status == CAIRN_PURGED ? 0 : status; /* add_fetched names the key */
+    for (size_t i = 0, at = 0; i < copying->change_count && status == 0; i++) {
+        const struct change *change = &copying->changes[i];
+        if (change->kind == LAYER_GONE) {
+            status = layer_add(copy->writer, LAYER_GONE, change->key, nothing, copy->err);
+        } else if (change->kind == LAYER_NAME) {
+            status = add_value(copying, change->key, &change->name, nothing);
+        } else {
+            status = add_fetched(copying, change->key, &gets->results[at++]);
+        }
+    }
+    gets_clear(gets);
+    clear_changes(copying);
+    return status;
+}
+
+/* `meta` is the key's current metadata, or NULL if the key was deleted. */
+static int queue_change(struct copying *copying, struct span key, const struct cairn_meta *meta)
+{
+    struct change *change = &copying->changes[copying->change_count++];
+    *change =
+        (struct change){ .key = span_of(memcpy(mem_alloc(key.size), key.data, key.size), key.size),
+                         .kind = !meta                                 ? LAYER_GONE
+                                 : meta->attributes.form == CAIRN_NAME ? LAYER_NAME
+                                                                       : LAYER_VALUE };
+    if (change->kind == LAYER_NAME) {
+        change->name = *meta;
+    }
+    copying->change_bytes += meta ? meta->size : 0;
+    bool is_full = copying->change_count == FETCH_KEYS || copying->change_bytes >= FETCH_BYTES;
+    return is_full ? fetch(copying) : 0;
+}
+
+/* Adds a key to the backup's totals, or with a `sign` of -1 removes it. */
+static void count_key(struct layer_end *end, struct span key, const struct cairn_meta *meta,
+                      int sign)
+{
+    bool is_shared = span_has_prefix(key, span_of_string(CAIRN_NAMES_FOLDER));
+    end->keys += is_shared ? 0 : (uint64_t)sign;
+    end->bytes += layer_is_count(key) ? 0 : (uint64_t)sign * meta->size;
+    end->version_max = meta->version > end->version_max ? meta->version : end->version_max;
+}
+
+static struct copying *copying_new(const struct backup_copy *copy)
+{
+    struct copying *copying = MEM_NEW(struct copying);
+    copying->copy = *copy;
+    return copying;
+}
+
+static int copying_finish(struct copying *copying, int status)
+{
+    status = status ? status : fetch(copying);
+    clear_changes(copying);
+    mem_free(copying);
+    return status;
+}
+
+/* --- By a scan */
+
+static int next_known(struct copying *copying)
+{
+    int code =
+        copying->base ? backup_walk_next(copying->base, &copying->known, copying->copy.err) : 0;
+    copying->has_known = code == 1;
+    return code < 0 ? code : 0;
+}
+
+/* Records as deleted each key of the base that sorts before `key`, or all remaining ones if it is
+ * NULL. */
+static int pass_known(struct copying *copying, const struct span *key)
+{
+    int status = 0;
+    while (status == 0 && copying->has_known &&
+           (!key || span_compare(copying->known.key, *key) < 0)) {
+        status = queue_change(copying, copying->known.key, NULL);
+        status = status ? status : next_known(copying);
+    }
+    return status;
+}
+
+/* A full layer's scan returns the values, or their references. */
+static int take_first(struct copying *copying, struct span key, const struct cairn_meta *meta,
+                      const struct cairn_entry *entry)
+{
+    const struct cairn_result found = { .value = entry->value,
+                                        .value_size = entry->value_size,
+                                        .meta = *meta };
+    return add_fetched(copying, key, &found);
+}
+
+static int take_entry(struct copying *copying, const struct cairn_entry *entry)
+{
+    struct span key = span_of(entry->key, entry->key_size);
+    struct cairn_meta meta = entry->meta;
+    if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
+        return 0; /* its transaction has not committed */
+    }
+    meta.version &= ~NAME_VERSION;
+    count_key(copying->copy.end, key, &meta, 1);
+    progress_update(copying->copy.progress, copying->copy.end->keys);
+    if (!copying->base) {
+        return take_first(copying, key, &meta, entry);
+    }
+    int status = pass_known(copying, &key);
+    if (status || !copying->has_known || !span_equal(copying->known.key, key)) {
+        return status ? status : queue_change(copying, key, &meta);
+    }
+    /* A backup made by a version without hard links stores the inode's value under the link's key,
+     * possibly with the same version. The kinds must therefore match too. */
+    const struct cairn_meta *known = &copying->known.meta;
+    bool is_same = known->version == meta.version && known->time_us == meta.time_us &&
+                   known->size == meta.size &&
+                   (meta.attributes.form == CAIRN_NAME) == (copying->known.kind == LAYER_NAME);
+    status = is_same ? 0 : queue_change(copying, key, &meta);
+    return status ? status : next_known(copying);
+}
+
+int copy_by_scan(const struct backup_copy *copy, struct backup_walk *base)
+{
+    struct cairn_scan_options options = { .consistency = CAIRN_SNAPSHOT,
+                                          .snapshot = copy->snapshot,
+                                          .meta_only = base != NULL,
+                                          .references = true }; /* do not resolve hard links */
+    struct cairn_scan *scan;
+    struct cairn_entry entry;
+    int status = cairn_scan_open(copy->cairn, &options, &scan);
+    if (status) {
+        return status;
+    }
+    struct copying *copying = copying_new(copy);
+    copying->base = base;
+    status = next_known(copying);
+    while (status == 0 && (status = cairn_scan_next(scan, &entry)) == 1) {
+        status = follow_is_over() ? CAIRN_CANCELLED : take_entry(copying, &entry);
+    }
+    cairn_scan_close(scan);
+    return copying_finish(copying, status ? status : pass_known(copying, NULL));
+}
+
+/* --- By a list */
+
+static int take_listed(struct copying *copying, struct span key, struct cairn_result *old,
+                       struct cairn_result *new)
+{
+    old->meta.version &= ~NAME_VERSION;
+    new->meta.version &= ~NAME_VERSION;
+    if (old->status == 0) {
+        count_key(copying->copy.end, key, &old->meta, -1);
+    }
+    if (new->status == 0) {
+        count_key(copying->copy.end, key, &new->meta, 1);
+        return queue_change(copying, key, &new->meta);
+    }
+    return old->status == 0 ? queue_change(copying, key, NULL) : 0;
+}
+
+/* The sizes come first, because they decide how many values fit into a batch. */
+static int take_list(struct copying *copying, const struct span *keys, size_t count)
+{
+    struct batch_of_gets *gets = &copying->metas;
+    for (size_t i = 0; i < count; i++) {
+        gets->requests[gets->count++] = make_get(CAIRN_GET_META, keys[i], copying->copy.before);
+        gets->requests[gets->count++] = make_get(CAIRN_GET_META, keys[i], copying->copy.snapshot);
+    }
+    int status = gets_send(gets, copying->copy.cairn);
+    for (size_t i = 0; i < count && status == 0; i++) {
+        status = take_listed(copying, keys[i], &gets->results[2 * i], &gets->results[2 * i + 1]);
+    }
+    gets_clear(gets);
+    return status;
+}
+
+int copy_by_list(const struct backup_copy *copy, const struct changed_keys *changes)
+{
+    struct copying *copying = copying_new(copy);
+    int status = 0;
+    for (size_t at = 0; at < changes->count && status == 0; at += FETCH_KEYS) {
+        size_t count = changes->count - at < FETCH_KEYS ? changes->count - at : FETCH_KEYS;
+        progress_update(copy->progress, at);
+        status = follow_is_over() ? CAIRN_CANCELLED : take_list(copying, changes->keys + at, count);
+    }
+    return copying_finish(copying, status);
+}

@@ -1,0 +1,299 @@
+/* See backup_cycle.h. */
+#include "tools/backup/backup_cycle.h"
+
+#include <time.h>
+
+#include "client/users.h"
+#include "tools/backup/backup_copy.h"
+#include "tools/backup/ctl_fences.h"
+#include "tools/backup/ctl_settings.h"
+#include "tools/history/ctl_past.h"
+
+enum { OLD, NEW };
+/* How far this host's clock may date a layer ahead of the cluster's. */
+enum { CLOCK_LEAD_US = 60 * 1000 * 1000 };
+
+struct cycle {
+    const struct backup_source *source;
+    const struct backup_set *set;
+    const struct backup_layer *last; /* NULL if the set is empty */
+    struct cycle_result *result;
+    struct layer_head head;
+    struct layer_writer writer;
+    struct backup_walk base;
+    struct buf users, settings;
+    struct source_snapshot named[2]; /* of the last layer, and of the new one */
+    struct cairn_snapshot *before;   /* reads named[OLD]; the new snapshot is ctl->snapshot */
+};
+
+static uint64_t now_us(void)
+{
+    struct timespec time;
+    clock_gettime(CLOCK_REALTIME, &time);
+    return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
+}
+
+static bool is_following(const struct cycle *cycle)
+{
+    return cycle->source->every_us != 0;
+}
+
+static bool is_unsupported(int status)
+{
+    return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB;
+}
+
+int cycle_check_base(const struct backup_source *source, const struct backup_set *set,
+                     size_t *length, struct err *err)
+{
+    const struct backup_layer *last = &set->layers[set->count - 1];
+    size_t first = 0;
+    if (last->err.code == 0 &&
+        memcmp(last->head.cluster_id, source->cluster_id, sizeof source->cluster_id) != 0) {
+        return err_set(err, ERR_FAILED,
+                       "%s holds backups of another cluster (%s); use --full to back up this "
+                       "cluster there too",
+                       set->directory, last->head.cluster_name);
+    }
+    int code = backup_set_chain(set, set->count - 1, &first, err);
+    *length = set->count - first;
+    return code;
+}
+
+/* --- Snapshots */
+
+static int open_old_snapshot(struct cycle *cycle)
+{
+    const struct backup_layer *last = cycle->last;
+    bool is_wanted = is_following(cycle) && !cycle->head.is_full && last->end.is_complete;
+    struct source_snapshot *old = &cycle->named[OLD];
+    int status = source_keep_only(cycle->source, is_wanted ? last->head.id : 0,
+                                  is_wanted ? last->end.commit_time : 0, old);
+    if (status == 0 && old->name[0]) {
+        status = cairn_snapshot_at(ctl_open(cycle->source->ctl), old->time, &cycle->before);
+    }
+    return is_unsupported(status) && !is_following(cycle) ? 0 : status;
+}
+
+/* Whether the cluster has refused a named snapshot for a reason that a read snapshot avoids. */
+static bool needs_read_snapshot(int status)
+{
+    return is_unsupported(status) || status == CAIRN_LIMIT || status == ERR_DISK_FULL ||
+           status == ERR_STORE_FULL;
+}
+
+static int open_new_snapshot(struct cycle *cycle)
+{
+    const struct backup_source *source = cycle->source;
+    struct ctl *ctl = source->ctl;
+    struct source_snapshot *new = &cycle->named[NEW];
+    if (source->past_time != 0) {
+        new->time = source->past_time;
+        return past_open_time(ctl, new->time);
+    }
+    int status = source_create_snapshot(source, cycle->head.id, new);
+    if (needs_read_snapshot(status) && !is_following(cycle)) {
+        *new = (struct source_snapshot){ 0 };
+        return cairn_snapshot_open(ctl_open(ctl), ctl->timeout_ms, &ctl->snapshot);
+    }
+    return status ? status : past_open_time(ctl, new->time);
+}
+
+/* The dates of --follow decide which layers are merged, and which ones a standby applies. So they
+ * never fall, and one clock that jumps ahead cannot make all earlier layers look expired. */
+static void choose_date(struct cycle *cycle)
+{
+    struct layer_end *end = &cycle->result->end;
+    const struct backup_set *set = cycle->set;
+    end->commit_time = cycle->named[NEW].time;
+    end->is_past = cycle->source->past_time != 0;
+    end->snapshot_us = end->is_past ? cycle->source->past_us : now_us();
+    if (is_following(cycle)) {
+        uint64_t most_us = cycle->named[NEW].date_us + CLOCK_LEAD_US;
+        uint64_t least_us =
+            set->backup_count ? set->layers[set->backups[set->backup_count - 1]].end.snapshot_us + 1
+                              : 0;
+        end->snapshot_us = end->snapshot_us < most_us ? end->snapshot_us : most_us;
+        end->snapshot_us = end->snapshot_us > least_us ? end->snapshot_us : least_us;
+    }
+    if (!end->is_past && cycle->head.begun_us > end->snapshot_us) {
+        cycle->head.begun_us = end->snapshot_us; /* or readers take it for a backup of the past */
+    }
+}
+
+/* --- The layer */
+
+static int add_unless_empty(struct cycle *cycle, enum layer_kind kind, const struct buf *body)
+{
+    return body->size == 0 ? 0
+                           : layer_add(&cycle->writer, kind, span_of(NULL, 0), buf_span(body),
+                                       &cycle->result->err);
+}
+
+/* Only an administrator or a backup user may read the user list, so this also stops other users.
+ * They cannot see all keys, and would make a partial backup without noticing. */
+static int read_front(struct cycle *cycle)
+{
+    uint64_t version;
+    int status = users_read(ctl_open(cycle->source->ctl), false, &cycle->users, &version);
+    return status ? status : settings_read_cluster(cycle->source->ctl, &cycle->settings);
+}
+
+static int begin_layer(struct cycle *cycle)
+{
+    struct cycle_result *result = cycle->result;
+    int code = backup_set_next_number(cycle->set, &result->number, &result->err);
+    code = code ? code
+                : layer_create(&cycle->writer, cycle->set->directory, result->number, &cycle->head,
+                               &result->err);
+    code = code ? code : add_unless_empty(cycle, LAYER_USERS, &cycle->users);
+    return code ? code : add_unless_empty(cycle, LAYER_SETTINGS, &cycle->settings);
+}
+
+/* Returns 1 if the journal has given all changed keys, 0 if a scan is needed, or an error. */
+static int list_changes(struct cycle *cycle, struct changed_keys *changes)
+{
+    if (!cycle->before) {
+        return 0;
+    }
+    int status = changes_list(ctl_open(cycle->source->ctl), cycle->named[OLD].time,
+                              cycle->named[NEW].time, changes);
+    if (status == CAIRN_NO_HISTORY) { /* the snapshot has just expired, or a recovery has cut it */
+        source_remove_snapshot(cycle->source, &cycle->named[OLD]);
+        cycle->named[OLD] = (struct source_snapshot){ 0 };
+        cairn_snapshot_close(cycle->before);
+        cycle->before = NULL;
+    }
+    if (status != 0) {
+        changes_fini(changes);
+    }
+    return status == 0 ? 1 : status == CAIRN_NO_HISTORY || status == CAIRN_LIMIT ? 0 : status;
+}
+
+static int add_keys(struct cycle *cycle)
+{
+    struct cycle_result *result = cycle->result;
+    struct changed_keys changes = { 0 };
+    struct progress progress;
+    int status = list_changes(cycle, &changes);
+    result->is_scanned = status == 0;
+    if (result->is_scanned && !cycle->head.is_full) {
+        status = backup_walk_open(&cycle->base, cycle->set, cycle->set->count - 1, &result->err);
+    }
+    backup_set_release(cycle->set);
+    if (status < 0) {
+        return status;
+    }
+    const struct backup_copy copy = { .cairn = ctl_open(cycle->source->ctl),
+                                      .snapshot = cycle->source->ctl->snapshot,
+                                      .before = cycle->before,
+                                      .writer = &cycle->writer,
+                                      .end = &result->end,
+                                      .progress = &progress,
+                                      .err = &result->err };
+    progress_begin(&progress, "backing up", "keys",
+                   result->is_scanned ? cycle->source->key_estimate : changes.count);
+    if (result->is_scanned) {
+        status = copy_by_scan(&copy, cycle->head.is_full ? NULL : &cycle->base);
+    } else {
+        result->end.keys = cycle->last->end.keys;
+        result->end.bytes = cycle->last->end.bytes;
+        result->end.version_max = cycle->last->end.version_max;
+        status = copy_by_list(&copy, &changes);
+    }
+    progress_end(&progress);
+    changes_fini(&changes);
+    return status;
+}
+
+/* Runs after the keys were read. By then every transaction of the snapshot has been applied, with
+ * its fences. */
+static int add_fences(struct cycle *cycle)
+{
+    struct ctl *ctl = cycle->source->ctl;
+    struct fences fences = { .is_known = true };
+    int status =
+        is_following(cycle) ? fences_list_cluster(ctl, &fences) : fences_read_cluster(ctl, &fences);
+    cycle->result->lacks_fences = status == CAIRN_UNSUPPORTED;
+    status = status ? status : fences_write_layer(&fences, &cycle->writer, &cycle->result->err);
+    fences_fini(&fences);
+    return cycle->result->lacks_fences ? 0 : status;
+}
+
+static int fill_layer(struct cycle *cycle)
+{
+    int status = layer_new_id(&cycle->head.id, &cycle->result->err);
+    status = status ? status : read_front(cycle);
+    status = status ? status : open_old_snapshot(cycle);
+    status = status ? status : open_new_snapshot(cycle);
+    if (status != 0) {
+        return status;
+    }
+    choose_date(cycle);
+    status = begin_layer(cycle);
+    status = status ? status : add_keys(cycle);
+    status = status ? status : add_fences(cycle);
+    if (status == 0 && cycle->named[NEW].name[0]) {
+        status = source_check_snapshots(cycle->source, cycle->named, 2); /* C1 */
+    }
+    return status;
+}
+
+/* Records the text of an error, before further calls replace it. */
+static int note_error(struct cycle *cycle, int status)
+{
+    struct cycle_result *result = cycle->result;
+    result->is_local = result->err.code != 0;
+    if (status == 0 || result->is_local) {
+        return status;
+    }
+    if (cycle->named[NEW].name[0] &&
+        (status == CAIRN_NO_HISTORY || status == CAIRN_SNAPSHOT_LOST)) {
+        return err_set(&result->err, CAIRN_SNAPSHOT_LOST,
+                       "the backup's snapshot has expired or was removed; if a backup takes that "
+                       "long, raise --expire");
+    }
+    return source_describe_error(cycle->source, status, &result->err);
+}
+
+static int commit(struct cycle *cycle, int status)
+{
+    struct cycle_result *result = cycle->result;
+    bool has_progress = !cycle->before && cycle->writer.added + cycle->writer.gone > 0; /* C3 */
+    if (result->is_local || (status != 0 && !has_progress)) {
+        return status;
+    }
+    result->end.is_complete = status == 0;
+    int code = layer_finish(&cycle->writer, &result->end, &result->err);
+    result->is_local = code != 0;
+    result->file_bytes = cycle->writer.is_there ? layer_file_bytes(&cycle->writer) : 0;
+    return code ? code : status;
+}
+
+int cycle_run(const struct backup_source *source, const struct backup_set *set, bool is_full,
+              struct cycle_result *result)
+{
+    const struct backup_layer *last = set->count ? &set->layers[set->count - 1] : NULL;
+    struct cycle cycle = { .source = source, .set = set, .last = last, .result = result };
+    struct layer_head *head = &cycle.head;
+    *result = (struct cycle_result){ .end.has_counts = true };
+    head->is_full = is_full || !last;
+    head->is_followed = is_following(&cycle);
+    head->is_format_2 = head->is_followed || (!head->is_full && last->head.is_format_2);
+    head->before = last ? last->head.id : 0;
+    head->begun_us = now_us();
+    memcpy(head->cluster_id, source->cluster_id, sizeof head->cluster_id);
+    memcpy(head->cluster_name, source->cluster_name, sizeof head->cluster_name);
+
+    int status = commit(&cycle, note_error(&cycle, fill_layer(&cycle)));
+
+    cairn_snapshot_close(source->ctl->snapshot);
+    source->ctl->snapshot = NULL;
+    cairn_snapshot_close(cycle.before);
+    layer_writer_fini(&cycle.writer);
+    backup_walk_fini(&cycle.base);
+    buf_fini(&cycle.users);
+    buf_fini(&cycle.settings);
+    source_remove_snapshot(source, &cycle.named[status == 0 && head->is_followed ? OLD : NEW]);
+    return status;
+}

@@ -1,0 +1,47 @@
+/* A cycle adds one layer to a backup directory. `cairn backup` runs cycles until one completes a
+ * backup, and with --follow it runs one in every interval:
+ *
+ *   1. Read the users and the settings.
+ *   2. Create a named snapshot of all keys (backup_source.h).
+ *   3. Copy the keys that differ from the last layer (backup_copy.h), and then the fences.
+ *   4. Check that the snapshots that were read still exist, and commit the layer.
+ *   5. Remove the last layer's snapshot. Without --follow, remove the new one too.
+ *
+ * Invariants
+ * C1  A layer that completes a backup gives exactly the state of its snapshot. Without step 4, a
+ *     history rule could answer in place of a removed snapshot, and omit its excluded keys.
+ * C2  The journal and patches are used only if the last layer is complete and its snapshot exists.
+ *     Otherwise the cycle scans all metadata, which still gives an incremental layer.
+ * C3  A scan that ends early commits what it has, as a layer that completes no backup, so that the
+ *     next cycle need not fetch those values again. A cycle with a snapshot of the last layer
+ *     commits nothing then, because the next one would lose that snapshot by C2.
+ *
+ * A single backup uses a read snapshot if the cluster cannot create a named one that expires. */
+#ifndef TOOLS_BACKUP_CYCLE_H
+#define TOOLS_BACKUP_CYCLE_H
+
+#include "tools/backup/backup_set.h"
+#include "tools/backup/backup_source.h"
+
+struct cycle_result {
+    uint32_t number;
+    struct layer_end end;
+    uint64_t file_bytes; /* the size of the layer's files; 0 if none was committed */
+    bool is_scanned;     /* the cycle has read the metadata of all keys */
+    bool lacks_fences;   /* the cluster could not list them */
+    bool is_local;       /* the error is not the cluster's, but usually the directory's */
+    struct err err;
+};
+
+/* Returns 0 if an incremental layer can be added to a set that is not empty. Otherwise returns
+ * ERR_FAILED for the backups of another cluster, or an error of backup_set_chain. *length is the
+ * number of layers that it would depend on. */
+int cycle_check_base(const struct backup_source *source, const struct backup_set *set,
+                     size_t *length, struct err *err);
+
+/* The directory must be locked, and `set` must be current. Releases the set's shared lock. Returns
+ * 0 if the layer completes a backup. Otherwise returns a status, with its text in result->err. */
+int cycle_run(const struct backup_source *source, const struct backup_set *set, bool is_full,
+              struct cycle_result *result);
+
+#endif

@@ -1,0 +1,178 @@
+/* See backup_source.h. */
+#include "tools/backup/backup_source.h"
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "base/hash.h"
+#include "health/cluster_view.h"
+
+#define NAME_PREFIX "backup-"
+
+enum { ID_AT = sizeof NAME_PREFIX - 1 + 9, REMOVE_TIMEOUT_MS = 3000 };
+
+static uint64_t count_keys(const json_t *cluster)
+{
+    uint64_t count = 0;
+    size_t i, j;
+    json_t *node, *group;
+    json_array_foreach(json_object_get(cluster, "nodes"), i, node)
+    {
+        json_array_foreach(json_object_get(node, "groups"), j, group)
+        {
+            bool is_counted = strcmp(cluster_text(group, "role"), "leader") == 0 &&
+                              cluster_number(group, "group") != 0;
+            count += is_counted ? (uint64_t)cluster_number(group, "keys") : 0;
+        }
+    }
+    return count;
+}
+
+int source_identify(struct backup_source *source)
+{
+    char *text;
+    int status = cairn_status_json(ctl_open(source->ctl), NULL, &text);
+    if (status) {
+        return status;
+    }
+    json_t *cluster = json_loads(text, 0, NULL);
+    free(text);
+    const char *id = cluster_text(cluster, "cluster_id");
+    for (size_t i = 0; i < sizeof source->cluster_id && strlen(id) >= 2 * (i + 1); i++) {
+        char digits[3] = { id[2 * i], id[2 * i + 1], 0 };
+        source->cluster_id[i] = (uint8_t)strtoul(digits, NULL, 16);
+    }
+    snprintf(source->cluster_name, sizeof source->cluster_name, "%s",
+             cluster_text(cluster, "cluster_name"));
+    source->key_estimate = count_keys(cluster);
+    json_decref(cluster);
+    return 0;
+}
+
+void source_name(struct backup_source *source)
+{
+    enum { PATH_SHOWN = BACKUP_NAME_BYTES_MAX - HOST_NAME_MAX - 1 };
+    char host[HOST_NAME_MAX + 1] = "";
+    char *resolved = realpath(source->directory, NULL);
+    const char *path = resolved ? resolved : source->directory;
+    size_t size = strlen(path);
+    gethostname(host, HOST_NAME_MAX);
+    source->tag = hash_crc32c(hash_crc32c(0, host, strlen(host)), path, size);
+    /* Long paths differ at their ends. */
+    snprintf(source->name, sizeof source->name, "%s:%.*s", host, PATH_SHOWN,
+             path + (size > PATH_SHOWN ? size - PATH_SHOWN : 0));
+    free(resolved);
+}
+
+static void format_name(const struct backup_source *source, uint64_t layer_id,
+                        char out[SOURCE_SNAPSHOT_NAME_BYTES])
+{
+    snprintf(out, SOURCE_SNAPSHOT_NAME_BYTES, NAME_PREFIX "%08" PRIx32 "-%016" PRIx64, source->tag,
+             layer_id);
+}
+
+int source_create_snapshot(const struct backup_source *source, uint64_t layer_id,
+                           struct source_snapshot *out)
+{
+    struct cairn_history_report *report = NULL;
+    format_name(source, layer_id, out->name);
+    int status = snapshot_create_expiring(ctl_open(source->ctl), out->name, span_of(NULL, 0),
+                                          source->life_us, &report);
+    if (status == 0) {
+        out->time = report->time;
+        out->date_us = report->snapshot_count > 0 ? report->snapshots[0].created_us : 0;
+        free(report);
+    }
+    return status;
+}
+
+static int list(const struct backup_source *source, struct cairn_history_report **out)
+{
+    const struct cairn_rules_options options = { .is_unmeasured = true };
+    return cairn_history_rules(ctl_open(source->ctl), &options, out);
+}
+
+static void remove_named(const struct backup_source *source, const char *name)
+{
+    struct cairn_history_report *report = NULL;
+    const struct cairn_history_request request = { .verb = CAIRN_HISTORY_SNAPSHOT_REMOVE,
+                                                   .name = name,
+                                                   .timeout_ms = REMOVE_TIMEOUT_MS };
+    if (cairn_history_call(ctl_open(source->ctl), &request, &report) == 0) {
+        free(report);
+    }
+}
+
+void source_remove_snapshot(const struct backup_source *source,
+                            const struct source_snapshot *snapshot)
+{
+    if (snapshot->name[0]) {
+        remove_named(source, snapshot->name);
+    }
+}
+
+int source_keep_only(const struct backup_source *source, uint64_t layer_id, uint64_t time,
+                     struct source_snapshot *out)
+{
+    struct cairn_history_report *report;
+    char wanted[SOURCE_SNAPSHOT_NAME_BYTES];
+    *out = (struct source_snapshot){ 0 };
+    int status = list(source, &report);
+    if (status != 0) {
+        return status;
+    }
+    format_name(source, layer_id, wanted);
+    for (size_t i = 0; i < report->snapshot_count; i++) {
+        const struct cairn_named_snapshot *found = &report->snapshots[i];
+        if (strlen(found->name) != strlen(wanted) || found->prefix_size != 0) {
+            continue;
+        }
+        /* The tag differs if the directory has been moved. */
+        if (layer_id != 0 && found->time == time &&
+            strcmp(found->name + ID_AT, wanted + ID_AT) == 0) {
+            memcpy(out->name, found->name, strlen(wanted) + 1);
+            out->time = time;
+        } else if (strncmp(found->name, wanted, ID_AT) == 0) {
+            remove_named(source, found->name);
+        }
+    }
+    free(report);
+    return 0;
+}
+
+int source_check_snapshots(const struct backup_source *source,
+                           const struct source_snapshot *snapshots, size_t count)
+{
+    struct cairn_history_report *report;
+    int status = list(source, &report);
+    if (status != 0) {
+        return status;
+    }
+    for (size_t i = 0; i < count; i++) {
+        bool is_there = snapshots[i].name[0] == '\0';
+        for (size_t j = 0; j < report->snapshot_count && !is_there; j++) {
+            is_there = report->snapshots[j].time == snapshots[i].time &&
+                       strcmp(report->snapshots[j].name, snapshots[i].name) == 0;
+        }
+        status = is_there ? status : CAIRN_SNAPSHOT_LOST;
+    }
+    free(report);
+    return status;
+}
+
+int source_report(const struct backup_source *source, uint64_t time)
+{
+    int status = backup_record_report(ctl_open(source->ctl), source->name, time, source->every_us);
+    return status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB ? 0 : status;
+}
+
+int source_describe_error(const struct backup_source *source, int status, struct err *err)
+{
+    if (status == 0) {
+        return 0;
+    }
+    const char *text = cairn_last_error(ctl_open(source->ctl)), *plain = cairn_error(status)->text;
+    return err_set(err, status, "%s", strncmp(text, plain, strlen(plain)) == 0 ? text : plain);
+}

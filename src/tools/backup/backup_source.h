@@ -1,0 +1,68 @@
+/* The cluster that a backup is taken from: its identity, the named snapshots that the backup keeps
+ * in it, and the report of each finished layer.
+ *
+ * A layer is read from a snapshot of all keys named "backup-TAG-ID". ID is the layer's id. TAG is a
+ * hash of the host and the directory, by which a later run finds what a killed one has left. Every
+ * such snapshot expires, so nothing stays if no run follows.
+ *
+ * The functions return 0 or a status, whose details cairn_last_error has. */
+#ifndef TOOLS_BACKUP_SOURCE_H
+#define TOOLS_BACKUP_SOURCE_H
+
+#include "client/history/schedules.h"
+#include "tools/backup/backup_layer.h"
+#include "tools/cli/ctl.h"
+
+enum { SOURCE_SNAPSHOT_NAME_BYTES = 40 };
+
+struct backup_source {
+    struct ctl *ctl;
+    const char *directory;
+    uint64_t life_us;  /* of a snapshot */
+    uint64_t every_us; /* the interval of --follow; 0 for a single backup */
+    /* --at: the commit time and its date. Both are 0 for a backup of the present. */
+    uint64_t past_time, past_us;
+
+    /* Set by source_identify: */
+    uint8_t cluster_id[16];
+    char cluster_name[65];
+    uint64_t key_estimate;
+
+    /* Set by source_name: */
+    char name[BACKUP_NAME_BYTES_MAX + 1]; /* "HOST:/directory" */
+    uint32_t tag;
+};
+
+struct source_snapshot {
+    char name[SOURCE_SNAPSHOT_NAME_BYTES]; /* empty: there is none */
+    uint64_t time, date_us;
+};
+
+int source_identify(struct backup_source *source);
+/* The directory must exist. */
+void source_name(struct backup_source *source);
+
+/* Creates the snapshot for a layer. out->name is set even after an error, because the snapshot may
+ * exist then. */
+int source_create_snapshot(const struct backup_source *source, uint64_t layer_id,
+                           struct source_snapshot *out);
+/* Finds the snapshot of the layer with this id and commit time, and removes all others of this
+ * backup. With id 0 it only removes. */
+int source_keep_only(const struct backup_source *source, uint64_t layer_id, uint64_t time,
+                     struct source_snapshot *out);
+/* Returns CAIRN_SNAPSHOT_LOST unless all of these snapshots that have a name still exist. */
+int source_check_snapshots(const struct backup_source *source,
+                           const struct source_snapshot *snapshots, size_t count);
+/* Tries for a short time, and ignores errors. Accepts a snapshot without a name. */
+void source_remove_snapshot(const struct backup_source *source,
+                            const struct source_snapshot *snapshot);
+
+/* Tells the cluster that the directory has the state at this commit time. Nodes that are too old
+ * for that are no error. */
+int source_report(const struct backup_source *source, uint64_t time);
+
+/* Sets `err` to a status of the cluster and the details of the last error, unless it is 0. Returns
+ * the status. */
+int source_describe_error(const struct backup_source *source, int status, struct err *err);
+
+#endif

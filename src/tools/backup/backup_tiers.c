@@ -1,0 +1,169 @@
+/* See backup_tiers.h. */
+#include "tools/backup/backup_tiers.h"
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "base/units.h"
+
+static const uint64_t age_ms_max = 100ULL * 366 * 24 * 3600 * 1000;
+
+/* --- Parsing */
+
+static bool parse_duration(const char *text, uint64_t *us)
+{
+    uint64_t ms;
+    if (!units_parse_ms(text, 0, &ms) || units_ms_warning(text, 0) || ms < 1000 ||
+        ms > age_ms_max) {
+        return false;
+    }
+    *us = ms * 1000;
+    return true;
+}
+
+static int parse_tier(char *text, struct tiers *tiers, struct err *err)
+{
+    struct tier tier = { 0 };
+    char *age = strchr(text, ':');
+    if (tiers->count == TIERS_MAX) {
+        return err_set(err, ERR_USAGE, "it has more than %d tiers", TIERS_MAX);
+    }
+    if (age) {
+        *age++ = '\0';
+    }
+    if (!age || !parse_duration(age, &tier.age_us) ||
+        !(tiers->count == 0 ? strcmp(text, "all") == 0 : parse_duration(text, &tier.step_us))) {
+        return err_set(err, ERR_USAGE,
+                       "expected all:AGE and then any number of STEP:AGE, in durations of at least "
+                       "1s, such as " TIERS_DEFAULT);
+    }
+    const struct tier *finer = tiers->count ? &tiers->items[tiers->count - 1] : NULL;
+    if (finer && (tier.age_us <= finer->age_us || tier.step_us > tier.age_us)) {
+        return err_set(err, ERR_USAGE, "the age %.20s must exceed its step and the age before it",
+                       age);
+    }
+    if (finer && finer->step_us != 0 && tier.step_us % finer->step_us != 0) {
+        return err_set(err, ERR_USAGE, "the step %.20s must be a multiple of the step before it",
+                       text);
+    }
+    tiers->items[tiers->count++] = tier;
+    return 0;
+}
+
+static uint64_t grace_us(const struct tiers *tiers)
+{
+    return tiers->items[tiers->count - 1].age_us / 4;
+}
+
+/* A tier keeps its layers until their whole period of the next tier is due. */
+static uint64_t count_layers(const struct tiers *tiers, size_t index, uint64_t every_us)
+{
+    const struct tier *tier = &tiers->items[index];
+    uint64_t span_us = tier->age_us - (index > 0 ? tier[-1].age_us : 0) +
+                       (index + 1 < tiers->count ? tier[1].step_us : grace_us(tiers));
+    return span_us / (tier->step_us > every_us ? tier->step_us : every_us) + 2;
+}
+
+int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct err *err)
+{
+    char *copy = mem_strdup(text), *rest = copy;
+    uint64_t layers = 1;
+    int code = 0;
+    *out = (struct tiers){ 0 };
+    while (code == 0 && rest) {
+        code = parse_tier(strsep(&rest, ","), out, err);
+    }
+    mem_free(copy);
+    for (size_t i = 0; i < out->count; i++) {
+        layers += count_layers(out, i, every_us);
+    }
+    if (code == 0 && layers > TIERS_LAYERS_MAX) {
+        return err_set(err, ERR_USAGE,
+                       "it would keep %llu layers, and the limit is %d; add a coarser tier",
+                       (unsigned long long)layers, TIERS_LAYERS_MAX);
+    }
+    out->layers_max = layers;
+    out->young_max = code == 0 ? 2 * count_layers(out, 0, every_us) : 0;
+    return code;
+}
+
+/* --- Planning */
+
+static bool is_mergeable(const struct backup_layer *layer, const struct backup_layer *with)
+{
+    return layer->err.code == 0 && layer->head.is_followed &&
+           memcmp(layer->head.cluster_id, with->head.cluster_id, sizeof with->head.cluster_id) == 0;
+}
+
+/* Returns the first of the layers up to `last` that can be merged with it and are not dated before
+ * `since_us`. A layer that completes no backup belongs to the one after it. */
+static size_t reach_back(const struct backup_set *set, size_t last, uint64_t since_us)
+{
+    size_t first = last;
+    while (first > 0) {
+        const struct backup_layer *layer = &set->layers[first - 1], *next = layer + 1;
+        if (!is_mergeable(layer, &set->layers[last]) ||
+            (next->head.before != layer->head.id && !next->head.is_full) ||
+            (layer->end.is_complete && layer->end.snapshot_us < since_us)) {
+            break;
+        }
+        first--;
+    }
+    return first;
+}
+
+/* Returns the start of the longest period around `date_us` that is due, or UINT64_MAX. */
+static uint64_t find_period(const struct tiers *tiers, uint64_t date_us, uint64_t now_us)
+{
+    for (size_t i = tiers->count; i-- > 1;) {
+        uint64_t step_us = tiers->items[i].step_us, start_us = date_us - date_us % step_us;
+        if (start_us + step_us + tiers->items[i - 1].age_us <= now_us) {
+            return start_us;
+        }
+    }
+    return UINT64_MAX;
+}
+
+static bool find_expired(const struct tiers *tiers, const struct backup_set *set, size_t last,
+                         uint64_t now_us, struct tiers_merge *out)
+{
+    uint64_t age_us = tiers->items[tiers->count - 1].age_us;
+    if (set->layers[last].end.snapshot_us + age_us > now_us) {
+        return false;
+    }
+    *out = (struct tiers_merge){ reach_back(set, last, 0), last, true };
+    return out->first < last &&
+           set->layers[out->first + 1].end.snapshot_us + age_us + grace_us(tiers) <= now_us;
+}
+
+bool tiers_find_merge(const struct tiers *tiers, const struct backup_set *set, size_t limit,
+                      struct tiers_merge *out)
+{
+    CHECK(limit <= set->count);
+    if (set->backup_count == 0) {
+        return false;
+    }
+    size_t newest = set->backups[set->backup_count - 1];
+    uint64_t now_us = set->layers[newest].end.snapshot_us;
+    for (size_t last = limit < newest ? limit : newest; last-- > 0;) {
+        const struct backup_layer *layer = &set->layers[last];
+        if (!is_mergeable(layer, layer) || !layer->end.is_complete) {
+            continue;
+        }
+        if (find_expired(tiers, set, last, now_us, out)) {
+            return true;
+        }
+        uint64_t since_us = find_period(tiers, layer->end.snapshot_us, now_us);
+        if (since_us == UINT64_MAX && newest - last > tiers->young_max) {
+            since_us = now_us - tiers->items[0].age_us; /* the dates stand still */
+        }
+        *out = (struct tiers_merge){ reach_back(set, last, since_us), last, false };
+        /* A full layer would be copied for every tier. It stays until it has expired. */
+        for (size_t i = out->first; i < last; i++) {
+            out->first = set->layers[i].head.is_full ? i + 1 : out->first;
+        }
+        if (out->first < last && !layer->head.is_full) {
+            return true;
+        }
+    }
+    return false;
+}

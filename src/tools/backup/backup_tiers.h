@@ -1,0 +1,53 @@
+/* Decides which layers of `cairn backup --follow` are merged (backup_merge.h), so that their number
+ * stays bounded. It reads no file and no clock.
+ *
+ * A policy such as "all:5min,1min:1h,1h:2d,1d:30d" has tiers of a step and an age. Each layer falls
+ * into the first tier whose age it has not reached, measured from the newest layer. Within a tier,
+ * time is cut at multiples of the step since 1970, and only the last layer of each such period
+ * stays. A period is merged once it has entered the tier entirely, so a value is copied once for
+ * each tier.
+ *
+ * The layers beyond the last tier are merged into one full layer. That copies all keys, so it waits
+ * until the oldest incremental one among them is a quarter older than the policy asks.
+ *
+ * The newest layer is never merged: the next one builds on it, and it makes releases before 0.3.0
+ * refuse the directory. Neither are the layers of single backups. */
+#ifndef TOOLS_BACKUP_TIERS_H
+#define TOOLS_BACKUP_TIERS_H
+
+#include "tools/backup/backup_set.h"
+
+#define TIERS_DEFAULT "all:5min,1min:1h,1h:2d,1d:30d"
+
+enum {
+    TIERS_MAX = 8,
+    TIERS_LAYERS_MAX = 1000, /* that a policy may keep; a restore opens them all */
+};
+
+struct tier {
+    uint64_t step_us; /* 0 in the first tier, which keeps all layers */
+    uint64_t age_us;
+};
+
+struct tiers {
+    struct tier items[TIERS_MAX];
+    size_t count;
+    size_t layers_max; /* the most layers that remain when nothing is left to merge */
+    size_t young_max;  /* the most in the first tier, even if their dates are wrong */
+};
+
+/* `every_us` is the interval between layers. Returns 0, or ERR_USAGE with the reason. */
+int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct err *err);
+
+/* Indexes into set->layers, with first < last. */
+struct tiers_merge {
+    size_t first, last;
+    bool is_full;
+};
+
+/* Finds the newest merge that is due among the layers below index `limit`. Returns false if there
+ * is none. Repeat the call with out->first as the limit to get the others. */
+bool tiers_find_merge(const struct tiers *tiers, const struct backup_set *set, size_t limit,
+                      struct tiers_merge *out);
+
+#endif

@@ -1,0 +1,238 @@
+/* See ctl_backup_follow.h. */
+#include "tools/backup/ctl_backup_follow.h"
+
+#include <time.h>
+#include <unistd.h>
+
+#include "base/units.h"
+#include "tools/backup/backup_cycle.h"
+#include "tools/backup/backup_merger.h"
+#include "tools/watch/ctl_follow.h"
+
+enum {
+    TICK_US = 100 * 1000,
+    RETRY_US = 1000 * 1000,
+    /* A merge that fails may have copied a lot, so it rests this many times as long as it ran. */
+    MERGE_REST_FACTOR = 10,
+};
+
+struct follower {
+    struct backup_source *source;
+    struct tiers tiers;
+    bool is_identified;
+    bool needs_full;       /* until a full layer has been committed */
+    uint32_t damaged;      /* as in struct merger_result, until a cycle has considered it */
+    struct merger *merger; /* NULL between passes */
+    uint64_t merge_begun_us, merge_next_us;
+    struct err failure, merge_failure, report_failure; /* each as it was printed last */
+};
+
+static uint64_t read_clock_us(clockid_t clock)
+{
+    struct timespec time;
+    clock_gettime(clock, &time);
+    return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
+}
+
+/* Prints an error, unless it is the one that was printed last. A code of 0 ends the repetition. */
+static void warn_once(struct err *last, const struct err *err, const char *doing)
+{
+    if (err->code != 0 && (err->code != last->code || strcmp(err->text, last->text) != 0)) {
+        ctl_warn("%s: %s; trying again", doing, err->text);
+    }
+    *last = *err;
+}
+
+/* --- Merging */
+
+static void collect_merger(struct follower *follower)
+{
+    struct merger_result result;
+    if (!follower->merger || !merger_take_result(follower->merger, &result)) {
+        return;
+    }
+    uint64_t now_us = read_clock_us(CLOCK_MONOTONIC);
+    follower->merger = NULL;
+    follower->damaged = result.damaged;
+    follower->merge_next_us =
+        result.err.code ? now_us + MERGE_REST_FACTOR * (now_us - follower->merge_begun_us) : 0;
+    warn_once(&follower->merge_failure, &result.err, "cannot merge old backups");
+}
+
+/* Replaced layers stay as long as the first tier lasts, which gives a copy of the directory time to
+ * get their replacement. */
+static void start_merger(struct follower *follower)
+{
+    uint64_t now_us = read_clock_us(CLOCK_MONOTONIC);
+    if (follower->merger || now_us < follower->merge_next_us) {
+        return;
+    }
+    int64_t before_us = (int64_t)(read_clock_us(CLOCK_REALTIME) - follower->tiers.items[0].age_us);
+    follower->merge_begun_us = now_us;
+    follower->merger = merger_start(follower->source->directory, &follower->tiers, before_us);
+    if (!follower->merger) {
+        struct err err;
+        err_set(&err, ERR_NO_MEMORY, "no thread could be started");
+        warn_once(&follower->merge_failure, &err, "cannot merge old backups");
+    }
+}
+
+/* --- Cycles */
+
+static void print_layer(const struct follower *follower, const struct cycle_result *result)
+{
+    const struct layer_end *end = &result->end;
+    char when[40], files[UNITS_TEXT_BYTES];
+    ctl_format_time((int64_t)end->snapshot_us, when);
+    if (ctl_is_json(follower->source->ctl)) {
+        ctl_print_json(json_pack("{s:I, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:b, s:b}", "number",
+                                 (json_int_t)result->number, "moment", when, "keys",
+                                 (json_int_t)end->keys, "bytes", (json_int_t)end->bytes, "changed",
+                                 (json_int_t)end->added, "gone", (json_int_t)end->gone,
+                                 "bytes_added", (json_int_t)layer_bytes_added(end), "bytes_written",
+                                 (json_int_t)result->file_bytes, "has_fences",
+                                 !result->lacks_fences, "scanned", result->is_scanned),
+                       false);
+    } else {
+        printf("backup %u of %s: %llu keys; %llu changed, %llu gone; %s written to disk%s\n",
+               result->number, when, (unsigned long long)end->keys, (unsigned long long)end->added,
+               (unsigned long long)end->gone, units_format_bytes(result->file_bytes, files),
+               result->is_scanned ? "; scanned all keys" : "");
+    }
+    fflush(stdout);
+}
+
+static void start_anew(struct follower *follower, const char *reason)
+{
+    ctl_warn("%s; taking a full backup (`cairn verify` lists the damaged ones)", reason);
+    follower->needs_full = true;
+}
+
+/* Sets needs_full if the last layer is no sound base. */
+static int check_base(struct follower *follower, const struct backup_set *set, struct err *err)
+{
+    size_t length = 0;
+    uint32_t damaged = follower->damaged;
+    follower->damaged = 0;
+    if (set->count == 0 || follower->needs_full) {
+        return 0;
+    }
+    int code = cycle_check_base(follower->source, set, &length, err);
+    if (code == ERR_CORRUPT) {
+        start_anew(follower, err->text);
+        return 0;
+    }
+    if (code == 0 && damaged >= set->layers[set->count - length].number) {
+        start_anew(follower, follower->merge_failure.text);
+    }
+    return code;
+}
+
+static int run_cycle(struct follower *follower, struct cycle_result *result)
+{
+    struct backup_source *source = follower->source;
+    struct backup_set set = { .lock = -1 };
+    *result = (struct cycle_result){ 0 };
+    int status = follower->is_identified ? 0 : source_identify(source);
+    if (status != 0) {
+        return source_describe_error(source, status, &result->err);
+    }
+    follower->is_identified = true;
+    status = backup_set_read(&set, source->directory, true, &result->err);
+    status = status ? status : check_base(follower, &set, &result->err);
+    result->is_local = status != 0;
+    status = status ? status : cycle_run(source, &set, follower->needs_full, result);
+    backup_set_fini(&set);
+    follower->needs_full &= result->file_bytes == 0;
+    if (status == ERR_CORRUPT && result->is_local && !follower->needs_full) {
+        start_anew(follower, result->err.text);
+    }
+    return status;
+}
+
+static void report(struct follower *follower, const struct cycle_result *result)
+{
+    struct err err = { 0 };
+    int status = source_report(follower->source, result->end.commit_time);
+    source_describe_error(follower->source, status, &err);
+    warn_once(&follower->report_failure, &err, "cannot report the backup to the cluster");
+}
+
+/* A directory that is missing is permanent, because its lock is gone with it. */
+static bool is_permanent(const struct cycle_result *result, int status)
+{
+    if (result->is_local) {
+        return status != ERR_IO && status != ERR_CORRUPT && status != ERR_PURGED;
+    }
+    return !cairn_error(status)->is_retryable && status != CAIRN_SNAPSHOT_LOST &&
+           status != CAIRN_UNKNOWN_OUTCOME && status != CAIRN_PURGED && status != CAIRN_LIMIT &&
+           status != CAIRN_CORRUPT && status != ERR_IO;
+}
+
+static int fail(const struct cycle_result *result, int status)
+{
+    if (!result->is_local && (status == CAIRN_UNSUPPORTED || status == ERR_UNKNOWN_VERB)) {
+        return ctl_fail(CAIRN_UNSUPPORTED, "--follow needs Cairn 0.3.0 on all nodes; until then, "
+                                           "run `cairn backup` without it");
+    }
+    return ctl_fail(status, "%s", result->err.text);
+}
+
+static void wait_until(struct follower *follower, uint64_t until_us)
+{
+    for (;;) {
+        collect_merger(follower);
+        uint64_t now_us = read_clock_us(CLOCK_MONOTONIC);
+        if (now_us >= until_us || follow_is_over()) {
+            return;
+        }
+        usleep(until_us - now_us < TICK_US ? (useconds_t)(until_us - now_us) : TICK_US);
+    }
+}
+
+static int follow(struct follower *follower)
+{
+    while (!follow_is_over()) {
+        struct cycle_result result;
+        uint64_t next_us = read_clock_us(CLOCK_MONOTONIC) + follower->source->every_us;
+        int status = run_cycle(follower, &result);
+        if (status == 0) {
+            result.err.code = 0;
+            report(follower, &result);
+            print_layer(follower, &result);
+        } else if (follow_is_over()) {
+            break;
+        } else if (is_permanent(&result, status)) {
+            return fail(&result, status);
+        } else if (!result.is_local) {
+            next_us = read_clock_us(CLOCK_MONOTONIC) + RETRY_US;
+        }
+        warn_once(&follower->failure, &result.err, "cannot back up");
+        start_merger(follower); /* also after a failure: it may free space */
+        wait_until(follower, next_us);
+    }
+    return 0;
+}
+
+int backup_follow(struct backup_source *source)
+{
+    struct follower follower = { .source = source, .needs_full = ctl_flag(source->ctl, "full") };
+    struct backup_set lock;
+    struct err err = { 0 };
+    const char *policy = ctl_option(source->ctl, "retain");
+    policy = policy ? policy : TIERS_DEFAULT;
+    if (tiers_parse(policy, source->every_us, &follower.tiers, &err) != 0) {
+        return ctl_usage("--retain \"%s\": %s", policy, err.text);
+    }
+    int exit_code;
+    if (backup_set_lock(&lock, source->directory, &err) != 0) {
+        exit_code = ctl_fail(err.code, "%s", err.text);
+    } else {
+        source_name(source);
+        follow_until_signal();
+        exit_code = follow(&follower);
+        merger_stop(follower.merger);
+    }
+    backup_set_fini(&lock);
+    return exit_code;
+}
