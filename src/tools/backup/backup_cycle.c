@@ -7,7 +7,9 @@
 #include "tools/backup/backup_copy.h"
 #include "tools/backup/ctl_fences.h"
 #include "tools/backup/ctl_settings.h"
+#include "tools/cli/ctl_outage.h"
 #include "tools/history/ctl_past.h"
+#include "tools/watch/ctl_follow.h"
 
 enum { OLD, NEW };
 /* How far this host's clock may date a layer ahead of the cluster's. */
@@ -75,11 +77,13 @@ static int open_old_snapshot(struct cycle *cycle)
     return is_unsupported(status) && !is_following(cycle) ? 0 : status;
 }
 
-/* Whether the cluster has refused a named snapshot for a reason that a read snapshot avoids. */
-static bool needs_read_snapshot(int status)
+/* A read snapshot writes nothing, so it still works when the catalog or the stores are full, and
+ * when the nodes can no longer write. It does not help without a majority. */
+static bool needs_read_snapshot(const struct cycle *cycle, int status)
 {
-    return is_unsupported(status) || status == CAIRN_LIMIT || status == ERR_DISK_FULL ||
-           status == ERR_STORE_FULL;
+    char outage[OUTAGE_TEXT_BYTES];
+    return status != 0 && !is_following(cycle) && !follow_is_over() &&
+           !outage_find(cycle->source->ctl, status, outage);
 }
 
 static int open_new_snapshot(struct cycle *cycle)
@@ -92,7 +96,10 @@ static int open_new_snapshot(struct cycle *cycle)
         return past_open_time(ctl, new->time);
     }
     int status = source_create_snapshot(source, cycle->head.id, new);
-    if (needs_read_snapshot(status) && !is_following(cycle)) {
+    if (needs_read_snapshot(cycle, status)) {
+        if (status == CAIRN_UNKNOWN_OUTCOME) {
+            source_remove_snapshot(source, new);
+        }
         *new = (struct source_snapshot){ 0 };
         return cairn_snapshot_open(ctl_open(ctl), ctl->timeout_ms, &ctl->snapshot);
     }

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "client/files/names.h"
+#include "tools/backup/backup_walk.h"
 
 enum { ENTRY_HEAD_BYTES = 10, RECORD_BYTES = 256 << 10 };
 
@@ -154,6 +156,48 @@ int fences_read_layer(struct fences *fences, const struct backup_set *set, size_
         }
     }
     layer_reader_fini(&reader);
+    fences_sort(fences);
+    return code;
+}
+
+static int add_names(struct fences *fences, const struct fences *saved,
+                     const struct backup_set *set, size_t at, struct span prefix, struct err *err)
+{
+    struct backup_walk walk;
+    struct layer_record record;
+    int code = backup_walk_open(&walk, set, at, err);
+    while (code >= 0 && (code = backup_walk_next(&walk, &record, err)) == 1) {
+        if (record.kind != LAYER_NAME || !span_has_prefix(record.key, prefix)) {
+            continue;
+        }
+        struct name_key inode = name_key_of(name_number(&record.meta), "");
+        const struct fence *found = fences_find(saved, span_of_string(inode.text));
+        if (found) {
+            fences_add(fences, (struct fence){ .key = record.key, .number = found->number });
+        }
+    }
+    backup_walk_fini(&walk);
+    return code;
+}
+
+int fences_read_backup(struct fences *fences, const struct backup_set *set, size_t at,
+                       struct span prefix, struct err *err)
+{
+    struct fences saved = { 0 };
+    bool has_inodes = false;
+    int code = fences_read_layer(&saved, set, at, span_of_string(""), err);
+    fences->is_known |= saved.is_known;
+    for (size_t i = 0; i < saved.count; i++) {
+        if (name_read_number(saved.items[i].key) != 0) {
+            has_inodes = true;
+        } else if (span_has_prefix(saved.items[i].key, prefix)) {
+            fences_add(fences, saved.items[i]);
+        }
+    }
+    if (code == 0 && has_inodes) {
+        code = add_names(fences, &saved, set, at, prefix, err);
+    }
+    fences_fini(&saved);
     fences_sort(fences);
     return code;
 }

@@ -50,5 +50,9 @@ int fences_write_layer(const struct fences *fences, struct layer_writer *writer,
  * error the set may hold some of the fences, so call fences_fini in either case. */
 int fences_read_layer(struct fences *fences, const struct backup_set *set, size_t at,
                       struct span prefix, struct err *err);
+/* The same for a restore, which gives files new inodes: the fence of a linked inode is added under
+ * each of its names instead. That takes a walk over the backup, if there is such a fence. */
+int fences_read_backup(struct fences *fences, const struct backup_set *set, size_t at,
+                       struct span prefix, struct err *err);
 
 #endif

@@ -208,17 +208,31 @@ int backup_walk_read(struct backup_walk *walk, const struct backup_piece *piece,
     return stream_read(values, out, size, err);
 }
 
+int backup_walk_read_range(struct backup_walk *walk, uint64_t offset, void *out, size_t size,
+                           struct err *err)
+{
+    size_t done = 0;
+    int code = 0;
+    for (size_t i = 0; i < walk->piece_count && done < size && code == 0; i++) {
+        const struct backup_piece *piece = &walk->pieces[i];
+        uint64_t at = offset + done, end = piece->offset + piece->size;
+        if (at < end) {
+            size_t part = end - at < size - done ? end - at : size - done;
+            code =
+                backup_walk_read(walk, piece, at - piece->offset, (uint8_t *)out + done, part, err);
+            done += part;
+        }
+    }
+    CHECK(code != 0 || done == size);
+    return code;
+}
+
 int backup_walk_value(struct backup_walk *walk, const struct layer_record *record,
                       struct buf *value, struct err *err)
 {
     CHECK(!record->is_patch);
-    uint8_t *out = record->meta.size ? buf_extend(value, record->meta.size) : NULL;
-    int code = 0;
-    for (size_t i = 0; out && i < walk->piece_count && code == 0; i++) {
-        const struct backup_piece *piece = &walk->pieces[i];
-        code = backup_walk_read(walk, piece, 0, out + piece->offset, piece->size, err);
-    }
-    return code;
+    size_t size = record->meta.size;
+    return size ? backup_walk_read_range(walk, 0, buf_extend(value, size), size, err) : 0;
 }
 
 void backup_walk_fini(struct backup_walk *walk)

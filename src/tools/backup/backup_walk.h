@@ -60,6 +60,9 @@ int backup_walk_value(struct backup_walk *walk, const struct layer_record *recor
 /* Reads `size` bytes of one of walk->pieces, from `skip` bytes after its start. */
 int backup_walk_read(struct backup_walk *walk, const struct backup_piece *piece, uint64_t skip,
                      void *out, size_t size, struct err *err);
+/* Reads a byte range of the value that was returned last, which must not have is_patch. */
+int backup_walk_read_range(struct backup_walk *walk, uint64_t offset, void *out, size_t size,
+                           struct err *err);
 void backup_walk_fini(struct backup_walk *walk);
 
 /* The place of a record in a full walk. It is valid in every walk over the same layers. */

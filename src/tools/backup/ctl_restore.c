@@ -7,16 +7,21 @@
  * above them.
  *
  * main calls ctl_restore through the command table and exits with its result. The command verifies
- * the backup before it writes anything, unless --skip-damaged is given. It then restores the fences
- * (the lock numbers that protect keys, backup_fences.h), the keys (through transfer/ctl_load.h) and
- * the users. A restore is not atomic: after a failure the restored keys stay, and running it again
- * with --merge finishes it. */
+ * the backup before it writes anything, unless --skip-damaged is given. It then restores the
+ * history rules (ctl_settings.h), the fences (the lock numbers that protect keys, backup_fences.h),
+ * the keys (through transfer/ctl_load.h), the snapshot schedules and the users. A restore is not
+ * atomic: after a failure the restored keys stay, and running it again with --merge finishes it.
+ *
+ * With --into, the keys get another prefix. They are copies then, and get no fences: the locks that
+ * gave those numbers protect the original keys. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
+#include "base/check.h"
+#include "base/internal_key.h"
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/units.h"
@@ -30,6 +35,7 @@
 #include "tools/transfer/ctl_load.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/backup/ctl_restore_users.h"
+#include "tools/backup/ctl_settings.h"
 #include "tools/backup/ctl_verify.h"
 #include "tools/cli/iso_time.h"
 #include "tools/standby/ctl_standby.h"
@@ -65,12 +71,12 @@ static int list_backups(const struct ctl *ctl, const struct backup_set *set)
                                                   (int)layer->number, "moment", when, "keys",
                                                   (json_int_t)layer->end.keys, "bytes",
                                                   (json_int_t)layer->end.bytes, "bytes_added",
-                                                  (json_int_t)layer->end.values_size,
+                                                  (json_int_t)layer_bytes_added(&layer->end),
                                                   "cluster_name", layer->head.cluster_name));
         } else {
             printf("%-8u %-28s %12llu %10s %10s\n", layer->number, when,
                    (unsigned long long)layer->end.keys, units_format_bytes(layer->end.bytes, all),
-                   units_format_bytes(layer->end.values_size, added));
+                   units_format_bytes(layer_bytes_added(&layer->end), added));
         }
     }
     if (is_json) {
@@ -104,6 +110,13 @@ static int choose_by_number(const struct backup_set *set, uint64_t number, size_
     for (size_t i = 0; i < set->count; i++) {
         if (set->layers[i].number == number && set->layers[i].err.code != 0) {
             ctl_warn("%s", set->layers[i].err.text);
+        }
+        const struct backup_layer *layer = &set->layers[i];
+        if (layer->head.first != 0 && layer->head.first <= number && number < layer->number) {
+            return ctl_fail(CAIRN_NOT_FOUND,
+                            "backup %" PRIu64 " was merged into the later backup %u; --list shows "
+                            "those that remain",
+                            number, layer->number);
         }
     }
     return ctl_fail(CAIRN_NOT_FOUND, "%s holds no backup number %" PRIu64 "; --list shows them",
@@ -156,6 +169,7 @@ struct restore {
     struct backup_set set;
     const struct backup_layer *backup;
     struct span prefix;
+    struct span into; /* replaces the prefix; empty without --into */
     bool is_same_cluster; /* the backup was taken from the cluster that it is restored into */
     struct backup_walk walk;
     struct backup_links links;
@@ -166,10 +180,13 @@ struct restore {
     uint64_t damaged; /* keys left out by --skip-damaged */
 };
 
-/* Without --merge, the cluster must be empty. Returns 0 or an exit code. */
+/* Without --merge, the cluster or the prefix of --into must be empty. Returns 0 or an exit code. */
 static int check_target(struct restore *restore)
 {
-    struct cairn_scan_options options = { .limit = 1, .keys_only = true };
+    struct cairn_scan_options options = { .prefix = restore->into.data,
+                                          .prefix_size = restore->into.size,
+                                          .limit = 1,
+                                          .keys_only = true };
     struct cairn_scan *scan;
     struct cairn_entry entry;
     if (ctl_flag(restore->ctl, "merge")) {
@@ -180,11 +197,71 @@ static int check_target(struct restore *restore)
         status = cairn_scan_next(scan, &entry);
         cairn_scan_close(scan);
     }
+    if (status == 1 && restore->into.size > 0) {
+        return ctl_fail(CAIRN_EXISTS, "the prefix of --into is not empty; choose another, or use "
+                                      "--merge to overwrite the keys that are in the backup");
+    }
     return status < 0 ? ctl_fail_last(restore->ctl, status)
            : status == 1
                ? ctl_fail(CAIRN_EXISTS, "the cluster is not empty; use --merge to overwrite the "
                                         "keys that are in the backup and keep the others")
                : 0;
+}
+
+static bool is_whole(const struct restore *restore)
+{
+    return restore->prefix.size == 0 && restore->into.size == 0;
+}
+
+static bool is_wanted(const struct restore *restore, struct span key)
+{
+    return span_has_prefix(key, restore->prefix) &&
+           !(restore->into.size > 0 && internal_key_is_inside(key));
+}
+
+/* Checks that every key still fits with the prefix of --into. Returns 0 or an exit code. */
+static int check_key_sizes(const struct restore *restore, size_t last)
+{
+    struct backup_walk walk;
+    struct layer_record record;
+    struct err err = { 0 };
+    if (restore->into.size <= restore->prefix.size) {
+        return 0;
+    }
+    int code = backup_walk_open(&walk, &restore->set, last, &err);
+    while (code >= 0 && (code = backup_walk_next(&walk, &record, &err)) == 1) {
+        char key[100];
+        if (is_wanted(restore, record.key) &&
+            record.key.size - restore->prefix.size + restore->into.size > CAIRN_KEY_BYTES_MAX) {
+            code = err_set(&err, ERR_KEY_TOO_LONG,
+                           "with the prefix of --into, the key %s would be longer than %d bytes; "
+                           "nothing was restored",
+                           ctl_escape(record.key.data, record.key.size, key, sizeof key),
+                           CAIRN_KEY_BYTES_MAX);
+        }
+    }
+    backup_walk_fini(&walk);
+    return code ? ctl_fail(code, "%s", err.text) : 0;
+}
+
+/* Returns the key under which a wanted key is restored. It may borrow from `room`. */
+static struct span map_key(const struct restore *restore, struct span key,
+                           uint8_t room[CAIRN_KEY_BYTES_MAX])
+{
+    size_t rest = key.size - restore->prefix.size;
+    if (restore->into.size == 0) {
+        return key;
+    }
+    CHECK(restore->into.size + rest <= CAIRN_KEY_BYTES_MAX);
+    memcpy(room, restore->into.data, restore->into.size);
+    memcpy(room + restore->into.size, key.data + restore->prefix.size, rest);
+    return span_of(room, restore->into.size + rest);
+}
+
+/* Whether the restore adds to the living cluster that was backed up. */
+static bool is_at_home(const struct restore *restore)
+{
+    return restore->is_same_cluster && (ctl_flag(restore->ctl, "merge") || restore->into.size > 0);
 }
 
 /* A merge into the cluster that was backed up needs no raise, because its versions keep rising. */
@@ -204,7 +281,7 @@ static int raise_versions(struct restore *restore)
         json_decref(cluster);
         free(text);
     }
-    if (status || (restore->is_same_cluster && ctl_flag(restore->ctl, "merge"))) {
+    if (status || is_at_home(restore)) {
         return status;
     }
     /* in case this clock is behind */
@@ -234,7 +311,7 @@ static int handle_damage(struct restore *restore, const struct layer_record *rec
  * because an old id may belong to another file by now. */
 static bool keeps_xattrs(const struct restore *restore)
 {
-    return restore->load.over == LOAD_INTO_NOTHING && restore->prefix.size == 0;
+    return restore->load.over == LOAD_INTO_NOTHING && is_whole(restore);
 }
 
 static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta,
@@ -278,6 +355,22 @@ static struct cairn_request put_of(const struct layer_record *record, const stru
     return put;
 }
 
+static int read_part(void *walk, uint64_t offset, void *out, size_t size)
+{
+    struct err err = { 0 };
+    int code = backup_walk_read_range(walk, offset, out, size, &err);
+    return code ? ctl_fail(code, "%s", err.text) : 0;
+}
+
+static int restore_large(struct restore *restore, const struct layer_record *record)
+{
+    struct load_reader reader = { .read = read_part, .arg = &restore->walk };
+    struct cairn_request put = put_of(record, &(struct buf){ 0 });
+    put.value_size = record->meta.size;
+    int exit_code = restore_xattrs(restore, &record->meta, &put);
+    return exit_code ? exit_code : load_put_large(&restore->load, &put, &reader);
+}
+
 static int restore_value(struct restore *restore, const struct layer_record *record,
                          struct buf *value, struct err *err)
 {
@@ -285,6 +378,10 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
     if (attributes->mask & CAIRN_ATTR_EXPIRES && attributes->expires_at_us <= now_us()) {
         restore->expired++;
         return 0;
+    }
+    /* With --skip-damaged the value has not been verified, so it is read before it is sent. */
+    if (record->meta.size > CAIRN_VALUE_BYTES_MAX && !ctl_flag(restore->ctl, "skip-damaged")) {
+        return restore_large(restore, record);
     }
     buf_clear(value);
     int code = backup_walk_value(&restore->walk, record, value, err);
@@ -357,7 +454,9 @@ static int restore_keys(struct restore *restore)
     int exit_code = 0, got = 0;
     while (exit_code == 0 && (got = backup_walk_next(&restore->walk, &record, &err)) == 1) {
         progress_update(&restore->progress, ++restore->seen);
-        if (span_has_prefix(record.key, restore->prefix)) {
+        if (is_wanted(restore, record.key)) {
+            uint8_t room[CAIRN_KEY_BYTES_MAX];
+            record.key = map_key(restore, record.key, room);
             exit_code = restore_key(restore, &record, &value, &err);
         }
         if (exit_code == 0 && follow_is_over()) {
@@ -375,7 +474,10 @@ static int restore_keys(struct restore *restore)
 static int read_fences(struct restore *restore, size_t last)
 {
     struct err err = { 0 };
-    int code = fences_read_layer(&restore->fences, &restore->set, last, restore->prefix, &err);
+    if (restore->into.size > 0) {
+        return 0;
+    }
+    int code = fences_read_backup(&restore->fences, &restore->set, last, restore->prefix, &err);
     if (code != 0) {
         return ctl_fail(code, "%s", err.text);
     }
@@ -396,18 +498,29 @@ static int read_fences(struct restore *restore, size_t last)
     return status && status != CAIRN_UNSUPPORTED ? ctl_fail_last(restore->ctl, status) : 0;
 }
 
-/* Fences come before the keys, so that a former holder of a lock cannot overwrite a restored key.
- * Users come last, because they may lock out the caller. */
+/* A living cluster may have removed a rule or a schedule on purpose. */
+static struct span choose_settings(const struct restore *restore)
+{
+    bool is_due = ctl_flag(restore->ctl, "settings") || (is_whole(restore) && !is_at_home(restore));
+    return is_due ? buf_span(&restore->walk.settings) : span_of(NULL, 0);
+}
+
+/* Rules come first, so that history begins with the first write. Fences come before the keys, so
+ * that a former holder of a lock cannot overwrite a restored key. Users come last, because they may
+ * lock out the caller. */
 static int restore_all(struct restore *restore)
 {
     struct ctl *ctl = restore->ctl;
     bool is_asked = ctl_flag(ctl, "users");
-    int exit_code = fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
+    struct span settings = choose_settings(restore);
+    int exit_code = settings_restore(ctl, settings, SETTINGS_BEFORE_KEYS);
+    exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ABSENT_KEYS);
     progress_begin(&restore->progress, "restoring", "keys", restore->backup->end.keys);
     exit_code = exit_code ? exit_code : restore_keys(restore);
     progress_end(&restore->progress);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
-    if (exit_code == 0 && restore->walk.users.size > 0 && (is_asked || restore->prefix.size == 0)) {
+    exit_code = exit_code ? exit_code : settings_restore(ctl, settings, SETTINGS_AFTER_KEYS);
+    if (exit_code == 0 && restore->walk.users.size > 0 && (is_asked || is_whole(restore))) {
         exit_code = restore_users(ctl, buf_span(&restore->walk.users), is_asked);
     }
     return exit_code;
@@ -418,9 +531,8 @@ static void warn_of_history(const struct restore *restore)
 {
     if (restore->walk.settings.size == 0 && restore->fences.is_known &&
         !restore->is_same_cluster) {
-        fprintf(stderr, "cairn: warning: a backup has no history, history rules or named "
-                        "snapshots; create the rules that you need with `cairn history keep`, or "
-                        "later changes cannot be undone\n");
+        ctl_warn("this backup has no history rules, because a release before 0.3.0 took it; create "
+                 "those that you need with `cairn history keep`, or changes cannot be undone");
     }
 }
 
@@ -442,6 +554,7 @@ static int run(struct restore *restore)
                     "cairn: nothing was restored; --skip-damaged restores the intact values\n");
         }
     }
+    exit_code = exit_code ? exit_code : check_key_sizes(restore, last);
     if (exit_code != 0) {
         return exit_code;
     }
@@ -489,6 +602,31 @@ static int run(struct restore *restore)
     return ctl_print_count(restore->ctl, "restored", restore->load.stored, exit_code);
 }
 
+/* Returns 0 or an exit code. */
+static int take_into(struct restore *restore)
+{
+    const char *into = ctl_option(restore->ctl, "into");
+    struct span prefix = restore->prefix;
+    if (!into) {
+        return 0;
+    }
+    restore->into = span_of_string(into);
+    bool is_directory = prefix.size == 0 || prefix.data[prefix.size - 1] == '/';
+    if (into[0] == '\0' || (is_directory && into[restore->into.size - 1] != '/')) {
+        return ctl_usage("--into needs a prefix that is not empty, and that ends with / if PREFIX "
+                         "does or is left out");
+    }
+    if (restore->into.size > CAIRN_KEY_BYTES_MAX) {
+        return ctl_usage("--into: a key has at most %d bytes", CAIRN_KEY_BYTES_MAX);
+    }
+    /* A shorter text such as "." could become such a prefix together with the rest of a key. */
+    struct span internal = span_of_string(INTERNAL_PREFIX);
+    if (span_has_prefix(restore->into, internal) || span_has_prefix(internal, restore->into)) {
+        return ctl_usage("--into: keys that begin with " INTERNAL_PREFIX " are reserved");
+    }
+    return 0;
+}
+
 int ctl_restore(struct ctl *ctl)
 {
     struct restore restore = { .ctl = ctl };
@@ -499,7 +637,11 @@ int ctl_restore(struct ctl *ctl)
     if (ctl->argc > 1) {
         restore.prefix = span_of_string(ctl->argv[1]);
     }
-    int exit_code = verify_open(&restore.set, ctl->argv[0]);
+    int exit_code = take_into(&restore);
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    exit_code = verify_open(&restore.set, ctl->argv[0]);
     if (exit_code == 0 && ctl_flag(ctl, "list")) {
         exit_code = list_backups(ctl, &restore.set);
     } else if (exit_code == 0 && (exit_code = choose_backup(ctl, &restore.set, &at)) == 0) {

@@ -209,8 +209,7 @@ static int restore_setting(struct ctl *ctl, const struct settings_kind *kind, co
     if (status == 0) {
         fprintf(stderr, "cairn: restored the %s %s\n", kind->noun, name);
     } else if (is_unsupported(status) || status == CAIRN_DENIED) {
-        ctl_warn("the %s %s was not restored, because %s; restore it later with --settings",
-                 kind->noun, name,
+        ctl_warn("the %s %s was not restored, because %s", kind->noun, name,
                  status == CAIRN_DENIED ? "that needs an administrator"
                                         : "a node is too old for it");
         status = 0;

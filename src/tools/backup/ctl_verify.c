@@ -124,17 +124,23 @@ static void print_numbers(const char *title, const json_t *numbers)
     putchar('\n');
 }
 
-static void print_damage(const char *directory, const json_t *good, const json_t *bad,
-                         bool is_newest_bad)
+static void print_damage(const struct backup_set *set, const bool *is_bad, const json_t *good,
+                         const json_t *bad, bool is_newest_bad)
 {
+    const char *directory = set->directory;
     print_numbers("good backups", good);
     print_numbers("damaged, or dependent on a damaged one", bad);
     if (is_newest_bad) {
         printf("take a new backup first: cairn backup --full %s\n", directory);
     }
     printf("no good backup needs these files of %s; delete them:", directory);
-    for (size_t i = 0; i < json_array_size(bad); i++) {
-        printf(" %06lld*", number_at(bad, i));
+    for (size_t i = 0; i < set->count; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (is_bad[i] && layer->head.first != 0) {
+            printf(" %06u-%06u*", layer->head.first, layer->number);
+        } else if (is_bad[i]) {
+            printf(" %06u*", layer->number);
+        }
     }
     putchar('\n');
 }
@@ -154,7 +160,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
     char text[UNITS_TEXT_BYTES];
     uint64_t bytes = 0;
     for (size_t i = 0; i < set->count; i++) {
-        bytes += is_bad[i] ? 0 : set->layers[i].end.values_size;
+        bytes += is_bad[i] ? 0 : layer_bytes_added(&set->layers[i].end);
     }
     if (ctl_is_json(ctl)) {
         ctl_print_json(json_pack("{s:b, s:O, s:O, s:I}", "whole", is_whole, "good", good, "damaged",
@@ -164,7 +170,7 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
         printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
-        print_damage(set->directory, good, bad, needs_new_backup(set, is_bad));
+        print_damage(set, is_bad, good, bad, needs_new_backup(set, is_bad));
     }
     json_decref(good);
     json_decref(bad);
@@ -175,6 +181,9 @@ static int verify_all(const struct ctl *ctl, const struct backup_set *set)
     bool *is_bad = mem_zalloc(set->count * sizeof *is_bad);
     int *codes = mem_zalloc(set->count * sizeof *codes);
     follow_until_signal();
+    for (size_t i = 0; i < set->unused_count; i++) {
+        ctl_warn("%s; the layers that it was merged from are used instead", set->unused[i].err.text);
+    }
     int exit_code = verify_layers(set, 0, set->count - 1, codes);
     /* A layer that could not be read (no permission, or a newer format) is neither good nor safe to
      * delete, so there is no verdict then. */

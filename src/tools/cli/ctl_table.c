@@ -918,6 +918,11 @@ const struct ctl_command ctl_commands[] = {
             { "merge", 0, NULL,
               "allow a cluster that already has keys: keys in the backup are overwritten, and "
               "other keys are kept" },
+            { "into", 0, "NEW",
+              "restore the keys with the prefix NEW in place of PREFIX; only NEW must be empty" },
+            { "settings", 0, NULL,
+              "also add the missing history rules and snapshot schedules with PREFIX, with "
+              "--into, or into the cluster that was backed up" },
             { "users", 0, NULL,
               "also restore users into a cluster that has users: adds the missing ones, even "
               "those that were removed on purpose" },
@@ -940,7 +945,8 @@ const struct ctl_command ctl_commands[] = {
         .details =
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
             "that begin with it are restored. Users are restored if the cluster has none and no "
-            "PREFIX is given, or with --users. Fencing tokens are restored, but never lowered. "
+            "PREFIX is given, or with --users. A restore of all keys into another cluster also "
+            "restores the history rules and snapshot schedules. Fencing tokens are restored, but never lowered. "
             "Keys get new versions, so a version obtained before the restore never matches "
             "afterwards.",
         .examples = { "cairn restore --list ./backups", "cairn restore --merge ./backups config/" },

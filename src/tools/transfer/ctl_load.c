@@ -15,7 +15,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/mem.h"
 #include "base/name.h"
+#include "base/reference.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
 
@@ -264,7 +266,27 @@ int load_flush(struct load *load)
 
 /* --- Large values */
 
-static int store_large(struct cairn *cairn, const struct cairn_request *put)
+static int read_part(struct load_reader *reader, uint64_t offset, void *out, size_t size)
+{
+    reader->exit_code = reader->read(reader->arg, offset, out, size);
+    return reader->exit_code ? CAIRN_FAILED : 0;
+}
+
+static int write_parts(struct cairn_content *content, uint64_t size, struct load_reader *reader)
+{
+    uint8_t *part = mem_alloc(CHUNK_BYTES);
+    int status = 0;
+    for (uint64_t at = 0; at < size && status == 0; at += CHUNK_BYTES) {
+        size_t part_size = size - at < CHUNK_BYTES ? size - at : CHUNK_BYTES;
+        status = read_part(reader, at, part, part_size);
+        status = status ? status : cairn_content_write(content, at, part, part_size);
+    }
+    mem_free(part);
+    return status;
+}
+
+static int store_large(struct cairn *cairn, const struct cairn_request *put,
+                       struct load_reader *reader)
 {
     struct cairn_content *content;
     struct cairn_result result = { 0 };
@@ -276,7 +298,8 @@ static int store_large(struct cairn *cairn, const struct cairn_request *put)
     store.verb = CAIRN_PUT;
     store.value = NULL;
     store.value_size = 0;
-    status = cairn_content_write(content, 0, put->value, put->value_size);
+    status = reader ? write_parts(content, put->value_size, reader)
+                    : cairn_content_write(content, 0, put->value, put->value_size);
     status = status ? status : cairn_content_store(content, &store, &result);
     cairn_result_free(&result);
     cairn_content_close(content);
@@ -295,7 +318,19 @@ static struct cairn_meta name_of(uint64_t number, uint32_t mode)
                                             .form = CAIRN_NAME } };
 }
 
-static int put_over(const struct load *load, const struct cairn_request *put)
+static int put_over_link(const struct load *load, struct cairn_request *put,
+                         const struct cairn_meta *there, struct load_reader *reader)
+{
+    void *whole = reader ? mem_alloc(put->value_size) : NULL;
+    int status = reader ? read_part(reader, 0, whole, put->value_size) : 0;
+    put->value = reader ? whole : put->value;
+    status = status ? status : names_put(load->ctl, put, there, 1, NULL);
+    mem_free(whole);
+    return status;
+}
+
+static int put_over(const struct load *load, const struct cairn_request *put,
+                    struct load_reader *reader)
 {
     struct cairn_request named = *put;
     struct cairn_meta *there = NULL;
@@ -305,22 +340,25 @@ static int put_over(const struct load *load, const struct cairn_request *put)
     }
     status = status ? status
              : there && there->attributes.form == CAIRN_NAME
-                 ? names_put(load->ctl, &named, there, 1, NULL)
-                 : store_large(ctl_open(load->ctl), &named);
+                 ? put_over_link(load, &named, there, reader)
+                 : store_large(ctl_open(load->ctl), &named, reader);
     free(there);
     return status;
 }
 
 /* Stores a large value on its own. It flushes the batch first, so that the last write of a repeated
- * key wins. */
-static int put_large(struct load *load, const struct cairn_request *put)
+ * key wins. Without a reader, the put has the value. */
+int load_put_large(struct load *load, const struct cairn_request *put, struct load_reader *reader)
 {
     int status, exit_code = load_flush(load);
     if (exit_code) {
         return exit_code;
     }
     time_t until = time(NULL) + RETRY_S;
-    while ((status = put_over(load, put)) != 0) {
+    while ((status = put_over(load, put, reader)) != 0) {
+        if (reader && reader->exit_code != 0) {
+            return reader->exit_code;
+        }
         if (!may_repeat(status)) {
             return ctl_fail_key(load->ctl, status, put->key, put->key_size);
         }
@@ -329,6 +367,7 @@ static int put_large(struct load *load, const struct cairn_request *put)
         }
         usleep(PAUSE_US);
     }
+    load->stored++;
     return 0;
 }
 
@@ -344,9 +383,7 @@ static void add(struct batch *batch, const struct cairn_request *request, const 
 int load_put(struct load *load, const struct cairn_request *put)
 {
     if (put->value_size > CAIRN_VALUE_BYTES_MAX) {
-        int exit_code = put_large(load, put);
-        load->stored += exit_code == 0;
-        return exit_code;
+        return load_put_large(load, put, NULL);
     }
     add(&load->batch, put, put->key, put->key_size);
     return batch_is_full(&load->batch) ? load_flush(load) : 0;

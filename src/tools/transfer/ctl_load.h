@@ -32,6 +32,16 @@ void load_begin(struct load *load, struct ctl *ctl);
 /* Queues a put, and copies its key and value. Returns 0, or prints an error and returns the exit
  * code. */
 int load_put(struct load *load, const struct cairn_request *put);
+/* Supplies a byte range of a value. Returns 0, or prints an error and returns the exit code. */
+struct load_reader {
+    int (*read)(void *arg, uint64_t offset, void *out, size_t size);
+    void *arg;
+    int exit_code; /* of the read that failed */
+};
+
+/* Like load_put for more than CAIRN_VALUE_BYTES_MAX, but the put->value_size bytes come from the
+ * reader, a part at a time. They are in memory at once only if they replace a hard link. */
+int load_put_large(struct load *load, const struct cairn_request *put, struct load_reader *reader);
 /* Makes the key a hard link.
  *
  *   number   identifies the file: equal for all its links, different for other files
