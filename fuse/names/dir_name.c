@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "client/file_access.h"
 #include "fuse/op/clock.h"
 #include "fuse/inode/meta.h"
 #include "name_cache.h"
@@ -74,6 +75,9 @@ int name_check_new(struct name *name, struct mount *mount, bool is_directory)
     error = set_path(name, mount);
     if (error != 0) {
         return error == ENOENT ? EINVAL : error;
+    }
+    if (file_access_is_standby(mount->cairn)) {
+        return EROFS;
     }
     if (is_directory) {
         return target->kind == MAPPING_VALUE ? EINVAL : 0;

@@ -1,9 +1,9 @@
-/* The calls with which `cairn restore` writes to a standby cluster (base/standby.h). Not part of the
+/* The calls with which `cairn restore` writes to a standby cluster (cluster/standby.h). Not part of the
  * public interface. On failure, cairn_last_error has the details. */
 #ifndef CLIENT_RESTORER_H
 #define CLIENT_RESTORER_H
 
-#include "base/standby.h"
+#include "cluster/standby.h"
 #include "client/cairn.h"
 
 /* Call this before the handle's first request. The handle may then write keys only while the

@@ -10,7 +10,7 @@
 #include "base/err.h"
 #include "base/fingerprint.h"
 #include "base/limits.h"
-#include "base/standby.h"
+#include "cluster/standby.h"
 
 enum { TOPOLOGY_REVOKED_MAX = 2048 }; /* about 200 KiB; the topology travels in one message */
 

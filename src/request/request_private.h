@@ -194,7 +194,7 @@ static inline bool request_is_on_standby(const struct request *request)
     const struct topology *topology = request->host->groups->topology;
     return topology && standby_is_active(topology->standby_role);
 }
-/* Once, when it arrives. */
+/* When it arrives, and again when a read snapshot has been taken for it. */
 static inline int request_judge_loading(const struct request *request, const char **text)
 {
     return request_is_on_standby(request) ? request_refuse_loading(request, text) : 0;

@@ -125,6 +125,11 @@ int cairn_claim(struct cairn *cairn, const char *claim)
     return 0;
 }
 
+bool file_access_is_standby(const struct cairn *cairn)
+{
+    return false;
+}
+
 void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES])
 {
     out[0] = '\0';

@@ -103,16 +103,24 @@ int cairn_load_open(struct cairn *cairn, struct cairn_load **out)
     return 0;
 }
 
+static int load_add_once(struct cairn_load *load, const struct cairn_request *write,
+                         const struct cairn_check *check, const struct cairn_range *range)
+{
+    uint64_t now_us = sockets_now_us();
+    if (range) {
+        return core_load_range(load->txn, range, now_us);
+    }
+    return load->is_replacing ? core_load_replace(load->txn, write, now_us)
+                              : core_load_add(load->txn, write, check, now_us);
+}
+
 /* Adds one item and sends any piece that is ready. Blocks only while too much is in flight. */
 static int load_add(struct cairn_load *load, const struct cairn_request *write,
                     const struct cairn_check *check, const struct cairn_range *range)
 {
     struct cairn *cairn = load->cairn;
     int status;
-    while ((status = range                ? core_load_range(load->txn, range, sockets_now_us())
-                     : load->is_replacing ? core_load_replace(load->txn, write, sockets_now_us())
-                                          : core_load_add(load->txn, write, check, sockets_now_us())) ==
-           CORE_LOAD_WAITS) {
+    while ((status = load_add_once(load, write, check, range)) == CORE_LOAD_WAITS) {
         load->has_moved = false;
         status = client_turn(cairn, &load->has_moved);
         if (status) {

@@ -624,6 +624,16 @@ static int authorize(struct request *request, HistoryRequest *asked, struct err 
     return 0;
 }
 
+/* On a standby, a rule or a schedule would also record the states in the middle of a layer. */
+static int judge_standby(struct request *request, const HistoryRequest *asked, struct err *err)
+{
+    bool is_recording = asked->action == HISTORY_ACTION(KEEP) ||
+                        asked->action == HISTORY_ACTION(KEEP_FILTERED) ||
+                        asked->action == HISTORY_ACTION(SCHEDULE_SET);
+    int status = is_recording ? request_judge_writer(request) : 0;
+    return status ? err_set(err, status, "%s", request->refused) : 0;
+}
+
 static void history_start(struct request *request, const struct frame *frame)
 {
     struct err err;
@@ -640,7 +650,7 @@ static void history_start(struct request *request, const struct frame *frame)
         return;
     }
     if (validate_filter(request, asked, &err) != 0 || validate_new(request, asked, &err) != 0 ||
-        validate(asked, &err) != 0 ||
+        validate(asked, &err) != 0 || judge_standby(request, asked, &err) != 0 ||
         (!request->origin->is_node && authorize(request, asked, &err) != 0)) {
         request_fail(request, err.code, err.text);
         return;

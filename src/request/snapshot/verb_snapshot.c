@@ -142,9 +142,16 @@ static void succeed(struct request *request)
     Cairn__V1__SnapshotResponse response = CAIRN__V1__SNAPSHOT_RESPONSE__INIT;
     struct list *link;
     for (uint64_t reader = 0; (link = list_take_first(&round->readers)); reader++) {
+        struct request *opener = container_of(link, struct snapshot_opening, link)->request;
+        const char *text = NULL;
+        int refusal = request_judge_loading(opener, &text); /* all primaries have just answered */
         response.id = round->id | reader << SNAPSHOT_NODE_BITS;
-        request_answer(container_of(link, struct snapshot_opening, link)->request, 0, 0,
-                       &response.base, NULL, 0);
+        if (refusal != 0) {
+            notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, response.id);
+            request_fail(opener, refusal, text);
+        } else {
+            request_answer(opener, 0, 0, &response.base, NULL, 0);
+        }
     }
     snapshots->slack_us =
         snapshots->slack_us / 2 > SLACK_LEAST_US ? snapshots->slack_us / 2 : SLACK_LEAST_US;

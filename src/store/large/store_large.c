@@ -42,6 +42,7 @@
  *       new reference may take a chunk only from the upload that it ends, or from the same position
  *       in the value that it replaces. A transaction may move a whole reference to another key if
  *       it deletes the old key on the condition that it holds this reference (request/txn/verb_txn.c).
+ *       A standby's restorer may also keep chunks in such a move (tools/standby/standby_large.h).
  *   L2  A chunk gets its new owner and loses its old one in the same entry or transaction.
  *   L3  An aborted upload is never resumed. A client that continues it gets ERR_ABORTED.
  *   L4  The state and replica->txns have the same uploads, notes and ended uploads, except for

@@ -13,9 +13,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/mem.h"
-#include "client/users.h"
-#include "cluster/rights.h"
 #include "tools/backup/backup_walk.h"
 #include "tools/backup/ctl_fences.h"
 #include "tools/backup/ctl_restore_users.h"
@@ -61,8 +58,9 @@ static int read_layer(struct promotion *promotion, size_t at, struct err *err)
     promotion->fences = (struct fences){ 0 };
     promotion->version_max = promotion->set.layers[at].end.version_max;
     int status = backup_walk_open_range(&promotion->walk, &promotion->set, at, at, err);
-    return status ? status
-                  : fences_read_layer(&promotion->fences, &promotion->set, at, span_of(NULL, 0), err);
+    return status
+               ? status
+               : fences_read_layer(&promotion->fences, &promotion->set, at, span_of(NULL, 0), err);
 }
 
 /* Reads the standby's own layer. If that was merged since an earlier run, a later one will do, as
@@ -159,16 +157,7 @@ static int raise_versions(struct promotion *promotion)
 
 static int find_users(struct promotion *promotion)
 {
-    struct buf packed = { 0 };
-    struct rights *rights = NULL;
-    uint64_t version;
-    int status = users_read(promotion->standby->cairn, false, &packed, &version);
-    status = status ? standby_note(promotion->standby, status)
-                    : rights_unpack(buf_span(&packed), 0, &rights, &promotion->standby->err);
-    promotion->has_users = rights && rights->count > 0;
-    rights_free(rights);
-    buf_fini(&packed);
-    return status;
+    return standby_find_users(promotion->standby, &promotion->has_users);
 }
 
 static int add_users(struct promotion *promotion)
@@ -183,8 +172,9 @@ static int restore_rest(struct promotion *promotion)
     struct ctl *ctl = promotion->standby->ctl;
     int exit_code = run_step(promotion, raise_versions);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &promotion->fences, FENCES_ALL_KEYS);
-    exit_code = exit_code ? exit_code
-                          : settings_restore(ctl, buf_span(&promotion->walk.settings), SETTINGS_ALL);
+    exit_code = exit_code
+                    ? exit_code
+                    : settings_restore(ctl, buf_span(&promotion->walk.settings), SETTINGS_ALL);
     return exit_code || !promotion->has_users ? exit_code : add_users(promotion);
 }
 
@@ -239,6 +229,7 @@ static int print_result(const struct promotion *promotion)
 int ctl_promote(struct standby *standby)
 {
     struct promotion promotion = { .standby = standby, .set.lock = -1 };
+    standby->is_hurried = true;
     int exit_code = run_step(&promotion, find_users);
     exit_code = exit_code ? exit_code : run_step(&promotion, stop_following);
     if (exit_code == 0 && standby->mark_version != 0) {

@@ -27,8 +27,9 @@ static void print_applied(const struct standby *standby, uint64_t changed)
     char when[40];
     ctl_format_time((int64_t)standby->mark.data_us, when);
     if (ctl_is_json(standby->ctl)) {
-        ctl_print_json(json_pack("{s:I, s:s, s:I}", "number", (json_int_t)standby->mark.layer_number,
-                                 "moment", when, "changed", (json_int_t)changed),
+        ctl_print_json(json_pack("{s:I, s:s, s:I}", "number",
+                                 (json_int_t)standby->mark.layer_number, "moment", when, "changed",
+                                 (json_int_t)changed),
                        false);
     } else {
         printf("applied backup %u of %s: %" PRIu64 " keys changed\n", standby->mark.layer_number,
@@ -132,7 +133,8 @@ struct warning {
     unsigned rounds;
 };
 
-static void warn(struct warning *warning, const struct err *err, unsigned rounds, const char *effect)
+static void warn(struct warning *warning, const struct err *err, unsigned rounds,
+                 const char *effect)
 {
     bool is_same = err->code == warning->err.code && strcmp(err->text, warning->err.text) == 0;
     warning->rounds = is_same ? warning->rounds + 1 : 1;
@@ -147,10 +149,14 @@ static int follow(struct standby *standby)
     struct warning failure = { 0 }, damage = { 0 };
     while (!follow_is_over()) {
         struct timespec before = directory_time(standby);
+        uint64_t layer_id = standby->mark.layer_id;
         int status = follow_once(standby);
         if (status == PROMOTED || was_promoted(standby, status)) {
             fprintf(stderr, "cairn: the standby was promoted, and follows no backup any more\n");
             return 0;
+        }
+        if (status == ERR_UNAUTHENTICATED && standby->mark.turn != 0) {
+            ctl_warn("the standby was promoted, or its users have changed");
         }
         if (status != 0 && !is_temporary(status)) {
             return ctl_fail(status, "%s", standby->err.text);
@@ -159,7 +165,9 @@ static int follow(struct standby *standby)
         warn(&failure, &standby->err, 1, "trying again");
         warn(&damage, &standby->damage, 2, "the standby waits for an intact backup");
         bool is_new = standby->damage.code != 0 && damage.rounds == 1;
-        await_change(standby, before, status != 0 || is_new ? RETRY_TICKS : IDLE_TICKS);
+        if (status != 0 || standby->mark.layer_id == layer_id) {
+            await_change(standby, before, status != 0 || is_new ? RETRY_TICKS : IDLE_TICKS);
+        }
     }
     return 0;
 }
@@ -181,9 +189,9 @@ static int check_options(const struct ctl *ctl)
     if (ctl->argc > 1) {
         return ctl_usage("--%s takes no PREFIX: a standby has all keys", mode);
     }
-    for (size_t i = 0; i < ctl->given_count; i++) {
-        const char *name = ctl->command->options[ctl->given[i].option].name;
-        if (strcmp(name, mode) != 0 && strcmp(name, "max-keys") != 0 &&
+    for (size_t i = 0; i < CTL_OPTIONS_MAX; i++) {
+        const char *name = ctl->command->options[i].name;
+        if (ctl->values[i] && strcmp(name, mode) != 0 && strcmp(name, "max-keys") != 0 &&
             strcmp(name, is_promotion ? "skip-damaged" : "max-lag") != 0) {
             return ctl_usage("--%s cannot be used with --%s", name, mode);
         }

@@ -52,9 +52,9 @@ static int make_room(struct applying *applying)
 {
     struct standby *standby = applying->standby;
     const struct part *part = &applying->part;
-    bool is_full = part->count >= standby->keys_max || part->bytes >= PART_BYTES_MAX ||
-                   (standby->mark.is_loading &&
-                    (part->count >= LOADING_KEYS || part->bytes >= LOADING_BYTES));
+    bool is_full =
+        part->count >= standby->keys_max || part->bytes >= PART_BYTES_MAX ||
+        (standby->mark.is_loading && (part->count >= LOADING_KEYS || part->bytes >= LOADING_BYTES));
     int status = 0;
     applying->changed++;
     if (is_full && !standby->mark.is_loading) {
@@ -74,8 +74,9 @@ static int add_put(struct applying *applying, const struct layer_record *record,
                    const struct cairn_meta *there)
 {
     int status = make_room(applying);
-    return status ? status
-                  : part_add_put(&applying->part, applying->standby, &applying->walk, record, there);
+    return status
+               ? status
+               : part_add_put(&applying->part, applying->standby, &applying->walk, record, there);
 }
 
 /* The keys below INTERNAL_LOCKS are the restorers' own. */
@@ -177,7 +178,20 @@ static int add_differences(struct applying *applying)
     return status ? status : has_record ? has_record : has_entry;
 }
 
-/* --- */
+/* --- The whole layer */
+
+/* The source's users arrive only with the promotion. */
+static int warn_if_open(struct standby *standby)
+{
+    bool has_users;
+    int status = standby_find_users(standby, &has_users);
+    standby->has_checked_users = status == 0;
+    if (status == 0 && !has_users) {
+        ctl_warn("the source cluster has users, but this standby has none, so every client may "
+                 "read all keys until it is promoted; add users with `cairn user add`");
+    }
+    return status;
+}
 
 int standby_apply(struct standby *standby, const struct backup_set *set, size_t first, size_t last,
                   uint64_t *changed)
@@ -187,6 +201,9 @@ int standby_apply(struct standby *standby, const struct backup_set *set, size_t 
                                  .layer = layer,
                                  .versions_above = standby->mark.versions_above };
     int status = backup_walk_open_range(&applying.walk, set, first, last, &standby->err);
+    if (status == 0 && applying.walk.users.size > 0 && !standby->has_checked_users) {
+        status = warn_if_open(standby);
+    }
     /* A version that a client has from the source must not match a key here. */
     if (status == 0 && layer->end.version_max >= applying.versions_above) {
         status = standby_raise(standby, layer->end.version_max, &applying.versions_above);

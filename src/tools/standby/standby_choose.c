@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "tools/backup/backup_verify.h"
 #include "tools/cli/ctl_progress.h"
+#include "tools/standby/standby_part.h"
 
 enum verdict { UNREAD, INTACT, DAMAGED };
 
@@ -49,6 +50,31 @@ static int find_first(const struct standby *standby, const struct backup_set *se
                : backup_set_chain(set, last, first, err);
 }
 
+/* Returns the last layer up to which the changes from `first` on fit in one transaction, or `last`
+ * if not even the first layer's do. A standby that has fallen behind thus stays readable while it
+ * catches up. Several layers may fill only half, because end records omit link counts. */
+static size_t shorten(const struct standby *standby, const struct backup_set *set, size_t first,
+                      size_t last)
+{
+    uint64_t keys = 0, bytes = 0;
+    size_t chosen = last;
+    if (standby->is_hurried || standby->mark.is_loading || set->layers[first].head.is_full) {
+        return last;
+    }
+    for (size_t i = first; i <= last; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        keys += layer->end.added + layer->end.gone;
+        bytes += layer->end.values_size;
+        uint64_t share = i == first ? 1 : 2;
+        if (keys * share > standby->keys_max || bytes * share > PART_BYTES_MAX) {
+            break;
+        }
+        bool is_backup = layer->end.is_complete && layer->end.has_counts && !layer->end.is_past;
+        chosen = is_backup && is_wanted(standby, layer) ? i : chosen;
+    }
+    return chosen;
+}
+
 static void on_progress(void *progress, uint64_t done)
 {
     progress_update(progress, done);
@@ -65,7 +91,8 @@ static bool are_intact(struct standby *standby, const struct backup_set *set, si
     for (size_t i = first; i <= last && is_intact; i++) {
         struct err err = { 0 };
         if (verdicts[i] == UNREAD) {
-            verdicts[i] = backup_verify(set, i, on_progress, &progress, &done, &err) ? DAMAGED : INTACT;
+            verdicts[i] =
+                backup_verify(set, i, on_progress, &progress, &done, &err) ? DAMAGED : INTACT;
         }
         if (err.code != 0) {
             note_damage(standby, &err);
@@ -79,8 +106,8 @@ static bool are_intact(struct standby *standby, const struct backup_set *set, si
 static int check_source(struct standby *standby, const struct backup_set *set,
                         const struct backup_layer *layer)
 {
-    if (standby->mark_version == 0 ||
-        memcmp(layer->head.cluster_id, standby->mark.source_id, sizeof layer->head.cluster_id) == 0) {
+    if (standby->mark_version == 0 || memcmp(layer->head.cluster_id, standby->mark.source_id,
+                                             sizeof layer->head.cluster_id) == 0) {
         return 0;
     }
     char name[100];
@@ -113,6 +140,7 @@ int standby_choose(struct standby *standby, const struct backup_set *set, size_t
         if (err.code != 0 || find_first(standby, set, *last, first, &err) != 0) {
             note_damage(standby, &err);
         } else {
+            *last = shorten(standby, set, *first, *last);
             status = are_intact(standby, set, *first, *last, verdicts);
         }
     }

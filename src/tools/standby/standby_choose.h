@@ -9,7 +9,8 @@
 /* Finds the newest backup that is newer than the standby and whose needed layers are intact, which
  * it verifies. Returns 1 if those are set->layers[*first] to set->layers[*last], 0 if there is no
  * such backup, or an error with its text in standby->err. ERR_CLUSTER_MISMATCH means that the
- * backup is of another cluster. If it passes over a newer layer, standby->damage says why. */
+ * backup is of another cluster. Unless standby->is_hurried, it may choose an earlier backup that
+ * takes only one transaction. If it passes over a newer layer, standby->damage says why. */
 int standby_choose(struct standby *standby, const struct backup_set *set, size_t *first,
                    size_t *last);
 

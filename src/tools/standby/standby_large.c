@@ -32,10 +32,10 @@ static int get_stored(struct standby *standby, struct span key, struct cairn_res
 static int refuse_base(struct reading *reading)
 {
     char key[100];
-    return err_set(&reading->standby->err, ERR_ABORTED,
-                   "the standby lacks the old value of %s, of which the layer has only the changes",
-                   ctl_escape(reading->record->key.data, reading->record->key.size, key,
-                              sizeof key));
+    return err_set(
+        &reading->standby->err, ERR_ABORTED,
+        "the standby lacks the old value of %s, of which the layer has only the changes",
+        ctl_escape(reading->record->key.data, reading->record->key.size, key, sizeof key));
 }
 
 static int reading_open(struct reading *reading, struct standby *standby, struct backup_walk *walk,
@@ -77,13 +77,15 @@ static int read_base(struct reading *reading, uint64_t at, uint8_t *out, size_t 
 {
     CHECK(reading->base); /* the pieces of a value that is no patch have no gaps */
     int64_t got = cairn_content_read(reading->base, at, out, size);
-    return got < 0 ? standby_note(reading->standby, (int)got)
-                   : (size_t)got < size ? refuse_base(reading) : 0;
+    return got < 0              ? standby_note(reading->standby, (int)got)
+           : (size_t)got < size ? refuse_base(reading)
+                                : 0;
 }
 
 static int read_range(struct reading *reading, uint64_t at, uint8_t *out, size_t size)
 {
-    int status = follow_is_over() ? err_set(&reading->standby->err, ERR_CANCELLED, "interrupted") : 0;
+    int status =
+        follow_is_over() ? err_set(&reading->standby->err, ERR_CANCELLED, "interrupted") : 0;
     for (uint64_t end = at + size, next; at < end && status == 0; out += next - at, at = next) {
         const struct backup_piece *piece = find_piece(reading, at, end);
         if (piece && piece->offset <= at) {

@@ -7,7 +7,7 @@
 #ifndef TOOLS_STANDBY_PART_H
 #define TOOLS_STANDBY_PART_H
 
-#include "base/arena.h"
+#include "base/mem.h"
 #include "tools/backup/backup_walk.h"
 #include "tools/standby/standby_state.h"
 

@@ -5,7 +5,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/users.h"
 #include "client/versions.h"
+#include "cluster/rights.h"
 #include "tools/backup/backup_layer.h"
 
 enum {
@@ -164,8 +166,9 @@ int standby_change_role(struct standby *standby, const struct restorer_role *wan
 
 int standby_announce(struct standby *standby)
 {
-    struct restorer_role wanted = { standby->mark.is_loading ? STANDBY_LOADING : STANDBY_READABLE,
-                                    standby->mark.turn };
+    struct restorer_role wanted = { .role = standby->mark.is_loading ? STANDBY_LOADING
+                                                                     : STANDBY_READABLE,
+                                    .turn = standby->mark.turn };
     struct restorer_role got;
     if (standby->announced_turn == wanted.turn) {
         return 0;
@@ -234,7 +237,7 @@ int standby_check_empty(struct standby *standby)
 
 int standby_create(struct standby *standby, const uint8_t source_id[16])
 {
-    struct restorer_role wanted = { STANDBY_LOADING, STANDBY_FIRST_TURN }, got;
+    struct restorer_role wanted = { .role = STANDBY_LOADING, .turn = STANDBY_FIRST_TURN }, got;
     int status = standby_change_role(standby, &wanted, &got);
     if (status == 0 && got.role == STANDBY_PROMOTED) {
         return refuse_promoted(standby);
@@ -270,4 +273,18 @@ int standby_raise(struct standby *standby, uint64_t above, uint64_t *out)
     uint64_t now_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
     *out = (above > now_us ? above : now_us) + 1;
     return standby_note(standby, versions_raise(standby->cairn, *out));
+}
+
+int standby_find_users(struct standby *standby, bool *has_users)
+{
+    struct buf packed = { 0 };
+    struct rights *rights = NULL;
+    uint64_t version;
+    int status = users_read(standby->cairn, false, &packed, &version);
+    status = status ? standby_note(standby, status)
+                    : rights_unpack(buf_span(&packed), 0, &rights, &standby->err);
+    *has_users = rights && rights->count > 0;
+    rights_free(rights);
+    buf_fini(&packed);
+    return status;
 }

@@ -1,4 +1,4 @@
-/* The restorer's view of a standby cluster: its mark and its role (base/standby.h).
+/* The restorer's view of a standby cluster: its mark and its role (cluster/standby.h).
  *
  * The mark is authoritative, and the role follows it. So after a crash, standby_read and
  * standby_announce are all the recovery that is needed. The functions block. They return 0, or an
@@ -16,11 +16,13 @@ struct standby {
     const char *directory;
     uint64_t keys_max;    /* a layer with more changed keys is loaded in parts */
     uint32_t lag_limit_s; /* for the mark; 0 leaves it unchanged */
+    bool is_hurried;      /* reaching the newest backup matters more than staying readable */
     struct standby_mark mark;
     uint64_t mark_version;   /* 0: there is no mark */
     uint64_t announced_turn; /* all nodes that answer are known to have this turn's role */
     uint64_t changes;        /* counts from a random number; identifies this process's writes */
     bool has_leftovers;      /* uploads may remain that nobody will move */
+    bool has_checked_users;  /* the source has users, and the standby was checked for some */
     struct err damage;       /* the layer that keeps the standby from being newer; code 0: none */
     struct err err;
 };
@@ -49,6 +51,8 @@ int standby_create(struct standby *standby, const uint8_t source_id[16]);
 /* Makes all later versions greater than `above` and than the time in µs (see ctl_restore.c), and
  * sets *out to the greater of the two. */
 int standby_raise(struct standby *standby, uint64_t above, uint64_t *out);
+/* Sets *has_users to whether the standby has users of its own. */
+int standby_find_users(struct standby *standby, bool *has_users);
 
 /* Returns a copy of the mark for the caller to edit and write. */
 struct standby_mark standby_next_mark(struct standby *standby);

@@ -22,6 +22,7 @@
 #include "base/internal_key.h"
 #include "base/mem.h"
 #include "client/files/names.h"
+#include "cluster/standby.h"
 #include "tools/cli/ctl.h"
 #include "tools/history/ctl_filter.h"
 #include "tools/watch/ctl_follow.h"
@@ -264,6 +265,9 @@ static int write_rows(struct export *export, int *exit_code)
         }
         if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
             continue; /* its transaction has not committed */
+        }
+        if (span_equal(key, span_of_string(STANDBY_MARK_KEY))) {
+            continue; /* it describes this cluster, and not its data */
         }
         status = add_row(export, &entry);
         if (status == CAIRN_PURGED) {

@@ -1,5 +1,5 @@
 /* See standby.h. */
-#include "base/standby.h"
+#include "cluster/standby.h"
 
 enum { FLAG_LOADING = 1, FLAG_PROMOTING = 2 };
 
