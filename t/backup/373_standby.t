@@ -153,6 +153,13 @@ $follower = follow(qw(--max-keys 50));
 $follower->wait_applied($number);
 is($loads->(), $before, 'a standby that is behind stays readable, if each layer fits in a transaction');
 
+# --- A backup of the standby itself
+my $copy = standalone();
+must($standby, 'backup', "$folder/second");
+must($copy, 'restore', "$folder/second");
+is(must($copy, qw(ls .cairn-locks/)) . must($copy, qw(get plain)), must($source, qw(get plain)), 'a standby can be backed up, without its own key');
+$copy->destroy;
+
 # --- A layer that needs several transactions. The command dies among them.
 sub set_many { must($source, 'txn', { input => join '', map {"put many/$_ $_[0]\n"} 1 .. 3000 }) }
 $follower->stop('TERM');
@@ -194,8 +201,9 @@ my $version = decode_json(must($source, @root, qw(get -o json plain)))->{version
 wait_until('the key to expire in the source', sub { ($source->cairn(@root, qw(get brief)))[0] eq '3' });
 my $last = state_of($source, @root);
 $source->destroy;
+$standby->kill9(3);
 
-like(must($standby, 'restore', $arrived, '--promote'), qr/^promoted: .* backup $number of/, 'the standby is promoted');
+like(must($standby, 'restore', $arrived, '--promote'), qr/^promoted: .* backup $number of/, 'the standby is promoted, while a node is down');
 $follower->stop;
 like($follower->output, qr/was promoted/, 'the follower ends, and says why');
 refuses($standby, [qw(get plain)], 1, 'authentication required', 'the users are back');
@@ -208,6 +216,9 @@ refuses($standby, [ @root, qw(put --fence), $_->[1], $_->[0], 'x' ], 4, 'fenc', 
 must($standby, @root, qw(put kept/a), $_) for qw(first second);
 is(scalar(() = must($standby, @root, qw(log -o jsonl kept/a)) =~ /\n/g), 2, 'history is kept from the first write on');
 like(must($standby, @root, qw(snapshot schedules)), qr/hourly/, 'the schedule is back');
+$standby->start(3);
+$standby->wait_back(3);
+wait_until('the third node to learn its role', sub { $standby->log_text(3) =~ /role=promoted/ });
 like(must($standby, @root, 'restore', $arrived, '--promote'), qr/^already promoted/, 'a repetition changes nothing');
 refuses($standby, [ @root, 'restore', $arrived, '--follow' ], 4, 'cannot be a standby again', 'a follower cannot overwrite the live cluster');
 ok(!exists decode_json(($standby->cairn(@root, qw(health -o json)))[1])->{standby}, 'health reports no standby');

@@ -175,12 +175,12 @@ sub run_round {
     my @layers = @{ $list->() };
     is($promoted->{number}, $layers[-1]{number}, 'the standby has the newest layer');
     ok(scalar(grep { m{^bank/} && $state->{$_}{value} != 100 } keys %$state), 'in which money has moved');
-    equals_source($state, $source, $promoted->{moment}, 'the promoted standby');
+    equals_source($state, $source, $layers[-1]{point}, 'the promoted standby');
 
     for my $layer (map { splice @layers, rand @layers, 1 } 1 .. $restores) {
         my $fresh = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
         must($fresh, 'restore', '--at', $layer->{number}, $directory);
-        equals_source(state_of($fresh), $source, $layer->{moment}, "a restore of layer $layer->{number}");
+        equals_source(state_of($fresh), $source, $layer->{point}, "a restore of layer $layer->{number}");
         $fresh->destroy;
     }
     $source->destroy;

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/reference.h"
+#include "cluster/standby.h"
 #include "tools/history/ctl_past.h"
 #include "tools/watch/ctl_follow.h"
 
@@ -273,6 +274,9 @@ static int take_entry(struct copying *copying, const struct cairn_entry *entry)
     struct cairn_meta meta = entry->meta;
     if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
         return 0; /* its transaction has not committed */
+    }
+    if (span_equal(key, span_of_string(STANDBY_MARK_KEY))) {
+        return 0; /* it describes this cluster, and not its data */
     }
     meta.version &= ~NAME_VERSION;
     count_key(copying->copy.end, key, &meta, 1);

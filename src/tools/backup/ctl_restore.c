@@ -67,12 +67,15 @@ static int list_backups(const struct ctl *ctl, const struct backup_set *set)
         char when[40], all[UNITS_TEXT_BYTES], added[UNITS_TEXT_BYTES];
         ctl_format_time((int64_t)layer->end.snapshot_us, when);
         if (is_json) {
-            json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s}", "number",
+            char point[24]; /* names the exact state in the source, as a transaction id does */
+            snprintf(point, sizeof point, "%016" PRIx64 "-0", layer->end.commit_time);
+            json_array_append_new(list, json_pack("{s:i, s:s, s:I, s:I, s:I, s:s, s:s*}", "number",
                                                   (int)layer->number, "moment", when, "keys",
                                                   (json_int_t)layer->end.keys, "bytes",
                                                   (json_int_t)layer->end.bytes, "bytes_added",
                                                   (json_int_t)layer_bytes_added(&layer->end),
-                                                  "cluster_name", layer->head.cluster_name));
+                                                  "cluster_name", layer->head.cluster_name, "point",
+                                                  layer->end.commit_time ? point : NULL));
         } else {
             printf("%-8u %-28s %12llu %10s %10s\n", layer->number, when,
                    (unsigned long long)layer->end.keys, units_format_bytes(layer->end.bytes, all),
