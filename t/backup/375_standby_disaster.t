@@ -42,7 +42,7 @@ sub seconds_of {
 
 # --- The workloads. Each repeats a step until it is killed, and ignores errors.
 my %workers;
-my $owner = $$;
+my ($owner, $scratch) = ($$, tempdir(CLEANUP => 1));
 END { kill 'KILL', keys %workers if $$ == $owner }
 
 sub repeat {
@@ -51,6 +51,7 @@ sub repeat {
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
         srand $seed;
+        $ENV{TMPDIR} = $scratch;    # a worker that is killed leaves files
         $SIG{INT} = $SIG{TERM} = 'DEFAULT';
         for (my $count = 0; getppid == $owner; $count++) { eval { $step->($count) }; sleep 0.1 }
         POSIX::_exit(0);
@@ -72,7 +73,7 @@ sub change_files {
     my ($from, $to) = map { $mount->path($_, $coin) } -e $mount->path('left', $coin) ? qw(left right) : qw(right left);
     rename $from, $to;
     unlink $mount->path($name) or link $to, $mount->path($name);
-    write_bytes($to, "moved $count");
+    write_bytes($to, "moved $count", O_WRONLY);
     write_bytes($mount->path('log'), "line $count\n", O_WRONLY | O_APPEND);
     if ($count % 4 == 0 && sysopen my $log, $mount->path('log'), O_WRONLY) {
         sysseek $log, int rand 9_000_000, 0;
@@ -145,6 +146,7 @@ sub run_round {
     is(join(' ', grep { $_ != 100 * $accounts } @totals), '', scalar(@totals) . ' reads of the standby saw whole layers');
 
     # The standby has caught up when it shows a write from after the last kill.
+    wait_until('money to move', sub { must($source, qw(scan -o jsonl bank/)) =~ /"value":"(?!100")/ }, 120);
     must($source, qw(put calm yes));
     sleep $calm;
     wait_until('the standby to catch up', sub { ($standby->cairn(qw(get calm)))[0] eq '0' }, 120);
