@@ -108,7 +108,9 @@ sub equals_source {
 
 sub run_round {
     my $directory = tempdir(CLEANUP => 1) . '/backup';
-    my ($source, $standby) = map { Cairn::Cluster->new(args => [ '--partitions', $_ ]) } 16, 32;
+    my $source    = Cairn::Cluster->new(args => [qw(--partitions 16)]);
+    # The standby frees replaced chunks soon, so the comparison would notice one that is still needed.
+    my $standby = Cairn::Cluster->new(args => [qw(--partitions 32 --keep-replaced 1s)]);
     must($source, qw(history keep), '', qw(--for 1d));
     must($source, 'txn', { input => join '', map {"put bank/$_ 100\n"} 0 .. $accounts - 1 });
     must($source, qw(put files/log), { input => 'x' x 9_500_000 });
