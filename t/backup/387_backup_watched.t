@@ -10,6 +10,7 @@ use JSON::PP qw(decode_json);
 use Cairn::Browser;
 use Cairn::Cluster qw(free_ports wait_until);
 use Cairn::HistoryAdmin qw(must fails json_of drive coordinator);
+use Cairn::Pages qw(read_page);
 use Cairn::Standby;
 
 my @ports   = free_ports(4);
@@ -50,7 +51,7 @@ page_shows($ports[1], 'backup', '^No backup is known.$', 'no-backup');
 drive($cluster, qw(report once 1 0));
 like(($cluster->cairn('health'))[1], qr/^last backup: \d+ s ago$/m, 'health has the age');
 ok(wait_until('a second', sub { (health()->{backup_age_ms} // 0) > 1000 && metric('backup_age_seconds') > 1 }), 'which grows');
-page_shows($ports[1], 'backup', '^ *Last backup: [0-9]+ s ago.$', 'backup');
+page_shows($ports[1], 'backup', '^ *Last backup: [0-9]+ (s|min) ago.$', 'backup');
 
 my $name = "host:/<b>\e[1m";
 drive($cluster, 'report', $name, 1, 50);
@@ -81,10 +82,22 @@ $standby->start(1, '--http', "127.0.0.1:$ports[0]");
 $standby->wait_ready;
 must($cluster, qw(backups forget many-0));
 must($cluster, qw(put a 1));
-must($cluster, 'backup', "$folder/backup");
-my $follower = Cairn::Standby->start($standby, 'restore', "$folder/backup", qw(--follow --max-lag 1s));
+
+# Starts the command of a Debian service.
+sub start_service {
+    my ($target, $name, $options) = @_;
+    my %settings = (read_page("debian/conf/$name.env") =~ /^(\w+)=(.*)/mg);
+    my ($words) = read_page("debian/cairn-client.cairn-$name.service") =~ m{^ExecStart=/usr/bin/cairn (.*)}m;
+    my %changed = (DIRECTORY => "$folder/backup", OPTIONS => $options);
+    $words =~ s/\$\{?(\w+)\}?/exists $settings{$1} ? $changed{$1} : die "$name.env lacks $1"/ge;
+    return Cairn::Standby->start($target, split ' ', $words);
+}
+my $follower = start_service($standby, 'standby', '--max-lag 1s');
+my $backup   = start_service($cluster, 'backup',  '--every 1h');
 $follower->wait_applied(1);
-page_shows($ports[0], 'backup',   '^Read-only standby. Its data is [0-9]+ s old.$', 'standby');
-page_shows($ports[0], 'troubles', 'the standby is late',                            'standby-late');
-is($follower->stop('TERM'), 0, 'the follower stops');
+ok(wait_until('its report', sub { grep { $_->{name} =~ m{\Q$folder\E/backup$} && $_->{every_ms} == 3_600_000 } backups() }),
+    'a continuous backup reports its directory and its interval');
+page_shows($ports[0], 'backup',   '^Read-only standby. Its data is [0-9]+ (s|min) old.$', 'standby');
+page_shows($ports[0], 'troubles', 'the standby is late', 'standby-late');
+is($_->stop('TERM'), 0, 'a service stops without a failure') for $follower, $backup;
 done_testing;
