@@ -123,6 +123,8 @@ subtest 'a full catalog' => sub {
 
 subtest 'users' => sub {
     my $folder = tempdir(CLEANUP => 1);
+    must($cluster, qw(put bob/file linked));
+    drive($cluster, qw(link bob/file bob/link));
     must($cluster, qw(user add root --admin --save), "$folder/root");
     local $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
     must($cluster, qw(user remove anonymous));
@@ -146,6 +148,8 @@ subtest 'users' => sub {
         [qw(snapshot remove hers)], [qw(history keep a --for 1h)];
     is(fails($cluster, @$_), '', "a backup user may: @$_[0, 1]")
         for [qw(snapshot create mine --for 1h)], [qw(snapshot remove mine)], [ 'backup', "$folder/backup" ];
+    is(join(' ', map { $_->{user} } @{ json_of($cluster, qw(backups list)) }), 'saver', 'and sees its report');
+    is_deeply(json_of($cluster, '--token-file', "$folder/ann", qw(backups list)), [], 'which other users do not');
 
     $ENV{CAIRN_TOKEN_FILE} = "$folder/root";
     is(fails($cluster, 'health'), '', 'such a user is no trouble');
@@ -157,7 +161,7 @@ subtest 'users' => sub {
     my $restored = standalone();
     delete $ENV{CAIRN_TOKEN_FILE};
     must($restored, 'restore', "$folder/backup");
-    is(must($restored, '--token-file', "$folder/saver", qw(get bob/secret)), '1', 'the backup has all keys, and the users');
+    is(must($restored, '--token-file', "$folder/saver", qw(get bob/link)), 'linked', 'the backup has hard links, and the users');
 };
 
 subtest 'a full store' => sub {
