@@ -214,7 +214,7 @@ groups:
         annotations:
           summary: "The standby has been loading a layer for 30 minutes, and cannot be read"
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
-          entry: "loading a large layer"
+          entry: "the standby is loading"
 
       - alert: CairnDataDirectoryLost
         expr: cairn_data_directory_lost == 1
