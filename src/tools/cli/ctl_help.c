@@ -132,7 +132,7 @@ void ctl_print_overview(void)
             group = row->group;
             printf("\n%s:\n", group);
         }
-        printf("  %-16s %s\n", row->name, row->summary);
+        printf("  %-15s  %s\n", row->name, row->summary);
     }
     printf("\nGlobal options:\n");
     print_options(ctl_globals, SIZE_MAX);

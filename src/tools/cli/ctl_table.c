@@ -885,7 +885,7 @@ const struct ctl_command ctl_commands[] = {
             "A continuous backup that stops reporting makes `cairn health` report the cluster as "
             "degraded, until it continues or is forgotten. This command touches no files. NAME is "
             "from `cairn backups list`. Needs an administrator.",
-        .examples = { "cairn backups forget host1:/var/backups/cairn" },
+        .examples = { "cairn backups forget \"$(uname -n):$(realpath ./backups)\"" },
     },
     {
         .name = "verify",
