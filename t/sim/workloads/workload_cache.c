@@ -31,7 +31,7 @@ enum {
     LOOKS = 3, /* per LOOK_US */
     WRITES_MAX = 4,
     END_US = 100 * 1000,
-    TICKETS_MAX = 4096,
+    KEPT_TICKETS_MAX = 4096,
     SLOW_US = 30 * 1000,
     STUCK_US = 3 * 1000 * 1000,
     PAUSE_US = 800 * 1000,
@@ -76,7 +76,7 @@ struct keeper {
     struct copy copies[KEYS_MAX];
     struct schedule_event look;
     struct env_timer drop;
-    uint64_t tickets[TICKETS_MAX];
+    uint64_t tickets[KEPT_TICKETS_MAX];
     size_t ticket_count;
 };
 
@@ -386,7 +386,7 @@ static bool on_dropped(void *arg, uint64_t ticket)
         forget_given(keeper);
         return true;
     }
-    if (keeper->ticket_count == TICKETS_MAX) {
+    if (keeper->ticket_count == KEPT_TICKETS_MAX) {
         return false; /* the lease will expire instead */
     }
     if (keeper->ticket_count == 0) {
