@@ -112,7 +112,7 @@ static int next_record(struct applying *applying, struct layer_record *record)
 
 static int add_changes(struct applying *applying)
 {
-    struct layer_record record;
+    struct layer_record record = { 0 };
     int status = 0;
     while (status == 0 && (status = next_record(applying, &record)) == 1) {
         status = layer_is_key(&record) ? add_put(applying, &record, NULL)
