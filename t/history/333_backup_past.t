@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows `cairn backup --at`: a backup from a named snapshot has that state, and can be restored. It
-# does not count as the newest backup. Both commands say that a backup has no history rules.
+# does not count as the newest backup. A restore says if a backup of 0.2.0 has no history rules.
 use strict;
 use warnings;
 use Test::More;
@@ -76,14 +76,8 @@ SKIP: {
     is((run_command([ @released, 'verify', $backups ]))[0], 0, 'and 0.2.0 reads the current format');
 }
 
-is((attempt('backup', "$backups-snapshots"))[2], '', 'a backup without rules gives no warning');
-cairn(qw(snapshot remove), $_) for qw(nightly part);
-cairn('backup', "$backups-plain");
 cairn(qw(history keep k/ --for 1h));
-($exit, my $out, $err) = attempt(qw(-o json backup), "$backups-rules");
-like($err, qr/warning: .* 1 history rule; .*cairn history list/, 'a backup warns that it lacks the rules');
-is((attempt('backup', "$backups-rules"))[2], '', 'but a later one from cron is silent');
-is(decode_json($out)->{keys}, 1, 'beside its usual output');
+is((attempt('backup', "$backups-rules"))[2], '', 'a backup has the rules, and gives no warning');
 $cluster->destroy;
 
 start_cluster(nodes => 1);
@@ -92,9 +86,10 @@ is(contents('k/'), 'k/a=1 k/b=1', 'its restore has the state of the snapshot');
 ok(cairn(qw(get large)) eq $large, 'with a large value that was deleted since');
 cairn(qw(restore --merge --at 2999-01-01T00:00:00Z), $backups);
 is(cairn(qw(get k/a)), 2, 'a time chooses the latest state, not the last backup');
-for my $kind (qw(rules snapshots)) {
-    like(join(' ', attempt(qw(restore --merge), "$backups-$kind")), qr/\A0 1\n cairn: warning: .*cairn history keep/,
-        "a restore into another cluster warns that the $kind are missing");
+like(join(' ', attempt(qw(restore --merge), "$backups-rules")), qr/\A0 1\n cairn: restored the history rule k\/\n\z/,
+    'a restore into another cluster creates them');
+if (-d "$backups-0.2") {
+    like((attempt(qw(restore --merge), "$backups-0.2"))[2], qr/warning: .*no history rules.*cairn history keep/,
+        'or warns that a backup of 0.2.0 has none');
 }
-is((attempt(qw(restore --merge), "$backups-plain"))[2], '', 'but not if the cluster had neither');
 done_testing;

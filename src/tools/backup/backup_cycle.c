@@ -302,5 +302,8 @@ int cycle_run(const struct backup_source *source, const struct backup_set *set, 
     buf_fini(&cycle.users);
     buf_fini(&cycle.settings);
     source_remove_snapshot(source, &cycle.named[status == 0 && head->is_followed ? OLD : NEW]);
+    if (status == CAIRN_SNAPSHOT_LOST || status == CAIRN_PURGED) {
+        source_remove_snapshot(source, &cycle.named[OLD]); /* it may be the unreadable one */
+    }
     return status;
 }

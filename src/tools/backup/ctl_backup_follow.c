@@ -164,9 +164,9 @@ static bool is_permanent(const struct cycle_result *result, int status)
     if (result->is_local) {
         return status != ERR_IO && status != ERR_CORRUPT && status != ERR_PURGED;
     }
-    return !cairn_error(status)->is_retryable && status != CAIRN_SNAPSHOT_LOST &&
-           status != CAIRN_UNKNOWN_OUTCOME && status != CAIRN_PURGED && status != CAIRN_LIMIT &&
-           status != CAIRN_CORRUPT && status != ERR_IO;
+    return status == CAIRN_DENIED || status == ERR_UNAUTHENTICATED ||
+           status == ERR_CLUSTER_MISMATCH || status == CAIRN_USAGE || status == CAIRN_UNSUPPORTED ||
+           status == ERR_UNKNOWN_VERB || status == ERR_PROTOCOL_VERSION;
 }
 
 static int fail(const struct cycle_result *result, int status)

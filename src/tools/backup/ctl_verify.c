@@ -124,12 +124,34 @@ static void print_numbers(const char *title, const json_t *numbers)
     putchar('\n');
 }
 
+/* Returns a merged layer that is the first bad one of its backup, and hides layers that may be
+ * good. Returns NULL if there is none. */
+static const struct backup_layer *find_hiding(const struct backup_set *set, const bool *is_bad)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        bool is_first = is_bad[i] && (i == 0 || !is_bad[i - 1] || set->layers[i].head.is_full);
+        for (size_t j = 0; is_first && j < set->replaced_count; j++) {
+            if (set->replaced[j].name.number == set->layers[i].number) {
+                return &set->layers[i];
+            }
+        }
+    }
+    return NULL;
+}
+
 static void print_damage(const struct backup_set *set, const bool *is_bad, const json_t *good,
                          const json_t *bad, bool is_newest_bad)
 {
     const char *directory = set->directory;
     print_numbers("good backups", good);
     print_numbers("damaged, or dependent on a damaged one", bad);
+    const struct backup_layer *hiding = find_hiding(set, is_bad);
+    if (hiding) {
+        printf("move the files %06u-%06u* out of %s, and verify again; the layers that they "
+               "were merged from are still there\n",
+               hiding->head.first, hiding->number, directory);
+        return;
+    }
     if (is_newest_bad) {
         printf("take a new backup first: cairn backup --full %s\n", directory);
     }

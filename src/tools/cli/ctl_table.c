@@ -946,9 +946,9 @@ const struct ctl_command ctl_commands[] = {
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
             "that begin with it are restored. Users are restored if the cluster has none and no "
             "PREFIX is given, or with --users. A restore of all keys into another cluster also "
-            "restores the history rules and snapshot schedules. Fencing tokens are restored, but never lowered. "
-            "Keys get new versions, so a version obtained before the restore never matches "
-            "afterwards.",
+            "restores the history rules and snapshot schedules. Fencing tokens are restored, but "
+            "never lowered. Keys get new versions, so a version obtained before the restore never "
+            "matches afterwards.",
         .examples = { "cairn restore --list ./backups", "cairn restore --merge ./backups config/" },
     },
     {
