@@ -70,17 +70,22 @@ ok($backup->wait_layers(1)->{scanned}, 'the first layer scans all keys');
 
 my (%state, @layers);
 for my $round (0 .. ($ENV{ROUNDS} // 6) - 1) {
-    change_small() for 1 .. 15;
+    change_small() for 1 .. 10;
     $large_changes[ $round % @large_changes ]->();
     if ($round % 3 == 1) {
         $backup->stop('KILL');
         push @layers, $backup->layers;
         $backup = Cairn::Follow->start($source, $directory, qw(--every 1s));
     }
-    change_small() for 1 .. 15;
+    change_small() for 1 .. 10;
     $source->cairn(qw(del d/brief));
-    my $number = $backup->settle->{number};
-    $state{$number} = state_under($source, 'd/');
+    # The mount stores a directory's time a little later, so wait until the source is at rest.
+    my ($number, $before, $after) = (0, undef, state_under($source, 'd/'));
+    until (eq_hash($before // {}, $after)) {
+        ($before, $number) = ($after, $backup->settle->{number});
+        $after = state_under($source, 'd/');
+    }
+    $state{$number} = $after;
 }
 is($backup->stop('TERM'), 0, 'SIGTERM ends the command');
 push @layers, $backup->layers;

@@ -102,11 +102,11 @@ like(said($target, qw(backup --follow), $directory), qr/\A1 .*another cluster/, 
 
 # An incomplete merged layer
 my $hiding = "$folder/hiding";
-$backup = Cairn::Follow->start($source, $hiding, qw(--every 1s --retain), 'all:1s,2s:1min');
-$backup->wait_layers(1);
+mkdir $hiding or die "$hiding: $!";
 open my $reader, '<', $hiding or die "$hiding: $!";
-flock $reader, LOCK_SH or die "$hiding: $!";
-wait_until('a merge', sub { step(); my @merged = glob "$hiding/*-*.keys" }, 120);
+flock $reader, LOCK_SH or die "$hiding: $!";    # a reader keeps the replaced layers
+$backup = Cairn::Follow->start($source, $hiding, qw(--every 1s --retain all:1s));
+wait_until('a merge', sub { my @merged = glob "$hiding/*-*.keys" }, 120);
 $backup->stop('TERM');
 close $reader;
 my ($merged) = (glob "$hiding/*-*.keys")[0] =~ m{(\d+-\d+)\.keys};
@@ -117,7 +117,7 @@ close $values;
 like(said($source, 'verify', $hiding), qr/\A0 .*intact.*$merged.* are used instead/s, 'the replaced layers stand in for it');
 my ($path) = glob "$hiding/$merged-*.values";
 truncate $path, (-s $path) - 1;
-flip($path, 2);
+flip($path, 500_000);
 like(said($source, 'verify', $hiding), qr/\A1 .*move the files $merged\* out/s, 'verify says so if they might');
 
 # --- A dead backup

@@ -40,7 +40,7 @@ one_cycle($source, $directory, @saver);
 my $long = 'app/' . 'x' x 507;
 must($source, qw(history keep app/ --for 30d --bytes 1GiB --versions 7 --exclude *.tmp), @root);
 must($source, qw(history keep), "\xff/", qw(--for 1h), @root);
-must($source, qw(snapshot schedule daily app/ --every 1d --keep 3), @root);
+must($source, qw(snapshot schedule app/ --name daily --every 1d --keep 3), @root);
 must($source, qw(import -), @root, { input => join '', map { qq({"key":"app/$_","value":"x","link":"00000000000000aa"}\n) } qw(one two) });
 must($source, qw(put --fence 6 app/one linked), @root);
 must($source, qw(put --fence 9), $_, 'saved', @root) for 'app/plain', 'app/gone', 'other', $long;
