@@ -1,8 +1,9 @@
 #!/usr/bin/perl
 # Shows that a standby survives the loss of its source. Money moves through SQL and through files,
 # beside hard links, a large file and TTLs, while nodes, `backup --follow` and `restore --follow` are
-# killed at random. Then the whole source is killed. The promoted standby must equal the source at
-# one instant, and so must restores of random layers.
+# killed at random. Then the whole source is killed, and the first attempt at promotion too. The
+# promoted standby must equal the source at the newest layer's instant, and restores of random layers
+# at theirs.
 #
 # The source keeps the history of all keys. After the promotion the test starts it again, only to
 # read what it held at those instants.
@@ -160,10 +161,14 @@ sub run_round {
     $source->signal($_, 'KILL') for $source->nodes;
     $source->reap($_) for $source->nodes;
     is($command{backup}->stop('KILL'), 'signal 9', 'the backup ran until the disaster') or diag $command{backup}->output;
-    my $promoted = decode_json(must($standby, qw(restore -o json --promote), $directory, { timeout => 120 }));
+    my $interrupted = Cairn::Standby->start($standby, 'restore', $directory, '--promote');
+    sleep rand 0.5;
+    $interrupted->stop('KILL');
+    must($standby, 'restore', $directory, '--promote', { timeout => 120 });
     must($standby, qw(put after disaster));
     timing_ok(time - $lost_at, '<', 60, 'seconds until the standby serves');
-    timing_ok($lost_at - seconds_of($promoted->{moment}), '<=', 15, 'seconds of lost work');
+    my @layers = @{ $list->() };
+    timing_ok($lost_at - seconds_of($layers[-1]{moment}), '<=', 15, 'seconds of lost work');
     is($command{restore}->stop, 0, 'the follower ends') or diag $command{restore}->output;
     like(must($standby, qw(log after)), qr/after/, 'the history rule has recorded the first write');
     must($standby, qw(del after));
@@ -176,9 +181,7 @@ sub run_round {
     waitpid $_, 0 for keys %workers;
     %workers = ();
     $mount->destroy;
-    my @layers = @{ $list->() };
-    is($promoted->{number}, $layers[-1]{number}, 'the standby has the newest layer');
-    ok(scalar(grep { m{^bank/} && $state->{$_}{value} != 100 } keys %$state), 'in which money has moved');
+    ok(scalar(grep { m{^bank/} && $state->{$_}{value} != 100 } keys %$state), 'money has moved');
     equals_source($state, $source, $layers[-1]{point}, 'the promoted standby');
 
     for my $layer (map { splice @layers, rand @layers, 1 } 1 .. $restores) {
