@@ -7,6 +7,7 @@
  * which does what no event asks for. Also here: how a node ends, and what its links carry. */
 #include "base/check.h"
 #include "node/node_private.h"
+#include "request/lock/row_locks.h"
 
 enum {
     STOP_TIMEOUT_US = 3 * 1000 * 1000,
@@ -67,7 +68,8 @@ static void continue_stop(struct node *node)
     is_late = is_late || (node->log && log_is_suspended(node->log)); /* waiting would not help */
     if (node->log && !is_late && leads_anything(node)) {
         for (size_t i = 0; i < node->groups.count; i++) {
-            if (node->groups.replicas[i] && replica_is_primary(node->groups.replicas[i])) {
+            if (node->groups.replicas[i] && replica_is_primary(node->groups.replicas[i]) &&
+                !row_locks_are_arriving(node->requests.row_locks, node->groups.replicas[i])) {
                 replica_resign(node->groups.replicas[i]);
             }
         }
@@ -75,9 +77,11 @@ static void continue_stop(struct node *node)
     }
     if (node->log && !is_late &&
         (log_is_busy(node->log) || !list_is_empty(&node->requests.all) ||
-         cache_leases_has_holders(&node->cache_leases))) {
+         cache_leases_has_holders(&node->cache_leases) ||
+         row_locks_are_leaving(node->requests.row_locks))) {
         return;
     }
+    row_locks_close(node->requests.row_locks);
     lease_grace_stop(node);
     alarms_end(node);
     LOG_INFO(node->logger, "stopped");
@@ -500,7 +504,8 @@ static void tick_partitions(struct node *node)
     bool may_prefer = node->ticks % NODE_PREFER_TICKS == 0 && !node->is_stopping;
     for (size_t i = 0; may_prefer && i < node->groups.count; i++) {
         if (node->leads[i] && begun < NODE_PREFER_AT_ONCE) {
-            begun += replica_prefer(node->groups.replicas[i], now_ms);
+            begun += !row_locks_are_arriving(node->requests.row_locks, node->groups.replicas[i]) &&
+                     replica_prefer(node->groups.replicas[i], now_ms);
             if (node->followed == node->groups.topology) { /* I10 of replica.c */
                 replica_steer(node->groups.replicas[i]);
             }

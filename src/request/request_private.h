@@ -151,6 +151,7 @@ struct request_peer {
     struct peer_link *link;
     struct request_origin origin; /* what it asks here */
     struct hashtab forwards;      /* what it is asked: id → struct forward that waits for its answer */
+    uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;

@@ -301,6 +301,8 @@ void request_forward_answered(struct requests *requests, struct peer_link *link,
     link->heard_us = env_now_us(requests->host.env);
     round_trip_end(&link->round_trip, frame->request_id, frame->status == 0, link->heard_us);
     if (!forward) {
+        uint32_t *unconfirmed = &requests->peers[link->slot]->unconfirmed_handovers;
+        *unconfirmed -= frame->verb == VERB_ROW_LOCK && *unconfirmed > 0;
         return;
     }
     if (forward->request) {
@@ -328,6 +330,7 @@ void request_peer_lost(struct requests *requests, struct peer_link *link, bool w
     uint64_t id;
     struct forward *forward;
     request_origin_gone(&peer->origin);
+    peer->unconfirmed_handovers = 0;
     while (was_open && (forward = hashtab_next(&peer->forwards, &position, &id))) {
         hashtab_take(&peer->forwards, id);
         if (forward->request) {

@@ -5,6 +5,10 @@
  * owner has used *vouches* for it: that node renews the orphans everywhere, until the owner's last
  * release. The old primary also keeps its copies, and passes on their releases.
  *
+ * A primary without locks sends nothing. Its successor still learns that nothing more will come:
+ * a node sends its locks when it sees a later term, and acknowledges entries only once that term is
+ * on its disk. Both travel on the same connection.
+ *
  *   connected ──handed over──▶ protected ──not renewed──▶ revocable ──wanted, or old──▶ removed
  *       └──────────────the connection closes─────────────────▲
  *
@@ -15,12 +19,14 @@
 #include "wire/conn.h"
 
 enum {
-    ADOPT_US = 300 * 1000, /* how long a new primary waits for its predecessor's locks */
+    ADOPT_US = 300 * 1000, /* how long a new primary waits for a predecessor that seems dead */
     RENEW_US = 1000 * 1000,
     PROTECTED_US = 12 * 1000 * 1000,
     REVOCABLE_US = 15 * 60 * 1000 * 1000,
     MESSAGE_LOCKS = 64,
 };
+
+static const uint64_t CONFIRMATION_ID = UINT64_MAX; /* no forwarded request has it */
 
 static uint64_t now_us(const struct row_locks *locks)
 {
@@ -36,15 +42,20 @@ void lock_handover_broadcast(struct row_locks *locks, const Cairn__V1__RowLockRe
         return;
     }
     message_pack(&message->base, packed);
+    bool is_handover = message->action == CAIRN__V1__ROW_LOCK_REQUEST__ACTION__HAND_OVER;
+    bool is_confirmed = is_handover && message->is_complete;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_ROW_LOCK,
+                           .request_id = is_confirmed ? CONFIRMATION_ID : 0,
                            .hops = 1,
                            .epoch = host->groups->topology->epoch,
                            .time = host->hlc->time,
                            .message = span_of(packed, size) };
     for (size_t i = 0; i < host->links->count; i++) {
         struct peer_link *link = host->links->items[i];
-        if (peer_link_works(link)) {
+        /* A handover is not repeated, so it also goes to a node that seems silent. */
+        if (is_handover ? link->peer.conn != NULL : peer_link_works(link)) {
+            locks->requests->peers[link->slot]->unconfirmed_handovers += is_confirmed;
             conn_send(link->conn, &frame, NULL);
         }
     }
@@ -98,16 +109,38 @@ static void hand_over(struct row_locks *locks, struct lock_group *group, uint32_
     lock_handover_broadcast(locks, &message);
 }
 
-static void begin_term(struct row_locks *locks, struct lock_group *group, uint64_t term)
+static void end_term(struct row_locks *locks, struct lock_group *group, uint32_t number)
 {
-    group->term = term;
+    if (group->grants > 0 || !list_is_empty(&group->locks)) {
+        hand_over(locks, group, number);
+    }
+    group->received_term = group->term;
+    group->term = 0;
+}
+
+/* R2. A primary uses its table only after it has committed an entry, and a later primary has that
+ * entry. So the terms after that of its last entry have granted nothing. */
+static bool may_adopt(const struct lock_group *group, uint64_t term)
+{
+    return term >= group->previous_term && term < group->term;
+}
+
+static void begin_term(struct row_locks *locks, struct lock_group *group, const struct raft *raft)
+{
+    const struct peer_link *link =
+        peer_links_find(locks->requests->host.links, group->previous_node);
+    CHECK(raft->noop_index >= raft->log_start);
+    group->term = raft->term;
+    group->previous_term = raft_term_at(raft, raft->noop_index - 1);
     group->grants = group->used_index = 0;
     group->adopt_until_us = now_us(locks) + ADOPT_US;
-    LIST_FOR(link, &group->locks)
+    group->patience_us = raft->config.election_timeout_ms * 1000ULL + ADOPT_US;
+    group->heard_us = link ? link->heard_us : 0;
+    LIST_FOR(at, &group->locks)
     {
-        struct row_lock *lock = container_of(link, struct row_lock, group_link);
-        if (lock->term + 1 == term) { /* R2 */
-            lock->term = term;
+        struct row_lock *lock = container_of(at, struct row_lock, group_link);
+        if (may_adopt(group, lock->term)) {
+            lock->term = group->term;
             lock->index = 0;
         }
     }
@@ -116,21 +149,86 @@ static void begin_term(struct row_locks *locks, struct lock_group *group, uint64
 void requests_follow_role(struct requests *requests, struct replica *replica)
 {
     struct row_locks *locks = requests->row_locks;
-    if (!locks || replica_group(replica) == 0) {
+    if (!locks || locks->is_closed || replica_group(replica) == 0) {
         return;
     }
     struct lock_group *group = row_locks_group(locks, replica_group(replica));
     uint64_t term = replica_is_primary(replica) ? replica_raft(replica)->term : 0;
     if (group->term != 0 && group->term != term) {
-        if (group->grants > 0 || !list_is_empty(&group->locks)) {
-            hand_over(locks, group, replica_group(replica));
-        }
-        group->received_term = group->term;
-        group->term = 0;
+        end_term(locks, group, replica_group(replica));
     }
     if (group->term != term) {
-        begin_term(locks, group, term);
+        begin_term(locks, group, replica_raft(replica));
     }
+    if (term == 0 && replica_leader_node(replica) != 0) {
+        group->previous_node = replica_leader_node(replica);
+    }
+}
+
+void row_locks_close(struct row_locks *locks)
+{
+    const struct peer_links *links = locks->requests->host.links;
+    struct lock_group *group;
+    size_t position = 0;
+    uint64_t number;
+    locks->is_closed = true;
+    while ((group = hashtab_next(&locks->groups, &position, &number))) {
+        if (group->term != 0) {
+            end_term(locks, group, (uint32_t)number);
+        }
+    }
+    for (size_t i = 0; i < links->count; i++) {
+        const struct peer_link *link = links->items[i];
+        if (link->peer.conn && locks->requests->peers[link->slot]->unconfirmed_handovers > 0) {
+            conn_close(link->conn); /* writes the rest now; the loop may not turn again */
+        }
+    }
+}
+
+bool row_locks_are_leaving(const struct row_locks *locks)
+{
+    const struct peer_links *links = locks->requests->host.links;
+    for (size_t i = 0; i < links->count; i++) {
+        const struct peer_link *link = links->items[i];
+        if (peer_link_works(link) &&
+            locks->requests->peers[link->slot]->unconfirmed_handovers > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the predecessor has sent all its locks, or has shown that it had none. */
+static bool has_all_locks(const struct lock_group *group, const struct replica *replica)
+{
+    const struct raft *raft = replica_raft(replica);
+    for (int i = 0; i < raft->peer_count; i++) {
+        if (raft->progress[i].match > 0 && raft->progress[i].id != raft->config.self &&
+            replica_node_of(replica, raft->progress[i].id) == group->previous_node) {
+            return true;
+        }
+    }
+    return group->received_term >= group->previous_term;
+}
+
+bool row_locks_are_arriving(struct row_locks *locks, const struct replica *replica)
+{
+    const struct lock_group *group = hashtab_find(&locks->groups, replica_group(replica));
+    if (!group || group->term == 0 || group->adopt_until_us == 0 ||
+        now_us(locks) >= group->heard_us + group->patience_us) {
+        return false;
+    }
+    const struct peer_link *link =
+        peer_links_find(locks->requests->host.links, group->previous_node);
+    return link && link->peer.conn && !has_all_locks(group, replica);
+}
+
+bool lock_handover_is_awaited(struct row_locks *locks, const struct replica *replica)
+{
+    const struct lock_group *group = row_locks_group(locks, replica_group(replica));
+    return group->adopt_until_us != 0 &&
+           (now_us(locks) < group->adopt_until_us ? !has_all_locks(group, replica)
+                                                  : row_locks_are_arriving(locks, replica));
 }
 
 void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequest *message)
@@ -139,10 +237,11 @@ void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequ
         return;
     }
     struct lock_group *group = row_locks_group(locks, message->group);
-    bool may_adopt = group->term == message->term + 1 && group->adopt_until_us != 0; /* R2 */
-    if (group->term != 0 ? !may_adopt : message->term <= group->received_term) {
+    if (group->term != 0 ? group->adopt_until_us == 0 || !may_adopt(group, message->term)
+                         : message->term <= group->received_term) {
         return;
     }
+    group->heard_us = now_us(locks);
     uint64_t term = group->term != 0 ? group->term : message->term;
     for (size_t i = 0; i < message->n_locks; i++) {
         struct row_lock *lock;
@@ -154,7 +253,7 @@ void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequ
             make_orphan(locks, lock, !message->locks[i]->is_revocable);
         }
     }
-    if (message->is_complete) {
+    if (message->is_complete && message->term > group->received_term) {
         group->received_term = message->term;
     }
 }

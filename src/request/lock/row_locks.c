@@ -114,8 +114,7 @@ bool row_locks_open(struct row_locks *locks, struct replica *replica)
     if (replica_applied(replica) < raft->noop_index) {
         return false; /* R4: parts of earlier terms may still be applied */
     }
-    if (group->received_term + 1 != group->term &&
-        env_now_us(locks->requests->host.env) < group->adopt_until_us) {
+    if (lock_handover_is_awaited(locks, replica)) {
         return false;
     }
     group->adopt_until_us = 0;

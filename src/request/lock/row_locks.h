@@ -5,8 +5,8 @@
  * BATCH_IF_LOCKED condition, so a lock can be lost, but its holder then cannot commit.
  *
  *   R1  The granted locks of different owners on one key do not conflict.
- *   R2  A partition's locks are valid for one term. The primary of the very next term may adopt
- *       them, but only before it has granted any.
+ *   R2  A partition's locks are valid for one term. A later primary may adopt them, but only if no
+ *       term in between has used its table, and only before it uses its own.
  *   R3  The primary checks the conditions when it proposes a part. A failure goes through the log
  *       too, so that the session table can answer with an earlier outcome.
  *   R4  A grant is not reported while an earlier proposed or prepared part names the key.
@@ -30,6 +30,14 @@ void row_locks_free(struct row_locks *locks); /* NULL allowed */
 void row_locks_expire(struct row_locks *locks);
 /* Lets others take the locks of a connection that has closed. */
 void row_locks_disconnect(struct row_locks *locks, struct request_origin *origin);
+
+/* Whether a live predecessor may still send locks to this new primary. They would be lost if the
+ * replica resigned now. That ends within an election timeout and 300 ms of silence. */
+bool row_locks_are_arriving(struct row_locks *locks, const struct replica *replica);
+/* Whether a responsive node has yet to confirm locks that this one has handed over. */
+bool row_locks_are_leaving(const struct row_locks *locks);
+/* Hands over the locks of the remaining primaries, and grants no more. Call before the node exits. */
+void row_locks_close(struct row_locks *locks);
 
 /* Whether the command has lock conditions that this new primary cannot check yet. */
 bool row_locks_delay(struct row_locks *locks, struct replica *replica,

@@ -16,7 +16,11 @@ struct lock_group {
     struct list uses;        /* struct row_lock_use, oldest first */
     uint64_t term;           /* in which this node is the primary; 0 if it is not */
     uint64_t received_term;  /* the last one whose locks this node has completely */
-    uint64_t adopt_until_us; /* R2: until then it waits for them; 0 once it uses its table */
+    uint64_t previous_term;  /* R2: that of the last entry before its own term */
+    uint64_t previous_node;  /* the last primary that it followed */
+    uint64_t adopt_until_us; /* R2: until then it waits for that node; 0 once it uses its table */
+    uint64_t heard_us;       /* of that node before the election, or of the last locks received */
+    uint64_t patience_us;    /* it waits this long after heard_us, if that node is connected */
     uint64_t grants;         /* in this term */
     uint64_t used_index;     /* R4: the greatest log index of a use that has ended */
 };
@@ -30,6 +34,7 @@ struct row_locks {
     struct deadlock_detector detector;
     uint64_t sequence; /* counts the uses */
     uint64_t next_renewal_us;
+    bool is_closed;
 };
 
 /* --- row_locks.c */
@@ -53,9 +58,11 @@ bool row_locks_is_settled(struct row_locks *locks, struct replica *replica, stru
 
 /* --- lock_handover.c */
 
-/* Sends a request without a response to all connected nodes. It may be lost. */
+/* Sends a request to all connected nodes. It may be lost. */
 void lock_handover_broadcast(struct row_locks *locks, const Cairn__V1__RowLockRequest *message);
 void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequest *message);
+/* Whether a new primary must still wait for its predecessor's locks. */
+bool lock_handover_is_awaited(struct row_locks *locks, const struct replica *replica);
 /* Makes the connection vouch for the owner, instead of any earlier one. */
 void lock_handover_vouch(struct row_locks *locks, struct request_origin *origin, uint64_t owner_id);
 /* Protects the owner's orphans for another period or, if it is gone, makes them revocable. */

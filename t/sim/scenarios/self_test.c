@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "sim/scenarios/distance_test.h"
+#include "sim/scenarios/handover_test.h"
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/memory_test.h"
 #include "sim/env/random.h"
@@ -80,6 +81,7 @@ int self_test(void)
     test_schedule(&tally);
     self_test_disk(&tally);
     self_test_network(&tally);
+    handover_test(tell, &tally);
     self_test_linear(&tally);
     self_test_world(&tally);
     memory_test(tell, &tally);
