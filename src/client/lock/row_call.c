@@ -226,7 +226,14 @@ static void ask_to_vouch(struct core *core, struct link *link, uint64_t owner)
 }
 
 /* What it takes to reach a node, from the least to the most. */
-enum reach { REACH_READY, REACH_CONNECTING, REACH_IDLE, REACH_FAILED_BEFORE, REACH_FAILING };
+enum reach {
+    REACH_READY,
+    REACH_CONNECTING,
+    REACH_IDLE,
+    REACH_FAILED_BEFORE,
+    REACH_SLOW,
+    REACH_FAILING,
+};
 
 /* With `forgives`, a link that has failed before is as good as a new one. */
 static enum reach reach_of(const struct core *core, const struct link *link, bool forgives)
@@ -235,7 +242,7 @@ static enum reach reach_of(const struct core *core, const struct link *link, boo
         return REACH_READY;
     }
     if (link->state == LINK_BACKOFF || link_is_late(core, link)) {
-        return REACH_FAILING;
+        return link->state != LINK_BACKOFF && link->failures == 0 ? REACH_SLOW : REACH_FAILING;
     }
     if (link->state == LINK_IDLE) {
         return link->failures > 0 ? REACH_FAILED_BEFORE : REACH_IDLE;
@@ -258,7 +265,7 @@ static struct link *next_voucher(const struct core *core, bool forgives)
 }
 
 /* A node that has failed before is awaited only if a voucher was lost. Otherwise a dead node would
- * delay every transaction. */
+ * delay every transaction. A slow one is awaited if no other node is easier to reach. */
 bool row_call_vouch(struct core *core, uint64_t owner)
 {
     size_t count = 0;
@@ -281,7 +288,7 @@ bool row_call_vouch(struct core *core, uint64_t owner)
         if (link->state != LINK_READY) {
             enum reach reach = reach_of(core, link, has_lost);
             link_connect(core, link);
-            return reach > (has_lost ? REACH_FAILED_BEFORE : REACH_IDLE);
+            return reach == REACH_FAILING || (reach == REACH_FAILED_BEFORE && !has_lost);
         }
         ask_to_vouch(core, link, owner);
     }
