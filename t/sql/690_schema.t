@@ -40,6 +40,12 @@ subtest 'sequences' => sub {
     $cluster->start($primary);
     $cluster->wait_ready;
 
+    my $backup = tempdir(CLEANUP => 1) . '/backup';
+    $cluster->cairn('backup', $backup);
+    is(sql("DELETE FROM kv WHERE key = 's/a' RETURNING key"), 's/a', 'a sequence is a key');
+    $cluster->cairn('restore', '--merge', $backup, 's/a');
+    is(sql($next), 101, 'and continues after a restore');
+
     sql("INSERT INTO kv VALUES ('s/text', '12 apples')", 'CREATE ROLE ann');
     like(sql("SELECT $_"), qr/42809/, "$_ leaves other data alone") for "cairn_nextval('s/text')", "cairn_setval('s/text', 1)";
     like(sql("SELECT cairn_nextval($_)"), qr/22023/, "refuses $_") for "''", "repeat('x', 600)", "'s/a', 0";
