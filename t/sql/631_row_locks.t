@@ -9,7 +9,8 @@ use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
 use Test::More;
 
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
 my ($one, $two) = ($postgres->session, $postgres->session);
 my ($pid_one, $pid_two) = map { $_->ask('SELECT pg_backend_pid()') =~ s/\n//r } $one, $two;

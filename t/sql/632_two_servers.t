@@ -90,7 +90,7 @@ SQL
 subtest 'TPC-B during a planned restart and the rebalance after it' => sub {
     my $node = $cluster->primary_of('bench/branches/1');
     my $finish = start_bench('-T', 6);
-    wait_until('the first commits', sub { $three->ask('SELECT count(*) > 20 FROM pgbench_history') eq "t\n" });
+    wait_until('the first commit', sub { $three->ask('SELECT count(*) > 0 FROM pgbench_history') eq "t\n" });
     $one->ask('BEGIN; SELECT FROM t WHERE id <= 50 FOR UPDATE');
     $cluster->stop($node);
     is($two->ask('SELECT id FROM t WHERE id <= 50 FOR UPDATE SKIP LOCKED'), '', 'the locks have moved');

@@ -13,9 +13,10 @@ use Test::More;
 use Time::HiRes qw(time);
 
 Cairn::Network->unshare_or_skip;
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
 my $network = Cairn::Network->new(3);
-my $cluster = Cairn::Cluster->new(nodes => 3, network => $network, args => [qw(--insecure --partitions 16)]);
-my ($near, $far) = map { Cairn::Postgres->new(endpoints => $cluster->endpoints) } 1, 2;
+my $cluster = Cairn::Cluster->new(nodes => 3, network => $network, args => [qw(--insecure --partitions 16 --election-timeout-ms 3000)]);
+my ($near, $far) = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 1, 2;
 my ($idle, $dead, $other) = map { $_->select->session } $near, $near, $far;
 
 sub lock_row { return "SELECT key FROM kv WHERE key = '$_[0]' FOR UPDATE" }

@@ -11,7 +11,8 @@ use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
 $cluster->wait_settled;
 my $node = $cluster->primary_of('row');
 

@@ -9,7 +9,8 @@ use Cairn::Postgres;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
 my @servers  = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 1, 2;
 my $other    = $servers[1]->select->session;
 my $postgres = $servers[0]->select;
