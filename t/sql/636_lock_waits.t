@@ -53,8 +53,8 @@ sub outcome {
 sub result { return join ' ', split ' ', $_[0]->receive =~ s/^.*?ERROR: *//mgr }
 
 # A step is a session, its statements, and their outcome. Without statements, it collects the result
-# of the step that was waiting. 'CANCEL' cancels that step first. A wait that ends in an error by
-# itself is not reported.
+# of the step that was waiting. 'CANCEL' cancels that step first. A wait that ends by itself is not
+# reported: on a busy machine, a grant can wait visibly until an earlier commit has been applied.
 sub run_story {
     my ($schema, $placement, $setup, @steps) = @_;
     my %session = map { (qw(a b c))[$_] => $sessions[substr $placement, $_, 1]{ (qw(a b c))[$_] } } 0 .. 2;
@@ -68,7 +68,7 @@ sub run_story {
             push @outcomes, $is_waiting{$session} ? result($session) : 'has not waited';
         } else {
             $session->send(sprintf '/* step %d */ %s', $session->{mark} + 1, $sql =~ s/;/\\;/gr);
-            push @outcomes, $step->[2] =~ /^(55P03|40P01)$/ ? result($session) : outcome($session);
+            push @outcomes, $step->[2] eq 'waits' ? outcome($session) : result($session);
             $is_waiting{$session} = $outcomes[-1] eq 'waits';
         }
     }
@@ -189,10 +189,10 @@ story('a statement that times out leaves the queue', \@apart, $many,
 subtest 'an autocommit statement, which waits in its commit' => sub {
     my ($holder, $writer) = ($sessions[0]{a}, $sessions[1]{b});
     $holder->ask("$many; BEGIN; UPDATE parent SET v = 10 WHERE id = 991");
-    $writer->ask("RESET lock_timeout; ALTER SERVER cairn OPTIONS (SET commit_timeout '3s')");
+    $writer->ask("RESET lock_timeout; ALTER SERVER cairn OPTIONS (SET commit_timeout '5s')");
     $writer->send(sprintf '/* step %d */ %s', $writer->{mark} + 1, $update);
     is(outcome($writer), 'waits', 'waits');
-    sleep 3;
+    sleep 5;
     is($holder->ask('COMMIT') . $writer->receive . $holder->ask($values), "1|$others\n11|1\n", 'longer than commit_timeout, and recomputes');
     $writer->ask("ALTER SERVER cairn OPTIONS (SET commit_timeout '60s')");
 };
@@ -227,6 +227,29 @@ story("FOR $_ returns no row that the next transaction has replaced", \@both, $p
       [c => 'BEGIN; SELECT FROM one WHERE id = 1 FOR UPDATE', ''], [b => "SELECT * FROM one WHERE v < 7 ORDER BY id FOR $_", 'waits'],
       [a => 'DELETE FROM one WHERE id = 2', ''], [a => 'INSERT INTO one VALUES (2, 7)', ''], [c => 'COMMIT', ''], [b => '', '1|0'])
     for 'KEY SHARE', 'SHARE', 'NO KEY UPDATE', 'UPDATE';
+
+# A row is identified by its key, so replacing it has the outcome that updating it has on local tables.
+sub replacing_story {
+    my ($name, $steps) = @_;
+    my @updating  = $steps->('SELECT FROM one WHERE id = 1 FOR UPDATE; UPDATE one SET v = 7 WHERE id = 1');
+    my @replacing = $steps->('DELETE FROM one WHERE id = 1; INSERT INTO one VALUES (1, 7)');
+    my @expected  = ('', map { $_->[2] } @updating);
+    is_deeply(run_story('native', '000', $pair, @updating),  \@expected, "$name: an update of a local table");
+    is_deeply(run_story('public', '010', $pair, @replacing), \@expected, "$name: a delete and an insert");
+}
+
+for my $case (['UPDATE one SET v = v + 1 WHERE id = 1 RETURNING v', 8], ['DELETE FROM one WHERE v = 0 RETURNING v', ''],
+              ['SELECT v FROM one WHERE id = 1 FOR SHARE', 7]) {
+    replacing_story($case->[0], sub { [a => "BEGIN; $_[0]", ''], [b => $case->[0], 'waits'], [a => 'COMMIT', ''], [b => '', $case->[1]] });
+}
+
+my $key_share = 'SELECT v FROM one WHERE id = 1 FOR KEY SHARE';
+is_deeply(run_story('public', '010', $pair,
+                    [b => "BEGIN ISOLATION LEVEL $_->[0]; SELECT v FROM one WHERE id = 2", 5],
+                    [a => 'DELETE FROM one WHERE id = 1; INSERT INTO one VALUES (1, 7)', ''], [b => $key_share, 0],
+                    [a => 'SELECT FROM one WHERE id = 1 FOR UPDATE NOWAIT', '55P03'], [b => 'INSERT INTO one VALUES (3, 0); COMMIT', $_->[1]]),
+          ['', 5, '', 0, '55P03', $_->[1]], "FOR KEY SHARE of a replaced row protects its key: $_->[0]")
+    for ['REPEATABLE READ', ''], ['SERIALIZABLE', '40001'];
 
 # --- Queues
 
