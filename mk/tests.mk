@@ -12,7 +12,7 @@ QUICK_TESTS := $(call numbered,910 600 152 500 700 050 054 130 100 131 610 730 0
 # What `make check-long` runs. With these, .ci/run would not end within 30 minutes.
 LONG_TESTS := $(call numbered,906 288 230 921 355 170 140 160 183 750 652 650 220 625 289 281 521 621 506 154 200 \
                               541 721 646 690 153 660 240 633 508 510 262 251 265 260 270 280 624 250 297 041 \
-                              282 043 134 150 232 292 922 638 644 300 298 534 322 290 020 651 163 283 190 237 \
+                              282 043 134 150 232 292 922 638 643 644 300 298 534 322 290 020 651 163 283 190 237 \
                               120 294 531 268 149 320 030)
 
 # Tests that use every core by themselves. `make check-long` runs them last, one at a time.
