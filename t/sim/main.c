@@ -492,6 +492,7 @@ int main(int argc, char **argv)
     struct report *report = &fleet->report;
     fleet->arguments = &arguments;
     report_begin(report);
+    report->is_scripted = arguments.calendar_days > 0;
     printf(arguments.has_seed ? "seed %lu\n" : "first seed %lu\n", arguments.first);
     run_fleet(fleet);
     if (arguments.expects_violation && report->violations > 0) {

@@ -195,7 +195,7 @@ static void print_history(const struct report *report)
 void report_print(const struct report *report)
 {
     double simulated = (double)report->virtual_us / 1e6;
-    if (!world_program.live) {
+    if (!world_program.live && !report->is_scripted) {
         print_cells(report);
     }
     printf("disks: %lu jobs cut in the middle, %lu sectors lost, %lu torn, %lu blocks "

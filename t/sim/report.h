@@ -9,6 +9,7 @@
 
 /* A zeroed struct is empty; report_begin notes the time. */
 struct report {
+    bool is_scripted; /* the runs have no workloads, and their own faults */
     struct timespec begin;
     uint64_t runs, failed, crashed, violations, undecided, virtual_us, shortest_us, steps, checked_twice;
     uint64_t repeated_us, repeated_calls; /* of the second runs, which count for the speed alone */

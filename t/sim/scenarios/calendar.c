@@ -324,6 +324,18 @@ static void check_schedules(struct calendar *self)
     }
 }
 
+static void change_schedules(struct calendar *self, enum history_admin_action action)
+{
+    for (size_t i = 0; i < TIERS; i++) {
+        struct history_admin_request request = { .base = { .name = tiers[i].name,
+                                                           .is_forced = true },
+                                                 .action = action,
+                                                 .every_us = tiers[i].every_us,
+                                                 .keep_count = tiers[i].keep_count };
+        call(self, NULL, &request);
+    }
+}
+
 static void check_values(struct calendar *self)
 {
     const struct series *series = &self->series[random_below(&self->random, TIERS)];
@@ -503,7 +515,8 @@ static void lose_partition(struct calendar *self, uint64_t hour_us)
 {
     run_until(self, hour_us - 20 * MS);
     kill_partition(self);
-    run(self, 8 * SECOND);
+    run(self, 5 * SECOND);
+    change_schedules(self, HISTORY_ADMIN_SCHEDULE_SET); /* an edit beside the pending snapshot */
     sleep_until(self, hour_us + 20 * MINUTE);
     run(self, 8 * SECOND);
     const struct node *coordinator = node_at(self, find_coordinator(self));
@@ -601,18 +614,6 @@ static void jump_all_clocks(struct calendar *self)
     expect(self, count >= 2, "K7: %d snapshots in 4 hours after the clocks were set back", count);
     expect(self, has_brief(self), "K7: a jump of all clocks has ended a lifetime");
     call(self, NULL, &removal);
-}
-
-static void change_schedules(struct calendar *self, enum history_admin_action action)
-{
-    for (size_t i = 0; i < TIERS; i++) {
-        struct history_admin_request request = { .base = { .name = tiers[i].name,
-                                                           .is_forced = true },
-                                                 .action = action,
-                                                 .every_us = tiers[i].every_us,
-                                                 .keep_count = tiers[i].keep_count };
-        call(self, NULL, &request);
-    }
 }
 
 static void remove_schedules(struct calendar *self)
