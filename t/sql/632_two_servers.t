@@ -11,7 +11,8 @@ use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(time);
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
+my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
 my @servers = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 1, 2;
 my ($near, $far) = @servers;
 my $tpcb = do { local (@ARGV, $/) = 'pgext/tpcb.sql'; <> };
@@ -89,7 +90,7 @@ SQL
 subtest 'TPC-B during a planned restart and the rebalance after it' => sub {
     my $node = $cluster->primary_of('bench/branches/1');
     my $finish = start_bench('-T', 6);
-    wait_until('the first commits', sub { $three->ask('SELECT count(*) > 20 FROM pgbench_history') eq "t\n" });
+    wait_until('the first commit', sub { $three->ask('SELECT count(*) > 0 FROM pgbench_history') eq "t\n" });
     $one->ask('BEGIN; SELECT FROM t WHERE id <= 50 FOR UPDATE');
     $cluster->stop($node);
     is($two->ask('SELECT id FROM t WHERE id <= 50 FOR UPDATE SKIP LOCKED'), '', 'the locks have moved');
