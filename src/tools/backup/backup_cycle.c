@@ -98,7 +98,7 @@ static int open_new_snapshot(struct cycle *cycle)
     int status = source_create_snapshot(source, cycle->head.id, new);
     if (needs_read_snapshot(cycle, status)) {
         if (status == CAIRN_UNKNOWN_OUTCOME) {
-            source_remove_snapshot(source, new);
+            source_remove_snapshot(source, new, status);
         }
         *new = (struct source_snapshot){ 0 };
         return cairn_snapshot_open(ctl_open(ctl), ctl->timeout_ms, &ctl->snapshot);
@@ -166,7 +166,7 @@ static int list_changes(struct cycle *cycle, struct changed_keys *changes)
     int status = changes_list(ctl_open(cycle->source->ctl), cycle->named[OLD].time,
                               cycle->named[NEW].time, changes);
     if (status == CAIRN_NO_HISTORY) { /* the snapshot has just expired, or a recovery has cut it */
-        source_remove_snapshot(cycle->source, &cycle->named[OLD]);
+        source_remove_snapshot(cycle->source, &cycle->named[OLD], status);
         cycle->named[OLD] = (struct source_snapshot){ 0 };
         cairn_snapshot_close(cycle->before);
         cycle->before = NULL;
@@ -301,9 +301,11 @@ int cycle_run(const struct backup_source *source, const struct backup_set *set, 
     backup_walk_fini(&cycle.base);
     buf_fini(&cycle.users);
     buf_fini(&cycle.settings);
-    source_remove_snapshot(source, &cycle.named[status == 0 && head->is_followed ? OLD : NEW]);
+    source_remove_snapshot(source, &cycle.named[status == 0 && head->is_followed ? OLD : NEW],
+                           status);
     if (status == CAIRN_SNAPSHOT_LOST || status == CAIRN_PURGED) {
-        source_remove_snapshot(source, &cycle.named[OLD]); /* it may be the unreadable one */
+        source_remove_snapshot(source, &cycle.named[OLD],
+                               status); /* it may be the unreadable one */
     }
     return status;
 }

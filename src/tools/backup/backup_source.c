@@ -11,7 +11,7 @@
 
 #define NAME_PREFIX "backup-"
 
-enum { ID_AT = sizeof NAME_PREFIX - 1 + 9, REMOVE_TIMEOUT_MS = 3000 };
+enum { ID_AT = sizeof NAME_PREFIX - 1 + 9, REMOVE_TIMEOUT_MS = 2000 };
 
 static uint64_t count_keys(const json_t *cluster)
 {
@@ -94,22 +94,24 @@ static int list(const struct backup_source *source, struct cairn_history_report 
     return cairn_history_rules(ctl_open(source->ctl), &options, out);
 }
 
-static void remove_named(const struct backup_source *source, const char *name)
+static void remove_named(const struct backup_source *source, const char *name, uint32_t timeout_ms)
 {
     struct cairn_history_report *report = NULL;
     const struct cairn_history_request request = { .verb = CAIRN_HISTORY_SNAPSHOT_REMOVE,
                                                    .name = name,
-                                                   .timeout_ms = REMOVE_TIMEOUT_MS };
+                                                   .timeout_ms = timeout_ms };
     if (cairn_history_call(ctl_open(source->ctl), &request, &report) == 0) {
         free(report);
     }
 }
 
 void source_remove_snapshot(const struct backup_source *source,
-                            const struct source_snapshot *snapshot)
+                            const struct source_snapshot *snapshot, int status)
 {
+    bool is_silent =
+        status != 0 && (cairn_error(status)->is_retryable || status == CAIRN_UNKNOWN_OUTCOME);
     if (snapshot->name[0]) {
-        remove_named(source, snapshot->name);
+        remove_named(source, snapshot->name, is_silent ? REMOVE_TIMEOUT_MS : 0);
     }
 }
 
@@ -135,7 +137,7 @@ int source_keep_only(const struct backup_source *source, uint64_t layer_id, uint
             memcpy(out->name, found->name, strlen(wanted) + 1);
             out->time = time;
         } else if (strncmp(found->name, wanted, ID_AT) == 0) {
-            remove_named(source, found->name);
+            remove_named(source, found->name, 0);
         }
     }
     free(report);

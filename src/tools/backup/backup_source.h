@@ -53,9 +53,10 @@ int source_keep_only(const struct backup_source *source, uint64_t layer_id, uint
 /* Returns CAIRN_SNAPSHOT_LOST unless all of these snapshots that have a name still exist. */
 int source_check_snapshots(const struct backup_source *source,
                            const struct source_snapshot *snapshots, size_t count);
-/* Tries for a short time, and ignores errors. Accepts a snapshot without a name. */
+/* Ignores errors, and accepts a snapshot without a name. `status` is the result of the last call to
+ * the cluster. If that had no answer, this one waits only for a short time. */
 void source_remove_snapshot(const struct backup_source *source,
-                            const struct source_snapshot *snapshot);
+                            const struct source_snapshot *snapshot, int status);
 
 /* Tells the cluster that the directory has the state at this commit time. Nodes that are too old
  * for that are no error. */

@@ -169,7 +169,7 @@ struct restore {
     struct backup_set set;
     const struct backup_layer *backup;
     struct span prefix;
-    struct span into; /* replaces the prefix; empty without --into */
+    struct span into;     /* replaces the prefix; empty without --into */
     bool is_same_cluster; /* the backup was taken from the cluster that it is restored into */
     struct backup_walk walk;
     struct backup_links links;
@@ -529,8 +529,7 @@ static int restore_all(struct restore *restore)
 /* Nodes that cannot list their fences have no history either. */
 static void warn_of_history(const struct restore *restore)
 {
-    if (restore->walk.settings.size == 0 && restore->fences.is_known &&
-        !restore->is_same_cluster) {
+    if (restore->walk.settings.size == 0 && restore->fences.is_known && !restore->is_same_cluster) {
         ctl_warn("this backup has no history rules, because a release before 0.3.0 took it; create "
                  "those that you need with `cairn history keep`, or changes cannot be undone");
     }

@@ -204,7 +204,8 @@ static int verify_all(const struct ctl *ctl, const struct backup_set *set)
     int *codes = mem_zalloc(set->count * sizeof *codes);
     follow_until_signal();
     for (size_t i = 0; i < set->unused_count; i++) {
-        ctl_warn("%s; the layers that it was merged from are used instead", set->unused[i].err.text);
+        ctl_warn("%s; the layers that it was merged from are used instead",
+                 set->unused[i].err.text);
     }
     int exit_code = verify_layers(set, 0, set->count - 1, codes);
     /* A layer that could not be read (no permission, or a newer format) is neither good nor safe to
