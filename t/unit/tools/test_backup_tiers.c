@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/mem.h"
 #include "base/reference.h"
 #include "tools/backup/backup_changes.h"
@@ -200,8 +201,8 @@ static int teardown(void **state)
 {
     struct fixture *fixture = *state;
     DIR *listing = opendir(fixture->directory);
-    assert_non_null(listing);
-    for (struct dirent *entry; listing && (entry = readdir(listing));) {
+    CHECK(listing);
+    for (struct dirent *entry; (entry = readdir(listing));) {
         unlinkat(dirfd(listing), entry->d_name, 0);
     }
     closedir(listing);
