@@ -1,8 +1,9 @@
 #!/usr/bin/perl
 # Shows that a standby survives the loss of its source. Money moves through SQL and through files,
 # beside hard links, a large file and TTLs, while nodes, `backup --follow` and `restore --follow` are
-# killed at random. Then the whole source is killed. The promoted standby must equal the source at
-# one instant, and so must restores of random layers.
+# killed at random. Then the whole source is killed, and the first attempt at promotion too. The
+# promoted standby must equal the source at the newest layer's instant, and restores of random layers
+# at theirs.
 #
 # The source keeps the history of all keys. After the promotion the test starts it again, only to
 # read what it held at those instants.
@@ -42,7 +43,7 @@ sub seconds_of {
 
 # --- The workloads. Each repeats a step until it is killed, and ignores errors.
 my %workers;
-my $owner = $$;
+my ($owner, $scratch) = ($$, tempdir(CLEANUP => 1));
 END { kill 'KILL', keys %workers if $$ == $owner }
 
 sub repeat {
@@ -51,6 +52,7 @@ sub repeat {
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
         srand $seed;
+        $ENV{TMPDIR} = $scratch;    # a worker that is killed leaves files
         $SIG{INT} = $SIG{TERM} = 'DEFAULT';
         for (my $count = 0; getppid == $owner; $count++) { eval { $step->($count) }; sleep 0.1 }
         POSIX::_exit(0);
@@ -72,7 +74,7 @@ sub change_files {
     my ($from, $to) = map { $mount->path($_, $coin) } -e $mount->path('left', $coin) ? qw(left right) : qw(right left);
     rename $from, $to;
     unlink $mount->path($name) or link $to, $mount->path($name);
-    write_bytes($to, "moved $count");
+    write_bytes($to, "moved $count", O_WRONLY);
     write_bytes($mount->path('log'), "line $count\n", O_WRONLY | O_APPEND);
     if ($count % 4 == 0 && sysopen my $log, $mount->path('log'), O_WRONLY) {
         sysseek $log, int rand 9_000_000, 0;
@@ -107,7 +109,9 @@ sub equals_source {
 
 sub run_round {
     my $directory = tempdir(CLEANUP => 1) . '/backup';
-    my ($source, $standby) = map { Cairn::Cluster->new(args => [ '--partitions', $_ ]) } 16, 32;
+    my $source    = Cairn::Cluster->new(args => [qw(--partitions 16)]);
+    # The standby frees replaced chunks soon, so the comparison would notice one that is still needed.
+    my $standby = Cairn::Cluster->new(args => [qw(--partitions 32 --keep-replaced 1s)]);
     must($source, qw(history keep), '', qw(--for 1d));
     must($source, 'txn', { input => join '', map {"put bank/$_ 100\n"} 0 .. $accounts - 1 });
     must($source, qw(put files/log), { input => 'x' x 9_500_000 });
@@ -145,6 +149,7 @@ sub run_round {
     is(join(' ', grep { $_ != 100 * $accounts } @totals), '', scalar(@totals) . ' reads of the standby saw whole layers');
 
     # The standby has caught up when it shows a write from after the last kill.
+    wait_until('money to move', sub { must($source, qw(scan -o jsonl bank/)) =~ /"value":"(?!100")/ }, 120);
     must($source, qw(put calm yes));
     sleep $calm;
     wait_until('the standby to catch up', sub { ($standby->cairn(qw(get calm)))[0] eq '0' }, 120);
@@ -156,10 +161,14 @@ sub run_round {
     $source->signal($_, 'KILL') for $source->nodes;
     $source->reap($_) for $source->nodes;
     is($command{backup}->stop('KILL'), 'signal 9', 'the backup ran until the disaster') or diag $command{backup}->output;
-    my $promoted = decode_json(must($standby, qw(restore -o json --promote), $directory, { timeout => 120 }));
+    my $interrupted = Cairn::Standby->start($standby, 'restore', $directory, '--promote');
+    sleep rand 0.5;
+    $interrupted->stop('KILL');
+    must($standby, 'restore', $directory, '--promote', { timeout => 120 });
     must($standby, qw(put after disaster));
     timing_ok(time - $lost_at, '<', 60, 'seconds until the standby serves');
-    timing_ok($lost_at - seconds_of($promoted->{moment}), '<=', 15, 'seconds of lost work');
+    my @layers = @{ $list->() };
+    timing_ok($lost_at - seconds_of($layers[-1]{moment}), '<=', 15, 'seconds of lost work');
     is($command{restore}->stop, 0, 'the follower ends') or diag $command{restore}->output;
     like(must($standby, qw(log after)), qr/after/, 'the history rule has recorded the first write');
     must($standby, qw(del after));
@@ -172,15 +181,13 @@ sub run_round {
     waitpid $_, 0 for keys %workers;
     %workers = ();
     $mount->destroy;
-    my @layers = @{ $list->() };
-    is($promoted->{number}, $layers[-1]{number}, 'the standby has the newest layer');
-    ok(scalar(grep { m{^bank/} && $state->{$_}{value} != 100 } keys %$state), 'in which money has moved');
-    equals_source($state, $source, $promoted->{moment}, 'the promoted standby');
+    ok(scalar(grep { m{^bank/} && $state->{$_}{value} != 100 } keys %$state), 'money has moved');
+    equals_source($state, $source, $layers[-1]{point}, 'the promoted standby');
 
     for my $layer (map { splice @layers, rand @layers, 1 } 1 .. $restores) {
         my $fresh = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
         must($fresh, 'restore', '--at', $layer->{number}, $directory);
-        equals_source(state_of($fresh), $source, $layer->{moment}, "a restore of layer $layer->{number}");
+        equals_source(state_of($fresh), $source, $layer->{point}, "a restore of layer $layer->{number}");
         $fresh->destroy;
     }
     $source->destroy;
