@@ -20,7 +20,8 @@ use Cairn::Standby qw(must);
 my $folder = tempdir(CLEANUP => 1);
 my ($keys, $log_mib) = ($ENV{KEYS} // 2000, $ENV{LOG_MIB} // 16);
 my ($port) = free_ports(1);
-my $cluster = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 16 --http), "127.0.0.1:$port" ]);
+# valgrind has no room for a store of the default size.
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 16 --map-bytes 8GiB --http), "127.0.0.1:$port" ]);
 
 sub metrics {
     my $text = HTTP::Tiny->new(proxy => undef, http_proxy => undef)->get("http://127.0.0.1:$port/metrics")->{content};

@@ -210,6 +210,13 @@ static int queue_change(struct copying *copying, struct span key, const struct c
     return is_full ? fetch(copying) : 0;
 }
 
+/* An upload's transaction has not committed. A standby's mark describes the cluster, not its data. */
+static bool is_left_out(struct span key)
+{
+    return span_has_prefix(key, span_of_string(INTERNAL_UPLOAD)) ||
+           span_equal(key, span_of_string(STANDBY_MARK_KEY));
+}
+
 /* Adds a key to the backup's totals, or with a `sign` of -1 removes it. */
 static void count_key(struct layer_end *end, struct span key, const struct cairn_meta *meta,
                       int sign)
@@ -272,11 +279,8 @@ static int take_entry(struct copying *copying, const struct cairn_entry *entry)
 {
     struct span key = span_of(entry->key, entry->key_size);
     struct cairn_meta meta = entry->meta;
-    if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
-        return 0; /* its transaction has not committed */
-    }
-    if (span_equal(key, span_of_string(STANDBY_MARK_KEY))) {
-        return 0; /* it describes this cluster, and not its data */
+    if (is_left_out(key)) {
+        return 0;
     }
     meta.version &= ~NAME_VERSION;
     count_key(copying->copy.end, key, &meta, 1);
@@ -325,6 +329,9 @@ int copy_by_scan(const struct backup_copy *copy, struct backup_walk *base)
 static int take_listed(struct copying *copying, struct span key, struct cairn_result *old,
                        struct cairn_result *new)
 {
+    if (is_left_out(key)) {
+        return 0;
+    }
     old->meta.version &= ~NAME_VERSION;
     new->meta.version &= ~NAME_VERSION;
     if (old->status == 0) {
