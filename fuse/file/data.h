@@ -67,22 +67,22 @@ struct data {
     struct changes changes; /* since the base */
     /* A replacement sets `withheld_mode` if the stored file still has `interim_mode` (ops/attr.c). */
     uint32_t withheld_mode, interim_mode;
-    uint64_t changed_us;    /* wall clock of the last unstored write; else 0 */
-    bool is_time_shown;     /* a program has seen changed_us */
-    uid_t writer;           /* the user who changed it last, for the claim of its puts */
-    struct label label;     /* that user's, for writes that store no changes of their own */
-    uint32_t append_holds;  /* reads during which appends get EAGAIN (ops/io.c) */
-    uint64_t due_us;        /* when background.c stores the changes; 0: not before the close */
+    uint64_t changed_us;   /* wall clock of the last unstored write; else 0 */
+    bool is_time_shown;    /* a program has seen changed_us */
+    uid_t writer;          /* the user who changed it last, for the claim of its puts */
+    struct label label;    /* that user's, for writes that store no changes of their own */
+    uint32_t append_holds; /* reads during which appends get EAGAIN (ops/io.c) */
+    uint64_t due_us;       /* when background.c stores the changes; 0: not before the close */
     bool is_in_background, has_background_failed;
 
     struct creator creator; /* of a new file or a replacement */
-    bool is_created;    /* not in the cluster yet */
-    bool is_exclusive;  /* with is_created: the name must be free */
-    bool is_new;        /* created here, and no other client's version was loaded since */
-    bool is_late;       /* created here, but another client was first */
-    bool is_local;      /* has no name any more: nothing is read or stored */
-    bool is_tmpfile;    /* local until it is linked */
-    bool is_conflicted; /* the changes are dropped when the task ends */
+    bool is_created;        /* not in the cluster yet */
+    bool is_exclusive;      /* with is_created: the name must be free */
+    bool is_new;            /* created here, and no other client's version was loaded since */
+    bool is_late;           /* created here, but another client was first */
+    bool is_local;          /* has no name any more: nothing is read or stored */
+    bool is_tmpfile;        /* local until it is linked */
+    bool is_conflicted;     /* the changes are dropped when the task ends */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
@@ -98,7 +98,7 @@ struct data {
     struct task *task;
     bool is_pumping;
     uint32_t blocked_appends;
-    struct op_queue progress; /* operations that got EAGAIN */
+    struct op_queue progress;      /* operations that got EAGAIN */
     struct buffer_digest *unknown; /* the puts on this base with an unknown outcome, oldest first */
     unsigned unknown_count;
 };
@@ -141,8 +141,8 @@ static inline bool data_is_changed(const struct data *data)
 /* Whether there are changes that a newer version would be merged with, or would refuse. */
 static inline bool data_rests_on_base(const struct data *data)
 {
-    return data_is_dirty(data) && !data->is_conflicted &&
-           data->changes.kind != DATA_CLEAN && data->changes.kind != DATA_REPLACED;
+    return data_is_dirty(data) && !data->is_conflicted && data->changes.kind != DATA_CLEAN &&
+           data->changes.kind != DATA_REPLACED;
 }
 
 /* Whether the bytes can be used without DATA_LOAD. */
