@@ -1,6 +1,6 @@
 /* Turns one queued name at a time into calls of the child.
  *
- *   verify   ask the cluster whether a name is really gone, or really back
+ *   verify   ask the cluster whether a name is really gone, back, or of another kind
  *   plan     choose the calls, from the difference between the name's state and what was told
  *   raise    make each call; notify_route.c answers its requests
  *
@@ -43,14 +43,21 @@ static struct inode *find_displaced(const struct inode *directory, const char *t
     return found;
 }
 
+/* Returns NULL if this host knows the name's parent only as the file that it once was. */
+static struct inode *find_parent(const struct notify *notify, const struct tree_name *name)
+{
+    struct inode *parent = deliver_inode(notify, name->parent);
+    return parent != NULL && parent->is_directory ? parent : NULL;
+}
+
 struct inode *deliver_inode(const struct notify *notify, const struct tree_name *name)
 {
     struct inode_table *table = &notify->mount->inodes;
     if (name->parent == NULL) {
         return table->root;
     }
-    struct inode *directory = deliver_inode(notify, name->parent), *inode = NULL;
-    if (directory == NULL || !directory->is_directory) {
+    struct inode *directory = find_parent(notify, name), *inode = NULL;
+    if (directory == NULL) {
         return NULL;
     }
     if (name->link != 0 && tree_kind(name) == RESOLVE_FILE) {
@@ -101,18 +108,18 @@ static bool may_be_watched(const struct notify *notify, const struct tree_name *
 {
     return path_size >= notify->directory.size &&
            (deliver_latest_knode(inode) != NULL ||
-            deliver_latest_knode(deliver_inode(notify, name->parent)) != NULL);
+            deliver_latest_knode(find_parent(notify, name)) != NULL);
 }
 
 static void verified(void *arg, int error)
 {
     struct notify *notify = arg;
     struct delivery *delivery = &notify->delivery;
-    bool exists = error == 0 && delivery->resolve.kind != RESOLVE_NONE;
+    enum resolve_kind kind = error == 0 ? delivery->resolve.kind : RESOLVE_NONE;
     delivery->is_waiting = false;
     if (error != 0 && error != ENOENT && error != ENAMETOOLONG && error != EACCES) {
         delivery->due_us = clock_now_us() + RETRY_US;
-    } else if (exists == (tree_kind(delivery->name) != RESOLVE_NONE)) {
+    } else if (kind == tree_kind(delivery->name)) {
         delivery->phase = DELIVERY_VERIFIED;
     } else {
         finish(notify);
@@ -131,6 +138,7 @@ static void verify(struct notify *notify)
     bool is_storing = inode != NULL && inode->data != NULL && inode->data->task != NULL;
     bool is_local = inode != NULL && (inode->is_virtual || file_is_unstored(inode));
     bool was_removed_here = name->told == RESOLVE_NONE && own_was_removed(notify, &resolve->path);
+    bool has_other_kind = inode != NULL && inode->is_directory != (kind == RESOLVE_DIRECTORY);
     if (!may_be_watched(notify, name, inode, resolve->path.size)) {
         name->told = kind;
         name->written = name->changed = 0;
@@ -141,7 +149,7 @@ static void verify(struct notify *notify)
         delivery->due_us = clock_now_us() + POLL_US;
     } else if (kind == RESOLVE_NONE && (is_local || was_removed_here)) {
         finish(notify);
-    } else if (kind == RESOLVE_NONE || was_removed_here) {
+    } else if (kind == RESOLVE_NONE || was_removed_here || has_other_kind) {
         delivery->is_waiting = true;
         resolve_start(resolve, notify->mount->cache, verified, notify);
     } else {
@@ -215,8 +223,8 @@ static bool is_final(int error)
 /* The name's directory has been moved or removed, so nobody watches it under this path. */
 static bool has_left(const struct notify *notify)
 {
-    const struct tree_name *parent = notify->delivery.name->parent;
-    return parent != NULL && deliver_inode(notify, parent) == NULL;
+    const struct tree_name *name = notify->delivery.name;
+    return name->parent != NULL && find_parent(notify, name) == NULL;
 }
 
 static void raised(void *arg, int error)

@@ -156,9 +156,14 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     struct knode *latest = deliver_latest_knode(deliver_inode(notify, name));
     struct knode *chosen = knode_find(notify->mount, step->knode);
     bool is_in_kernel = latest != NULL && is_placed(latest, parent, name->text);
+    bool is_fresh = is_in_kernel && latest->returned_us > delivery->taken_us;
     if (step->event == NOTIFIER_DELETE) {
-        delivery->is_outdated |= tree_kind(name) != RESOLVE_NONE ||
-                                 (is_in_kernel && latest->returned_us > delivery->taken_us);
+        delivery->is_outdated |= tree_kind(name) != RESOLVE_NONE || is_fresh;
+    } else if (latest != NULL && latest->inode->is_directory != delivery->is_directory) {
+        /* A file has replaced a directory or the reverse, and no lookup here has noticed it yet. */
+        delivery->is_outdated |= is_fresh;
+        latest = NULL;
+        is_in_kernel = false;
     } else if (step->needs_stand_in) {
         delivery->is_outdated |= latest != NULL && latest->inode->is_directory;
     }

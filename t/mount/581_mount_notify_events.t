@@ -98,6 +98,26 @@ subtest 'directories' => sub {
     $deep->stop;
 };
 
+# A watch keeps the old inode in the kernel.
+subtest 'a name changes its type' => sub {
+    my ($ours, $theirs) = map { $_->path('d/turned') } $here, $there;
+    mkdir $theirs or die "mkdir: $!";
+    events();
+    my $inner = Cairn::Inotify->inotifywait($ours);
+    rmdir $theirs or die "rmdir: $!";
+    like(events(), removed(',ISDIR', 'turned'), 'a watched directory is removed');
+    write_bytes($theirs, 'one');
+    is(events(), created('turned'), 'a file takes its name');
+    write_bytes($theirs, 'two');
+    is(events(), written('turned'), 'and is rewritten');
+    $inner->stop;
+
+    open my $held, '<', $ours or die "open: $!";
+    cairn('txn', { input => "delete app/d/turned\nput app/d/turned/x 1\n" });
+    like(events(), qr/CREATE,ISDIR turned/, 'a directory replaces the open file in one step');
+    is(read_bytes("$ours/x"), '1', 'and can be used');
+};
+
 subtest 'hard links' => sub {
     write_bytes($there->path('outside/a'), 'one');
     link $there->path('outside/a'), $there->path("d/$_") or die "link: $!" for 'b', 'c';
