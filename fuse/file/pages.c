@@ -9,12 +9,15 @@
  *     pages are dropped, because the rest of the last page would read as zeros. The kernel corrects
  *     a size that is too large at the first short read.
  * P4  An invalidation makes the kernel ignore the replies that are on their way, and so end a read
- *     at the old size. A file that has only grown therefore gets none: the kernel drops the pages
- *     itself when it learns the new size.
+ *     at the old size. A file that has only grown therefore gets none until a request needs the size.
  * P5  The pages of a read-only description never get an unstored append, because another host's
  *     append can take its position. A read has it stored first (ops/io.c). The size is raised by
  *     placing the last byte, so it is raised only over the settled bytes. The open or write that
- *     needs more has the appends stored, and then raises it again. */
+ *     needs more has the appends stored, and then raises it again.
+ * P6  The kernel fills the last page with zeros, its *padding*. When a reply gives it a larger size,
+ *     it takes the size first and drops that page afterwards, so a reader can get the zeros. Beside
+ *     a reader, the size is therefore raised as in P3 before attributes show it. A write does so
+ *     only if there is padding, because it may have to wait for a commit (P5). */
 #include "pages.h"
 
 #include <errno.h>
@@ -90,6 +93,32 @@ static uint64_t version_of(const struct data *data)
                : (data->base_version ^ data->meta.time_us << 20) | (uint64_t)1 << 63;
 }
 
+/* --- Padding (P6) */
+
+static uint64_t least_size(uint64_t known, uint64_t size)
+{
+    return known != 0 && known < size ? known : size;
+}
+
+void pages_note_padding(struct knode *knode, uint64_t size)
+{
+    knode->padding_size = least_size(knode->padding_size, size + 1);
+    knode->new_padding_size = least_size(knode->new_padding_size, size + 1);
+}
+
+/* The byte that raises the size could replace one that was just written through a mapping. */
+static bool is_followed(const struct knode *knode, const struct data *data)
+{
+    return pages_have_reader(knode) && pages_owner(knode)->data == data && data->is_loaded &&
+           !pages_may_be_written(knode, data);
+}
+
+bool pages_would_show_padding(const struct knode *knode, const struct data *data)
+{
+    return knode->padding_size != 0 && is_followed(knode, data) &&
+           data_size(data) >= knode->padding_size;
+}
+
 /* --- Invalidation */
 
 struct drop {
@@ -106,6 +135,9 @@ static void dropped(void *arg, int error)
         knode->has_other_size = true;
         pages_drop(drop->mount, knode);
     }
+    if (--knode->drops == 0) {
+        knode->padding_size = knode->new_padding_size;
+    }
     knode->inode->page_drops--;
     knode_forget(drop->mount, knode, 1);
     free(drop);
@@ -116,18 +148,26 @@ static struct drop *drop_new(struct mount *mount, struct knode *knode, uint64_t 
     struct drop *drop = mem_alloc(sizeof *drop);
     *drop = (struct drop){ mount, knode, grows_to };
     knode->lookups++;
+    knode->drops++;
     knode->inode->page_drops++;
     return drop;
 }
 
 void pages_drop(struct mount *mount, struct knode *knode)
 {
+    knode->new_padding_size = 0;
     notifier_drop_pages(mount->notifier, knode->number, dropped, drop_new(mount, knode, 0));
 }
 
 static bool may_be_below(const struct knode *knode, uint64_t size)
 {
     return size > (knode->has_other_size ? 0 : knode->size);
+}
+
+bool pages_lag(const struct knode *knode, const struct data *data)
+{
+    return is_followed(knode, data) && (knode->drops > 0 || may_be_below(knode, data_size(data)) ||
+                                        pages_would_show_padding(knode, data));
 }
 
 /* P5 */
@@ -169,6 +209,15 @@ void pages_raise_size(struct knode *knode, struct data *data)
 {
     if (may_be_below(knode, data_size(data))) {
         reload(knode, data);
+    }
+}
+
+void pages_remove_padding(struct knode *knode, struct data *data)
+{
+    if (knode->new_padding_size != 0 && knode->new_padding_size <= data_size(data)) {
+        reload(knode, data);
+    } else {
+        pages_raise_size(knode, data);
     }
 }
 
@@ -254,6 +303,9 @@ void pages_note_attributes(struct knode *knode, const struct stat *attributes)
     uint64_t *numbers = knode->shown.last;
     knode->has_other_size |= numbers[0] != 0 && knode->size != (uint64_t)attributes->st_size;
     knode->size = (uint64_t)attributes->st_size;
+    knode->mode = attributes->st_mode;
+    knode->uid = attributes->st_uid;
+    knode->gid = attributes->st_gid;
     if (numbers[0] != attributes->st_ino) {
         memmove(numbers + 1, numbers, (SHOWN_NUMBERS - 1) * sizeof *numbers);
         numbers[0] = attributes->st_ino;
@@ -322,7 +374,8 @@ void pages_note_change(struct data *data, struct knode *knode, bool is_applied)
     /* Readers may have read the old bytes again while a write that bypasses them was on its way. */
     if (owner->data != data) {
         pages_drop(data->mount, knode);
-    } else if (has_moved || (!is_applied && (!owner->is_direct || knode->size < data_size(data)))) {
+    } else if (has_moved || (!is_applied && (!owner->is_direct || knode->size < data_size(data) ||
+                                             pages_would_show_padding(knode, data)))) {
         reload(knode, data);
     }
 }

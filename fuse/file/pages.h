@@ -23,16 +23,25 @@ void pages_choose_mode(struct description *description);
 /* The kernel is about to take these attributes for the knode. */
 void pages_note_attributes(struct knode *knode, const struct stat *attributes);
 
+/* The kernel is about to fill the pages with zeros from `size` on. */
+void pages_note_padding(struct knode *knode, uint64_t size);
+/* Whether a reader could get those zeros if a reply gave the kernel the data's size (P6). */
+bool pages_would_show_padding(const struct knode *knode, const struct data *data);
+/* Whether the size must be raised, or is being raised, before a reply may show it (P6). */
+bool pages_lag(const struct knode *knode, const struct data *data);
+
 /* Whether raising the size needs a chunk that has not arrived. Wait with op_data_progress then. */
 bool pages_await_chunk(const struct knode *knode, struct data *data);
 /* Whether a size was left too small because of unstored appends (P5). Wait for one DATA_COMMIT then,
  * and call pages_note_commit, whatever its result. */
 bool pages_await_commit(const struct data *data);
 
-/* These six may start invalidations. */
+/* These seven may start invalidations. */
 
 /* Raises the kernel's size to that of the owner's data, if it may be smaller. */
 void pages_raise_size(struct knode *knode, struct data *data);
+/* Does the same, and drops the padding even if the size is right. */
+void pages_remove_padding(struct knode *knode, struct data *data);
 void pages_note_commit(struct data *data);
 void pages_note_open(const struct description *description);
 /* The description has taken a lock, so the pages must be those of its data. */

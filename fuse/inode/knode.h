@@ -39,6 +39,13 @@ struct knode {
     uint64_t size;          /* as last reported to the kernel */
     bool has_other_size;    /* the kernel may have ignored that report */
     bool lacks_appends;     /* its size is to be raised when they are stored */
+    uint32_t drops;         /* invalidations and raises that are under way */
+    /* The least size at which the pages would show padding, or 0. The second counts only the
+     * padding that no invalidation under way removes. */
+    uint64_t padding_size, new_padding_size;
+    mode_t mode; /* these three as last reported */
+    uid_t uid;
+    gid_t gid;
     struct shown_numbers shown;
 
     /* ops/replay.c: the sizes that the child of notify/ has got */

@@ -75,8 +75,11 @@ static struct fuse_entry_param knode_entry(const struct notify *notify, struct k
 {
     struct fuse_entry_param entry;
     const struct description *owner = pages_owner(knode);
-    reply_fill_entry(notify->mount, knode, NULL, owner != NULL ? owner->data : knode->inode->data,
-                     &entry);
+    struct data *data = owner != NULL ? owner->data : knode->inode->data;
+    reply_fill_entry(notify->mount, knode, NULL, data, &entry);
+    if (pages_would_show_padding(knode, data)) { /* the kernel never ignores a SETATTR's reply */
+        entry.attr.st_size = (off_t)knode->padding_size - 1;
+    }
     update_rights(notify, knode->inode, &entry.attr);
     replay_note_size(knode, (uint64_t)entry.attr.st_size);
     return entry;

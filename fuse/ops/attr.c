@@ -24,7 +24,10 @@
 #include "reply.h"
 #include "revisit.h"
 
-enum { WALK_US = 100 * 1000 }; /* from a lookup to the GETATTR of the same call, on a busy host */
+enum {
+    WALK_US = 100 * 1000, /* from a lookup to the GETATTR of the same call, on a busy host */
+    RAISES_MAX = 4,       /* for one request; a raise can fail, and the file can keep growing */
+};
 
 struct attr {
     struct op op;
@@ -35,7 +38,10 @@ struct attr {
     bool is_missing;
     struct cairn_attributes set;
     uint32_t withheld_mode; /* or 0 */
-                            /* For `-o nlink`. */
+    struct data *raised;    /* a reference while its appends are stored, to raise the size */
+    op_step after_raise;
+    unsigned raises;
+    /* For `-o nlink`. */
     struct dir *dir;
     uint64_t offset;
     uint32_t directories;
@@ -47,6 +53,7 @@ static void attr_finish(struct op *op)
     if (self->dir != NULL) {
         dir_close(self->dir);
     }
+    data_close(self->raised);
 }
 
 static struct attr *attr_start(fuse_req_t request, struct knode *knode,
@@ -111,6 +118,40 @@ static int note_result(struct attr *self, int error)
     return self->is_missing ? 0 : error;
 }
 
+/* A failed commit is reported to its writers. */
+static void raise_committed(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    pages_note_commit(self->raised);
+    data_close(self->raised);
+    self->raised = NULL;
+    op_await_pages(op, self->knode->inode, self->after_raise);
+}
+
+static bool must_raise(const struct attr *self, const struct data *data)
+{
+    return self->raises < RAISES_MAX && pages_lag(self->knode, data);
+}
+
+/* Gives the kernel a size that a reply must not bring (file/pages.c, P6). The file can grow
+ * meanwhile, so `step` checks again. */
+static void raise_size(struct attr *self, struct data *data, op_step step)
+{
+    if (pages_await_chunk(self->knode, data)) {
+        op_poll(&self->op, step);
+        return;
+    }
+    self->raises++;
+    pages_remove_padding(self->knode, data);
+    if (pages_await_commit(data)) {
+        self->raised = data_ref(data);
+        self->after_raise = step;
+        op_data(&self->op, data, DATA_COMMIT, raise_committed);
+    } else {
+        op_await_pages(&self->op, self->knode->inode, step);
+    }
+}
+
 /* --- GETATTR */
 
 static void getattr_send(struct op *op, int error)
@@ -136,6 +177,9 @@ static void getattr_reply(struct op *op, int error)
         op_refuse(op, self->knode);
     } else if (!replay_correct_size(op, self->knode, find_seen(self))) {
         op_poll(op, getattr_reply);
+    } else if (must_raise(self, find_seen(self)) &&
+               !reply_has_new_rights(op->mount, self->knode, find_seen(self))) {
+        raise_size(self, find_seen(self), getattr_reply);
     } else if (self->description != NULL ||
                (self->knode->replayed.is_used && self->knode->inode->page_drops > 0)) {
         /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
@@ -259,6 +303,18 @@ static void withhold_mode(struct attr *self, const struct data *data)
     }
 }
 
+/* The change is made, so an error only ends the wait. */
+static void setattr_reply(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    const struct description *owner = pages_owner(self->knode);
+    if (error == 0 && owner != NULL && must_raise(self, owner->data)) {
+        raise_size(self, owner->data, setattr_reply);
+    } else {
+        reply_setattr(op, self->knode);
+    }
+}
+
 static void setattr_done(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -299,7 +355,7 @@ static void setattr_done(struct op *op, int error)
         data_set_attributes(seen, &self->set); /* or its commit would move the time */
         data_note_label(seen, op_label(op));
     }
-    reply_setattr(op, self->knode);
+    setattr_reply(op, 0);
 }
 
 static void setattr_send(struct op *op, int error)
@@ -377,7 +433,7 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
         data_note_label(data, op_label(&self->op));
-        reply_setattr(&self->op, knode);
+        setattr_reply(&self->op, 0);
         return;
     }
     withhold_mode(self, data);

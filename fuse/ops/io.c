@@ -27,10 +27,11 @@ struct io {
     uint64_t offset;
     size_t size, done;
     uint8_t *bytes;
+    bool is_page;       /* it is for the kernel's pages, or comes from them */
     bool holds_appends; /* READ */
     /* WRITE and FALLOCATE */
     struct data_write write;
-    bool must_store, is_page;
+    bool must_store;
     bool holds_drafts;     /* it counts in inode->draft_appends */
     uint64_t draft_serial; /* the drafts from this one on have the append, or came after it */
     uint64_t zeros_end, grows_to;
@@ -87,6 +88,13 @@ static void reply_small(fuse_req_t request, const struct buffer *buffer, uint64_
                    size < available ? size : (size_t)available);
 }
 
+static void note_read(const struct description *description, uint64_t end, bool is_page)
+{
+    if (is_page && end > data_size(description->data)) {
+        pages_note_padding(description->knode, data_size(description->data));
+    }
+}
+
 /* From the request of a truncation until its caller runs again, the kernel keeps the old size. It
  * would show a short read into its pages as zeros up to there. No event says when that is over. */
 static bool meets_resize(const struct description *description, uint64_t end)
@@ -132,6 +140,7 @@ static void read_loaded(struct op *op, int error)
         return;
     }
     if (error == 0 && data->buffer.content == NULL) {
+        note_read(self->description, self->offset + self->size, self->is_page);
         reply_small(op->request, &data->buffer, self->offset, self->size);
         op_free(op);
         return;
@@ -145,6 +154,7 @@ static void read_loaded(struct op *op, int error)
     } else if (error != 0) {
         op_fail(op, error);
     } else {
+        note_read(self->description, self->offset + self->size, self->is_page);
         fuse_reply_buf(op->request, (const char *)self->bytes, self->done);
         op_free(op);
     }
@@ -169,15 +179,18 @@ void ops_read(fuse_req_t request, fuse_ino_t number, size_t size, off_t offset,
         return;
     }
     uint64_t end = (uint64_t)offset + size;
+    bool is_page = file->lock_owner == 0; /* only a read that bypasses the pages names its owner */
     bool must_ask = may_have_grown(description, (uint64_t)offset, end) || !data_is_ready(data);
     if (!must_ask && data->buffer.content == NULL && !meets_resize(description, end) &&
         !meets_appends(description, end)) {
+        note_read(description, end, is_page);
         reply_small(request, &data->buffer, (uint64_t)offset, size);
         return;
     }
     struct io *self = io_start(request, description);
     self->offset = (uint64_t)offset;
     self->size = size;
+    self->is_page = is_page;
     if (must_ask) {
         op_data(&self->op, data, DATA_REFRESH, read_loaded);
     } else {
@@ -198,8 +211,12 @@ static int write_bytes(fuse_req_t request, struct description *description, stru
     if (error == 0) {
         struct knode *knode = description->knode;
         uint64_t end = write->offset + write->size;
-        knode->size = end > knode->size ? end : knode->size;
-        pages_note_change(data, knode, is_page || !description->is_direct);
+        bool is_applied = is_page || !description->is_direct;
+        /* The reply must not be what raises the size over padding (file/pages.c, P6). */
+        if (is_applied || !pages_would_show_padding(knode, data)) {
+            knode->size = end > knode->size ? end : knode->size;
+        }
+        pages_note_change(data, knode, is_applied);
     }
     if (error == 0 && !is_page) {
         description->position = write->offset + write->size;

@@ -32,16 +32,33 @@ static void describe(struct mount *mount, const struct inode *inode, struct data
     out->st_nlink = data->is_removed ? 0 : out->st_nlink;
 }
 
+static bool has_same_rights(const struct knode *knode, const struct stat *attributes)
+{
+    return attributes->st_mode == knode->mode && attributes->st_uid == knode->uid &&
+           attributes->st_gid == knode->gid;
+}
+
+bool reply_has_new_rights(struct mount *mount, const struct knode *knode, struct data *data)
+{
+    struct stat attributes;
+    describe(mount, knode->inode, data, &attributes);
+    return !has_same_rights(knode, &attributes);
+}
+
 /* A size that is not that of the pages' owner would cut its reads and mappings. An invalidation
- * just before the reply makes the kernel pass the attributes on without keeping them. */
+ * just before the reply makes the kernel pass the attributes on without keeping them. The same
+ * holds back a size that is not raised yet (file/pages.c, P6). */
 static void show(struct mount *mount, struct knode *knode, struct data *data, struct stat *out)
 {
     describe(mount, knode->inode, data, out);
     if (pages_rival(knode, data, false) != NULL) {
         notifier_drop_attributes(mount->notifier, knode->number);
-    } else {
-        pages_note_attributes(knode, out);
+        return;
     }
+    if (pages_lag(knode, data) && has_same_rights(knode, out)) {
+        notifier_drop_attributes(mount->notifier, knode->number);
+    }
+    pages_note_attributes(knode, out);
 }
 
 static double grant(struct mount *mount, struct knode *knode, struct dentry *dentry)

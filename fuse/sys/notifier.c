@@ -137,6 +137,9 @@ static void *work(void *arg)
             last.buf[0].mem = job->name;
             fuse_lowlevel_notify_store(notifier->session, job->number, (off_t)job->grows_to - 1,
                                        &last, 0);
+            /* The byte has left a page that is not filled. A reader would fill it itself, and go on
+             * using it even if it is dropped at that moment, padding included. */
+            fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         } else {
             fuse_lowlevel_notify_inval_inode(notifier->session, job->number, 0, 0);
         }

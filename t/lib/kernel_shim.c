@@ -5,7 +5,9 @@
  *                             Linux 6.6
  *   SHIM_INVALIDATION_US      delays each invalidation of a file's pages
  *   SHIM_STORE_US             waits before and after the mount places a byte in a file's pages
- *   SHIM_GETATTR_US           delays each reply to GETATTR */
+ *   SHIM_GETATTR_US           delays each reply to GETATTR
+ *   SHIM_READ_US              delays the reply to a READ of the second page alone, which keeps that
+ *                             page locked. The mount goes on working meanwhile. */
 #include <linux/fuse.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -18,6 +20,8 @@
 
 /* FUSE_DIRECT_IO_ALLOW_MMAP, bit 36, in the second word of flags. */
 static const uint32_t allow_mmap = 1U << (36 - 32);
+
+static uint64_t slow_read; /* the number of that request */
 
 static bool is_fuse_device(int fd)
 {
@@ -41,7 +45,23 @@ ssize_t read(int fd, void *buf, size_t nbytes)
         header->opcode == FUSE_INIT && getenv("SHIM_NO_DIRECT_MMAP") != NULL) {
         ((struct fuse_init_in *)(header + 1))->flags2 &= ~allow_mmap;
     }
+    if (size >= (ssize_t)(sizeof *header + sizeof(struct fuse_read_in)) && is_fuse_device(fd) &&
+        header->opcode == FUSE_READ && getenv("SHIM_READ_US") != NULL) {
+        const struct fuse_read_in *in = (const struct fuse_read_in *)(header + 1);
+        uint64_t page_size = (uint64_t)getpagesize();
+        slow_read = in->offset == page_size && in->size == page_size ? header->unique : slow_read;
+    }
     return size;
+}
+
+static ssize_t reply_in_child(int fd, const struct iovec *iovec, int count)
+{
+    pid_t child = fork();
+    if (child == 0) {
+        delay_by("SHIM_READ_US");
+        _exit(syscall(SYS_writev, fd, iovec, count) < 0);
+    }
+    return child < 0 ? -1 : (ssize_t)((const struct fuse_out_header *)iovec[0].iov_base)->len;
 }
 
 ssize_t writev(int fd, const struct iovec *iovec, int count)
@@ -49,6 +69,9 @@ ssize_t writev(int fd, const struct iovec *iovec, int count)
     if (count == 2 && is_fuse_device(fd)) {
         const struct fuse_out_header *header = iovec[0].iov_base;
         const struct fuse_notify_inval_inode_out *range = iovec[1].iov_base;
+        if (header->unique != 0 && header->unique == slow_read) {
+            return reply_in_child(fd, iovec, count);
+        }
         if (header->unique == 0 && header->error == FUSE_NOTIFY_INVAL_INODE && range->off >= 0) {
             delay_by("SHIM_INVALIDATION_US");
         } else if (header->unique != 0 && iovec[1].iov_len == sizeof(struct fuse_attr_out)) {

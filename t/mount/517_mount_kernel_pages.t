@@ -107,9 +107,10 @@ sub finishes {
 {
     my $mount = mount_with('SHIM_STORE_US=300000');
     my ($ours, $theirs) = map { $_->path('raised') } $mount, $other;
-    write_bytes($theirs, '0000');
+    write_bytes($theirs, '000');
     my $reader = cached_reader($ours);
     my $appender = opened($ours, O_WRONLY | O_APPEND);
+    syswrite $appender, '0' and $appender->sync or die "append: $!";    # drops the padded page
     write_bytes($theirs, 'bbbb', O_WRONLY | O_APPEND);
     syswrite $appender, 'aaaa' and $appender->sync or die "append: $!";    # the kernel's size lags now
     write_bytes($theirs, 'cccc', O_WRONLY | O_APPEND);
@@ -131,6 +132,52 @@ sub finishes {
     is($log, '0000bbbbaaaaccccdddd', 'two hosts append while the size is raised late');
     is_deeply([ grep { index($log, $_) != 0 } sort keys %seen ], [], 'sendfile gets only bytes of that log');
     is($last, $log, 'and all of them once the local append has returned');
+    is($mount->unmount, 0, 'umount');
+}
+
+# When a reply brings a larger size, the kernel takes it first, and then drops the pages in order. The
+# last page is padded with zeros. While an earlier page is locked, a reader could get those zeros.
+{
+    my $mount = mount_with('SHIM_READ_US=700000');
+    my $page = POSIX::sysconf(POSIX::_SC_PAGESIZE);
+    my $size = 4 * $page + 100;
+    my %calls = (
+        fstat  => sub { stat $_[0] },
+        fchmod => sub { chmod 0600, $_[0] },
+        lookup => sub { stat $_[1] },
+    );
+    for my $call (sort keys %calls) {
+        my ($ours, $theirs) = map { $_->path("padded-$call") } $mount, $other;
+        write_bytes($theirs, 'a' x $size);
+        my $reader = cached_reader($ours);
+        my $direct = opened($ours, O_RDWR | O_APPEND);    # its reads bypass the pages
+        my $read_end = sub {    # by pread, because the child shares the position
+            my $count = syscall(17, fileno $reader, my $bytes = "\1" x 10, 10, $size - 5);
+            return $count >= 0 ? substr $bytes, 0, $count : "$!";
+        };
+        $read_end->();
+        # POSIX_FADV_DONTNEED, then POSIX_FADV_WILLNEED, which locks the page and does not wait.
+        syscall(221, fileno $reader, $page + 0, $page + 0, $_ + 0) == 0 or die "fadvise: $!" for 4, 3;
+        write_bytes($theirs, 'bbbbb', O_WRONLY | O_APPEND);
+        1 while sysread $direct, my ($bytes), $size;    # now only the kernel has the old size
+
+        my $pid = fork // die "fork: $!";
+        POSIX::_exit($calls{$call}->($reader, $ours) ? 0 : 1) if $pid == 0;
+        select undef, undef, undef, 0.2;    # lets the child go first; the result must be the same
+        is($read_end->(), 'aaaaabbbbb', "a reader gets the appended bytes during another process's $call");
+        waitpid $pid, 0;
+        is($?, 0, "and the $call succeeds");
+    }
+
+    # The kernel ignores a reply that has waited for the size, but checks permissions afterwards.
+    my ($ours, $theirs) = map { $_->path('rights') } $mount, $other;
+    write_bytes($theirs, "#!/bin/sh\n");
+    chmod 0755, $theirs or die "chmod: $!";
+    my $reader = cached_reader($ours);
+    chmod 0644, $theirs or die "chmod: $!";
+    write_bytes($theirs, "true\n", O_WRONLY | O_APPEND);
+    ok(!POSIX::access($ours, POSIX::X_OK), 'a new mode counts at once although the file has grown');
+    close $reader;
     is($mount->unmount, 0, 'umount');
 }
 

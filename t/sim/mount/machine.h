@@ -17,10 +17,10 @@ struct machine {
     char name[8];
     char source[300], options[64];      /* of the command line */
     uint32_t jiffy_us, preempted_every; /* see vfs_config */
-    uint32_t store_delay_us;            /* before each FUSE_NOTIFY_STORE */
+    uint32_t store_delay_us;            /* before and after each FUSE_NOTIFY_STORE */
     bool is_linux_6_1;
-    size_t names_max;                   /* in the cache */
-    bool stages_transactions;           /* as if they were large */
+    size_t names_max;         /* in the cache */
+    bool stages_transactions; /* as if they were large */
     struct random random;
     struct logger *logger;
     void (*violated)(void *ctx, const char *text);

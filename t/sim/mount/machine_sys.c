@@ -214,6 +214,10 @@ static void notifier_work(struct fiber *fiber)
             }
             vfs_notify_store(thread->notifier->vfs, fiber, notice->number,
                              (off_t)notice->grows_to - 1, &notice->last, 1);
+            if (machine->store_delay_us > 0) {
+                fiber_sleep(fiber, machine->store_delay_us);
+            }
+            vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
         } else if (thread == &thread->notifier->pages) {
             vfs_notify_pages(thread->notifier->vfs, fiber, notice->number);
         } else {

@@ -397,6 +397,7 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_link_over_source);
     run_alone(&run->actors[0], script_rename_link_twice);
     run_alone(&run->actors[0], script_raise_size_late);
+    run_alone(&run->actors[0], script_read_before_append);
     run_alone(&run->actors[0], script_rename_unknown_create);
 }
 

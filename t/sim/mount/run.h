@@ -96,6 +96,7 @@ void script_open_during_rename(struct fiber *fiber);
 void script_link_over_source(struct fiber *fiber);
 void script_rename_link_twice(struct fiber *fiber);
 void script_raise_size_late(struct fiber *fiber);
+void script_read_before_append(struct fiber *fiber);
 void script_rename_unknown_create(struct fiber *fiber);
 
 /* --- files_sim.c: the main function of the plain client's fiber */

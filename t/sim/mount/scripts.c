@@ -341,6 +341,44 @@ void script_raise_size_late(struct fiber *fiber)
     round->reader->machine->store_delay_us = 0;
 }
 
+/* --- sendfile reads the last page again, after an append has dropped it and before its WRITE */
+
+static void append_slowly(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct vfs_process *process = &round->renamer->process;
+    struct vfs_file *file;
+    CHECK(vfs_open(process, round->source, O_WRONLY | O_APPEND, &file) == 0);
+    process->write_delay_us = SLOW_US;
+    CHECK(vfs_write(file, "bbb", 3) == 3);
+    process->write_delay_us = 0;
+    CHECK(vfs_close(file) == 0);
+}
+
+static void send_during_append(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    struct vfs_file *file;
+    CHECK(vfs_open(&round->reader->process, round->source, O_RDONLY, &file) == 0);
+    start(round->renamer, append_slowly);
+    while (!is_done(round->renamer)) {
+        send_log(round, file);
+        fiber_sleep(fiber, POLL_US);
+    }
+    if (send_log(round, file) != (int)strlen("123bbb")) {
+        run_fail(round->reader->run, "sendfile misses an append that has returned");
+    }
+    vfs_close(file);
+}
+
+void script_read_before_append(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    begin_round(round);
+    start(round->reader, send_during_append);
+    join(round, round->reader);
+}
+
 /* --- A create on host B times out although it has landed, and host A renames the file */
 
 static void set_deaf(struct run *run, bool is_deaf)

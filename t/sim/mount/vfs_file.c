@@ -111,9 +111,10 @@ unsigned vfs_count_descriptors(const struct vfs_process *process, const struct s
 
 /* --- Reading */
 
-static int ask_bytes(struct vfs_file *file, void *out, size_t size, off_t offset)
+static int ask_bytes(struct vfs_file *file, void *out, size_t size, off_t offset, bool is_direct)
 {
     struct fuse_req request = request_for(file, VFS_READ);
+    request.info.lock_owner = is_direct ? (uint64_t)file->process->pid : 0;
     request.out = out;
     request.count = size;
     request.offset = offset;
@@ -145,7 +146,7 @@ static int read_pages(struct vfs_file *file, off_t first)
     uint8_t *pages = vfs_await_pages(&file->process->fiber, inode);
     uint64_t version = vfs->attr_version;
     inode->has_locked_pages = true;
-    int got = ask_bytes(file, pages + offset, size, offset);
+    int got = ask_bytes(file, pages + offset, size, offset, false);
     bool is_dropped = unlock_pages(inode);
     if (got < 0 || is_dropped) {
         return got < 0 ? got : 0;
@@ -187,7 +188,7 @@ static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t o
 static int read_at(struct vfs_file *file, void *out, size_t size, off_t offset)
 {
     if (file->info.direct_io) {
-        return ask_bytes(file, out, size, offset);
+        return ask_bytes(file, out, size, offset, true);
     }
     int error = 0;
     if (file->process->vfs->checks_mtime || offset + (off_t)size > file->inode->attr.st_size) {
@@ -292,6 +293,9 @@ static int write_direct(struct vfs_file *file, const void *bytes, size_t size, o
         /* An append begins at the kernel's size, which can be that of a longer version. */
         bool fits = offset + (off_t)size <= VFS_FILE_BYTES;
         file->inode->valid_pages &= fits ? ~pages_of(size, offset) : 0;
+    }
+    if (file->process->write_delay_us > 0) {
+        fiber_sleep(&file->process->fiber, file->process->write_delay_us);
     }
     return send_bytes(file, bytes, size, offset);
 }
