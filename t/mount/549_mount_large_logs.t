@@ -70,15 +70,15 @@ sub make_large {
 
 # --- An append sends only the new bytes, even below 8 MiB
 {
-    sub written_by { open my $file, '<', "/proc/$_[0]/io" or die "io: $!"; return (map { /^wchar: (\d+)/ } <$file>)[0] }
+    sub logged { return (($cluster->cairn(qw(-o json status n1)))[1] =~ /"log_bytes":\s*(\d+)/)[0] // die 'no log_bytes' }
     write_bytes("$m/middle", 'x' x $size);
     my $reader = follower("$n/middle");
     my $writer = opened("$n/middle", O_WRONLY | O_APPEND);
     syswrite $writer, 'late';
     append("$m/middle", 'first');
-    my $before = written_by($cluster->pid(1));
+    my $before = logged();
     append("$m/middle", '.') for 1 .. 10;
-    cmp_ok(written_by($cluster->pid(1)) - $before, '<', 4 * $size, 'a node does not write a log ten times for ten lines');
+    cmp_ok(logged() - $before, '<', 4 * $size, 'a node does not write a log ten times for ten lines');
     ok(close $writer, 'another host still had it in one piece') or diag $!;
     # The open writer's line is stored after 100 ms, wherever the other host is by then.
     my $followed = read_on($reader);
