@@ -135,6 +135,9 @@ static void dropped(void *arg, int error)
         knode->has_other_size = true;
         pages_drop(drop->mount, knode);
     }
+    if (knode->is_revisiting) { /* the kernel may ignore the visitor's size (ops/replay.c) */
+        knode->replayed.most = UINT64_MAX;
+    }
     if (--knode->drops == 0) {
         knode->padding_size = knode->new_padding_size;
     }

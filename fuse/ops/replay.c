@@ -7,7 +7,8 @@
  *
  * - A size that is too small is raised by storing the last byte (file/pages.c, P3).
  * - If it is too large, or the byte cannot be stored, the visitor fetches the size (revisit.c). The
- *   mount knows the size by then, so the child's later replies are right too.
+ *   mount knows the size by then, so the child's later replies are right too. A visit that meets
+ *   an invalidation of the pages is repeated, because the kernel ignores its reply.
  * - The kernel takes the reply to a SETATTR however late it is, so both wait for that. */
 #include "replay.h"
 

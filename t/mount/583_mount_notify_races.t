@@ -6,6 +6,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster;
 use Cairn::Mount qw(read_bytes write_bytes);
+use Cwd ();
 use Fcntl qw(:DEFAULT :seek);
 use IO::Handle;
 use Test::More;
@@ -50,6 +51,24 @@ for my $kind (qw(plain program link large)) {
         push @wrong, $round if sysseek($mine, 0, SEEK_END) != $size;
     }
     is("@wrong", '', 'a writer finds the end of a file that another host has grown or shrunk');
+}
+
+# The same with late invalidations, which make the kernel ignore the reply that should lower the size.
+{
+    my $shim = Cwd::abs_path($ENV{BUILD} // 'build') . '/t/kernel_shim.so';
+    my $slow = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=100s,ac,notify',
+        launcher => [ 'env', "LD_PRELOAD=$shim", 'SHIM_STORE_US=20000' ]);
+    put('shrunk', 'x' x 100);
+    my ($mine, $theirs) = map { opened($_->path('shrunk'), O_RDWR) } $slow, $there;
+    my @wrong;
+    for my $size (reverse 80 .. 99) {
+        truncate $theirs, $size and $theirs->sync or die "truncate: $!";
+        select undef, undef, undef, $size % 2 * 0.02;    # the child goes first in every second round
+        push @wrong, $size if sysseek($mine, 0, SEEK_END) != $size;
+    }
+    is("@wrong", '', 'also if the kernel is slow to drop pages');
+    close $mine;
+    is($slow->unmount, 0, 'umount');
 }
 
 # The child opens a file for writing, and must not be taken for a holder of the writer's descriptor.
