@@ -256,8 +256,10 @@ int buffer_compare(struct buffer *a, struct buffer *b, uint64_t *offset, uint64_
 struct buffer_digest buffer_fingerprint(const struct buffer *buffer)
 {
     bool is_small = buffer->content == NULL;
-    return (struct buffer_digest){ is_small, buffer->size,
-                                   is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
+    return (struct buffer_digest){ .is_known = is_small,
+                                   .size = buffer->size,
+                                   .hash =
+                                       is_small ? XXH3_64bits(buffer->bytes, buffer->size) : 0 };
 }
 
 bool fingerprint_begins(const struct buffer_digest *fingerprint, const struct cairn_result *result)

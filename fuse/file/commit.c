@@ -30,6 +30,10 @@
  * take it for another client's change, and appends nothing twice. A file in chunks has no
  * fingerprint, so its appended bytes are compared instead. If that put was to create the file, the
  * next commit first locates the file by its id: another host may have renamed it.
+ *
+ * Equal bytes are no proof, because another host may have appended the same line. Only the put's
+ * modification time or its chunks are. Without proof the bytes are not appended again, and a writer
+ * that has had no error for them gets EIO from fsync or close.
  */
 #include "task.h"
 
@@ -138,7 +142,8 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.expires_at_us = known->expires_at_us;
     }
     if (data->changed_us != 0 && data->mount->knows_nodes_clock &&
-        (data->is_time_shown || data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
+        (data->is_time_shown || data->is_in_background ||
+         data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;
         *ctime_us = data->is_time_shown ? data->changed_us : 0;
@@ -254,6 +259,7 @@ static void note_unknown(struct data *data, const struct buffer_digest *put)
     if (last == NULL || last->size != put->size || last->hash != put->hash) {
         data->unknown = mem_realloc(data->unknown, (data->unknown_count + 1) * sizeof *put);
         data->unknown[data->unknown_count++] = *put;
+        description_note_unknown(data);
     }
 }
 
@@ -343,6 +349,8 @@ static void send(struct data *data)
     task->sent = (struct buffer_digest){ .size = UINT64_MAX };
     if (request.verb == CAIRN_PUT) {
         task->sent = buffer_fingerprint(&data->buffer);
+        task->sent.mtime_us =
+            request.attributes.mask & CAIRN_ATTR_MTIME ? request.attributes.mtime_us : 0;
         request.value = data->buffer.bytes;
         request.value_size = content != NULL ? 0 : data_size(data);
     }
@@ -457,8 +465,17 @@ static void refuse_bytes(struct data *data)
     task_end(data, 0);
 }
 
-static void note_landed(struct data *data, const struct buffer_digest *put)
+static bool has_time_of(const struct cairn_meta *meta, const struct buffer_digest *put)
 {
+    return put->mtime_us != 0 && (meta->attributes.mask & CAIRN_ATTR_MTIME) &&
+           meta->attributes.mtime_us == put->mtime_us;
+}
+
+static void note_landed(struct data *data, const struct buffer_digest *put, bool is_proven)
+{
+    if (!is_proven) {
+        description_note_guess(data);
+    }
     data->base = *put;
     ranges_limit(&data->changes.appends, put->size, UINT64_MAX);
 }
@@ -472,7 +489,8 @@ static bool is_base(struct data *data, const struct cairn_result *result)
     for (unsigned i = data->unknown_count; i-- > 0;) {
         bool is_sent = relation == CAIRN_CONTENT_SENT && result->meta.size == data->unknown[i].size;
         if (is_sent || fingerprint_begins(&data->unknown[i], result)) {
-            note_landed(data, &data->unknown[i]);
+            note_landed(data, &data->unknown[i],
+                        is_sent || has_time_of(&result->meta, &data->unknown[i]));
             data->unknown_count = 0;
             break;
         }
@@ -502,7 +520,7 @@ static void find_landed_appends(struct data *data)
         if (error != 0 || task->offset != put->size) {
             break;
         }
-        note_landed(data, put);
+        note_landed(data, put, has_time_of(&task->other_meta, put));
     }
     task->resume = error == EAGAIN ? find_landed_appends : NULL; /* writes wait meanwhile */
     if (error == 0) {

@@ -208,6 +208,23 @@ void description_note_stored(struct data *data, enum data_change rest)
     {
         DESCRIPTION(link)->has_appends &= rest != DATA_CLEAN;
         DESCRIPTION(link)->has_edits &= rest != DATA_CLEAN && rest != DATA_APPENDED;
+        DESCRIPTION(link)->has_unknown_appends = false;
+    }
+}
+
+void description_note_unknown(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        DESCRIPTION(link)->has_unknown_appends |= DESCRIPTION(link)->has_appends;
+    }
+}
+
+void description_note_guess(struct data *data)
+{
+    LIST_FOR(link, &data->descriptions)
+    {
+        DESCRIPTION(link)->may_lack_appends |= DESCRIPTION(link)->has_unknown_appends;
     }
 }
 

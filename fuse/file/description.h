@@ -18,6 +18,8 @@ struct description {
     bool is_used;                /* truncated or written to */
     bool has_truncated;          /* by O_TRUNC or later */
     bool has_edits, has_appends; /* that are not stored yet */
+    bool has_unknown_appends;    /* their put has timed out, and the writer has had no error */
+    bool may_lack_appends;       /* they count as stored without proof; fsync and close report it */
     bool is_blind;               /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
     bool was_flushed;            /* some descriptor of it was closed after its last write */
@@ -69,6 +71,10 @@ int description_store_error(const struct description *description, int error);
 
 /* The changes are stored, except newer ones of the kind `rest`. */
 void description_note_stored(struct data *data, enum data_change rest);
+/* A put of the changes has an unknown outcome. */
+void description_note_unknown(struct data *data);
+/* Such a put counts as applied, only because the file has the same bytes. */
+void description_note_guess(struct data *data);
 /* The edits are dropped, and perhaps the appends. */
 void description_note_dropped(struct data *data, bool with_appends);
 /* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */

@@ -23,14 +23,26 @@ enum { UNTIMED_US = 100 * 1000 };
 
 struct sync {
     struct op op;
-    const struct description *description;
+    struct description *description;
 };
+
+/* Returns the result for the caller. An error covers all appends so far. Only fsync uses it up,
+ * because programs ignore the result of closing a copy of a descriptor. */
+static int report(struct description *description, bool is_close, int error)
+{
+    error = error == 0 && description->may_lack_appends ? EIO : error;
+    if (error != 0 && error != EINTR && !is_close) {
+        description->has_unknown_appends = description->may_lack_appends = false;
+    }
+    return error;
+}
 
 /* A finished draft has replaced the bytes of other descriptions. */
 static void committed(struct op *op, int error)
 {
-    const struct description *description = OP_STATE(struct sync, op)->description;
-    if (!op_failed(op, description_store_error(description, error))) {
+    struct description *description = OP_STATE(struct sync, op)->description;
+    error = report(description, op->is_close, description_store_error(description, error));
+    if (!op_failed(op, error)) {
         op_await_pages(op, description->data->inode, op_fail);
     }
 }
@@ -50,21 +62,21 @@ static int known_result(const struct description *description, bool is_close)
 
 static void commit_in_turn(struct op *op, int error)
 {
-    const struct description *description = OP_STATE(struct sync, op)->description;
+    struct description *description = OP_STATE(struct sync, op)->description;
     error = error != 0 ? error : known_result(description, op->is_close);
     if (error >= 0) {
-        op_fail(op, error);
+        op_fail(op, report(description, op->is_close, error));
     } else {
         op_data(op, description->data, DATA_COMMIT, committed);
     }
 }
 
-static void commit(fuse_req_t request, const struct description *description, bool is_close)
+static void commit(fuse_req_t request, struct description *description, bool is_close)
 {
     struct data *data = description->data;
     int result = is_close ? known_result(description, true) : -1;
     if (result >= 0 || (is_close && writeback_start(data))) {
-        fuse_reply_err(request, result >= 0 ? result : 0);
+        fuse_reply_err(request, report(description, true, result >= 0 ? result : 0));
         return;
     }
     struct sync *self = OP_START(struct sync, request, NULL);
@@ -142,7 +154,8 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     if (lock_flush(request, file)) {
         return;
     }
-    description->is_closed = !data_is_dirty(description->data) || description->is_stale ||
+    bool has_no_work = !data_is_dirty(description->data) && !description->may_lack_appends;
+    description->is_closed = has_no_work || description->is_stale ||
                              !may_have_copies(description, fuse_req_ctx(request)->pid);
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
     if (description->is_closed) {
