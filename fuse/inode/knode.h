@@ -46,6 +46,7 @@ struct knode {
     mode_t mode; /* these three as last reported */
     uid_t uid;
     gid_t gid;
+    uint64_t unsure_until_us; /* a permission check may have used older ones (ops/attr.c) */
     struct shown_numbers shown;
 
     /* ops/replay.c: the sizes that the child of notify/ has got */

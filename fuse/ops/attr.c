@@ -25,8 +25,9 @@
 #include "revisit.h"
 
 enum {
-    WALK_US = 100 * 1000, /* from a lookup to the GETATTR of the same call, on a busy host */
-    RAISES_MAX = 4,       /* for one request; a raise can fail, and the file can keep growing */
+    WALK_US = 100 * 1000,    /* from a lookup to the GETATTR of the same call, on a busy host */
+    UNSURE_US = 1000 * 1000, /* from a permission check to the OPEN of the same call */
+    RAISES_MAX = 4,          /* for one request; a raise can fail, and the file can keep growing */
 };
 
 struct attr {
@@ -41,6 +42,7 @@ struct attr {
     struct data *raised;    /* a reference while its appends are stored, to raise the size */
     op_step after_raise;
     unsigned raises;
+    bool has_visited;
     /* For `-o nlink`. */
     struct dir *dir;
     uint64_t offset;
@@ -154,10 +156,34 @@ static void raise_size(struct attr *self, struct data *data, op_step step)
 
 /* --- GETATTR */
 
+/* The kernel ignores a reply that has waited for a raise, and then checks permissions with the mode
+ * and owner that it has. So new ones wait only if there is padding. The visitor then brings them, and
+ * in case it cannot, OPEN checks them too. */
+static bool getattr_must_raise(const struct attr *self, struct data *data)
+{
+    return must_raise(self, data) && (pages_would_show_padding(self->knode, data) ||
+                                      !reply_has_new_rights(self->op.mount, self->knode, data));
+}
+
+static bool withholds_rights(const struct attr *self)
+{
+    return self->raises > 0 && reply_has_new_rights(self->op.mount, self->knode, find_seen(self));
+}
+
+static void getattr_end(struct attr *self, bool may_cache)
+{
+    struct knode *knode = self->knode;
+    bool is_unsure = withholds_rights(self);
+    reply_attr(&self->op, knode, find_seen(self), may_cache);
+    if (is_unsure) {
+        knode->mode = 0; /* they are still new to the kernel */
+        knode->unsure_until_us = clock_now_us() + UNSURE_US;
+    }
+}
+
 static void getattr_send(struct op *op, int error)
 {
-    struct attr *self = OP_STATE(struct attr, op);
-    reply_attr(op, self->knode, find_seen(self), false);
+    getattr_end(OP_STATE(struct attr, op), false);
 }
 
 static void getattr_reply(struct op *op, int error)
@@ -177,15 +203,18 @@ static void getattr_reply(struct op *op, int error)
         op_refuse(op, self->knode);
     } else if (!replay_correct_size(op, self->knode, find_seen(self))) {
         op_poll(op, getattr_reply);
-    } else if (must_raise(self, find_seen(self)) &&
-               !reply_has_new_rights(op->mount, self->knode, find_seen(self))) {
+    } else if (getattr_must_raise(self, find_seen(self))) {
         raise_size(self, find_seen(self), getattr_reply);
+    } else if (self->description == NULL && !self->has_visited && withholds_rights(self)) {
+        self->has_visited = true;
+        revisit_start(op->mount, self->knode);
+        op_poll(op, getattr_reply);
     } else if (self->description != NULL ||
                (self->knode->replayed.is_used && self->knode->inode->page_drops > 0)) {
         /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
         op_await_pages(op, self->knode->inode, getattr_send);
     } else {
-        reply_attr(op, self->knode, find_seen(self), !self->is_missing);
+        getattr_end(self, !self->is_missing);
     }
 }
 

@@ -137,6 +137,18 @@ static bool gives_way(struct open *self)
     return false;
 }
 
+/* The kernel may have checked an outdated mode or owner (ops/attr.c). */
+static bool is_forbidden(const struct open *self)
+{
+    const struct inode *inode = self->knode->inode;
+    struct stat file;
+    if (clock_now_us() >= self->knode->unsure_until_us) {
+        return false;
+    }
+    mount_stat(self->op.mount, inode, &inode->meta, &file);
+    return !creator_may_open(&self->opener.process, &file);
+}
+
 static void open_checked(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
@@ -156,6 +168,8 @@ static void open_checked(struct op *op, int error)
         op_refuse(op, knode);
     } else if (data->is_late && !opener_may_open(&self->opener, data)) {
         op_fail(op, EACCES); /* the kernel has checked a new file, but another host's came first */
+    } else if (is_forbidden(self)) {
+        op_fail(op, EACCES);
     } else if (!(prefers_successor && op_refuse_once(op, knode)) && !gives_way(self)) {
         open_described(self);
     }

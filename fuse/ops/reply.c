@@ -50,7 +50,6 @@ bool reply_has_new_rights(struct mount *mount, const struct knode *knode, struct
  * holds back a size that is not raised yet (file/pages.c, P6). */
 static void show(struct mount *mount, struct knode *knode, struct data *data, struct stat *out)
 {
-    describe(mount, knode->inode, data, out);
     if (pages_rival(knode, data, false) != NULL) {
         notifier_drop_attributes(mount->notifier, knode->number);
         return;
@@ -92,6 +91,13 @@ void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *d
         .attr_timeout = attribute_timeout(mount, knode, seconds),
         .entry_timeout = dentry != NULL && !dentry->is_reset ? seconds : 0,
     };
+    describe(mount, knode->inode, data, &out->attr);
+    /* The kernel must keep new rights, so they come with the old size. No program sees that size,
+     * because the next use asks again. */
+    if (pages_would_show_padding(knode, data) && !has_same_rights(knode, &out->attr)) {
+        out->attr.st_size = (off_t)knode->padding_size - 1;
+        out->attr_timeout = 0;
+    }
     show(mount, knode, data, &out->attr);
     knode->lookups++;
 }
@@ -110,6 +116,7 @@ void reply_attr(struct op *op, struct knode *knode, struct data *data, bool may_
 {
     struct stat attributes;
     double seconds = may_cache ? grant(op->mount, knode, NULL) : 0;
+    describe(op->mount, knode->inode, data, &attributes);
     show(op->mount, knode, data, &attributes);
     fuse_reply_attr(op->request, &attributes, attribute_timeout(op->mount, knode, seconds));
     op_free(op);

@@ -19,7 +19,7 @@ my $other = Cairn::Mount->new(source => $cluster->endpoints);
 
 sub mount_with {
     my $shim = abs_path($ENV{BUILD} // 'build') . '/t/kernel_shim.so';
-    return Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=100s',
+    return Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=100s' . ($> == 0 ? ',allow_other' : ''),
         launcher => [ 'env', "LD_PRELOAD=$shim", @_ ]);
 }
 
@@ -146,8 +146,9 @@ sub finishes {
         fchmod => sub { chmod 0600, $_[0] },
         lookup => sub { stat $_[1] },
     );
-    for my $call (sort keys %calls) {
-        my ($ours, $theirs) = map { $_->path("padded-$call") } $mount, $other;
+    for my $case ((sort keys %calls), 'fstat of a new mode', 'lookup of a new mode') {
+        my ($call) = split / /, $case;
+        my ($ours, $theirs) = map { $_->path("padded $case") } $mount, $other;
         write_bytes($theirs, 'a' x $size);
         my $reader = cached_reader($ours);
         my $direct = opened($ours, O_RDWR | O_APPEND);    # its reads bypass the pages
@@ -159,25 +160,46 @@ sub finishes {
         # POSIX_FADV_DONTNEED, then POSIX_FADV_WILLNEED, which locks the page and does not wait.
         syscall(221, fileno $reader, $page + 0, $page + 0, $_ + 0) == 0 or die "fadvise: $!" for 4, 3;
         write_bytes($theirs, 'bbbbb', O_WRONLY | O_APPEND);
+        chmod 0640, $theirs or die "chmod: $!" if $case =~ /mode/;
         1 while sysread $direct, my ($bytes), $size;    # now only the kernel has the old size
 
         my $pid = fork // die "fork: $!";
         POSIX::_exit($calls{$call}->($reader, $ours) ? 0 : 1) if $pid == 0;
         select undef, undef, undef, 0.2;    # lets the child go first; the result must be the same
-        is($read_end->(), 'aaaaabbbbb', "a reader gets the appended bytes during another process's $call");
+        is($read_end->(), 'aaaaabbbbb', "a reader gets the appended bytes during another process's $case");
         waitpid $pid, 0;
         is($?, 0, "and the $call succeeds");
     }
 
     # The kernel ignores a reply that has waited for the size, but checks permissions afterwards.
-    my ($ours, $theirs) = map { $_->path('rights') } $mount, $other;
-    write_bytes($theirs, "#!/bin/sh\n");
-    chmod 0755, $theirs or die "chmod: $!";
-    my $reader = cached_reader($ours);
-    chmod 0644, $theirs or die "chmod: $!";
-    write_bytes($theirs, "true\n", O_WRONLY | O_APPEND);
-    ok(!POSIX::access($ours, POSIX::X_OK), 'a new mode counts at once although the file has grown');
-    close $reader;
+    for my $way ('path', 'descriptor') {
+        my ($ours, $theirs) = map { $_->path("rights by $way") } $mount, $other;
+        write_bytes($theirs, "#!/bin/sh\n");
+        chmod 0755, $theirs or die "chmod: $!";
+        my $reader = cached_reader($ours);
+        sysread $reader, my ($bytes), 100;
+        chmod 0644, $theirs or die "chmod: $!";
+        write_bytes($theirs, "true\n", O_WRONLY | O_APPEND);
+        ok(!POSIX::access($way eq 'path' ? $ours : '/proc/self/fd/' . fileno $reader, POSIX::X_OK),
+            "a new mode counts at once although the file has grown: by $way");
+    }
+
+    # No lookup can bring the mode of a hard link's inode.
+    SKIP: {
+        skip 'needs root', 1 if $> != 0;
+        my ($ours, $theirs) = map { $_->path('linked') } $mount, $other;
+        write_bytes($theirs, "public\n");
+        chmod 0644, $theirs and link $theirs, "$theirs too" or die "link: $!";
+        my $reader = cached_reader($ours);
+        syscall(221, fileno $reader, 0, 0, 3) == 0 or die "fadvise: $!";    # reads the page in any mode
+        sysread $reader, my ($bytes), 100;
+        chmod 0600, $theirs or die "chmod: $!";
+        write_bytes($theirs, "secret\n", O_WRONLY | O_APPEND);
+        ok(finishes($mount, sub {
+            POSIX::setgid(65534) and POSIX::setuid(65534) or return 0;
+            return !sysopen(my $again, '/proc/self/fd/' . fileno $reader, O_RDONLY) && $!{EACCES};
+        }), 'another user cannot open such a file again');
+    }
     is($mount->unmount, 0, 'umount');
 }
 
