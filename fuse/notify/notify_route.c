@@ -75,8 +75,11 @@ static struct fuse_entry_param knode_entry(const struct notify *notify, struct k
 {
     struct fuse_entry_param entry;
     const struct description *owner = pages_owner(knode);
-    reply_fill_entry(notify->mount, knode, NULL, owner != NULL ? owner->data : knode->inode->data,
-                     &entry);
+    struct data *data = owner != NULL ? owner->data : knode->inode->data;
+    reply_fill_entry(notify->mount, knode, NULL, data, &entry);
+    if (pages_would_show_padding(knode, data)) { /* the kernel never ignores a SETATTR's reply */
+        entry.attr.st_size = (off_t)knode->padding_size - 1;
+    }
     update_rights(notify, knode->inode, &entry.attr);
     replay_note_size(knode, (uint64_t)entry.attr.st_size);
     return entry;
@@ -156,9 +159,14 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     struct knode *latest = deliver_latest_knode(deliver_inode(notify, name));
     struct knode *chosen = knode_find(notify->mount, step->knode);
     bool is_in_kernel = latest != NULL && is_placed(latest, parent, name->text);
+    bool is_fresh = is_in_kernel && latest->returned_us > delivery->taken_us;
     if (step->event == NOTIFIER_DELETE) {
-        delivery->is_outdated |= tree_kind(name) != RESOLVE_NONE ||
-                                 (is_in_kernel && latest->returned_us > delivery->taken_us);
+        delivery->is_outdated |= tree_kind(name) != RESOLVE_NONE || is_fresh;
+    } else if (latest != NULL && latest->inode->is_directory != delivery->is_directory) {
+        /* A file has replaced a directory or the reverse, and no lookup here has noticed it yet. */
+        delivery->is_outdated |= is_fresh;
+        latest = NULL;
+        is_in_kernel = false;
     } else if (step->needs_stand_in) {
         delivery->is_outdated |= latest != NULL && latest->inode->is_directory;
     }

@@ -24,7 +24,11 @@
 #include "reply.h"
 #include "revisit.h"
 
-enum { WALK_US = 100 * 1000 }; /* from a lookup to the GETATTR of the same call, on a busy host */
+enum {
+    WALK_US = 100 * 1000,    /* from a lookup to the GETATTR of the same call, on a busy host */
+    UNSURE_US = 1000 * 1000, /* from a permission check to the OPEN of the same call */
+    RAISES_MAX = 4,          /* for one request; a raise can fail, and the file can keep growing */
+};
 
 struct attr {
     struct op op;
@@ -35,7 +39,11 @@ struct attr {
     bool is_missing;
     struct cairn_attributes set;
     uint32_t withheld_mode; /* or 0 */
-                            /* For `-o nlink`. */
+    struct data *raised;    /* a reference while its appends are stored, to raise the size */
+    op_step after_raise;
+    unsigned raises;
+    bool has_visited;
+    /* For `-o nlink`. */
     struct dir *dir;
     uint64_t offset;
     uint32_t directories;
@@ -47,6 +55,7 @@ static void attr_finish(struct op *op)
     if (self->dir != NULL) {
         dir_close(self->dir);
     }
+    data_close(self->raised);
 }
 
 static struct attr *attr_start(fuse_req_t request, struct knode *knode,
@@ -111,12 +120,70 @@ static int note_result(struct attr *self, int error)
     return self->is_missing ? 0 : error;
 }
 
+/* A failed commit is reported to its writers. */
+static void raise_committed(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    pages_note_commit(self->raised);
+    data_close(self->raised);
+    self->raised = NULL;
+    op_await_pages(op, self->knode->inode, self->after_raise);
+}
+
+static bool must_raise(const struct attr *self, const struct data *data)
+{
+    return self->raises < RAISES_MAX && pages_lag(self->knode, data);
+}
+
+/* Gives the kernel a size that a reply must not bring (file/pages.c, P6). The file can grow
+ * meanwhile, so `step` checks again. */
+static void raise_size(struct attr *self, struct data *data, op_step step)
+{
+    if (pages_await_chunk(self->knode, data)) {
+        op_poll(&self->op, step);
+        return;
+    }
+    self->raises++;
+    pages_remove_padding(self->knode, data);
+    if (pages_await_commit(data)) {
+        self->raised = data_ref(data);
+        self->after_raise = step;
+        op_data(&self->op, data, DATA_COMMIT, raise_committed);
+    } else {
+        op_await_pages(&self->op, self->knode->inode, step);
+    }
+}
+
 /* --- GETATTR */
+
+/* The kernel ignores a reply that has waited for a raise, and then checks permissions with the mode
+ * and owner that it has. So new ones wait only if there is padding. The visitor then brings them, and
+ * in case it cannot, OPEN checks them too. */
+static bool getattr_must_raise(const struct attr *self, struct data *data)
+{
+    return must_raise(self, data) && (pages_would_show_padding(self->knode, data) ||
+                                      !reply_has_new_rights(self->op.mount, self->knode, data));
+}
+
+static bool withholds_rights(const struct attr *self)
+{
+    return self->raises > 0 && reply_has_new_rights(self->op.mount, self->knode, find_seen(self));
+}
+
+static void getattr_end(struct attr *self, bool may_cache)
+{
+    struct knode *knode = self->knode;
+    bool is_unsure = withholds_rights(self);
+    reply_attr(&self->op, knode, find_seen(self), may_cache);
+    if (is_unsure) {
+        knode->mode = 0; /* they are still new to the kernel */
+        knode->unsure_until_us = clock_now_us() + UNSURE_US;
+    }
+}
 
 static void getattr_send(struct op *op, int error)
 {
-    struct attr *self = OP_STATE(struct attr, op);
-    reply_attr(op, self->knode, find_seen(self), false);
+    getattr_end(OP_STATE(struct attr, op), false);
 }
 
 static void getattr_reply(struct op *op, int error)
@@ -136,12 +203,18 @@ static void getattr_reply(struct op *op, int error)
         op_refuse(op, self->knode);
     } else if (!replay_correct_size(op, self->knode, find_seen(self))) {
         op_poll(op, getattr_reply);
+    } else if (getattr_must_raise(self, find_seen(self))) {
+        raise_size(self, find_seen(self), getattr_reply);
+    } else if (self->description == NULL && !self->has_visited && withholds_rights(self)) {
+        self->has_visited = true;
+        revisit_start(op->mount, self->knode);
+        op_poll(op, getattr_reply);
     } else if (self->description != NULL ||
                (self->knode->replayed.is_used && self->knode->inode->page_drops > 0)) {
         /* An invalidation makes the kernel ignore this reply, so it must have raised the size. */
         op_await_pages(op, self->knode->inode, getattr_send);
     } else {
-        reply_attr(op, self->knode, find_seen(self), !self->is_missing);
+        getattr_end(self, !self->is_missing);
     }
 }
 
@@ -259,6 +332,18 @@ static void withhold_mode(struct attr *self, const struct data *data)
     }
 }
 
+/* The change is made, so an error only ends the wait. */
+static void setattr_reply(struct op *op, int error)
+{
+    struct attr *self = OP_STATE(struct attr, op);
+    const struct description *owner = pages_owner(self->knode);
+    if (error == 0 && owner != NULL && must_raise(self, owner->data)) {
+        raise_size(self, owner->data, setattr_reply);
+    } else {
+        reply_setattr(op, self->knode);
+    }
+}
+
 static void setattr_done(struct op *op, int error)
 {
     struct attr *self = OP_STATE(struct attr, op);
@@ -299,7 +384,7 @@ static void setattr_done(struct op *op, int error)
         data_set_attributes(seen, &self->set); /* or its commit would move the time */
         data_note_label(seen, op_label(op));
     }
-    reply_setattr(op, self->knode);
+    setattr_reply(op, 0);
 }
 
 static void setattr_send(struct op *op, int error)
@@ -377,7 +462,7 @@ void ops_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int t
     if (goes_with_commit(self, data)) {
         data_set_attributes(data, &set);
         data_note_label(data, op_label(&self->op));
-        reply_setattr(&self->op, knode);
+        setattr_reply(&self->op, 0);
         return;
     }
     withhold_mode(self, data);
