@@ -25,6 +25,7 @@
 #include "client/core_private.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
+#include "client/read_quorum.h"
 #include "client/history/undo.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
@@ -265,6 +266,7 @@ void core_close(struct core *core)
     }
     own_rights_fini(core);
     tickets_fini(core);
+    quorum_fini(core);
     question_withdraw(&core->topology_question);
     while (!list_is_empty(&core->links)) {
         link_free(core, container_of(core->links.next, struct link, node));

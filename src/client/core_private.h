@@ -644,6 +644,8 @@ struct core {
     bool reads_stale; /* see client_read_stale */
     bool separates_links; /* see file_access_separate_links */
     uint64_t look_pause_us, look_again_us; /* none is tried before */
+    struct read_quorum *quorum;            /* NULL: no node has reported its terms */
+    uint64_t quorum_pause_us, quorum_again_us; /* until then the nodes confirm all reads */
     struct own_rights *own_rights; /* NULL: nobody wants to know */
     struct tickets *tickets;       /* NULL: no internal record has been seen */
     struct list streams;

@@ -400,4 +400,7 @@ void raft_healed(struct raft *raft)
     raft->is_suspect = false;
     raft->episode = 0;
     raft->private->ack_due = raft->role == RAFT_FOLLOWER;
+    if (raft->config.changes) {
+        ++*raft->config.changes; /* it can confirm reads again, which clients learn by the count */
+    }
 }

@@ -238,6 +238,11 @@ void replica_read_ridden(struct replica *replica, const struct replica_ride *rid
 bool replica_read_stands(const struct replica *replica, uint64_t node_id, uint64_t changes);
 /* Where it doesn't: asks for it. False: there is no use. */
 bool replica_read_court(struct replica *replica, uint64_t node_id);
+/* For reads that the client confirms (client/read_quorum.h). The first says whether the store has
+ * every acknowledged write, provided that no later term has a primary. The second says whether this
+ * replica's term may count toward that proof; it changes only with the node's change count. */
+bool replica_may_read_unconfirmed(const struct replica *replica);
+bool replica_may_confirm(const struct replica *replica);
 /* Reads at a follower wait to be asked for. */
 bool replica_wants_follow(const struct replica *replica);
 /* A question goes to that node now: true, if it leads and reads wait for its word: *replica asks, in *term. */

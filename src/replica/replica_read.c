@@ -1,15 +1,17 @@
-/* Reads at a replica (I2 and I7 in replica.c). There are four kinds:
+/* Reads at a replica (I2 and I7 in replica.c). There are five kinds:
  * - A read at the primary, which a majority confirms (read index; peer/read_index.h).
  * - A read at a follower (`follow` in identifiers), which gets the commit index from the primary
  *   and waits until it has applied that index.
  * - A read under the primary's read lease.
  * - A stale read.
+ * - A read at the primary that the client confirms (client/read_quorum.h).
  *
  * The request layer (src/request) calls replica_read or replica_follow for the first two kinds, and
  * keeps its struct replica_read until done() is called. No data is read here: done() with status 0
  * means that the store now has every write committed before the read arrived. ERR_NOT_PRIMARY means
  * that another node must serve the read, and ERR_CORRUPT that the only replica is damaged. The last
- * two kinds do not wait; the caller checks replica_has_lease or replica_staleness_ms. */
+ * three kinds do not wait; the caller checks replica_has_lease, replica_staleness_ms or
+ * replica_may_read_unconfirmed. */
 #include "replica/replica_private.h"
 
 #include <stddef.h>
@@ -209,6 +211,26 @@ bool replica_read_court(struct replica *replica, uint64_t node_id)
         replica_send_messages(replica, NULL, 0, 0);
     }
     return is_asked;
+}
+
+/* --- Reads that the client confirms */
+
+/* Entries that were committed in the present turn need not be applied yet. No client or follower
+ * learns of them before the turn ends, and is_behind is updated by then. */
+bool replica_may_read_unconfirmed(const struct replica *replica)
+{
+    const struct raft *raft = &replica->raft;
+    return raft->role == RAFT_LEADER && replica->applied >= raft->noop_index &&
+           !replica->is_behind && !replica->is_closing && !replica_cannot_serve(replica) &&
+           replica_is_readable(replica);
+}
+
+/* A replica that knows no leader may have just started from an old disk, so its term proves
+ * nothing. */
+bool replica_may_confirm(const struct replica *replica)
+{
+    const struct raft *raft = &replica->raft;
+    return raft->leader != 0 && !raft->is_suspect && !replica->is_closing;
 }
 
 /* --- Reads at a follower */

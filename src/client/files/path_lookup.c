@@ -2,11 +2,14 @@
  * directory marker (the key plus '/') exists, and whether any keys lie below it.
  *
  * The client sends VERB_LOOK to all nodes in parallel. Each node answers for the partitions of
- * which it is the confirmed primary. If the responses cover all partitions that matter, the result
- * is certain. Otherwise the lookup fails, and the caller falls back to a get and a scan, which
- * wait, for example for an election. Those requests also refresh the nodes' knowledge of which
- * primaries are confirmed, so the next lookup usually succeeds. After repeated failures, lookups
- * are suspended for a growing time.
+ * which it is the primary. The client confirms those primaries from the same responses
+ * (read_quorum.h). The nodes do it instead if they are older than 0.3.0, or if the client's last
+ * attempt failed.
+ *
+ * As soon as the confirmed responses cover all partitions that matter, the result is certain, so a
+ * slow node without primaries delays nothing. If they never do, the lookup fails, and the caller
+ * falls back to a get and a scan, which wait, for example for an election. After repeated failures,
+ * lookups are suspended for a growing time.
  *
  * client_lookup.c starts a lookup with core_lookup, which copies the key, and cancels it with
  * core_lookup_forget. An uncertain result is reported as ERR_UNAVAILABLE, never as "not found".
@@ -15,12 +18,23 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
+#include "client/read_quorum.h"
 
 enum {
     PAUSE_MIN_US = 1000,
     PAUSE_MAX_US = 100 * 1000,
     PATIENCE_US = 250 * 1000, /* timeout, after which the caller falls back */
-    GROUP_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1,
+};
+
+/* The request to one node, and its response. */
+struct lookup_part {
+    struct question question;
+    struct core_lookup *lookup;
+    bool is_unconfirmed;
+    struct quorum_answer answer; /* if is_unconfirmed */
+    struct group_set groups;     /* that the response covers */
+    struct cairn_look found;
+    uint32_t more_group; /* if is_unconfirmed and found.has_more */
 };
 
 struct core_lookup {
@@ -29,21 +43,23 @@ struct core_lookup {
     cairn_looked done; /* NULL once cancelled */
     void *arg;
     struct timer timer;
+    bool is_finished;
     int status;
     struct cairn_look result;
-    uint64_t groups[GROUP_WORDS]; /* bitmap of the groups that the responses cover */
+    struct group_set groups; /* that `result` covers */
+    bool client_confirms;
+    struct quorum_round round;
     size_t key_size;
     uint8_t key[LIMIT_KEY_BYTES]; /* with a slash behind it, which makes the marker's key */
     size_t part_count, waiting;
-    struct lookup_part {
-        struct question question;
-        struct core_lookup *lookup;
-    } parts[];
+    struct lookup_part parts[];
 };
 
 static void finish(struct core_lookup *lookup, int status)
 {
     struct core *core = lookup->core;
+    CHECK(!lookup->is_finished);
+    lookup->is_finished = true;
     lookup->status = status;
     timer_clear(core, &lookup->timer);
     for (size_t i = 0; i < lookup->part_count; i++) {
@@ -61,16 +77,15 @@ static void finish(struct core_lookup *lookup, int status)
     list_append(&core->looks_done, &lookup->node);
 }
 
-static void lookup_timer_fired(struct core *core, struct timer *timer)
+static uint32_t group_of_key(const struct core_lookup *lookup, size_t size)
 {
-    (void)core;
-    finish(container_of(timer, struct core_lookup, timer), ERR_UNAVAILABLE);
+    const struct topology *topology = lookup->core->topology;
+    return topology->partitions[topology_locate(topology, span_of(lookup->key, size))].group;
 }
 
 static bool is_covered(const struct core_lookup *lookup, size_t partition)
 {
-    uint32_t group = lookup->core->topology->partitions[partition].group;
-    return group / 64 < GROUP_WORDS && (lookup->groups[group / 64] >> group % 64 & 1);
+    return group_set_has(&lookup->groups, lookup->core->topology->partitions[partition].group);
 }
 
 /* The result is certain if the responses cover the partitions of the key and of its marker, and
@@ -90,45 +105,112 @@ static bool is_certain(const struct core_lookup *lookup)
     return lookup->result.has_more || at == topology->partition_count;
 }
 
-static void settle(struct core_lookup *lookup)
+/* Adds to the result what a response says about the groups in `valid`. */
+static void merge_part(struct core_lookup *lookup, const struct lookup_part *part,
+                       const struct group_set *valid)
 {
-    if (--lookup->waiting == 0) {
-        finish(lookup, is_certain(lookup) ? 0 : ERR_UNAVAILABLE);
+    struct cairn_look *result = &lookup->result;
+    const struct cairn_look *found = &part->found;
+    for (size_t i = 0; i < GROUP_SET_WORDS; i++) {
+        lookup->groups.words[i] |= part->groups.words[i] & valid->words[i];
+    }
+    if (found->has_more && (!part->is_unconfirmed || group_set_has(valid, part->more_group))) {
+        result->has_more = true;
+    }
+    if (found->has_key && group_set_has(valid, group_of_key(lookup, lookup->key_size))) {
+        result->has_key = true;
+        result->key = found->key;
+    }
+    if (found->has_marker && group_set_has(valid, group_of_key(lookup, lookup->key_size + 1))) {
+        result->has_marker = true;
+        result->marker = found->marker;
     }
 }
 
-static void take(struct core_lookup *lookup, const Cairn__V1__LookResponse *response)
+/* Adds to the result what the responses so far confirm. Returns whether that is all they say. */
+static bool merge_confirmed(struct core_lookup *lookup)
 {
-    struct cairn_look *result = &lookup->result;
-    for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_WORDS; i++) {
-        lookup->groups[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
+    bool is_all = true;
+    quorum_count(lookup->core, &lookup->round);
+    for (size_t i = 0; i < lookup->part_count; i++) {
+        const struct lookup_part *part = &lookup->parts[i];
+        if (!part->is_unconfirmed) {
+            continue;
+        }
+        struct group_set valid = part->groups;
+        if (part->found.has_more) {
+            group_set_add(&valid, part->more_group);
+        }
+        is_all = quorum_confirm(lookup->core, &lookup->round, part->answer, &valid) && is_all;
+        merge_part(lookup, part, &valid);
     }
-    result->has_more = result->has_more || response->has_more;
+    return is_all;
+}
+
+/* Finishes the lookup if its result is certain, or if no further response is awaited. */
+static void conclude(struct core_lookup *lookup, bool is_last)
+{
+    bool is_all_confirmed = merge_confirmed(lookup), has_result = is_certain(lookup);
+    if (!has_result && !is_last) {
+        return;
+    }
+    if (lookup->client_confirms && (has_result || !is_all_confirmed)) {
+        quorum_end(lookup->core, has_result);
+    }
+    finish(lookup, has_result ? 0 : ERR_UNAVAILABLE);
+}
+
+static void lookup_timer_fired(struct core *core, struct timer *timer)
+{
+    (void)core;
+    conclude(container_of(timer, struct core_lookup, timer), true);
+}
+
+static void settle(struct core_lookup *lookup)
+{
+    conclude(lookup, --lookup->waiting == 0);
+}
+
+static void take(struct lookup_part *part, const Cairn__V1__LookResponse *response)
+{
+    struct core_lookup *lookup = part->lookup;
+    struct cairn_look *found = &part->found;
+    for (size_t i = 0; i < response->groups.len && i / 8 < GROUP_SET_WORDS; i++) {
+        part->groups.words[i / 8] |= (uint64_t)response->groups.data[i] << i % 8 * 8;
+    }
+    found->has_more = response->has_more;
     if (response->key) {
-        result->has_key = true;
-        exchange_take_meta(response->key, &result->key);
+        found->has_key = true;
+        exchange_take_meta(response->key, &found->key);
         tickets_note_meta(lookup->core, span_of(lookup->key, lookup->key_size), response->key, 0);
     }
     if (response->marker) {
-        result->has_marker = true;
-        exchange_take_meta(response->marker, &result->marker);
+        found->has_marker = true;
+        exchange_take_meta(response->marker, &found->marker);
         struct span marker = span_of(lookup->key, lookup->key_size + 1);
         tickets_note_meta(lookup->core, marker, response->marker, 0);
+    }
+    if (response->terms) {
+        part->is_unconfirmed = true;
+        part->more_group = response->more_group;
+        part->answer = quorum_add(lookup->core, &lookup->round, response->terms);
+    } else {
+        merge_part(lookup, part, &part->groups);
     }
 }
 
 static int part_answered(struct core *core, struct question *question, const struct frame *frame)
 {
-    struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
+    struct lookup_part *part = container_of(question, struct lookup_part, question);
     if (frame && frame->status == 0) {
         Cairn__V1__LookResponse *response =
             message_unpack(&cairn__v1__look_response__descriptor, &core->allocator, frame->message);
         if (!response) {
             return ERR_PROTOCOL;
         }
-        take(lookup, response);
+        take(part, response);
     }
-    settle(lookup);
+    settle(part->lookup);
     return 0;
 }
 
@@ -137,6 +219,10 @@ static void part_send(struct core *core, struct question *question, uint64_t req
     const struct core_lookup *lookup = container_of(question, struct lookup_part, question)->lookup;
     Cairn__V1__LookRequest request = CAIRN__V1__LOOK_REQUEST__INIT;
     request.key = (ProtobufCBinaryData){ lookup->key_size, (uint8_t *)(uintptr_t)lookup->key };
+    if (lookup->client_confirms) {
+        request.client_confirms = true;
+        request.known_terms = quorum_known_version(core, question->link->node_id);
+    }
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_LOOK,
                            .request_id = request_id,
@@ -180,6 +266,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
     lookup->done = done;
     lookup->arg = arg;
     lookup->timer.fire = lookup_timer_fired;
+    lookup->client_confirms = quorum_is_usable(core);
     lookup->key_size = key.size;
     memcpy(lookup->key, key.data, key.size);
     lookup->key[key.size] = '/';
@@ -205,7 +292,7 @@ int core_lookup(struct core *core, struct span key, cairn_looked done, void *arg
 void core_lookup_forget(struct core_lookup *lookup)
 {
     lookup->done = NULL;
-    if (lookup->waiting > 0 && lookup->status == 0) {
+    if (!lookup->is_finished) {
         finish(lookup, ERR_CANCELLED);
     }
 }

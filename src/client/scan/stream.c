@@ -12,6 +12,10 @@
  * another, and entries are taken from any source that has some. A node that cannot do that answers
  * with a merged page, and the source asks for merged pages from then on.
  *
+ * The client confirms the first pages of a linearizable scan itself (read_quorum.h): they are one
+ * round. A source whose page is not confirmed starts again. That page and all later ones are
+ * confirmed by the nodes, because the other nodes are not asked at the same time.
+ *
  * Invariants
  *   M1  Every group belongs to one source, and a source's entries lie in [from, to) of its last
  *       request, in strict order: so the merged keys are in strict order too. Servers that break
@@ -20,7 +24,8 @@
  *       (STREAM_BYTES). A page may lie in a buffer of up to twice its size.
  *   M3  An entry that was handed out stays until the next call on the scan: its page is only
  *       retired.
- *   M4  Every page without entries moves the source's range: a scan ends. */
+ *   M4  Every page without entries moves the source's range: a scan ends.
+ *   M5  No entry is handed out while the round is open. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -31,6 +36,7 @@
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
 #include "client/cursor.h"
+#include "client/read_quorum.h"
 #include "client/scan/scan_query.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
@@ -51,6 +57,9 @@ struct page {
     size_t at, count;            /* number of the next entry, of all */
 };
 
+/* A source's part in the scan's round. */
+enum round_state { ROUND_NONE, ROUND_ASKING, ROUND_ANSWERED };
+
 struct source {
     struct list node; /* in scan->sources */
     struct core_scan *scan;
@@ -65,6 +74,9 @@ struct source {
     uint32_t silences; /* nodes that were left in this page because they were silent */
     uint64_t avoid, retry_us, deadline_us; /* deadline_us 0: no page is being asked for */
     struct page *current, *next;
+    enum round_state round_state;
+    struct quorum_answer answer; /* both if ROUND_ANSWERED */
+    struct group_set to_confirm;
     bool is_unordered;     /* it asks for its first `window` groups, one after another */
     size_t window;         /* may exceed group_count */
     struct buf first_from; /* where the first group then continues; empty: at `from` */
@@ -87,6 +99,8 @@ struct core_scan {
     uint64_t signature; /* of the partitions that the sources were built for */
     uint32_t sample;    /* partitions wanted, 0: all */
     struct timer timer; /* waiting for a topology */
+    bool is_round_open;
+    struct quorum_round round;
     struct list sources, retired;
     size_t source_count;
     bool is_merging;        /* every source is in the merge, with its head, or has ended */
@@ -337,6 +351,81 @@ static size_t scan_draw(const struct core_scan *scan, uint32_t *groups, size_t c
     return scan->sample;
 }
 
+/* --- The round of the first pages */
+
+/* A sample does not ask enough nodes, and pages of counts and queries cannot be taken back. */
+static void round_begin(struct core_scan *scan)
+{
+    scan->is_round_open = scan_consistency(scan) == CAIRN_LINEARIZABLE && !scan->has_last &&
+                          !scan->sample && !scan->shape && !scan->query &&
+                          quorum_is_usable(scan->cursor.core);
+    scan->round.count = 0;
+    LIST_FOR(at, &scan->sources)
+    {
+        container_of(at, struct source, node)->round_state =
+            scan->is_round_open ? ROUND_ASKING : ROUND_NONE;
+    }
+}
+
+/* The source has got its first page. Returns 0 or ERR_PROTOCOL. */
+static int round_add(struct source *source, const Cairn__V1__ScanResponse *response)
+{
+    if (source->round_state != ROUND_ASKING || !response->terms) {
+        source->round_state = ROUND_NONE;
+        return response->n_to_confirm == 0 ? 0 : ERR_PROTOCOL;
+    }
+    for (size_t i = 0; i < response->n_to_confirm; i++) {
+        if (!group_set_add(&source->to_confirm, response->to_confirm[i])) {
+            return ERR_PROTOCOL;
+        }
+    }
+    source->answer = quorum_add(source->scan->cursor.core, &source->scan->round, response->terms);
+    source->round_state = ROUND_ANSWERED;
+    return 0;
+}
+
+/* Drops the source's first page. The deadline of that page stays. */
+static void source_rewind(struct source *source)
+{
+    page_free(source->current);
+    source->current = NULL;
+    source->is_done = false;
+    range_set(&source->from, buf_span(&source->scan->from));
+    range_set(&source->to, buf_span(&source->scan->to));
+    source->scan->cursor.core->stats.retries++;
+}
+
+/* Closes the round once every source has answered or left it. */
+static void round_settle(struct core *core, struct core_scan *scan)
+{
+    bool is_confirmed = true;
+    LIST_FOR(at, &scan->sources)
+    {
+        if (container_of(at, struct source, node)->round_state == ROUND_ASKING) {
+            return;
+        }
+    }
+    quorum_count(core, &scan->round);
+    LIST_FOR(at, &scan->sources)
+    {
+        struct source *source = container_of(at, struct source, node);
+        if (source->round_state != ROUND_ANSWERED) {
+            continue;
+        }
+        source->round_state = ROUND_NONE;
+        if (quorum_confirm(core, &scan->round, source->answer, &source->to_confirm)) {
+            source->deadline_us = 0;
+        } else {
+            source_rewind(source);
+            is_confirmed = false;
+        }
+    }
+    quorum_end(core, is_confirmed);
+    scan->is_round_open = false;
+}
+
+/* --- Building */
+
 /* Begins, or begins again behind the last key after the partitions changed. */
 static void scan_build(struct core_scan *scan)
 {
@@ -379,6 +468,7 @@ static void scan_build(struct core_scan *scan)
         }
         sources_deal(scan, groups, scan_draw(scan, groups, count), buf_span(&from), to);
     }
+    round_begin(scan);
     mem_free(groups);
     buf_fini(&from);
 }
@@ -393,6 +483,7 @@ static size_t scan_partials_size(const struct core_scan *scan)
 static bool source_wants_page(const struct source *source)
 {
     if (source->is_done || source->next || source->question.link || source->is_paused ||
+        source->round_state == ROUND_ANSWERED ||
         scan_partials_size(source->scan) > PARTIALS_BYTES) {
         return false;
     }
@@ -492,6 +583,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     if (scan->shape) {
         request.shape = (char *)(uintptr_t)scan->shape;
         request.shape_from = scan->shape_from;
+    }
+    if (source->round_state == ROUND_ASKING) {
+        request.client_confirms = true;
+        request.known_terms = quorum_known_version(core, question->link->node_id);
     }
     request.groups = source->groups;
     request.n_groups = source_asked_groups(source);
@@ -660,6 +755,7 @@ static int source_take_page(struct core *core, struct source *source, const stru
          !buf_try_reserve(&source->scan->query->partials, core->gate, response->partials.len))) {
         status = ERR_NO_MEMORY; /* nothing was taken: the page is asked for again */
     }
+    status = status ? status : round_add(source, response);
     if (status == 0) {
         for (size_t i = 0; i < response->n_hints; i++) {
             route_learn(core, response->hints[i]);
@@ -714,7 +810,9 @@ static int source_answered(struct core *core, struct question *question, const s
         return status;
     }
     timer_clear(core, &source->timer);
-    source->deadline_us = 0;
+    if (source->round_state != ROUND_ANSWERED) {
+        source->deadline_us = 0;
+    }
     uint32_t grown = source->page_entries * 2;
     source->page_entries = grown < LIMIT_SCAN_PAGE_ENTRIES ? grown : LIMIT_SCAN_PAGE_ENTRIES;
     return 0;
@@ -749,6 +847,7 @@ static void source_split(struct core *core, struct source *source)
 
 static void source_failed(struct core *core, struct source *source, int status)
 {
+    source->round_state = ROUND_NONE;
     if (core->now_us >= source->deadline_us) {
         bool was_reached = core->was_reached;
         /* never ERR_BUSY: that says that a page is missing */
@@ -787,6 +886,7 @@ static void source_timer_fired(struct core *core, struct timer *timer)
         source->silences += source->silences < SILENCES_MAX;
         route_want_topology(core, NULL); /* others may know new primaries */
         source->avoid = source->question.link->node_id;
+        source->round_state = ROUND_NONE;
         question_withdraw(&source->question);
         core->stats.retries++;
     }
@@ -879,6 +979,9 @@ static void scan_drive(struct core *core, struct core_scan *scan)
     if (scan->cursor.status) {
         return;
     }
+    if (scan->is_round_open) {
+        round_settle(core, scan);
+    }
     LIST_FOR(at, &scan->sources)
     { /* sources that failing makes are appended, and asked in the same walk */
         struct source *source = container_of(at, struct source, node);
@@ -894,7 +997,7 @@ static bool scan_is_ready(const struct core_scan *scan)
     if (scan->cursor.status || scan_is_full(scan)) {
         return true;
     }
-    if (!scan->is_built) {
+    if (!scan->is_built || scan->is_round_open) {
         return false;
     }
     bool has_any = false, lacks_any = false;

@@ -7,6 +7,9 @@
  * groups that may have such keys according to the directory index (store/files/directory_index.h). A
  * missing name therefore costs the same with any number of partitions.
  *
+ * With `client_confirms` the node asks no other node. It answers at once, and reports the terms
+ * from which the client confirms the answer (request/replica_terms.h).
+ *
  * The answer leaves out the groups that cannot answer at once, because their primary is changing or
  * relevant keys are locked or expired. The client scans those groups itself.
  *
@@ -16,6 +19,7 @@
  * has no replica. It fails with ERR_UNAVAILABLE if the primaries are not confirmed in time. After
  * either error the client falls back to a get and a scan. */
 #include "cluster/rights.h"
+#include "request/replica_terms.h"
 #include "request/request_private.h"
 
 enum { BITS_WORDS = LIMIT_PARTITIONS_MAX / 64 + 1 };
@@ -117,6 +121,7 @@ static void check_below(struct request *request, const struct store_replica *sto
             possible[i] &= possible[i] - 1;
             int status = find_below(request, replica_store(replicas[i * 64 + bit]));
             lookup->response.has_more = status == 1;
+            lookup->response.more_group = status == 1 ? (uint32_t)(i * 64 + bit) : 0;
             groups[i] &= ~((uint64_t)(status < 0) << bit);
         }
     }
@@ -145,10 +150,10 @@ static void read_records(struct request *request, uint64_t *groups)
     }
 }
 
-static void on_read(struct read_all *read, const uint64_t *groups)
+/* Fills in the response from these groups. NULL means none. */
+static void read_groups(struct request *request, const uint64_t *groups)
 {
-    struct lookup *lookup = container_of(read, struct lookup, read);
-    struct request *request = lookup->request;
+    struct lookup *lookup = request->lookup;
     size_t words = (request->host->groups->count + 63) / 64;
     uint64_t answered[BITS_WORDS] = { 0 };
     const struct store_replica *store = any_store(request);
@@ -164,7 +169,32 @@ static void on_read(struct read_all *read, const uint64_t *groups)
         put_u64(lookup->groups + 8 * i, answered[i]);
     }
     lookup->response.groups = (ProtobufCBinaryData){ words * 8, lookup->groups };
-    request_answer(request, 0, 0, &lookup->response.base, NULL, 0);
+}
+
+static void on_read(struct read_all *read, const uint64_t *groups)
+{
+    struct lookup *lookup = container_of(read, struct lookup, read);
+    read_groups(lookup->request, groups);
+    request_answer(lookup->request, 0, 0, &lookup->response.base, NULL, 0);
+}
+
+static void answer_unconfirmed(struct request *request, uint64_t known_terms)
+{
+    Cairn__V1__LookResponse *response = &request->lookup->response;
+    const struct groups *known = request->host->groups;
+    uint64_t groups[BITS_WORDS] = { 0 };
+    for (size_t group = 1; group < known->count; group++) {
+        const struct replica *replica = known->replicas[group];
+        groups[group / 64] |= (uint64_t)(replica && replica_may_read_unconfirmed(replica))
+                              << group % 64;
+    }
+    read_groups(request, groups);
+    response->terms = replica_terms_report(request, known_terms);
+    if (response->terms) {
+        request_answer(request, 0, 0, &response->base, NULL, 0);
+    } else {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+    }
 }
 
 /* Builds the key and the directory's range in the request's memory. Returns false if out of
@@ -229,7 +259,11 @@ static void lookup_start(struct request *request, const struct frame *frame)
     }
     request->host->counters->looks++;
     store_directories_want(store, (uint32_t)request->host->groups->count);
-    read_index_all(request->host->reads, &lookup->read);
+    if (asked->client_confirms) {
+        answer_unconfirmed(request, asked->known_terms);
+    } else {
+        read_index_all(request->host->reads, &lookup->read);
+    }
 }
 
 static void lookup_drop(struct request *request)

@@ -10,6 +10,9 @@
  * alone; as with single keys, that is judged again after the read, and who had not the right is
  * read the linearizable way.
  *
+ * So are the parts of a scan that the client confirms (request/replica_terms.h), where the primary is
+ * here. The response names them, and the node confirms the other parts as usual.
+ *
  * A fetched page that ends before its partitions do also ends the merged page: nothing behind its
  * last key is known.
  *
@@ -29,6 +32,7 @@
 #include "request/scan/count_page.h"
 #include "request/history/past_read.h"
 #include "request/scan/query_page.h"
+#include "request/replica_terms.h"
 #include "request/request_private.h"
 #include "store/history/store_history.h"
 #include "wire/key_shape.h"
@@ -86,6 +90,12 @@ static bool is_of_past(const struct scan *scan)
     return scan->asked->consistency == CAIRN__V1__CONSISTENCY__PAST;
 }
 
+static bool is_confirmed_by_client(const struct scan *scan)
+{
+    return scan->asked->client_confirms &&
+           scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE;
+}
+
 /* --- Beginning */
 
 static bool add_part(struct request *request, uint32_t group)
@@ -97,7 +107,8 @@ static bool add_part(struct request *request, uint32_t group)
     scan->parts[scan->part_count++] = (struct scan_part){
         .request = request,
         .group = group,
-        .is_linearizable = scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE ||
+        .is_linearizable = (scan->asked->consistency == CAIRN__V1__CONSISTENCY__LINEARIZABLE &&
+                            !is_confirmed_by_client(scan)) ||
                            is_of_past(scan),
     };
     return true;
@@ -251,6 +262,9 @@ static bool may_read_alone(const struct scan_part *part, const struct replica *r
             snapshot_holder(part->request, scan->asked->max_staleness_ms, part->group);
         return holder == part->request->host->node_id;
     }
+    if (is_confirmed_by_client(scan)) {
+        return replica_may_read_unconfirmed(replica);
+    }
     if (!is_stale_part(part)) {
         return replica_has_lease(replica);
     }
@@ -300,6 +314,8 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     struct scan *scan = request->scan;
     Cairn__V1__ScanRequest message = *scan->asked;
     message.shape = (char *)protobuf_c_empty_string; /* to be merged with others' pages */
+    message.client_confirms = false;
+    message.known_terms = 0;
     if (message.query.len > 0) {
         message.query.len = message.top_bound.len = message.first_from.len = 0;
         message.unordered = false;
@@ -1062,6 +1078,23 @@ static bool pass_locks(struct request *request)
     return is_free;
 }
 
+/* Tells the client what it must confirm. Returns false if out of memory. */
+static bool report_terms(struct request *request, Cairn__V1__ScanResponse *response)
+{
+    const struct scan *scan = request->scan;
+    response->terms = replica_terms_report(request, scan->asked->known_terms);
+    response->to_confirm = request_try_alloc(request, scan->part_count * sizeof(uint32_t));
+    if (!response->terms || !response->to_confirm) {
+        return false;
+    }
+    for (size_t i = 0; i < scan->part_count; i++) {
+        if (scan->parts[i].is_alone) {
+            response->to_confirm[response->n_to_confirm++] = scan->parts[i].group;
+        }
+    }
+    return true;
+}
+
 /* All parts are there: merges and answers. Frees the request then. */
 static void scan_settle(struct request *request)
 {
@@ -1099,6 +1132,9 @@ static void scan_settle(struct request *request)
             (ProtobufCBinaryData){ scan->next.size, (uint8_t *)(uintptr_t)scan->next.data };
     }
     response.staleness_ms = scan->staleness_ms;
+    if (status >= 0 && is_confirmed_by_client(scan) && !report_terms(request, &response)) {
+        status = err_set(&err, ERR_NO_MEMORY, "no memory for a scan");
+    }
     if (status < 0) {
         request_fail(request, status, err.text);
     } else {
