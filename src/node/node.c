@@ -591,9 +591,6 @@ static void node_tick(struct env_timer *timer)
         images_tick(node->images);
         scrub_tick(node->scrub);
         node_flush_tick(node);
-        if (store_directories_step(node->store)) {
-            node_wake(node); /* the turn's end gives back what was read */
-        }
         if (node->held_us != 0) {
             node_wake(node);
         }

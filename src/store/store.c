@@ -454,9 +454,6 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
         changes_note(replica->store->changes, replica->group, kind, command->key, entry,
                      attributes->mask != 0 ? attributes : NULL);
     }
-    if (replica->store->folders.index.rows && !entry->is_deleted) {
-        directory_index_note(&replica->store->folders.index, replica->group, command->key);
-    }
     set.is_blind |= overlay_entry(node)->is_blind; /* of the first put */
     set.is_past_mark = place->node && leave_mark(replica, node);
     store_retire(replica->store, overlay_set(replica->active, node, &set, attributes));
@@ -1223,7 +1220,6 @@ void store_close(struct store *store)
     }
     store_snapshots_fini(store);
     changes_free(store->changes);
-    directory_index_fini(&store->folders.index);
     generation_free(store->active);
     generation_free(store->frozen);
     generation_free(store->released);

@@ -19,7 +19,6 @@
  *   store_notes.c     forwarding notes of renamed files and directories
  *   store_history*.c  old versions of keys (store_history_private.h)
  *   store_expiry.c    keys that end, and fences
- *   store_directories.c   which replicas may have keys below which folder
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
  *   store_meta.c      a replica's meta record, names and prefixes
  *   changes.c         what changed last, for watchers
@@ -94,7 +93,6 @@
 #include "base/limits.h"
 #include "store/changes.h"
 #include "store/expiry/expiry_table.h"
-#include "store/files/directory_index.h"
 #include "store/overlay.h"
 #include "store/session.h"
 #include "store/store.h"
@@ -227,18 +225,6 @@ struct store_map {
     size_t page_bytes;
 };
 
-/* store_directories.c */
-struct store_directories {
-    struct directory_index index; /* without rows: nobody has asked for it */
-    uint32_t groups;
-    size_t bytes;
-    uint64_t vain;
-    bool has_unknown;             /* perhaps */
-    struct store_replica *walked; /* NULL: none */
-    size_t from_size;             /* where the walk goes on */
-    uint8_t from[LIMIT_KEY_BYTES];
-};
-
 struct store {
     struct store_config config;
     struct logger *logger;
@@ -291,7 +277,6 @@ struct store {
     uint64_t moment_bytes; /* that they keep */
     struct env_timer moment_timer;
     struct changes *changes;
-    struct store_directories folders;
     uint64_t settled; /* see store_settled */
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
@@ -310,11 +295,6 @@ static inline struct span span_of_val(MDB_val val)
 {
     return span_of(val.mv_data, val.mv_size);
 }
-
-/* --- store_directories.c */
-
-/* The replica's content is another one, or it is going. */
-void store_directories_forget(struct store_replica *replica);
 
 /* --- store.c */
 
