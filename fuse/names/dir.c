@@ -1,9 +1,7 @@
 /* Listing a directory: an ordered scan of the keys below it, folded into names.
  *
- * All keys "d/sub/…" make one name "sub". They stand together, so what is left of them is skipped:
- * within the page at hand key by key, and when the page ends inside "d/sub/", by a new scan from
- * its successor ("d/sub0", '0' follows '/'). A directory with millions of keys below one
- * subdirectory costs two pages.
+ * All keys "d/sub/…" make one name "sub". The scan returns them as the single entry "d/sub/"
+ * (cairn_scan_directory), so the size of a subdirectory does not matter.
  *
  * A key "d/a" is a file unless "d/a/…" exists, and keys like "d/a-b" may stand between the two ('-'
  * < '/'). So a file's name is held back while keys that begin with it and sort below "d/a/" go by.
@@ -21,8 +19,8 @@
  *
  * Invariants:
  *   I1  entries[0 … count) have the offsets first_offset … first_offset + count; a gap has no name.
- *   I2  every key at or before `passed` has been folded into entries, the stack or the collapsed
- *       directory.
+ *   I2  every key at or before `passed` has been folded into entries or the stack. If `passed`
+ *       is a subdirectory, so have all keys in it.
  *   I3  a name is cached with a turn that was taken before the scan that returned it was opened.
  */
 #include "dir.h"
@@ -55,7 +53,7 @@ struct held {
 
 struct checkpoint {
     uint64_t offset;
-    size_t key_size, collapsed_size;
+    size_t key_size;
     uint8_t key[CAIRN_KEY_BYTES_MAX];
 };
 
@@ -89,7 +87,6 @@ struct dir {
 
     struct held *stack;
     size_t stack_count, stack_capacity;
-    size_t collapsed_size; /* keys that begin with these bytes of `passed` are skipped; 0: none */
     size_t passed_size;
     uint8_t passed[CAIRN_KEY_BYTES_MAX + 1];
 
@@ -409,7 +406,7 @@ static bool is_piece_given(const struct dir *dir, const char *name)
     return false;
 }
 
-static void maybe_checkpoint(struct dir *dir, size_t collapsed_size)
+static void maybe_checkpoint(struct dir *dir)
 {
     uint64_t offset = dir->first_offset + dir->count;
     uint64_t last =
@@ -425,7 +422,6 @@ static void maybe_checkpoint(struct dir *dir, size_t collapsed_size)
     struct checkpoint *checkpoint = &dir->checkpoints[dir->checkpoint_count++];
     checkpoint->offset = offset;
     checkpoint->key_size = dir->passed_size;
-    checkpoint->collapsed_size = collapsed_size;
     memcpy(checkpoint->key, dir->passed, dir->passed_size);
 }
 
@@ -452,33 +448,26 @@ static void fold_directory(struct dir *dir, const struct cairn_entry *scanned,
         turn = dir->stack[dir->stack_count - 1].turn;
         pop(dir, false);
     }
-    bool has_marker = scanned->key_size == name->covered + 1 && key_is_marker(&scanned->meta);
+    bool has_marker = key_is_marker(&scanned->meta);
     state.has_marker = has_marker;
-    if (has_marker || scanned->key_size > name->covered + 1) {
+    if (has_marker || scanned->meta.version == 0) {
         fill(dir, span_of(key, name->covered), &state, turn);
     } else {
         dir->is_whole = false; /* a file stands in the marker's place */
     }
     give(dir, make_entry(name->name, true, has_marker ? &scanned->meta : NULL));
-    dir->collapsed_size = name->covered + (key[name->covered] == '/' ? 1 : 0);
 }
 
 static void fold(struct dir *dir, const struct cairn_entry *scanned)
 {
     struct mapping_entry name;
     const uint8_t *key = scanned->key;
-    size_t key_size = scanned->key_size, collapsed_size;
+    size_t key_size = scanned->key_size;
     if (key_size > CAIRN_KEY_BYTES_MAX) {
         return;
     }
-    if (dir->collapsed_size > 0 && key_size >= dir->collapsed_size &&
-        memcmp(key, dir->passed, dir->collapsed_size) == 0) {
-        goto out;
-    }
-    collapsed_size = dir->collapsed_size;
-    dir->collapsed_size = 0;
     pop_passed(dir, key, key_size);
-    maybe_checkpoint(dir, collapsed_size);
+    maybe_checkpoint(dir);
     if ((key_size == dir->prefix_size && key_is_marker(&scanned->meta)) ||
         !mapping_entry_of(dir->mapping, dir->path, dir->path_size, key, key_size, &name)) {
         goto out;
@@ -509,15 +498,13 @@ static void finish(struct dir *dir, int error)
     }
 }
 
-/* A scan that goes on behind what has passed: behind the collapsed directory, or behind the last
- * key. */
+/* A scan that goes on behind what has passed: behind the last subdirectory or key. */
 static int open_scan(struct dir *dir)
 {
     uint8_t from[CAIRN_KEY_BYTES_MAX + 1];
     size_t from_size = dir->passed_size;
     memcpy(from, dir->passed, dir->passed_size);
-    if (dir->collapsed_size > 0) {
-        from_size = dir->collapsed_size;
+    if (from_size > dir->prefix_size && from[from_size - 1] == '/') {
         from[from_size - 1]++;
     } else if (from_size > 0) {
         from[from_size++] = 0;
@@ -546,7 +533,7 @@ static int open_scan(struct dir *dir)
         dir->is_whole = dir->passed_size == 0;
         dir->has_missed = false;
     }
-    return cairn_scan_open(dir->cairn, &options, &dir->scan);
+    return cairn_scan_directory(dir->cairn, &options, &dir->scan);
 }
 
 static int try_next(struct dir *dir, struct cairn_entry *scanned)
@@ -581,15 +568,10 @@ static void fetched(void *arg, int status)
     read_on(dir);
 }
 
-/* The page is used up. A new scan skips the rest of a collapsed directory, or gets a new turn after
- * a lease has lapsed. */
+/* The page is used up. After a lease has lapsed, a new scan gets a new turn. */
 static int next_page(struct dir *dir)
 {
-    int status = 0;
-    if (dir->collapsed_size > 0 || dir->has_missed) {
-        status = open_scan(dir);
-        dir->collapsed_size = 0;
-    }
+    int status = dir->has_missed ? open_scan(dir) : 0;
     return status == 0 ? cairn_scan_fetch(dir->scan, fetched, dir) : status;
 }
 
@@ -760,7 +742,7 @@ static void restart(struct dir *dir)
     close_scan(dir);
     drop_entries(dir);
     dir->is_end = dir->is_copy = false;
-    dir->collapsed_size = dir->passed_size = 0;
+    dir->passed_size = 0;
     dir->turn = 0;
     drop_checkpoints(dir, dir->sought);
     const struct checkpoint *checkpoint =
@@ -777,7 +759,6 @@ static void restart(struct dir *dir)
         return;
     }
     dir->passed_size = checkpoint->key_size;
-    dir->collapsed_size = checkpoint->collapsed_size;
     memcpy(dir->passed, checkpoint->key, checkpoint->key_size);
     read_on(dir);
 }

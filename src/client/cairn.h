@@ -953,6 +953,16 @@ struct cairn_entry {
  * from the cluster are returned when entries are read. */
 int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *options, struct cairn_scan **out);
 
+/* Like cairn_scan_open, but lists one directory: a scan with the delimiter '/'. All keys that are
+ * equal up to their first '/' after the prefix make one entry, whose key ends with that '/'. In a
+ * forward scan, its meta is that of the record with exactly this key, as it is stored. If there is
+ * none, and in a reverse scan, the meta is zeroed. `limit` counts entries. The scan needs keys_only
+ * or meta_only, and no shape; otherwise the result is CAIRN_USAGE.
+ *
+ * Nodes from 0.3.0 on skip the contents of subdirectories. With older nodes the result is the same,
+ * but a large subdirectory costs a page from each node. */
+int cairn_scan_directory(struct cairn *cairn, const struct cairn_scan_options *options, struct cairn_scan **out);
+
 /* Blocking. Returns 1 and fills in *entry, 0 at the end, or an error. The entry's key and value are
  * borrowed until the next call on the scan. An error ends the scan; to continue, open a new one
  * after the last key returned. */

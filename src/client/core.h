@@ -209,6 +209,8 @@ void cursor_fail(struct cursor *cursor, int status);
 struct core_scan;
 int core_scan_open(struct core *core, const struct cairn_scan_options *options, uint64_t now_us,
                    struct core_scan **out);
+/* Makes a scan that was just opened list the directory of its prefix, as cairn_scan_directory does. */
+void core_scan_fold(struct core_scan *scan, size_t prefix_size);
 /* Gives a scan that was just opened, reads values and has no limit, a packed program.
  * Returns 0, ERR_USAGE or ERR_NO_MEMORY. */
 int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_query_order order);

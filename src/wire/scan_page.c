@@ -86,6 +86,13 @@ void scan_page_add_key(struct buf *page, struct span key)
     memcpy(at + HEAD_BYTES, key.data, key.size);
 }
 
+struct span scan_page_subdirectory(struct span key, size_t fold_from)
+{
+    const uint8_t *slash =
+        key.size > fold_from ? memchr(key.data + fold_from, '/', key.size - fold_from) : NULL;
+    return span_of(key.data, slash ? (size_t)(slash - key.data) + 1 : 0);
+}
+
 static void unpack_attributes(const uint8_t *at, struct scan_page_entry *out)
 {
     out->attributes.mask = get_u32(at);

@@ -44,6 +44,12 @@ void scan_page_add(struct buf *page, const struct scan_page_entry *entry);
 /* The same for an entry that is nothing but its key: its bytes, and to append it. */
 size_t scan_page_key_size(struct span key);
 void scan_page_add_key(struct buf *page, struct span key);
+/* A *folded* scan lists one directory: of each subdirectory it has only the first key in the scan's
+ * order. Unless that key is the subdirectory's own marker, its attributes are left out.
+ *
+ * Returns the key's subdirectory, which ends with its first '/' at or after byte `fold_from`. The
+ * span is empty if there is no such '/'. */
+struct span scan_page_subdirectory(struct span key, size_t fold_from);
 /* Takes the entry at the beginning of *page: false when nothing is left, or (and then *page is not empty) when what is there is
  * no entry. Keys are of 1 to LIMIT_KEY_BYTES bytes. */
 bool scan_page_next(struct span *page, struct scan_page_entry *out);

@@ -105,7 +105,7 @@ struct cairn_scan {
     uint64_t given;
     unsigned char *resume; /* the last key given or fetched */
     size_t resume_size;
-    bool has_resume, is_end;
+    bool has_resume, is_end, is_folded;
     int status;
     struct pending *fetch;
 };
@@ -1121,6 +1121,25 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
     return 0;
 }
 
+int cairn_scan_directory(struct cairn *cairn, const struct cairn_scan_options *options,
+                         struct cairn_scan **out)
+{
+    int status = cairn_scan_open(cairn, options, out);
+    if (status == 0) {
+        (*out)->is_folded = true;
+    }
+    return status;
+}
+
+/* Returns the size of the key's subdirectory in a folded scan, or else 0. */
+static size_t subdirectory_size(const struct cairn_scan *scan, const struct item *item)
+{
+    size_t from = scan->options.prefix_size;
+    const unsigned char *slash =
+        scan->is_folded ? memchr(item->key + from, '/', item->key_size - from) : NULL;
+    return slash != NULL ? (size_t)(slash - item->key) + 1 : 0;
+}
+
 /* Queries are tested against real nodes. */
 int cairn_scan_query(struct cairn *cairn, const struct cairn_scan_options *options,
                      const struct cairn_query *query, struct cairn_scan **out)
@@ -1141,6 +1160,10 @@ static bool scan_wants(const struct cairn_scan *scan, const struct item *item)
         return false;
     }
     if (scan->has_resume) {
+        size_t size = subdirectory_size(scan, item);
+        if (size > 0 && size <= scan->resume_size && memcmp(item->key, scan->resume, size) == 0) {
+            return false;
+        }
         int order = compare(item->key, item->key_size, scan->resume, scan->resume_size);
         return o->reverse ? order < 0 : order > 0;
     }
@@ -1208,8 +1231,9 @@ int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)
     }
     const struct item *item = &scan->page[scan->page_at++];
     scan->given++;
-    *entry = (struct cairn_entry){ .key = item->key, .key_size = item->key_size };
-    if (!o->keys_only) {
+    size_t size = subdirectory_size(scan, item);
+    *entry = (struct cairn_entry){ .key = item->key, .key_size = size > 0 ? size : item->key_size };
+    if (!o->keys_only && (size == 0 || (size == item->key_size && !o->reverse))) {
         entry->meta = item->meta;
     }
     if (!o->keys_only && !o->meta_only) {

@@ -9,6 +9,7 @@
 #include "client/cursor.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_query.h"
+#include "wire/scan_page.h"
 
 struct cairn_scan {
     struct client_cursor base;
@@ -19,6 +20,8 @@ struct cairn_scan {
     struct cairn_request get; /* the request that reads through a hard link */
     struct cairn_snapshot snapshot;
     bool wants_references;
+    bool is_folded;
+    size_t prefix_size;
     struct cairn_entry entry; /* the entry whose value is being fetched */
     /* With a query. The limit applies after a filter, which needs the values even if the caller does
      * not. */
@@ -152,6 +155,13 @@ static int next_of_both(struct cairn_scan *scan, struct cairn_entry *entry)
     return status;
 }
 
+/* Whether the entry is a subdirectory, which exists even if its marker is a link that has gone. */
+static bool is_subdirectory(const struct cairn_scan *scan, const struct cairn_entry *entry)
+{
+    struct span key = span_of(entry->key, entry->key_size);
+    return scan->is_folded && scan_page_subdirectory(key, scan->prefix_size).size > 0;
+}
+
 /* Returns the next entry. For a hard link, first reads the linked inode. */
 static int next_entry(struct cairn_scan *scan, struct cairn_entry *entry)
 {
@@ -164,7 +174,8 @@ static int next_entry(struct cairn_scan *scan, struct cairn_entry *entry)
         }
         client_cursor_end_inode(&scan->base);
         int status = next_of_both(scan, entry);
-        if (status != 1 || entry->meta.attributes.form != CAIRN_NAME || scan->wants_references) {
+        if (status != 1 || entry->meta.attributes.form != CAIRN_NAME || scan->wants_references ||
+            is_subdirectory(scan, entry)) {
             return status;
         }
         scan->entry = *entry;
@@ -294,6 +305,26 @@ int cairn_scan_open(struct cairn *cairn, const struct cairn_scan_options *option
         *out = scan;
     }
     return status;
+}
+
+int cairn_scan_directory(struct cairn *cairn, const struct cairn_scan_options *options,
+                         struct cairn_scan **out)
+{
+    if (options->shape || !(options->keys_only || options->meta_only)) {
+        return ERR_USAGE;
+    }
+    int status = cairn_scan_open(cairn, options, out);
+    if (status != 0) {
+        return status;
+    }
+    struct cairn_scan *scan = *out;
+    scan->is_folded = true;
+    scan->prefix_size = options->prefix_size;
+    core_scan_fold(scan->scan, options->prefix_size);
+    if (scan->rest) {
+        core_scan_fold(scan->rest, options->prefix_size);
+    }
+    return 0;
 }
 
 int cairn_scan_try(struct cairn_scan *scan, struct cairn_entry *entry)

@@ -12,6 +12,10 @@
  * another, and entries are taken from any source that has some. A node that cannot do that answers
  * with a merged page, and the source asks for merged pages from then on.
  *
+ * A folded scan (wire/scan_page.h) returns each subdirectory once. Every source may have a key of it,
+ * and a node older than 0.3.0 sends all of them, so the merge drops the repetitions. A source whose
+ * page ends in a subdirectory continues after it.
+ *
  * The client confirms the first pages of a linearizable scan itself (read_quorum.h): they are one
  * round. A source whose page is not confirmed starts again. That page and all later ones are
  * confirmed by the nodes, because the other nodes are not asked at the same time.
@@ -109,6 +113,9 @@ struct core_scan {
     struct source **merged; /* all sources */
     void *merge_room;
     size_t merge_capacity;
+    bool is_folded;
+    bool has_jumped; /* a source has continued after a subdirectory */
+    size_t fold_from;
     struct scan_query *query; /* NULL without a query */
     bool is_unordered;
 };
@@ -195,16 +202,27 @@ static bool range_is_empty(const struct buf *from, const struct buf *to)
     return to->size && span_compare(buf_span(from), buf_span(to)) >= 0;
 }
 
-/* The source goes on behind this key. */
+/* Returns the key's subdirectory in a folded scan, or else an empty span. */
+static struct span subdirectory_of(const struct core_scan *scan, struct span key)
+{
+    return scan->is_folded ? scan_page_subdirectory(key, scan->fold_from) : span_of(NULL, 0);
+}
+
+/* The source goes on behind this key, or behind its subdirectory. */
 static void source_continue(struct source *source, struct span key)
 {
+    struct span subdirectory = subdirectory_of(source->scan, key);
+    bool jumps = subdirectory.size > 0;
+    source->scan->has_jumped = source->scan->has_jumped || jumps;
+    key = jumps ? subdirectory : key;
     if (source->scan->is_reverse) {
         range_set(&source->to, key);
         source->is_done = source->is_done || range_is_empty(&source->from, &source->to);
         return;
     }
     range_set(&source->from, key);
-    if (!range_after_key(&source->from) || range_is_empty(&source->from, &source->to)) {
+    bool has_more = jumps ? range_after_prefix(&source->from) : range_after_key(&source->from);
+    if (!has_more || range_is_empty(&source->from, &source->to)) {
         source->is_done = true;
     }
 }
@@ -584,6 +602,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
         request.shape = (char *)(uintptr_t)scan->shape;
         request.shape_from = scan->shape_from;
     }
+    if (scan->is_folded && core->topology->feature_level >= LEVEL_0_3) {
+        request.folds = true;
+        request.fold_from = (uint32_t)scan->fold_from;
+    }
     if (source->round_state == ROUND_ASKING) {
         request.client_confirms = true;
         request.known_terms = quorum_known_version(core, question->link->node_id);
@@ -795,6 +817,14 @@ static int source_answered(struct core *core, struct question *question, const s
         return 0;
     }
     core->streams_dirty = true;
+    if (frame->status == ERR_DENIED && source->scan->has_jumped) {
+        /* The user's last grant in the range ended within the subdirectory. */
+        timer_clear(core, &source->timer);
+        source->round_state = ROUND_NONE;
+        source->deadline_us = 0;
+        source->is_done = true;
+        return 0;
+    }
     if (frame->status) {
         exchange_error_info(core, NULL, frame);
         if (exchange_is_retryable(frame->status)) {
@@ -812,6 +842,9 @@ static int source_answered(struct core *core, struct question *question, const s
     timer_clear(core, &source->timer);
     if (source->round_state != ROUND_ANSWERED) {
         source->deadline_us = 0;
+    }
+    if (source->scan->has_jumped && core->topology->feature_level < LEVEL_0_3) {
+        return 0; /* a larger page might only bring more keys of one subdirectory */
     }
     uint32_t grown = source->page_entries * 2;
     source->page_entries = grown < LIMIT_SCAN_PAGE_ENTRIES ? grown : LIMIT_SCAN_PAGE_ENTRIES;
@@ -1132,6 +1165,13 @@ int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_q
                           scan->cursor.core->gate, &scan->query);
 }
 
+void core_scan_fold(struct core_scan *scan, size_t prefix_size)
+{
+    CHECK(!scan->is_built && !scan->query && !scan->shape && (scan->keys_only || scan->meta_only));
+    scan->is_folded = true;
+    scan->fold_from = prefix_size;
+}
+
 struct scan_query *core_scan_query(const struct core_scan *scan)
 {
     return scan->query;
@@ -1278,7 +1318,6 @@ static inline void scan_move_on(struct core_scan *scan, struct source *source)
 {
     scan->last = page_key(source->current);
     scan->has_last = true;
-    scan->handed_out++;
     page_advance(source->current);
     if (scan->is_unordered) {
         source_has_entry(scan, source);
@@ -1295,6 +1334,7 @@ static int scan_next_for_query(void *arg, struct scan_page_entry *entry)
     int status = scan_find_source(arg, &source);
     if (status == 1) {
         *entry = source->current->head;
+        source->scan->handed_out++;
         scan_move_on(arg, source);
     }
     return status;
@@ -1322,6 +1362,29 @@ static int scan_try_query(struct core_scan *scan, struct cairn_entry *entry)
     return status > 0 ? 1 : status;
 }
 
+static int scan_try_folded(struct core_scan *scan, struct cairn_entry *entry)
+{
+    struct source *source = NULL;
+    int status;
+    while ((status = scan_find_source(scan, &source)) == 1) {
+        const struct scan_page_entry *head = &source->current->head;
+        struct span subdirectory = subdirectory_of(scan, head->key);
+        if (subdirectory.size > 0 && scan->has_last && span_has_prefix(scan->last, subdirectory)) {
+            scan_move_on(scan, source);
+            continue;
+        }
+        if (subdirectory.size == 0 || (subdirectory.size == head->key.size && !scan->is_reverse)) {
+            entry_for_caller(scan, head, entry);
+        } else {
+            *entry = (struct cairn_entry){ .key = subdirectory.data, .key_size = subdirectory.size };
+        }
+        scan->handed_out++;
+        scan_move_on(scan, source);
+        break;
+    }
+    return status;
+}
+
 int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
 {
     struct source *source = NULL;
@@ -1334,9 +1397,13 @@ int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
     if (scan->query) {
         return scan_try_query(scan, entry);
     }
+    if (scan->is_folded) {
+        return scan_try_folded(scan, entry);
+    }
     int status = scan_find_source(scan, &source);
     if (status == 1) {
         entry_for_caller(scan, &source->current->head, entry);
+        scan->handed_out++;
         scan_move_on(scan, source);
     }
     return status;

@@ -3,7 +3,8 @@
  * With delimiter=/, all keys that have another slash after the prefix are folded into one entry for
  * each directory. A directory with a million keys below it is thus listed by its direct children.
  *
- * With where=FILTER, only the keys whose values match are listed, or folded.
+ * With where=FILTER, only the keys whose values match are listed, or folded. The nodes cannot decide
+ * every match, so only then does this file fold the keys, instead of cairn_scan_directory.
  *
  * A page ends at its limit or at the last key. If more entries follow, its `next` member is the
  * path of the next page.
@@ -23,7 +24,7 @@
 enum {
     LIMIT_DEFAULT = 1000,
     LIMIT_MOST = 1000,    /* an entry takes a few µs, during which all other requests wait */
-    FOLD_STEPS_MAX = 512, /* keys of a directory to read before a new scan skips the rest */
+    FOLD_STEPS_MAX = 512, /* matches in a directory to read before a new scan skips the rest */
 };
 
 struct listing {
@@ -190,7 +191,7 @@ static void scan_begin(struct api_call *call)
         .from = listing->from.data,
         .from_size = listing->from.size,
         .meta_only = true,
-        .limit = listing->is_folded ? 0 : listing->limit + 1,
+        .limit = listing->is_folded && listing->where.size > 0 ? 0 : listing->limit + 1,
         .page_entries = (uint32_t)listing->limit + 1,
         .consistency = listing->reading.consistency,
         .max_staleness_ms = listing->reading.max_staleness_ms,
@@ -201,6 +202,7 @@ static void scan_begin(struct api_call *call)
 
     listing->skipped = 0;
     int status = query.where_size > 0 ? cairn_scan_query(call->cairn, &options, &query, scan)
+                 : listing->is_folded ? cairn_scan_directory(call->cairn, &options, scan)
                                       : cairn_scan_open(call->cairn, &options, scan);
     api_cursor_start(call, &list_reader, status);
 }

@@ -19,6 +19,9 @@
  * Who wants to know how many keys there are names their shape; if all parts are here, they are counted
  * (count_page.h). Else the page is a usual one: the asker counts for himself.
  *
+ * A folded scan (scan_page.h) moves each cursor past a subdirectory once the page has a key of it.
+ * Its cost therefore depends on the number of subdirectories, and not on what they contain.
+ *
  * A query (query_page.h) runs on the merged entries, so it is never forwarded. If the client needs
  * no order and all parts are here, they are read one after another instead.
  *
@@ -40,6 +43,7 @@
 
 enum { PAGE_BYTES_FIRST = 4000 }; /* it grows */
 enum { PAGE_ABSENT_MAX = 8192 };  /* keys that a page of the past passes over */
+enum { PAGE_SKIPS_MAX = 16384 };  /* a folded page ends after moving cursors this often */
 
 enum part_state { PART_NEW, PART_READING, PART_READABLE, PART_FORWARDED, PART_FETCHED };
 
@@ -56,6 +60,7 @@ struct scan_part {
 /* One stream of the merge: a cursor here, or a page from elsewhere. */
 struct scan_source {
     struct store_cursor *cursor;
+    struct store_replica *replica; /* a cursor's */
     bool keys_only;         /* a cursor: record is not filled in */
     const uint32_t *groups; /* a page's partitions */
     size_t group_count;
@@ -188,6 +193,10 @@ static void scan_start(struct request *request, const struct frame *frame)
     }
     if (asked->from.len > LIMIT_KEY_BYTES + 1 || asked->to.len > LIMIT_KEY_BYTES + 1) {
         request_fail(request, ERR_KEY_TOO_LONG, "the start or end key of the scan is too long");
+        return;
+    }
+    if (asked->folds && (!(asked->keys_only || asked->meta_only) || asked->shape[0])) {
+        request_fail(request, ERR_BAD_REQUEST, "a folded scan cannot return values or count keys");
         return;
     }
     request->scan = request_try_alloc(request, sizeof *request->scan);
@@ -551,18 +560,17 @@ static int add_source(struct merging *merging, struct scan_source *source, struc
     return status;
 }
 
-static int open_cursor(struct request *request, struct merging *merging, struct store_replica *from,
-                       struct span begin, struct err *err)
+/* Gives the source a cursor on [begin, end) of its replica. */
+static int open_range(struct request *request, struct scan_source *source, struct span begin,
+                      struct span end, struct err *err)
 {
     const Cairn__V1__ScanRequest *asked = request->scan->asked;
-    struct scan_source *source = request_try_alloc(request, sizeof *source);
-    struct span end = span_of(asked->to.data, asked->to.len);
+    struct store_replica *from = source->replica;
     struct store_snapshot *moment =
         is_of_snapshot(request->scan) ? snapshot_local(request, asked->max_staleness_ms) : NULL;
     bool is_past = is_of_past(request->scan);
-    int status = !source   ? err_set(err, ERR_NO_MEMORY, "no memory for a scan")
-                 : is_past ? store_history_cursor(from, asked->max_staleness_ms, begin, end,
-                                                  asked->reverse, &source->cursor, err)
+    int status = is_past  ? store_history_cursor(from, asked->max_staleness_ms, begin, end,
+                                                 asked->reverse, &source->cursor, err)
                  : moment ? store_snapshot_cursor(moment, from, begin, end, asked->reverse,
                                                   &source->cursor, err)
                  : is_of_snapshot(request->scan)
@@ -581,11 +589,59 @@ static int open_cursor(struct request *request, struct merging *merging, struct 
     if (asked->keys_only || (is_past && asked->meta_only)) { /* purged values are no error then */
         store_cursor_keys_only(source->cursor);
     }
+    return 0;
+}
+
+static int open_cursor(struct request *request, struct merging *merging, struct store_replica *from,
+                       struct span begin, struct err *err)
+{
+    const Cairn__V1__ScanRequest *asked = request->scan->asked;
+    struct scan_source *source = request_try_alloc(request, sizeof *source);
+    if (!source) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
+    }
+    source->replica = from;
+    int status = open_range(request, source, begin, span_of(asked->to.data, asked->to.len), err);
+    if (status < 0) {
+        return status;
+    }
     status = add_source(merging, source, err);
     if (status <= 0) {
         store_cursor_close(source->cursor);
     }
     return status < 0 ? status : 0;
+}
+
+/* Moves a source whose head is in the subdirectory to its first key outside. Returns as `advance`
+ * does. */
+static int skip_subdirectory(struct request *request, struct scan_source *source,
+                             struct span subdirectory, struct err *err)
+{
+    const Cairn__V1__ScanRequest *asked = request->scan->asked;
+    struct span from = span_of(asked->from.data, asked->from.len);
+    struct span to = span_of(asked->to.data, asked->to.len);
+    uint8_t after[LIMIT_KEY_BYTES];
+    int status;
+    do { /* a step is cheaper than a seek, and is enough for a small subdirectory */
+        status = advance(source, err);
+        if (status != 1 || !span_has_prefix(source->key, subdirectory)) {
+            return status;
+        }
+    } while (!source->cursor);
+    if (asked->reverse) {
+        to = subdirectory;
+    } else {
+        memcpy(after, subdirectory.data, subdirectory.size);
+        after[subdirectory.size - 1] = '/' + 1;
+        from = span_of(after, subdirectory.size);
+    }
+    if (to.size > 0 && span_compare(from, to) >= 0) {
+        return 0;
+    }
+    store_cursor_close(source->cursor);
+    source->cursor = NULL;
+    status = open_range(request, source, from, to, err);
+    return status < 0 ? status : advance(source, err);
 }
 
 static int open_sources(struct request *request, struct merging *merging, struct err *err)
@@ -645,6 +701,10 @@ struct filling {
     uint8_t wanted;
     bool knows_large, knows_names; /* who asks */
     bool wants_ids;
+    bool folds;
+    size_t fold_from, skips;
+    size_t subdirectory_size; /* that of the last entry; 0: none */
+    uint8_t subdirectory[LIMIT_KEY_BYTES];
 };
 
 static void filling_init(struct filling *filling, struct request *request, struct buf *page)
@@ -662,6 +722,8 @@ static void filling_init(struct filling *filling, struct request *request, struc
         .knows_large = request_knows_large(request),
         .knows_names = request_knows_names(request),
         .wants_ids = asked->wants_ids,
+        .folds = asked->folds,
+        .fold_from = asked->fold_from,
     };
 }
 
@@ -699,6 +761,8 @@ static int filling_add(struct filling *filling, const struct scan_source *source
 {
     struct scan_page_entry entry;
     bool is_bare = filling->wanted == 0;
+    size_t subdirectory_size =
+        filling->folds ? scan_page_subdirectory(source->key, filling->fold_from).size : 0;
     if (!filling->knows_large && filling->wanted & SCAN_PAGE_VALUE && is_reference(source)) {
         return err_set(err, ERR_VALUE_TOO_LARGE, "%s", request_large_text);
     }
@@ -710,6 +774,9 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         if (filling->wants_ids && (entry.flags & SCAN_PAGE_ATTRIBUTES) &&
             (entry.attributes.mask & ATTRIBUTE_IDENTITY)) {
             entry.flags |= SCAN_PAGE_IDENTITY;
+        }
+        if (subdirectory_size > 0 && subdirectory_size < source->key.size) {
+            entry.flags &= (uint8_t)~SCAN_PAGE_OPTIONAL;
         }
     }
     size_t size = is_bare ? scan_page_key_size(source->key) : scan_page_entry_size(&entry);
@@ -726,6 +793,10 @@ static int filling_add(struct filling *filling, const struct scan_source *source
         scan_page_add(filling->page, &entry);
     }
     filling->count++;
+    filling->subdirectory_size = subdirectory_size;
+    if (subdirectory_size > 0) {
+        memcpy(filling->subdirectory, source->key.data, subdirectory_size);
+    }
     return 1;
 }
 
@@ -746,17 +817,27 @@ static int fill_page(struct request *request, struct merging *merging, struct bu
     filling_init(&filling, request, page);
     while ((at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
+        struct span listed = span_of(filling.subdirectory, filling.subdirectory_size);
+        bool is_listed = listed.size > 0 && span_has_prefix(first->key, listed);
         int status;
-        if (is_absent(scan, first) && !is_for_node) {
+        if (is_listed) {
+            filling.skips++;
+            status = 1;
+        } else if (filling.skips >= PAGE_SKIPS_MAX) {
+            status = 0;
+        } else if (is_absent(scan, first) && !is_for_node) {
             scan->last_absent = first->key;
             status = ++absent_count < PAGE_ABSENT_MAX;
         } else {
             status = filling_add(&filling, first, err);
+            if (filling.folds && is_absent(scan, first)) {
+                filling.subdirectory_size = 0; /* an absent key proves no subdirectory */
+            }
         }
         if (status != 1) {
             return status == 0 ? 1 : status;
         }
-        status = advance(first, err);
+        status = is_listed ? skip_subdirectory(request, first, listed, err) : advance(first, err);
         if (status < 0) {
             return status;
         }

@@ -8,10 +8,6 @@
 #include "tools/cli/ctl_warnings.h"
 #include "tools/history/ctl_filter.h"
 
-enum {
-    FOLD_STEPS_MAX = 512
-}; /* keys of a folded directory that are read before the scan jumps over the rest */
-
 struct listing {
     struct ctl *ctl;
     const struct cairn_scan *scan; /* under way */
@@ -128,87 +124,22 @@ static int list_all(struct listing *listing, const struct cairn_scan_options *op
     return exit_code;
 }
 
-/* --- Folding: keys that go on behind the next slash after the prefix are one line, their common
- * beginning */
-
-/* Size of the folder's name within the key, slash included; 0: a key of this level. */
-static size_t folder_size(const struct cairn_entry *entry, size_t prefix_size)
-{
-    const char *key = entry->key;
-    const char *slash = memchr(key + prefix_size, '/', entry->key_size - prefix_size);
-    return slash ? (size_t)(slash - key) + 1 : 0;
-}
-
-struct fold {
-    char folder[CAIRN_KEY_BYTES_MAX + 1]; /* the folder that was printed last */
-    size_t size;
-    bool must_jump;
-    int steps;
-};
-
-/* Whether the entry belongs to the folder that was printed last. */
-static bool fold_has(struct fold *fold, const struct cairn_entry *entry)
-{
-    bool is_in = fold->size && entry->key_size >= fold->size &&
-                 memcmp(entry->key, fold->folder, fold->size) == 0;
-    fold->steps = is_in ? fold->steps + 1 : 0;
-    fold->must_jump = fold->steps > FOLD_STEPS_MAX;
-    return is_in;
-}
-
-/* One scan's worth: up to the end, the limit, or a folder so large that it is better jumped over.
- */
-static int fold_scan(struct listing *listing, const struct cairn_scan_options *options,
-                     struct fold *fold)
+/* Prints the keys and subdirectories directly below the prefix. */
+static int list_directory(struct listing *listing, const struct cairn_scan_options *options)
 {
     struct cairn_scan *scan;
     struct cairn_entry entry;
-    int status = cairn_scan_open(ctl_open(listing->ctl), options, &scan);
+    int status = cairn_scan_directory(ctl_open(listing->ctl), options, &scan);
     if (status) {
-        return status;
+        return finish(listing, status);
     }
     listing->scan = scan;
-    while ((!listing->limit || listing->lines < listing->limit) &&
-           (status = cairn_scan_next(scan, &entry)) == 1) {
-        if (fold_has(fold, &entry)) {
-            if (fold->must_jump) {
-                break;
-            }
-            continue;
-        }
-        size_t size = folder_size(&entry, options->prefix_size);
-        fold->size = size;
-        if (size) {
-            memcpy(fold->folder, entry.key, size);
-            entry.key_size = size;
-        }
-        print_line(listing, &entry, size != 0);
+    while ((status = cairn_scan_next(scan, &entry)) == 1) {
+        const char *key = entry.key;
+        print_line(listing, &entry,
+                   entry.key_size > options->prefix_size && key[entry.key_size - 1] == '/');
     }
     cairn_scan_close(scan);
-    return status;
-}
-
-static int list_folded(struct listing *listing, struct cairn_scan_options options)
-{
-    struct fold fold = { 0 };
-    char bound[CAIRN_KEY_BYTES_MAX + 1];
-    int status;
-    do {
-        fold.must_jump = false;
-        fold.steps = 0;
-        status = fold_scan(listing, &options, &fold);
-        if (fold.must_jump) {
-            memcpy(bound, fold.folder, fold.size);
-            if (options.reverse) { /* all that lies before the folder */
-                options.to = bound;
-                options.to_size = fold.size;
-            } else { /* '0' follows '/': all that lies behind */
-                bound[fold.size - 1] = '/' + 1;
-                options.from = bound;
-                options.from_size = fold.size;
-            }
-        }
-    } while (fold.must_jump && status == 1);
     return finish(listing, status);
 }
 
@@ -225,7 +156,7 @@ int ctl_ls(struct ctl *ctl)
     struct cairn_scan_options options = { .prefix = prefix,
                                           .prefix_size = strlen(prefix),
                                           .reverse = ctl_flag(ctl, "reverse"),
-                                          .limit = is_recursive ? listing.limit : 0,
+                                          .limit = listing.limit,
                                           .keys_only = !listing.is_long,
                                           .meta_only = listing.is_long,
                                           .page_entries = listing.limit && listing.limit < 1024
@@ -239,7 +170,8 @@ int ctl_ls(struct ctl *ctl)
     if (ctl->output == CTL_JSON) {
         listing.list = json_array();
     }
-    exit_code = is_recursive ? list_all(&listing, &options, NULL) : list_folded(&listing, options);
+    exit_code =
+        is_recursive ? list_all(&listing, &options, NULL) : list_directory(&listing, &options);
     if (exit_code == 0 && ctl->is_past_ruled) {
         filter_note_skipped(ctl, span_of_string(prefix));
     }
