@@ -12,6 +12,13 @@ $(BENCH_FLOOR): $(BUILD)/obj/bench/floor.o $(BUILD)/obj/src/tools/bench/histogra
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $^ $(LMDB_LIBS)
 
+BENCH_RELAY := $(BUILD)/bench/relay
+$(BENCH_RELAY): $(BUILD)/obj/bench/relay.o
+	@mkdir -p $(@D)
+	@echo "  LINK    $@"
+	@$(CC) $(ALL_LDFLAGS) -o $@ $<
+test-programs: $(BENCH_RELAY)
+
 BENCH_SCAN := $(BUILD)/bench/scan
 $(BENCH_SCAN): $(BUILD)/obj/bench/scan.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
@@ -30,7 +37,7 @@ deps-bench: ## install etcd, Redis, sshfs, MooseFS, GlusterFS and perf for the b
 	@mk/deps.sh bench
 
 # The published figures. `figures` builds nothing, because it needs an idle machine from the start.
-FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BUILD)/t/failover
+FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BENCH_RELAY) $(BUILD)/t/failover
 .PHONY: figures-programs
 figures-programs: release $(FIGURES_TOOLS) ## build the release and the load generators for `make figures`
 	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit

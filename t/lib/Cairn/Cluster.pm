@@ -10,7 +10,7 @@ package Cairn::Cluster;
 #
 # Nodes are counted from 1. Options of new: nodes (3), args (more options for every cairnd), standalone, folder (kept by the caller),
 # start (1; 0: the caller starts), network (a Cairn::Network: each node in its own namespace), shims (1: each node under t/lib/shim.c,
-# see the methods clock_offset, disk_delay and store_hangs).
+# see the methods clock_offset, disk_delay and store_hangs), delay (the round trip of every link in ms, which may be 0; see the method delay).
 use strict;
 use warnings;
 use Carp;
@@ -133,11 +133,42 @@ sub new {
     $self->{shims} = $options{shims};
     $self->{ports} = [free_ports($count)];
     push @clusters, $self;
+    $self->start_relay($options{delay}) if defined $options{delay};
     if ($options{start} // 1) {
         $self->start($_) for 1 .. $count;
         $self->wait_ready;
     }
     return $self;
+}
+
+# Puts bench/relay.c in front of every node. The nodes' addresses are then the relay's.
+sub start_relay {
+    my ($self, $ms) = @_;
+    my $program = abs_path($ENV{BUILD} // 'build') . '/bench/relay';
+    -x $program or croak "$program is not built: make $program";
+    $self->{back_ports} = [free_ports($self->{count})];
+    $self->delay($ms);
+    my @ports = map {"$self->{ports}[$_ - 1]:$self->{back_ports}[$_ - 1]"} $self->nodes;
+    $self->{relay} = open($self->{relay_output}, '-|', $program, "$self->{folder}/distances", @ports)
+        or croak "$program: $!";
+    defined readline $self->{relay_output} or croak 'the relay did not start';
+}
+
+# Sets the round trip in ms: of all links, or of those of one node or of 'clients'. A link has the
+# longer round trip of its two ends. It needs the option delay, and does not cover nodes that join.
+sub delay {
+    my ($self, $ms, $who) = @_;
+    my $count = @{ $self->{back_ports} // croak 'the cluster was started without the option delay' };
+    my @parties = !defined $who ? 0 .. $count : $who eq 'clients' ? 0 : $who;
+    $self->{distances}[$_] = int($ms * 1000) for @parties;
+    sysopen my $file, "$self->{folder}/distances", O_RDWR | O_CREAT or die "distances: $!";
+    syswrite($file, pack 'q*', @{ $self->{distances} }) or die "distances: $!";
+}
+
+sub listen_options {
+    my ($self, $n) = @_;
+    my $port = ($self->{back_ports} // [])->[$n - 1] or return ('--listen', $self->address($n));
+    return ('--listen', "127.0.0.1:$port", '--advertise', $self->address($n));
 }
 
 sub address {
@@ -169,7 +200,7 @@ sub start {
     my ($self, $n, @more) = @_;
     croak "node $n runs already" if $self->{pids}[$n];
     my @how = $self->{how} ? @{ $self->{how} } : $self->{standalone} ? ('--standalone') : ('--bootstrap', $self->bootstrap);
-    my @command = ($self->{programs}[$n] // bin('cairnd'), '--name', "n$n", '--data', $self->folder($n), '--listen', $self->address($n), @how, @{ $self->{args} }, @more);
+    my @command = ($self->{programs}[$n] // bin('cairnd'), '--name', "n$n", '--data', $self->folder($n), $self->listen_options($n), @how, @{ $self->{args} }, @more);
     unshift @command, $self->{network}->enter($n) if $self->{network};
     $self->shim($n) if $self->{shims};
     my $pid = fork // die "fork: $!";
@@ -300,6 +331,11 @@ sub destroy {
         kill 'KILL', $pid;
         waitpid $pid, 0;
         $self->{pids}[$n] = undef;
+    }
+    if (my $relay = delete $self->{relay}) {
+        local $?;
+        kill 'KILL', $relay;
+        close $self->{relay_output};
     }
     remove_tree($self->{folder}) unless $self->{kept} || $ENV{CAIRN_KEEP};
 }

@@ -1,0 +1,296 @@
+/* relay: delays the TCP connections of a cluster on loopback, as distance would.
+ *
+ *   relay FILE FRONT:BACK…
+ *
+ * Node k advertises the k-th port FRONT and listens on BACK, so all its traffic passes here. FILE
+ * holds one int64 for the clients and then one for each node: its distance, as a round trip in µs.
+ * The round trip of a connection is the greater distance of its two ends. The file is mapped, so a
+ * change takes effect at once. t/lib/Cairn/Cluster.pm starts the relay and writes the file.
+ *
+ * A node that connects is recognized by the address in its greeting, so with TLS it counts as a
+ * client. Connecting takes no time, nothing is lost, and only QUEUE_BYTES limits the bandwidth. The
+ * relay prints "ready" when it listens, and ends with its parent. */
+#include <errno.h>
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <signal.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "base/list.h"
+#include "common.h"
+
+enum { NODES_MAX = 64, EVENTS = 256, READ_BYTES = 64 << 10, QUEUE_BYTES = 4 << 20 };
+
+/* Bytes on their way. Size 0 stands for the end of the stream. */
+struct chunk {
+    struct list link;
+    uint64_t due_ns;
+    size_t size, sent;
+    uint8_t bytes[];
+};
+
+/* A listening socket, or one of the two sockets of a connection. */
+struct end {
+    int fd;
+    int party;         /* an index into the file: who is at this socket, or whom it listens for */
+    struct end *other; /* NULL for a listening socket */
+    struct list queue; /* what is to be written to this socket */
+    struct list busy;  /* in relay.busy while the queue has chunks */
+    size_t queued;
+    uint32_t events;
+    bool has_spoken, has_ended, is_full;
+};
+
+static struct {
+    int epoll_fd, timer_fd, node_count;
+    const volatile int64_t *distances_us;
+    uint16_t fronts[NODES_MAX + 1], backs[NODES_MAX + 1];
+    struct end listeners[NODES_MAX + 1];
+    struct list busy;
+} relay;
+
+static void need(bool is_ok, const char *what)
+{
+    if (!is_ok) {
+        fprintf(stderr, "relay: %s: %s\n", what, strerror(errno));
+        exit(1);
+    }
+}
+
+static struct sockaddr_in loopback(uint16_t port)
+{
+    return (struct sockaddr_in){ .sin_family = AF_INET,
+                                 .sin_port = htons(port),
+                                 .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+}
+
+/* A socket without events leaves the set, because epoll would still report its errors. */
+static void watch(struct end *end)
+{
+    bool reads = !end->has_ended && (!end->other || end->other->queued < QUEUE_BYTES);
+    uint32_t events = (reads ? EPOLLIN : 0) | (end->is_full ? EPOLLOUT : 0);
+    int change = events == 0 ? EPOLL_CTL_DEL : end->events == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
+    struct epoll_event event = { .events = events, .data.ptr = end };
+    need(events == end->events || epoll_ctl(relay.epoll_fd, change, end->fd, &event) == 0, "epoll");
+    end->events = events;
+}
+
+static struct end *end_new(int fd, int party)
+{
+    struct end *end = calloc(1, sizeof *end);
+    need(end != NULL, "calloc");
+    end->fd = fd;
+    end->party = party;
+    list_init(&end->queue);
+    fcntl(fd, F_SETFL, O_NONBLOCK);
+    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+    return end;
+}
+
+static void end_free(struct end *end)
+{
+    struct list *link;
+    while ((link = list_take_first(&end->queue))) {
+        free(container_of(link, struct chunk, link));
+    }
+    list_remove(&end->busy);
+    close(end->fd);
+    free(end);
+}
+
+static void accept_one(const struct end *listener)
+{
+    int front = accept(listener->fd, NULL, NULL);
+    if (front < 0) {
+        return;
+    }
+    struct sockaddr_in address = loopback(relay.backs[listener->party]);
+    int back = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    need(back >= 0, "socket");
+    if (connect(back, (struct sockaddr *)&address, sizeof address) != 0 && errno != EINPROGRESS) {
+        close(front);
+        close(back);
+        return;
+    }
+    struct end *caller = end_new(front, 0), *node = end_new(back, listener->party);
+    caller->other = node;
+    node->other = caller;
+    node->has_spoken = true;
+    watch(caller);
+    watch(node);
+}
+
+/* Returns the node whose address is field 16 of the Hello in these bytes, or 0 for a client. */
+static int find_sender(const uint8_t *bytes, size_t size)
+{
+    for (int node = 1; node <= relay.node_count; node++) {
+        char field[32] = "\x82\x01";
+        int length = snprintf(field + 3, sizeof field - 3, "127.0.0.1:%u", relay.fronts[node]);
+        field[2] = (char)length;
+        if (memmem(bytes, size, field, (size_t)length + 3)) {
+            return node;
+        }
+    }
+    return 0;
+}
+
+static void receive(struct end *from)
+{
+    static uint8_t bytes[READ_BYTES];
+    struct end *to = from->other;
+    ssize_t got = read(from->fd, bytes, sizeof bytes);
+    if (got < 0 && errno == EAGAIN) {
+        return;
+    }
+    size_t size = got > 0 ? (size_t)got : 0;
+    from->party = from->has_spoken ? from->party : find_sender(bytes, size);
+    from->has_spoken = true;
+    from->has_ended = size == 0;
+    int64_t from_us = relay.distances_us[from->party], to_us = relay.distances_us[to->party];
+    uint64_t delay_ns = (uint64_t)(from_us > to_us ? from_us : to_us) * 1000 / 2;
+    struct chunk *chunk = malloc(sizeof *chunk + size);
+    need(chunk != NULL, "malloc");
+    *chunk = (struct chunk){ .due_ns = clock_ns(CLOCK_MONOTONIC) + delay_ns, .size = size };
+    memcpy(chunk->bytes, bytes, size);
+    list_append(&to->queue, &chunk->link);
+    to->queued += size;
+    if (!list_is_linked(&to->busy)) {
+        list_append(&relay.busy, &to->busy);
+    }
+    watch(from);
+}
+
+/* Writes the chunks that are due. Returns when the next one is, or 0 if the connection has ended. */
+static uint64_t deliver(struct end *to, uint64_t now_ns)
+{
+    to->is_full = false;
+    while (!list_is_empty(&to->queue) && !to->is_full) {
+        struct chunk *chunk = container_of(to->queue.next, struct chunk, link);
+        if (chunk->due_ns > now_ns) {
+            return chunk->due_ns;
+        }
+        size_t left = chunk->size - chunk->sent;
+        ssize_t sent = left > 0 ? send(to->fd, chunk->bytes + chunk->sent, left, MSG_NOSIGNAL) : 0;
+        if (left == 0 || (sent < 0 && errno != EAGAIN)) {
+            return 0;
+        }
+        chunk->sent += sent > 0 ? (size_t)sent : 0;
+        to->is_full = chunk->sent < chunk->size;
+        if (!to->is_full) {
+            to->queued -= chunk->size;
+            free(container_of(list_take_first(&to->queue), struct chunk, link));
+        }
+    }
+    return UINT64_MAX;
+}
+
+static void deliver_all(void)
+{
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC), next_ns = UINT64_MAX;
+    struct list pending, *link;
+    list_init(&pending);
+    while ((link = list_take_first(&relay.busy))) {
+        list_append(&pending, link);
+    }
+    while ((link = list_take_first(&pending))) {
+        struct end *to = container_of(link, struct end, busy);
+        uint64_t due_ns = deliver(to, now_ns);
+        if (due_ns == 0) {
+            end_free(to->other);
+            end_free(to);
+            continue;
+        }
+        next_ns = due_ns < next_ns ? due_ns : next_ns;
+        if (!list_is_empty(&to->queue)) {
+            list_append(&relay.busy, link);
+        }
+        watch(to);
+        watch(to->other);
+    }
+    struct itimerspec at = { 0 }; /* setting the timer also clears its readiness */
+    if (next_ns != UINT64_MAX) {
+        at.it_value = (struct timespec){ (time_t)(next_ns / 1000000000), next_ns % 1000000000 };
+    }
+    need(timerfd_settime(relay.timer_fd, TFD_TIMER_ABSTIME, &at, NULL) == 0, "timerfd_settime");
+}
+
+static void listen_for(int node, const char *ports)
+{
+    char *rest;
+    unsigned long front = strtoul(ports, &rest, 10);
+    unsigned long back = *rest == ':' ? strtoul(rest + 1, &rest, 10) : 0;
+    errno = EINVAL;
+    need(*rest == 0 && front > 0 && front <= UINT16_MAX && back > 0 && back <= UINT16_MAX, ports);
+    relay.fronts[node] = (uint16_t)front;
+    relay.backs[node] = (uint16_t)back;
+    struct sockaddr_in address = loopback(relay.fronts[node]);
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    need(fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){ 1 }, sizeof(int)) == 0 &&
+             bind(fd, (struct sockaddr *)&address, sizeof address) == 0 &&
+             listen(fd, SOMAXCONN) == 0,
+         ports);
+    relay.listeners[node] = (struct end){ .fd = fd, .party = node };
+    watch(&relay.listeners[node]);
+}
+
+static void map_distances(const char *path)
+{
+    size_t size = ((size_t)relay.node_count + 1) * sizeof(int64_t);
+    struct stat file;
+    int fd = open(path, O_RDONLY);
+    need(fd >= 0 && fstat(fd, &file) == 0, path);
+    errno = ENODATA;
+    need((size_t)file.st_size >= size, path);
+    void *mapped = mmap(NULL, size, PROT_READ, MAP_SHARED, fd, 0);
+    need(mapped != MAP_FAILED, path);
+    relay.distances_us = mapped;
+    close(fd);
+}
+
+int main(int argc, char **argv)
+{
+    if (argc < 3 || argc > NODES_MAX + 2) {
+        fprintf(stderr, "usage: relay FILE FRONT:BACK… (for up to %d nodes)\n", NODES_MAX);
+        return 2;
+    }
+    struct rlimit files;
+    need(getrlimit(RLIMIT_NOFILE, &files) == 0, "getrlimit");
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){ files.rlim_max, files.rlim_max });
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    relay.node_count = argc - 2;
+    relay.epoll_fd = epoll_create1(0);
+    relay.timer_fd = timerfd_create(CLOCK_MONOTONIC, 0);
+    list_init(&relay.busy);
+    need(epoll_ctl(relay.epoll_fd, EPOLL_CTL_ADD, relay.timer_fd,
+                   &(struct epoll_event){ .events = EPOLLIN }) == 0,
+         "epoll");
+    map_distances(argv[1]);
+    for (int node = 1; node <= relay.node_count; node++) {
+        listen_for(node, argv[node + 1]);
+    }
+    puts("ready");
+    fflush(stdout);
+    for (;;) {
+        struct epoll_event events[EVENTS];
+        int count = epoll_wait(relay.epoll_fd, events, EVENTS, -1);
+        for (int i = 0; i < count; i++) {
+            struct end *end = events[i].data.ptr;
+            if (end && end->events & EPOLLIN && events[i].events != EPOLLOUT) {
+                end->other ? receive(end) : accept_one(end);
+            }
+        }
+        deliver_all();
+    }
+}
