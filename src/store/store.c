@@ -454,6 +454,9 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
         changes_note(replica->store->changes, replica->group, kind, command->key, entry,
                      attributes->mask != 0 ? attributes : NULL);
     }
+    if (replica->store->folders.index.rows && !entry->is_deleted) {
+        directory_index_note(&replica->store->folders.index, replica->group, command->key);
+    }
     set.is_blind |= overlay_entry(node)->is_blind; /* of the first put */
     set.is_past_mark = place->node && leave_mark(replica, node);
     store_retire(replica->store, overlay_set(replica->active, node, &set, attributes));
@@ -1201,6 +1204,7 @@ void store_close(struct store *store)
     store_jobs_detach(store);
     store_images_detach(store);
     store_scrub_detach(store);
+    store_directories_close(store);
     store_stages_free(store);
     store_removals_free(store);
     store_flush_close(store);

@@ -267,6 +267,18 @@ void store_tell_date(struct store *store, uint64_t wall_us, uint64_t now_us);
 /* What is applied from now on was committed long ago: what remains of a life can't be measured from now. */
 void store_replica_is_late(struct store_replica *replica, bool is_late);
 
+/* --- Folders: what keys have up to one of their '/' (store_directories.c) */
+
+/* From now on it is noted which replicas of the store of this one may have keys below which folder. groups: above the number of each. */
+void store_directories_want(struct store_replica *replica, uint32_t groups);
+/* Goes on with the keys that were there before, if that is due: to be called now and then. It never waits for the disk. */
+void store_directories_step(struct store *store);
+/* Takes out of `groups` (a bit for each group number, `words` × 64 of them) those whose replicas here certainly have no key that begins with `folder`,
+ * which ends in '/'. */
+void store_find_directory(const struct store_replica *replica, struct span folder, uint64_t *groups, size_t words);
+/* That left one in, and a look found nothing. */
+void store_had_none_below(struct store_replica *replica);
+
 /* Counts transactions that were settled, and keys that were removed because their end had come, of all replicas: who waits for locks looks again when it changes. */
 uint64_t store_settled(const struct store *store);
 

@@ -445,6 +445,7 @@ static int load_replica(struct store_replica *replica, struct err *err)
 
 void store_replica_free(struct store_replica *replica)
 {
+    store_directories_forget(replica);
     store_snapshots_forget(replica);
     list_remove(&replica->link);
     session_table_fini(replica->sessions);
@@ -488,6 +489,7 @@ int store_replica_open(struct store *store, uint32_t group, uint64_t id, uint64_
     }
     replica->sessions->gate = env_gate(store->config.env, MEM_STORE);
     store_reader_reset(store); /* an older read transaction does not know the new database */
+    store_directories_forget(replica);
     list_append(&store->replicas, &replica->link);
     changes_begin(store->changes, group, replica->applied);
     store_expiry_begin(replica);

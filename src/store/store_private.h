@@ -19,6 +19,7 @@
  *   store_notes.c     forwarding notes of renamed files and directories
  *   store_history*.c  old versions of keys (store_history_private.h)
  *   store_expiry.c    keys that end, and fences
+ *   store_directories.c   which replicas may have keys below which folder
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
  *   store_meta.c      a replica's meta record, names and prefixes
  *   changes.c         what changed last, for watchers
@@ -93,6 +94,7 @@
 #include "base/limits.h"
 #include "store/changes.h"
 #include "store/expiry/expiry_table.h"
+#include "store/files/directory_index.h"
 #include "store/overlay.h"
 #include "store/session.h"
 #include "store/store.h"
@@ -225,6 +227,27 @@ struct store_map {
     size_t page_bytes;
 };
 
+/* store_directories.c */
+enum directory_layer { DIRECTORY_LAYER_ACTIVE, DIRECTORY_LAYER_FROZEN, DIRECTORY_LAYER_LMDB };
+
+struct directory_place {
+    size_t bytes_left; /* that may still be walked in this tick */
+    size_t key_size;   /* of the last key walked in the layer; 0: none */
+    uint8_t key[LIMIT_KEY_BYTES];
+};
+
+struct store_directories {
+    struct directory_index index; /* without rows: nobody has asked for it */
+    uint32_t groups;
+    size_t bytes;
+    uint64_t vain;
+    bool has_unknown;             /* perhaps */
+    struct store_replica *walked; /* NULL: none */
+    enum directory_layer layer;
+    struct directory_place place;
+    struct directory_job *step; /* NULL: no job is under way */
+};
+
 struct store {
     struct store_config config;
     struct logger *logger;
@@ -277,6 +300,7 @@ struct store {
     uint64_t moment_bytes; /* that they keep */
     struct env_timer moment_timer;
     struct changes *changes;
+    struct store_directories folders;
     uint64_t settled; /* see store_settled */
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
@@ -295,6 +319,13 @@ static inline struct span span_of_val(MDB_val val)
 {
     return span_of(val.mv_data, val.mv_size);
 }
+
+/* --- store_directories.c */
+
+/* The replica's content is another one, or it is going. */
+void store_directories_forget(struct store_replica *replica);
+/* Call it after store_jobs_detach. */
+void store_directories_close(struct store *store);
 
 /* --- store.c */
 
@@ -767,6 +798,7 @@ int store_state_verify(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
 
 /* --- store_scrub.c */
 
+bool store_directories_use(const struct store *store, const struct store_name *name);
 bool store_scrub_uses(const struct store *store, const struct store_name *name);
 /* Ends it when the store is closed. After store_jobs_detach. */
 void store_scrub_detach(struct store *store);

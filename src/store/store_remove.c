@@ -227,7 +227,8 @@ void store_remove_next(struct store *store)
     LIST_FOR(link, &store->removals)
     {
         struct removal *removal = container_of(link, struct removal, link);
-        if (!store_image_uses(store, &removal->name) && !store_scrub_uses(store, &removal->name)) {
+        if (!store_image_uses(store, &removal->name) && !store_scrub_uses(store, &removal->name) &&
+            !store_directories_use(store, &removal->name)) {
             store->is_removing = true;
             store_job_start(&removal->job, ENV_JOB_FLUSH);
             return;
@@ -271,7 +272,7 @@ bool store_replica_drop(struct store_replica *replica)
     struct store *store = replica->store;
     struct store_name name = store_replica_name(replica);
     if (store_is_flushing(store) || replica->stage || store_image_uses(store, &name) ||
-        store_scrub_uses(store, &name)) {
+        store_scrub_uses(store, &name) || store_directories_use(store, &name)) {
         return false;
     }
     store_reader_reset(store);

@@ -652,6 +652,7 @@ static void take_over(struct store_replica *replica, struct store_stage *stage)
 {
     const struct store_meta *meta = &stage->meta_after;
     CHECK(!replica->frozen); /* I8 */
+    store_directories_forget(replica);
     replica->dbi = stage->data;
     replica->generation = meta->generation;
     replica->applied = replica->flushed = replica->frozen_applied = meta->applied;

@@ -2,9 +2,10 @@
  * directory marker "name/" exists, and whether there are keys below it. It covers all groups whose
  * primary is on this node.
  *
- * A scan would confirm each group's primary separately. A lookup confirms all of them with one
- * request to each of a few nodes (read_index_all). It then seeks to the directory in each group,
- * until one has a key there. So it reads only the pages where those keys would be.
+ * A scan would confirm each group's primary separately and open a cursor in each group. A lookup
+ * confirms all of them with one request to another node (read_index_all). It then searches only the
+ * groups that may have such keys according to the directory index (store/files/directory_index.h). A
+ * missing name therefore costs the same with any number of partitions.
  *
  * With `client_confirms` the node asks no other node. It answers at once, and reports the terms
  * from which the client confirms the answer (request/replica_terms.h).
@@ -72,6 +73,8 @@ static int find_below(struct request *request, struct store_replica *store)
     bool is_marker = status == 1 && key.size == lookup->directory.size;
     if (is_marker) {
         status = store_cursor_next(cursor, &key, NULL, &err);
+    } else if (status == 0) {
+        store_had_none_below(store);
     }
     store_cursor_close(cursor);
     return status;
@@ -104,18 +107,22 @@ static struct store_replica *any_store(const struct request *request)
 
 /* Sets response.has_more if the directory has keys. Clears the bits of the groups for which that
  * cannot be determined. */
-static void check_below(struct request *request, uint64_t *groups)
+static void check_below(struct request *request, const struct store_replica *store,
+                        uint64_t *groups, size_t words)
 {
-    Cairn__V1__LookResponse *response = &request->lookup->response;
-    const struct groups *known = request->host->groups;
-    for (uint32_t group = 1; group < known->count && !response->has_more; group++) {
-        int status =
-            has_bit(groups, group) ? find_below(request, replica_store(known->replicas[group])) : 0;
-        if (status == 1) {
-            response->has_more = true;
-            response->more_group = group;
-        } else if (status < 0) {
-            groups[group / 64] &= ~((uint64_t)1 << group % 64);
+    struct lookup *lookup = request->lookup;
+    struct replica *const *replicas = request->host->groups->replicas;
+    uint64_t possible[BITS_WORDS];
+    memcpy(possible, groups, words * sizeof *possible);
+    store_find_directory(store, lookup->directory, possible, words);
+    for (size_t i = 0; i < words; i++) {
+        while (possible[i] != 0 && !lookup->response.has_more) {
+            size_t bit = (size_t)__builtin_ctzll(possible[i]);
+            possible[i] &= possible[i] - 1;
+            int status = find_below(request, replica_store(replicas[i * 64 + bit]));
+            lookup->response.has_more = status == 1;
+            lookup->response.more_group = status == 1 ? (uint32_t)(i * 64 + bit) : 0;
+            groups[i] &= ~((uint64_t)(status < 0) << bit);
         }
     }
 }
@@ -155,7 +162,7 @@ static void read_groups(struct request *request, const uint64_t *groups)
         if (store_has_txns(store)) {
             exclude_locked(request, answered);
         }
-        check_below(request, answered);
+        check_below(request, store, answered, words);
         read_records(request, answered);
     }
     for (size_t i = 0; i < words; i++) {
@@ -245,11 +252,13 @@ static void lookup_start(struct request *request, const struct frame *frame)
     lookup->read.done = on_read;
     cairn__v1__look_response__init(&lookup->response);
     request->lookup = lookup;
-    if (!may_read_all(request) || !any_store(request)) {
+    struct store_replica *store = any_store(request);
+    if (!may_read_all(request) || !store) {
         request_fail(request, ERR_UNSUPPORTED, NULL);
         return;
     }
     request->host->counters->looks++;
+    store_directories_want(store, (uint32_t)request->host->groups->count);
     if (asked->client_confirms) {
         answer_unconfirmed(request, asked->known_terms);
     } else {
