@@ -114,9 +114,7 @@ static void merge_part(struct core_lookup *lookup, const struct lookup_part *par
     for (size_t i = 0; i < GROUP_SET_WORDS; i++) {
         lookup->groups.words[i] |= part->groups.words[i] & valid->words[i];
     }
-    if (found->has_more && (!part->is_unconfirmed || group_set_has(valid, part->more_group))) {
-        result->has_more = true;
-    }
+    result->has_more = result->has_more || found->has_more;
     if (found->has_key && group_set_has(valid, group_of_key(lookup, lookup->key_size))) {
         result->has_key = true;
         result->key = found->key;
@@ -133,7 +131,7 @@ static bool merge_confirmed(struct core_lookup *lookup)
     bool is_all = true;
     quorum_count(lookup->core, &lookup->round);
     for (size_t i = 0; i < lookup->part_count; i++) {
-        const struct lookup_part *part = &lookup->parts[i];
+        struct lookup_part *part = &lookup->parts[i];
         if (!part->is_unconfirmed) {
             continue;
         }
@@ -141,8 +139,13 @@ static bool merge_confirmed(struct core_lookup *lookup)
         if (part->found.has_more) {
             group_set_add(&valid, part->more_group);
         }
-        is_all = quorum_confirm(lookup->core, &lookup->round, part->answer, &valid) && is_all;
-        merge_part(lookup, part, &valid);
+        part->is_unconfirmed = !quorum_confirm(lookup->core, &lookup->round, part->answer, &valid);
+        is_all = is_all && !part->is_unconfirmed;
+        /* A node stops searching at the first key below. If that key proves nothing, the response
+         * says nothing about the other groups either. */
+        if (!part->found.has_more || group_set_has(&valid, part->more_group)) {
+            merge_part(lookup, part, &valid);
+        }
     }
     return is_all;
 }
