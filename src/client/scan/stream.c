@@ -115,6 +115,7 @@ struct core_scan {
     size_t merge_capacity;
     bool is_folded;
     bool has_jumped; /* a source has continued after a subdirectory */
+    bool must_step;  /* sources continue after their last key instead */
     size_t fold_from;
     struct scan_query *query; /* NULL without a query */
     bool is_unordered;
@@ -212,7 +213,7 @@ static struct span subdirectory_of(const struct core_scan *scan, struct span key
 static void source_continue(struct source *source, struct span key)
 {
     struct span subdirectory = subdirectory_of(source->scan, key);
-    bool jumps = subdirectory.size > 0;
+    bool jumps = subdirectory.size > 0 && !source->scan->must_step;
     source->scan->has_jumped = source->scan->has_jumped || jumps;
     key = jumps ? subdirectory : key;
     if (source->scan->is_reverse) {
@@ -459,6 +460,7 @@ static void scan_build(struct core_scan *scan)
         return;
     }
     scan->is_built = true;
+    scan->has_jumped = false;
     scan->signature = topology_signature(core->topology);
     struct buf from = { 0 };
     size_t count = core->topology->partition_count - 1;
@@ -818,11 +820,11 @@ static int source_answered(struct core *core, struct question *question, const s
     }
     core->streams_dirty = true;
     if (frame->status == ERR_DENIED && source->scan->has_jumped) {
-        /* The user's last grant in the range ended within the subdirectory. */
+        /* The jump may have passed the user's last grant in the range. Without jumps, the scan
+         * either ends or is denied again. */
         timer_clear(core, &source->timer);
-        source->round_state = ROUND_NONE;
-        source->deadline_us = 0;
-        source->is_done = true;
+        source->scan->must_step = true;
+        source->scan->is_built = false;
         return 0;
     }
     if (frame->status) {
