@@ -335,6 +335,9 @@ static void send_frames(struct node *node, uint64_t now_us)
         node->may_hold && log_in_flight(node->log) >= HOLD_RECORDS && now_us - held_us < HOLD_US;
     node->held_us = 0;
     node_tell_clock(node);
+    for (size_t i = 0; i < node->awake_count; i++) {
+        replica_before_send(node->awake[i]);
+    }
     for (size_t i = 0; i < node->links.count; i++) {
         struct peer *peer = &node->links.items[i]->peer;
         if (may_hold && peer_may_wait(peer)) {

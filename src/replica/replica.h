@@ -243,6 +243,8 @@ bool replica_read_court(struct replica *replica, uint64_t node_id);
  * replica's term may count toward that proof; it changes only with the node's change count. */
 bool replica_may_read_unconfirmed(const struct replica *replica);
 bool replica_may_confirm(const struct replica *replica);
+/* Call it before frames leave the node, if the replica has been woken since its last turn. */
+void replica_before_send(struct replica *replica);
 /* Reads at a follower wait to be asked for. */
 bool replica_wants_follow(const struct replica *replica);
 /* A question goes to that node now: true, if it leads and reads wait for its word: *replica asks, in *term. */

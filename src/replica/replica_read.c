@@ -215,8 +215,14 @@ bool replica_read_court(struct replica *replica, uint64_t node_id)
 
 /* --- Reads that the client confirms */
 
-/* Entries that were committed in the present turn need not be applied yet. No client or follower
- * learns of them before the turn ends, and is_behind is updated by then. */
+void replica_before_send(struct replica *replica)
+{
+    replica_note_behind(replica, replica->is_closing);
+}
+
+/* Entries that were committed in the present turn need not be applied yet. A client learns of an
+ * entry only after it is applied here, or from another node. is_behind is updated before any frame
+ * goes to another node: by replica_turn, or else by replica_before_send. */
 bool replica_may_read_unconfirmed(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
