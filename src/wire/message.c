@@ -1,5 +1,5 @@
 /* See message.h. Driven by protobuf-c's own descriptors, in one pass, for what our messages consist of:
- * fields numbered from 1 without gaps, singular ones without presence, repeated messages and numbers.
+ * singular fields without presence, repeated messages and numbers.
  * A message that holds anything else (an unknown field, a nested message in two parts, a wrong wire
  * type, rubbish) is given to protobuf-c as a whole, whose word counts. */
 #include "wire/message.h"
@@ -47,6 +47,13 @@ static size_t bytes_size(const Field *field, size_t size)
     return tag_size(field) + varint_size(size) + size;
 }
 
+/* Returns element `i` of a repeated uint32 or uint64. */
+static uint64_t number_at(const Field *field, const void *array, size_t i)
+{
+    return field->type == PROTOBUF_C_TYPE_UINT32 ? ((const uint32_t *)array)[i]
+                                                 : ((const uint64_t *)array)[i];
+}
+
 /* Of one element of a repeated field, or of a singular one that is not empty. */
 static size_t repeated_size(const Field *field, size_t count, const void *array)
 {
@@ -60,9 +67,10 @@ static size_t repeated_size(const Field *field, size_t count, const void *array)
     if (field->type == PROTOBUF_C_TYPE_FIXED64) {
         return bytes_size(field, count * sizeof(uint64_t));
     }
-    CHECK(field->type == PROTOBUF_C_TYPE_UINT32 && (field->flags & PROTOBUF_C_FIELD_FLAG_PACKED));
+    CHECK((field->type == PROTOBUF_C_TYPE_UINT32 || field->type == PROTOBUF_C_TYPE_UINT64) &&
+          (field->flags & PROTOBUF_C_FIELD_FLAG_PACKED));
     for (size_t i = 0; i < count; i++) {
-        size += varint_size(((const uint32_t *)array)[i]);
+        size += varint_size(number_at(field, array, i));
     }
     return bytes_size(field, size);
 }
@@ -149,11 +157,11 @@ static uint8_t *put_repeated(uint8_t *out, const Field *field, size_t count, con
     }
     size_t size = 0;
     for (size_t i = 0; i < count; i++) {
-        size += varint_size(((const uint32_t *)array)[i]);
+        size += varint_size(number_at(field, array, i));
     }
     out = put_varint(put_tag(out, field, WIRE_BYTES), size);
     for (size_t i = 0; i < count; i++) {
-        out = put_varint(out, ((const uint32_t *)array)[i]);
+        out = put_varint(out, number_at(field, array, i));
     }
     return out;
 }
@@ -389,6 +397,21 @@ static bool take_singular(const Field *field, void *member, ProtobufCAllocator *
            take_copy(field, member, arena, bytes);
 }
 
+/* Returns NULL for an unknown field. The fields are sorted, and most are numbered from 1 without
+ * gaps. */
+static inline const Field *find_field(const ProtobufCMessageDescriptor *descriptor, uint64_t id)
+{
+    if (id - 1 < descriptor->n_fields && descriptor->fields[id - 1].id == id) {
+        return &descriptor->fields[id - 1];
+    }
+    for (unsigned i = descriptor->n_fields; i-- > 0;) {
+        if (descriptor->fields[i].id == id) {
+            return &descriptor->fields[i];
+        }
+    }
+    return NULL;
+}
+
 /* NULL: not to be read here, or no memory. */
 static void *unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAllocator *arena,
                     struct input in)
@@ -402,14 +425,12 @@ static void *unpack(const ProtobufCMessageDescriptor *descriptor, ProtobufCAlloc
     while (in.at < in.end) {
         struct input from = in;
         uint64_t tag;
-        if (!get_varint(&in.at, in.end, &tag) || (tag >> 3) - 1 >= descriptor->n_fields) {
+        const Field *field =
+            get_varint(&in.at, in.end, &tag) ? find_field(descriptor, tag >> 3) : NULL;
+        if (!field) {
             return NULL;
         }
-        const Field *field = &descriptor->fields[(tag >> 3) - 1];
         unsigned wire = tag & 7;
-        if (field->id != tag >> 3) {
-            return NULL;
-        }
         bool is_good = field->label == PROTOBUF_C_LABEL_REPEATED
                            ? wire == WIRE_BYTES && take_repeated(field, base, arena, &in, from)
                            : field->label == PROTOBUF_C_LABEL_NONE &&
