@@ -162,13 +162,23 @@ static uint64_t find_agreeing(const struct read_quorum *quorum, const struct rep
     return slots;
 }
 
-static void refresh_agreeing(struct read_quorum *quorum)
+static bool is_majority(const struct replica_term *primary, uint64_t slots)
 {
+    return (uint32_t)__builtin_popcountll(primary->agreeing & slots) > primary->voter_count / 2;
+}
+
+/* Also passes the primaries on to the routing, because the responses to scans have no hints. */
+static void refresh_agreeing(struct core *core)
+{
+    struct read_quorum *quorum = core->quorum;
     for (size_t slot = 0; slot < quorum->count; slot++) {
         struct report *report = quorum->reports[slot];
         for (size_t i = 0; i < report->count; i++) {
             struct replica_term *replica = &report->replicas[i];
             replica->agreeing = replica->voter_count > 0 ? find_agreeing(quorum, replica) : 0;
+            if (is_majority(replica, UINT64_MAX)) {
+                route_learn_primary(core, replica->group, report->node_id);
+            }
         }
     }
     quorum->has_changed = false;
@@ -186,7 +196,7 @@ static size_t find_answered(const struct read_quorum *quorum, struct quorum_answ
 void quorum_count(struct core *core, struct quorum_round *round)
 {
     if (core->quorum && core->quorum->has_changed) {
-        refresh_agreeing(core->quorum);
+        refresh_agreeing(core);
     }
     round->counted = 0;
     for (size_t i = 0; i < round->count; i++) {
@@ -205,8 +215,7 @@ bool quorum_confirm(const struct core *core, const struct quorum_round *round,
         CHECK(!core->quorum->has_changed);
         for (size_t i = 0; i < report->count; i++) {
             const struct replica_term *replica = &report->replicas[i];
-            uint32_t votes = (uint32_t)__builtin_popcountll(replica->agreeing & round->counted);
-            if (votes > replica->voter_count / 2) {
+            if (replica->voter_count > 0 && is_majority(replica, round->counted)) {
                 group_set_add(&confirmed, replica->group);
             }
         }

@@ -24,7 +24,7 @@
 enum {
     INDEX_BYTES_FIRST = 1 << 20,
     INDEX_BYTES_MAX = 64 << 20,
-    CROWDED_PART = 4, /* crowded means that more than 1/4 of the rows are used */
+    CROWDED_PART = 4,       /* crowded means that more than 1/4 of the rows are used */
     TICK_BYTES = 256 << 10, /* of keys and of values in leaves, walked in one tick */
     KEY_COST_BYTES = 64,    /* counted for each key besides its size */
     JOB_COST_BYTES = 4 << 10,

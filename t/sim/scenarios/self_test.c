@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/lease_test.h"
+#include "sim/scenarios/lookup_test.h"
 #include "sim/scenarios/memory_test.h"
 #include "sim/env/random.h"
 #include "sim/env/schedule.h"
@@ -83,6 +84,7 @@ int self_test(void)
     self_test_linear(&tally);
     self_test_world(&tally);
     memory_test(tell, &tally);
+    lookup_test(tell, &tally);
     lease_test(tell, &tally);
     distance_test(tell, &tally);
     printf("1..%d\n", tally.count);

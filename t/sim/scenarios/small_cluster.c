@@ -48,7 +48,7 @@ void small_cluster_boot(struct small_cluster *cluster, uint32_t number)
         .bootstrap = cluster->bootstrap,
         .insecure = true,
         .cluster_name = cluster->name,
-        .partitions = 16,
+        .partitions = cluster->partitions ? cluster->partitions : 16,
         .replicas = REPLICAS,
         .flush_bytes = 64 << 10,
         .overlay_bytes = 64 << 20,

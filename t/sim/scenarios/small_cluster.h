@@ -7,15 +7,16 @@
 #include "sim/env/env_sim.h"
 
 /* The nodes are the network's first machines. The others are free for clients. */
-enum { SMALL_CLUSTER_NODES = 3, SMALL_CLUSTER_NODES_MAX = 6 };
+enum { SMALL_CLUSTER_NODES = 3, SMALL_CLUSTER_NODES_MAX = 20 };
 
 struct small_cluster {
     struct schedule schedule;
     struct network network;
     struct random random;
-    char directory[96], bootstrap[256], endpoints[256];
+    char directory[96], bootstrap[512], endpoints[512];
     const char *name;
     uint32_t node_count; /* may be set before small_cluster_begin; 0: SMALL_CLUSTER_NODES */
+    uint32_t partitions; /* likewise; 0: 16 */
     struct test_node {
         char name[16], host[32], address[48], *data;
         struct env_sim *env;

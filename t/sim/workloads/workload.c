@@ -633,9 +633,10 @@ static void on_page(void *arg, int status)
     }
 }
 
-void session_scan(struct session *session, const struct cairn_scan_options *options,
-                  void (*scanned)(struct session *session, const struct cairn_entry *entry),
-                  void (*ended)(struct session *session, int status))
+static void begin_scan(struct session *session, const struct cairn_scan_options *options,
+                       bool is_folded,
+                       void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                       void (*ended)(struct session *session, int status))
 {
     struct workload *workload = session->part->workload;
     begin_call(session, (uint64_t)workload->config.timeout_ms * 1000 * SCAN_PAGES_TYPICAL);
@@ -650,10 +651,27 @@ void session_scan(struct session *session, const struct cairn_scan_options *opti
     int status = core_scan_open(session->caller->core, options, caller_now_us(session->caller),
                                 &session->scan);
     CHECK(status == 0);
+    if (is_folded) {
+        core_scan_fold(session->scan, options->prefix_size);
+    }
     status = cursor_fetch(core_scan_cursor(session->scan), on_page, session,
                           caller_now_us(session->caller));
     CHECK(status == 0);
     submitted(session);
+}
+
+void session_scan(struct session *session, const struct cairn_scan_options *options,
+                  void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                  void (*ended)(struct session *session, int status))
+{
+    begin_scan(session, options, false, scanned, ended);
+}
+
+void session_list(struct session *session, const struct cairn_scan_options *options,
+                  void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                  void (*ended)(struct session *session, int status))
+{
+    begin_scan(session, options, true, scanned, ended);
 }
 
 /* --- Looks */

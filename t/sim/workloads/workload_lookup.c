@@ -1,15 +1,17 @@
 /* The workload for path lookups (VERB_LOOK). There are a few directories, and each session has its
  * own key in each. It repeatedly puts and deletes that key, alone or in a transaction with its key
- * in another directory. All sessions look up all directories.
+ * in another directory. All sessions look up all directories, and list their parent.
  *
  *   L1  A successful lookup finds keys below a directory if one existed throughout the call.
  *   L2  It finds none if none can have existed.
- *   L3  A lookup of the session's own key is exact. */
+ *   L3  A lookup of the session's own key is exact.
+ *   L4  A listing of the parent shows each directory at most once, under the rules L1 and L2. */
 #include <stdio.h>
+#include <string.h>
 
 #include "sim/workloads/workload_module.h"
 
-enum { DIRECTORIES = 12, NAME_BYTES = 40 };
+enum { DIRECTORIES = 12, NAME_BYTES = 40, LISTING_PERCENT = 8 };
 
 /* One session's key in one directory. The times are positions in real-time order, or 0 for "not
  * so". After an unknown outcome the session uses a new name, because the old key may still
@@ -32,6 +34,7 @@ struct lookup_session {
     uint32_t directories[2], count; /* of the write in flight */
     bool is_delete, looks_at_own;
     uint32_t looked;
+    bool is_listed[DIRECTORIES];
     uint64_t begin;
 };
 
@@ -133,30 +136,33 @@ static void check_own(struct session *session, const struct cairn_look *found)
     }
 }
 
-static void check_directory(struct session *session, const struct cairn_look *found)
+static void check_directory(struct session *session, const char *call, uint32_t directory,
+                            bool has_keys)
 {
     const struct lookup_part *part = session->part->own;
     const struct lookup_session *own = session->own;
-    bool is_sure = false, is_possible = part->is_in_doubt[own->looked];
+    bool is_sure = false, is_possible = part->is_in_doubt[directory];
     for (uint32_t i = 0; i < session->part->session_count; i++) {
-        const struct item *item = &part->items[own->looked][i];
+        const struct item *item = &part->items[directory][i];
         is_sure = is_sure || (item->sure_since != 0 && item->sure_since < own->begin);
         is_possible = is_possible || item->maybe_since != 0 || item->gone_since > own->begin;
     }
-    if (!found->has_more && is_sure) {
-        part_fail(session->part, "a look at look/%02u finds nothing below, where something is",
-                  own->looked);
-    } else if (found->has_more && !is_possible) {
-        part_fail(session->part, "a look at look/%02u finds something below, where nothing is",
-                  own->looked);
+    if (!has_keys && is_sure) {
+        part_fail(session->part, "a %s finds nothing below look/%02u, where something is", call,
+                  directory);
+    } else if (has_keys && !is_possible) {
+        part_fail(session->part, "a %s finds something below look/%02u, where nothing is", call,
+                  directory);
     }
 }
 
 static void hear_lookup(struct session *session, int status, const struct cairn_look *found)
 {
     const struct lookup_session *own = session->own;
-    if (status == 0) {
-        (own->looks_at_own ? check_own : check_directory)(session, found);
+    if (status == 0 && own->looks_at_own) {
+        check_own(session, found);
+    } else if (status == 0) {
+        check_directory(session, "lookup", own->looked, found->has_more);
     }
 }
 
@@ -172,10 +178,51 @@ static void ask_lookup(struct session *session)
     session_look(session, span_of_string(name), hear_lookup);
 }
 
+/* --- Listings */
+
+static void hear_entry(struct session *session, const struct cairn_entry *entry)
+{
+    struct lookup_session *own = session->own;
+    for (uint32_t i = 0; i < DIRECTORIES; i++) {
+        char name[NAME_BYTES];
+        snprintf(name, sizeof name, "look/%02u/", i);
+        if (span_equal(span_of(entry->key, entry->key_size), span_of_string(name))) {
+            own->is_listed[i] = true;
+            return;
+        }
+    }
+    part_fail(session->part, "a listing shows %.*s", (int)entry->key_size,
+              (const char *)entry->key);
+}
+
+static void hear_listed(struct session *session, int status)
+{
+    const struct lookup_session *own = session->own;
+    for (uint32_t i = 0; i < DIRECTORIES && status == 0; i++) {
+        check_directory(session, "listing", i, own->is_listed[i]);
+    }
+}
+
+static void ask_listing(struct session *session)
+{
+    struct lookup_session *own = session->own;
+    struct random *random = &session->part->random;
+    struct cairn_scan_options options = { .prefix = "look/", .prefix_size = strlen("look/") };
+    options.reverse = random_percent(random, 30);
+    options.keys_only = random_percent(random, 50);
+    options.meta_only = !options.keys_only;
+    options.page_entries = random_percent(random, 30) ? (uint32_t)random_between(random, 2, 6) : 0;
+    memset(own->is_listed, 0, sizeof own->is_listed);
+    own->begin = session_place(session);
+    session_list(session, &options, hear_entry, hear_listed);
+}
+
 static void lookup_ask(struct session *session)
 {
     const struct lookup_part *part = session->part->own;
-    if (random_percent(&session->part->random, part->lookup_percent)) {
+    if (random_percent(&session->part->random, LISTING_PERCENT)) {
+        ask_listing(session);
+    } else if (random_percent(&session->part->random, part->lookup_percent)) {
         ask_lookup(session);
     } else {
         ask_write(session);

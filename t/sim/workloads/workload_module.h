@@ -87,6 +87,10 @@ void session_close_snapshot(struct session *session);
 void session_scan(struct session *session, const struct cairn_scan_options *options,
                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
                   void (*ended)(struct session *session, int status));
+/* The same for one directory, as cairn_scan_directory lists it. */
+void session_list(struct session *session, const struct cairn_scan_options *options,
+                  void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                  void (*ended)(struct session *session, int status));
 /* What stands under the key and below it. found: only with status 0; other ones may come at any time. */
 void session_look(struct session *session, struct span key,
                   void (*heard)(struct session *session, int status, const struct cairn_look *found));

@@ -1,5 +1,8 @@
 /* Tests the directory index against a plain list of keys, for several table sizes. It has no false
- * negatives and few false positives, and it never excludes a group that it has not indexed. */
+ * negatives and few false positives, and it never excludes a group that it has not indexed.
+ *
+ * Also tests how the store fills the index: only jobs read LMDB, and no key is missed when a flush
+ * moves it during the walk. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,6 +13,8 @@
 
 #include "base/hash.h"
 #include "store/files/directory_index.h"
+
+#include "store_fixture.h"
 
 enum { GROUPS = 130, WORDS = 3, KEYS = 3000 };
 
@@ -97,12 +102,119 @@ static void test_groups_that_are_not_known(void **state)
     directory_index_fini(&index);
 }
 
+/* --- The store's walk */
+
+enum { STORE_KEYS = 12000 }; /* several ticks' worth */
+
+static bool store_may_have(const struct fixture *fixture, const char *directory)
+{
+    uint64_t groups = UINT64_MAX;
+    store_find_directory(fixture->replica, span_of_string(directory), &groups, 1);
+    return groups >> 1 & 1;
+}
+
+/* Whether the index excludes anything. A single name could be a false positive. */
+static bool is_known(const struct fixture *fixture)
+{
+    return !store_may_have(fixture, "a/") || !store_may_have(fixture, "b/") ||
+           !store_may_have(fixture, "c/");
+}
+
+static void begin_walk(struct fixture *fixture)
+{
+    fixture_init(fixture);
+    fixture_open(fixture);
+    for (int i = 0; i < STORE_KEYS; i++) {
+        char key[32];
+        snprintf(key, sizeof key, "top/%05d/file", i);
+        fixture_put(fixture, key, "value");
+    }
+    store_directories_want(fixture->replica, 2);
+}
+
+/* Completes the walk and checks the index. */
+static void end_walk(struct fixture *fixture)
+{
+    for (int tick = 0; tick < 100 && !is_known(fixture); tick++) {
+        store_directories_step(fixture->store);
+        fake_env_settle(&fixture->env);
+    }
+    assert_true(is_known(fixture));
+    assert_true(store_may_have(fixture, "top/"));
+    for (int i = 0; i < STORE_KEYS; i++) {
+        char directory[32];
+        snprintf(directory, sizeof directory, "top/%05d/", i);
+        assert_true(store_may_have(fixture, directory));
+    }
+    fixture_fini(fixture);
+}
+
+static void test_only_jobs_read_lmdb(void **state)
+{
+    struct fixture fixture;
+    begin_walk(&fixture);
+    fixture_flush(&fixture);
+    for (int tick = 0; tick < 100; tick++) {
+        store_directories_step(fixture.store);
+    }
+    assert_false(is_known(&fixture));
+    assert_false(store_has_lent(fixture.store));
+    assert_false(store_replica_drop(fixture.replica)); /* a job reads it */
+    end_walk(&fixture);
+}
+
+static void test_keys_that_were_never_flushed(void **state)
+{
+    struct fixture fixture;
+    begin_walk(&fixture);
+    end_walk(&fixture);
+}
+
+static void test_a_freeze_during_the_walk(void **state)
+{
+    struct fixture fixture;
+    begin_walk(&fixture);
+    store_directories_step(fixture.store);
+    assert_false(is_known(&fixture));
+    assert_true(store_freeze(fixture.store));
+    end_walk(&fixture);
+}
+
+static void test_a_flush_during_the_walk(void **state)
+{
+    struct fixture fixture;
+    begin_walk(&fixture);
+    store_directories_step(fixture.store);
+    assert_false(is_known(&fixture));
+    fixture_flush(&fixture);
+    end_walk(&fixture);
+}
+
+static void test_closing_with_a_job(void **state)
+{
+    for (int has_worked = 0; has_worked < 2; has_worked++) {
+        struct fixture fixture;
+        begin_walk(&fixture);
+        fixture_flush(&fixture);
+        store_directories_step(fixture.store);
+        assert_true(!has_worked || fake_env_work(&fixture.env));
+        fixture_reopen(&fixture);
+        store_directories_want(fixture.replica, 2);
+        end_walk(&fixture);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_it_never_denies_what_is_there),
         cmocka_unit_test(test_it_denies_what_is_not_there),
         cmocka_unit_test(test_groups_that_are_not_known),
+        cmocka_unit_test(test_only_jobs_read_lmdb),
+        cmocka_unit_test(test_keys_that_were_never_flushed),
+        cmocka_unit_test(test_a_freeze_during_the_walk),
+        cmocka_unit_test(test_a_flush_during_the_walk),
+        cmocka_unit_test(test_closing_with_a_job),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
