@@ -167,18 +167,13 @@ static bool is_majority(const struct replica_term *primary, uint64_t slots)
     return (uint32_t)__builtin_popcountll(primary->agreeing & slots) > primary->voter_count / 2;
 }
 
-/* Also passes the primaries on to the routing, because the responses to scans have no hints. */
-static void refresh_agreeing(struct core *core)
+static void refresh_agreeing(struct read_quorum *quorum)
 {
-    struct read_quorum *quorum = core->quorum;
     for (size_t slot = 0; slot < quorum->count; slot++) {
         struct report *report = quorum->reports[slot];
         for (size_t i = 0; i < report->count; i++) {
             struct replica_term *replica = &report->replicas[i];
             replica->agreeing = replica->voter_count > 0 ? find_agreeing(quorum, replica) : 0;
-            if (is_majority(replica, UINT64_MAX)) {
-                route_learn_primary(core, replica->group, report->node_id);
-            }
         }
     }
     quorum->has_changed = false;
@@ -196,7 +191,7 @@ static size_t find_answered(const struct read_quorum *quorum, struct quorum_answ
 void quorum_count(struct core *core, struct quorum_round *round)
 {
     if (core->quorum && core->quorum->has_changed) {
-        refresh_agreeing(core);
+        refresh_agreeing(core->quorum);
     }
     round->counted = 0;
     for (size_t i = 0; i < round->count; i++) {
@@ -226,6 +221,19 @@ bool quorum_confirm(const struct core *core, const struct quorum_round *round,
         groups->words[i] &= confirmed.words[i];
     }
     return missing == 0;
+}
+
+void quorum_update_routes(struct core *core, const struct quorum_round *round)
+{
+    for (size_t slot = 0; core->quorum && slot < core->quorum->count; slot++) {
+        const struct report *report = core->quorum->reports[slot];
+        for (size_t i = 0; round->counted >> slot & 1 && i < report->count; i++) {
+            const struct replica_term *replica = &report->replicas[i];
+            if (replica->voter_count > 0 && is_majority(replica, round->counted)) {
+                route_learn_primary(core, replica->group, report->node_id);
+            }
+        }
+    }
 }
 
 void quorum_end(struct core *core, bool is_confirmed)

@@ -72,6 +72,9 @@ void quorum_count(struct core *core, struct quorum_round *round);
  * Returns whether all were confirmed. */
 bool quorum_confirm(const struct core *core, const struct quorum_round *round,
                     struct quorum_answer answer, struct group_set *groups);
+/* After quorum_count: sends later requests to the primaries that the round has confirmed. The
+ * responses to scans have no hints, so a client that only lists would not find a new primary. */
+void quorum_update_routes(struct core *core, const struct quorum_round *round);
 /* Notes whether a round has confirmed what its caller needed. */
 void quorum_end(struct core *core, bool is_confirmed);
 void quorum_fini(struct core *core);

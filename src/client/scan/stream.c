@@ -425,6 +425,7 @@ static void round_settle(struct core *core, struct core_scan *scan)
         }
     }
     quorum_count(core, &scan->round);
+    quorum_update_routes(core, &scan->round);
     LIST_FOR(at, &scan->sources)
     {
         struct source *source = container_of(at, struct source, node);
