@@ -30,21 +30,38 @@ enum {
      * CACHE_LEASE_PAUSE_US, and must send every read to the cluster. */
     CACHE_LEASE_SLOW_US = 300 * 1000,
     CACHE_LEASE_PAUSE_US = 10 * 1000 * 1000,
+    /* A directory is *shared* if a node has granted this many leases on it or on its names. */
+    CACHE_LEASE_SHARED = 4,
     /* The most items in one hold request. */
     CACHE_LEASE_DIRECTORIES_MAX = 256,
-    CACHE_LEASE_ITEM_BYTES = 3 + LIMIT_KEY_BYTES, /* at most */
+    CACHE_LEASE_ITEM_BYTES = 3 + LIMIT_KEY_BYTES,            /* at most */
+    CACHE_LEASE_GROUPS_BYTES = LIMIT_PARTITIONS_MAX / 8 + 1, /* of a bitmap of groups */
 };
 
 /* The kind of an item in a HoldRequest. Its path is a directory. A *suppression* on "a/b/" stops
- * the lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it. */
+ * the lease on "a/" from recalling the name "a/b" for keys that are added, or removed, below it.
+ * A *name lease* on "a/b/" covers only the keys "a/b" and "a/b/". */
 enum cache_lease_kind {
     CACHE_LEASE_DIRECTORY,
     CACHE_LEASE_TREE,
     CACHE_LEASE_SUPPRESS_ADDS,
     CACHE_LEASE_SUPPRESS_REMOVES,
+    CACHE_LEASE_NAME, /* from LEVEL_0_3 on */
     CACHE_LEASE_KINDS,
-    CACHE_LEASE_RETURN = 128, /* added to a kind */
+    /* Added to a kind. */
+    CACHE_LEASE_UNLESS_SHARED = 64, /* see CACHE_LEASE_SHARED; from LEVEL_0_3 on */
+    CACHE_LEASE_RETURN = 128,
 };
+
+static inline uint8_t cache_lease_kind_of(uint8_t kind_and_flags)
+{
+    return kind_and_flags & (CACHE_LEASE_UNLESS_SHARED - 1);
+}
+
+static inline bool cache_lease_is_suppression(int kind)
+{
+    return kind == CACHE_LEASE_SUPPRESS_ADDS || kind == CACHE_LEASE_SUPPRESS_REMOVES;
+}
 
 /* PARTIAL: granted, but the user may read only some keys in the directory. */
 enum cache_lease_grant { CACHE_LEASE_REFUSED, CACHE_LEASE_GRANTED, CACHE_LEASE_PARTIAL };
@@ -99,6 +116,13 @@ static inline struct span cache_lease_parent(struct span path)
         path.size--;
     }
     return path;
+}
+
+/* Returns the directory in which an item's lease is. Only for a name lease is that not its path. */
+static inline struct span cache_lease_directory_of(struct cache_lease_item item)
+{
+    bool is_name = cache_lease_kind_of(item.kind) == CACHE_LEASE_NAME && item.path.size > 0;
+    return is_name ? cache_lease_parent(span_of(item.path.data, item.path.size - 1)) : item.path;
 }
 
 /* Returns the deepest directory that both paths begin with. It borrows from `a`. */

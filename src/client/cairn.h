@@ -1451,7 +1451,8 @@ struct cairn_keep_options {
      * above 4 MiB are recalled like the writes of others. */
     void (*drop_own)(void *arg, struct cairn_kept *kept);
     /* Take no lease from a node whose shortest round trip is longer than this, because its writers
-     * would wait that long for each recall. 0: 5000; UINT32_MAX: no limit. */
+     * would wait that long for each recall. UINT32_MAX: no limit. With 0, the limit is 80 ms, and a
+     * lease is returned when its recalls have made writers wait for 80 ms within a second. */
     uint32_t round_trip_max_us;
 };
 

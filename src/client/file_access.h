@@ -1,6 +1,6 @@
 /* Hints from a mount to the client library. They let the nodes authorize access to a file's
  * internal records by the grants on the file's name (client/files/ticket_cache.c).
- * base/internal_key.h defines the terms. The last five functions are no hints.
+ * base/internal_key.h defines the terms. The last seven functions are no hints.
  * Not part of the public interface.
  *
  * A file's internal records are its linked inode, extended attributes and lock table. Its *lock
@@ -37,6 +37,15 @@ void file_access_separate_links(struct cairn *cairn);
  * other change still drops it. The callback must not forget entries. */
 void file_access_keep_names(struct cairn_keep *keep,
                             void (*outdated)(void *arg, struct cairn_kept *kept, bool is_own));
+
+/* Like cairn_keep_acquire, for the lookup of one name. That takes the lease on the name's
+ * directory, unless many others use that directory. It then takes a lease on the name alone, which
+ * suffices for a directory with a marker. `is_directory`: the name was one lately. Call it again
+ * after `done`, because the first lease may have been refused. */
+int file_access_acquire_name(struct cairn_keep *keep, const void *name, size_t name_size,
+                             bool is_directory, void (*done)(void *arg), void *arg);
+/* Asks for the lease that such a lookup in this directory would take first, and does not wait. */
+void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, size_t size);
 
 /* Removes the extended attributes and dead locks of a file that has no name and is no longer open
  * (files/side_records.h). Unlike the hints, it sends requests, from the next step on. */

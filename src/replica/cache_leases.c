@@ -48,6 +48,7 @@ static struct leased_directory *add_directory(struct cache_leases *cache_leases,
     if (directory) {
         list_init(&directory->leases[CACHE_LEASE_DIRECTORY]);
         list_init(&directory->leases[CACHE_LEASE_TREE]);
+        list_init(&directory->names);
         directory->size = (uint16_t)path.size;
         memcpy(directory->path, path.data, path.size);
         hashtab_put(&cache_leases->directories, hash, directory);
@@ -56,26 +57,45 @@ static struct leased_directory *add_directory(struct cache_leases *cache_leases,
     return directory;
 }
 
+static bool has_room(const struct leased_directory *directory, uint8_t kind)
+{
+    if (kind & CACHE_LEASE_UNLESS_SHARED &&
+        directory->count + directory->name_count >= CACHE_LEASE_SHARED) {
+        return false;
+    }
+    return cache_lease_kind_of(kind) == CACHE_LEASE_NAME
+               ? directory->name_count < CACHE_LEASES_NAMES_MAX
+               : directory->count < CACHE_LEASES_SHARERS_MAX;
+}
+
+static uint64_t hash_name_of(struct cache_lease_item item)
+{
+    return cache_lease_name_hash(span_of(item.path.data, item.path.size - 1));
+}
+
 static int add_lease(struct cache_leases *cache_leases, struct holder *holder,
                      struct cache_lease_item item, bool is_partial)
 {
     struct mem_gate *gate = gate_of(cache_leases);
-    uint64_t hash = cache_lease_directory_hash(item.path);
+    uint8_t kind = cache_lease_kind_of(item.kind);
+    struct span path = cache_lease_directory_of(item);
+    uint64_t hash = cache_lease_directory_hash(path);
+    uint64_t key = cache_lease_directory_hash(item.path) + kind;
     struct leased_directory *directory = hashtab_find(&cache_leases->directories, hash);
-    if (directory && !span_equal(span_of(directory->path, directory->size), item.path)) {
+    if (directory && !span_equal(span_of(directory->path, directory->size), path)) {
         return ERR_LIMIT; /* a collision */
     }
-    if (hashtab_find(&holder->leases, hash + item.kind)) {
+    if (hashtab_find(&holder->leases, key)) {
         return 0;
     }
     if (holder->leases.count >= CACHE_LEASES_DIRECTORIES_MAX ||
-        (directory && directory->count >= CACHE_LEASES_SHARERS_MAX)) {
+        (directory && !has_room(directory, item.kind))) {
         return ERR_LIMIT;
     }
     struct granted_lease *lease =
         hashtab_try_reserve(&holder->leases, gate) ? MEM_TRY_NEW(gate, struct granted_lease) : NULL;
     if (lease && !directory) {
-        directory = add_directory(cache_leases, hash, item.path);
+        directory = add_directory(cache_leases, hash, path);
     }
     if (!lease || !directory) {
         mem_free(lease);
@@ -84,20 +104,27 @@ static int add_lease(struct cache_leases *cache_leases, struct holder *holder,
     *lease = (struct granted_lease){ .directory = directory,
                                      .holder = holder,
                                      .is_partial = is_partial };
-    list_append(&directory->leases[item.kind], &lease->link);
-    hashtab_put(&holder->leases, hash + item.kind, lease);
-    directory->count++;
+    if (kind == CACHE_LEASE_NAME) {
+        lease->name_hash = hash_name_of(item);
+        list_append(&directory->names, &lease->link);
+        directory->name_count++;
+    } else {
+        list_append(&directory->leases[kind], &lease->link);
+        directory->count++;
+        forget_quiet(cache_leases);
+    }
+    hashtab_put(&holder->leases, key, lease);
     cache_leases->granted++;
-    forget_quiet(cache_leases);
     return 0;
 }
 
 static void free_lease(struct cache_leases *cache_leases, struct granted_lease *lease)
 {
     struct leased_directory *directory = lease->directory;
+    --*(lease->name_hash != 0 ? &directory->name_count : &directory->count);
     list_remove(&lease->link);
     mem_free(lease);
-    if (--directory->count == 0) {
+    if (directory->count + directory->name_count == 0) {
         uint64_t hash = cache_lease_directory_hash(span_of(directory->path, directory->size));
         cache_leases->count_by_size[directory->size]--;
         mem_free(hashtab_take(&cache_leases->directories, hash));
@@ -116,12 +143,13 @@ int holder_change(struct cache_leases *cache_leases, struct holder *holder,
                   struct cache_lease_item item, bool is_partial)
 {
     bool is_return = item.kind & CACHE_LEASE_RETURN;
-    uint8_t kind = item.kind & (CACHE_LEASE_RETURN - 1);
+    uint8_t kind = cache_lease_kind_of(item.kind);
     CHECK(kind < CACHE_LEASE_KINDS && cache_lease_is_directory(item.path));
-    if (kind <= CACHE_LEASE_TREE && !is_return) {
+    CHECK(kind != CACHE_LEASE_NAME || item.path.size > 0);
+    if (!cache_lease_is_suppression(kind) && !is_return) {
         return add_lease(cache_leases, holder, item, is_partial);
     }
-    if (kind <= CACHE_LEASE_TREE) {
+    if (!cache_lease_is_suppression(kind)) {
         struct granted_lease *lease =
             hashtab_take(&holder->leases, cache_lease_directory_hash(item.path) + kind);
         if (lease) {
@@ -129,7 +157,7 @@ int holder_change(struct cache_leases *cache_leases, struct holder *holder,
         }
     } else if (item.path.size > 0) {
         uint64_t suppression = cache_leases_suppression(
-            cache_lease_name_hash(span_of(item.path.data, item.path.size - 1)),
+            hash_name_of(item),
             kind == CACHE_LEASE_SUPPRESS_ADDS ? CACHE_LEASE_ADDS : CACHE_LEASE_REMOVES);
         if (is_return) {
             hashtab_take(&holder->suppressed, suppression);
@@ -218,6 +246,9 @@ void cache_leases_tick(struct cache_leases *cache_leases)
     struct holder *holder;
     for (size_t at = 0; (holder = hashtab_next(&cache_leases->holders, &at, &id));) {
         tick_holder(cache_leases, holder, now_us);
+    }
+    if (now_us >= cache_leases->members_fixed_until_us) {
+        cache_leases->members_fixed_until_us = 0;
     }
     LIST_FOR_SAFE(at, &cache_leases->barred)
     {

@@ -1,9 +1,9 @@
 /* The node's side of cache leases. docs/internals/cache-leases.md explains why these rules suffice.
  *
- * A *holder* is a client that caches what it reads and holds leases on directories or trees. When a
- * log entry changes a key under a lease, the node sends the holder a *recall*. The replicas on this
- * node do not acknowledge the entry until the holder has dropped the name from its cache, or has
- * been silent for CACHE_LEASE_US. Each replica has a *gate* that holds back such entries.
+ * A *holder* is a client that caches what it reads and holds leases on names, directories or trees.
+ * When a log entry changes a key under a lease, the node sends the holder a *recall*. The replicas
+ * on this node do not acknowledge the entry until the holder has dropped the name from its cache,
+ * or has been silent for CACHE_LEASE_US. Each replica has a *gate* that holds back such entries.
  *
  * H1 Recalls are issued when an entry enters the local log, before the replica can count it as
  *    durable (replica_durable). An acknowledgement is never withdrawn.
@@ -15,6 +15,8 @@
  *    the entry waits until that lease has expired.
  * H5 A holder gets no recall for the writes of its exempt session, or for keys that it may not read.
  * H6 The node ends a holder's leases early only when the holder says that it has dropped everything.
+ * H7 After the node has told a holder who the members of its groups are, it acknowledges no change
+ *    of members for CACHE_LEASE_US.
  *
  * The node embeds one struct cache_leases, which owns the holders and recalls. cache_leases.c keeps
  * the holders and the index of their leases. lease_gate.c turns entries into recalls.
@@ -33,6 +35,7 @@
 enum {
     CACHE_LEASES_HOLDERS_MAX = 4096,
     CACHE_LEASES_SHARERS_MAX = 256, /* leases on one directory */
+    CACHE_LEASES_NAMES_MAX = 16384, /* name leases in one directory; a write there visits all */
     CACHE_LEASES_DIRECTORIES_MAX =
         16384, /* leases of one holder; it may have twice as many suppressions */
     /* Once a holder has this many unsettled recalls, further ones are merged into prefixes. */
@@ -50,7 +53,7 @@ struct lease_gate {
     struct list stagings; /* struct staged_prefixes, oldest first */
     const struct raft *raft;
     uint64_t last_index;  /* no recall refers to a later entry */
-    uint64_t barred_from; /* H4: the first blocked entry; 0: none */
+    uint64_t barred_from; /* H4, H7: the first blocked entry; 0: none */
     uint64_t barred_until_us;
     struct list link; /* in cache_leases->barred */
 };
@@ -68,6 +71,7 @@ struct cache_leases {
     struct list barred;
     size_t live_count, overdue_count, recall_count;
     bool is_handing_back; /* the node is stopping */
+    uint64_t members_fixed_until_us; /* H7; 0 once that time has passed */
     uint64_t visits;
     /* Remembers suppressions that all holders of a directory have, each mixed with quiet_salt. The
      * salt changes whenever one of them may no longer be true. */
@@ -78,7 +82,8 @@ struct cache_leases {
 
 struct leased_directory {
     struct list leases[CACHE_LEASE_TREE + 1]; /* struct granted_lease, by kind */
-    uint32_t count;
+    struct list names;                        /* the name leases in it */
+    uint32_t count, name_count;
     uint16_t size;
     uint8_t path[];
 };
@@ -87,7 +92,8 @@ struct granted_lease {
     struct list link;
     struct leased_directory *directory;
     struct holder *holder;
-    bool is_partial; /* holder->readable decides which keys it covers */
+    uint64_t name_hash; /* of a name lease; otherwise 0 */
+    bool is_partial;    /* holder->readable decides which keys it covers */
 };
 
 /* A request that waits for a holder's recalls. The request layer owns it. `holder` becomes NULL
@@ -116,7 +122,7 @@ struct holder {
     uint32_t recall_count;
     uint64_t last, sent, ever_sent, settled;
     uint64_t visit;               /* the last key for which it was found */
-    struct hashtab leases;        /* by the directory's hash plus the kind */
+    struct hashtab leases;        /* by the path's hash plus the kind */
     struct hashtab suppressed;    /* by cache_leases_suppression */
     struct list in_news;
     struct holder_question *question; /* NULL: none */
@@ -181,6 +187,9 @@ void lease_gate_truncate(struct lease_gate *gate, uint64_t first);
 /* Issues the recalls for an entry that enters the log. */
 void lease_gate_recall(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
                        const struct blob *payload);
+/* Holds back that entry if it changes the group's members (H7). */
+void lease_gate_hold_members(struct lease_gate *gate, struct cache_leases *cache_leases,
+                             uint64_t index, const struct blob *payload);
 /* Returns the first entry that must not be acknowledged yet, or UINT64_MAX if there is none. */
 uint64_t lease_gate_first(struct lease_gate *gate);
 /* Whether this command would have to wait for an overdue holder. The primary then parks it instead

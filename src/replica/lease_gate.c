@@ -97,23 +97,37 @@ uint64_t lease_gate_first(struct lease_gate *gate)
 
 /* --- Issuing recalls */
 
+static void bar_entry(struct lease_gate *gate, struct cache_leases *cache_leases, uint64_t index,
+                      uint64_t until_us)
+{
+    gate->last_index = index;
+    if (gate->barred_from == 0) {
+        gate->barred_from = index;
+        gate->barred_until_us = 0;
+        list_append(&cache_leases->barred, &gate->link);
+    }
+    if (gate->barred_until_us < until_us) {
+        gate->barred_until_us = until_us;
+    }
+}
+
+void lease_gate_hold_members(struct lease_gate *gate, struct cache_leases *cache_leases,
+                             uint64_t index, const struct blob *payload)
+{
+    if (payload && payload->size > 0 && payload->data[0] == COMMAND_MEMBERS) {
+        bar_entry(gate, cache_leases, index, cache_leases->members_fixed_until_us);
+    }
+}
+
 /* Handles a recall that cannot be recorded (H4). */
 static void bar(const struct search *search, struct holder *holder)
 {
     struct cache_leases *cache_leases = search->cache_leases;
-    struct lease_gate *gate = search->gate;
     holder->refused_until_us = env_now_us(cache_leases->env) + CACHE_LEASE_PAUSE_US;
     holder_hand_back(cache_leases, holder);
-    if (gate->barred_from == 0) {
-        gate->barred_from = search->index;
-        gate->barred_until_us = 0;
-        list_append(&cache_leases->barred, &gate->link);
-    }
     /* A client of 0.1.0 is renewed once more, by the response that tells it to drop everything. */
     uint64_t until_us = holder->until_us + (holder->sequence == 0 ? CACHE_LEASE_US : 0);
-    if (gate->barred_until_us < until_us) {
-        gate->barred_until_us = until_us;
-    }
+    bar_entry(search->gate, cache_leases, search->index, until_us);
 }
 
 /* Lets the latest unsent recall of this gate stand for the item too, if it is the same or the
@@ -224,6 +238,19 @@ static void reach_all(struct search *search, const struct list *leases,
     }
 }
 
+static void reach_name(struct search *search, const struct leased_directory *directory,
+                       struct span name, struct cache_lease_item change)
+{
+    uint64_t hash = directory->name_count > 0 ? cache_lease_name_hash(name) : 0;
+    LIST_FOR(at, &directory->names)
+    {
+        const struct granted_lease *lease = container_of(at, struct granted_lease, link);
+        if (lease->name_hash == hash) {
+            reach(search, lease, change, change);
+        }
+    }
+}
+
 /* Reaches the directory leases for which the key lies below one of their names. Usually all their
  * holders have suppressed that name, and `quiet` says so without visiting them. */
 static void reach_above(struct search *search, const struct list *leases, struct span name,
@@ -277,10 +304,12 @@ static void search_key(struct search *search, struct span key, bool is_removal)
     }
     while (count-- > 0) {
         const struct list *leases = &found[count].directory->leases[CACHE_LEASE_DIRECTORY];
+        name = span_of(key.data, found[count].name_size);
         if (found[count].is_below) {
-            reach_above(search, leases, span_of(key.data, found[count].name_size), change);
+            reach_above(search, leases, name, change);
         } else {
             reach_all(search, leases, change);
+            reach_name(search, found[count].directory, name, change);
         }
     }
 }
@@ -298,6 +327,11 @@ static void search_prefix(struct search *search, struct span prefix)
         if (span_has_prefix(path, prefix) || span_has_prefix(prefix, path)) {
             reach_all(search, &directory->leases[CACHE_LEASE_TREE], change);
             reach_all(search, &directory->leases[CACHE_LEASE_DIRECTORY], change);
+        }
+        if (span_has_prefix(path, prefix)) {
+            reach_all(search, &directory->names, change);
+        } else if (span_has_prefix(prefix, path)) { /* its marker is among the keys */
+            reach_name(search, directory, span_of(prefix.data, prefix.size - 1), change);
         }
     }
 }

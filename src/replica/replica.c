@@ -472,8 +472,13 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
     if (replica->group.group == 0) {
         return; /* clients do not cache the control group's keys */
     }
-    for (uint32_t i = 0; i < count && cache_leases->directories.count > 0; i++) {
+    bool are_members_fixed = cache_leases->members_fixed_until_us != 0;
+    for (uint32_t i = 0; i < count && (cache_leases->directories.count > 0 || are_members_fixed);
+         i++) {
         CHECK(first + i > replica->raft.durable_index); /* H1 in cache_leases.h */
+        if (are_members_fixed) {
+            lease_gate_hold_members(&replica->gate, cache_leases, first + i, payloads[i]);
+        }
         lease_gate_recall(&replica->gate, cache_leases, first + i, payloads[i]);
     }
 }

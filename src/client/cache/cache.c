@@ -14,12 +14,15 @@
  * K3  In a complete directory, every name that exists is in the tree and has `exists` set.
  * K4  Data that depends on the keys below a suppressed name is valid only under a tree lease.
  * K5  An own write is sent only after the caller has confirmed the drops of its names.
- * K6  Names are freed only from the timer, and leave their stamps to their directory. */
+ * K6  Names are freed only from the timer, and leave their stamps to their directory.
+ * K7  A name lease, and a lease that is valid only for some partitions, cover only data that does
+ *     not depend on the keys below the name. */
 #include "client/cache/cache.h"
 
 #include <limits.h>
 
 #include "base/batch.h"
+#include "base/level.h"
 #include "client/cache/lease_holder.h"
 
 enum {
@@ -27,6 +30,7 @@ enum {
     RECALLS_MAX = 16, /* per second and lease */
     /* A recall that ends in a suppression weighs only 1, as it will not come again. */
     RECALL_WEIGHT = 16,
+    IDLE_RECALLS_MIN = 2, /* that a directory lease tolerates, plus one for each entry in it */
     SUPPRESSION_MIN_US = 5 * 1000 * 1000,
     ENTRY_IS_READING = 32, /* beside the CAIRN_KEEP_ flags: its data has not come yet */
 };
@@ -54,6 +58,7 @@ struct cache_name {
     uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
     uint64_t incomplete; /* the latest `exists` of its freed children */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
+    uint32_t entry_count; /* of its children */
     uint16_t size;
     uint8_t component[];
 };
@@ -221,23 +226,67 @@ void core_cache_note_stale(struct core_cache *cache)
     cache->stale_until = ++cache->leases.turns;
 }
 
-/* Returns until when a lease covers the directory for data from this turn (K1), or 0 if none does
- * now. Under a partial lease, what the user wrote may be unreadable and so never recalled. */
-static uint64_t covered_until(const struct core_cache *cache, const struct cache_name *directory,
-                              int scope, uint64_t turn, unsigned flags, uint64_t now_us)
+/* Writes the name's marker key, and returns its size. `out` has room for LIMIT_KEY_BYTES + 1. */
+static size_t write_marker(const struct cache_name *name, uint8_t *out)
 {
-    struct lease *best = NULL;
-    uint64_t until_us = now_us;
+    size_t size = 0;
+    for (const struct cache_name *at = name; at->parent; at = at->parent) {
+        size += at->size + 1u;
+    }
+    CHECK(size <= LIMIT_KEY_BYTES + 1);
+    for (size_t end = size; name->parent; name = name->parent) {
+        out[--end] = '/';
+        end -= name->size;
+        memcpy(out + end, name->component, name->size);
+    }
+    return size;
+}
+
+/* The data for which a lease is sought. */
+struct datum {
+    uint64_t turn, now_us;
+    unsigned flags;
+    const struct cache_name *only; /* K7: the data depends only on this name's own keys; or NULL */
+};
+
+/* Under a partial lease, what the user wrote may be unreadable and so never recalled. */
+static uint64_t lease_covers_until(const struct core_cache *cache, const struct lease *lease,
+                                   const struct datum *datum)
+{
+    const struct leases *leases = &cache->leases;
+    bool counts = lease && lease->since < datum->turn && /* K1 */
+                  !(lease->is_partial && datum->flags & CAIRN_KEEP_WRITTEN);
+    uint64_t end_us = counts ? lease_end_us(leases, lease) : 0;
+    if (!counts || end_us > datum->now_us || !datum->only || leases->short_since_us == 0) {
+        return end_us;
+    }
+    uint8_t key[LIMIT_KEY_BYTES + 1];
+    size_t size = write_marker(datum->only, key);
+    end_us = lease_partition_end_us(leases, lease, span_of(key, size), datum->turn);
+    if (!(datum->flags & CAIRN_KEEP_MARKER)) {
+        uint64_t own_us =
+            lease_partition_end_us(leases, lease, span_of(key, size - 1), datum->turn);
+        end_us = own_us < end_us ? own_us : end_us;
+    }
+    return end_us;
+}
+
+/* Returns until when a lease covers the datum in this directory, or 0 if none does now. */
+static uint64_t datum_until(const struct core_cache *cache, const struct cache_name *directory,
+                            int scope, const struct datum *datum)
+{
+    struct lease *best = datum->only ? datum->only->leases[CACHE_LEASE_NAME] : NULL;
+    uint64_t now_us = datum->now_us;
+    uint64_t until_us = later(now_us, lease_covers_until(cache, best, datum));
+    best = until_us > now_us ? best : NULL;
     for (const struct cache_name *name = directory; name; name = name->parent) {
-        if (!is_calm(name, 1 << STAMP_ALL, turn)) {
+        if (!is_calm(name, 1 << STAMP_ALL, datum->turn)) {
             return 0;
         }
         for (int kind = name == directory ? scope : CACHE_LEASE_TREE; kind <= CACHE_LEASE_TREE;
              kind++) {
             struct lease *lease = name->leases[kind];
-            bool counts =
-                lease && lease->since < turn && !(lease->is_partial && flags & CAIRN_KEEP_WRITTEN);
-            uint64_t end_us = counts ? lease_end_us(&cache->leases, lease) : 0;
+            uint64_t end_us = lease_covers_until(cache, lease, datum);
             best = end_us >= until_us && end_us > now_us ? lease : best; /* prefer the widest */
             until_us = later(until_us, end_us);
         }
@@ -248,13 +297,21 @@ static uint64_t covered_until(const struct core_cache *cache, const struct cache
     return best ? until_us : 0;
 }
 
+/* The same for the whole directory, and for data from this turn. */
+static uint64_t covered_until(const struct core_cache *cache, const struct cache_name *directory,
+                              int scope, uint64_t turn, unsigned flags, uint64_t now_us)
+{
+    return datum_until(cache, directory, scope, &(struct datum){ turn, now_us, flags, NULL });
+}
+
 static uint64_t valid_until(const struct core_cache *cache, const struct cache_name *name,
                             uint64_t turn, unsigned flags, uint64_t now_us)
 {
-    uint64_t until_us =
-        covered_until(cache, name->parent, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+    bool needs_below = flags & (CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW);
+    struct datum datum = { turn, now_us, flags, needs_below ? NULL : name }; /* K7 */
+    uint64_t until_us = datum_until(cache, name->parent, CACHE_LEASE_DIRECTORY, &datum);
     if (until_us == 0 && (flags & ~(unsigned)CAIRN_KEEP_WRITTEN) == CAIRN_KEEP_MARKER) {
-        until_us = covered_until(cache, name, CACHE_LEASE_DIRECTORY, turn, flags, now_us);
+        until_us = datum_until(cache, name, CACHE_LEASE_DIRECTORY, &datum);
     }
     if ((flags & CAIRN_KEEP_NONE_BELOW && name->leases[CACHE_LEASE_SUPPRESS_ADDS]) ||
         (flags & CAIRN_KEEP_SOME_BELOW && name->leases[CACHE_LEASE_SUPPRESS_REMOVES])) { /* K4 */
@@ -284,6 +341,7 @@ void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
     if (entry->next) {
         entry->next->link = entry->link;
     }
+    entry->name->parent->entry_count--;
     update_idle(cache, entry->name);
     *entry = (struct cairn_kept){ 0 };
 }
@@ -353,6 +411,21 @@ static void unsuppress(struct core_cache *cache, struct cache_name *name, unsign
     }
 }
 
+static bool is_wanted(const struct cache_name *name, int kind)
+{
+    return name->leases[kind] && name->leases[kind]->is_wanted;
+}
+
+/* A name lease has turned out too narrow (K7), so its directory is leased after all. */
+static void widen(struct core_cache *cache, struct cache_name *name)
+{
+    struct lease *wide = name->parent->leases[CACHE_LEASE_DIRECTORY];
+    if (wide) {
+        wide->is_optional = wide->is_avoided = false;
+        lease_want(&cache->leases, wide);
+    }
+}
+
 static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cache_name *name,
                  uint64_t turn, unsigned flags, uint64_t now_us)
 {
@@ -368,6 +441,9 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
     } else if (is_valid && flags & CAIRN_KEEP_ABSENT && !name->leases[CACHE_LEASE_SUPPRESS_ADDS]) {
         name->exists = 0;
     }
+    if (!is_valid && below != 0 && is_wanted(name, CACHE_LEASE_NAME)) {
+        widen(cache, name);
+    }
     if (!is_valid) {
         unsuppress(cache, name, below, SUPPRESSION_MIN_US);
         return false;
@@ -380,6 +456,7 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
         entry->next->link = &entry->next;
     }
     name->entries = entry;
+    name->parent->entry_count++;
     name->filled = later(name->filled, turn);
     update_idle(cache, name);
     return true;
@@ -507,11 +584,6 @@ static struct lease *get_lease(struct core_cache *cache, struct cache_name *name
     return name->leases[kind];
 }
 
-static bool is_wanted(const struct cache_name *name, int kind)
-{
-    return name->leases[kind] && name->leases[kind]->is_wanted;
-}
-
 /* Returns the widest wanted tree lease on the directory or above it, or NULL. */
 static struct lease *find_tree(const struct cache_name *directory)
 {
@@ -520,6 +592,13 @@ static struct lease *find_tree(const struct cache_name *directory)
         tree = is_wanted(directory, CACHE_LEASE_TREE) ? directory->leases[CACHE_LEASE_TREE] : tree;
     }
     return tree;
+}
+
+static int await(struct core_cache *cache, struct lease *lease, void (*done)(void *arg), void *arg,
+                 uint64_t now_us)
+{
+    bool is_valid = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
+    return is_valid ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
 }
 
 int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_keep_scope scope,
@@ -536,12 +615,70 @@ int core_cache_acquire(struct core_cache *cache, struct span path, enum cairn_ke
         }
         struct lease *lease = find_tree(directory);
         lease = lease ? lease : get_lease(cache, directory, kind, path);
+        if (lease) {
+            lease->is_optional = lease->is_avoided = false;
+        }
         if (lease && lease_want(&cache->leases, lease)) {
-            bool is_valid = lease_end_us(&cache->leases, lease) > now_us; /* but all is in doubt */
-            return is_valid ? CAIRN_KEEP_HELD : lease_wait(&cache->leases, lease, done, arg);
+            return await(cache, lease, done, arg, now_us);
         }
     }
     return directory ? ERR_UNAVAILABLE : ERR_NO_MEMORY;
+}
+
+static bool has_name_leases(const struct core_cache *cache)
+{
+    const struct topology *topology = cache->leases.core->topology;
+    return topology && topology->feature_level >= LEVEL_0_3;
+}
+
+/* Returns a wanted lease on the directory or above it. NULL: that is avoided, or not to be had. */
+static struct lease *want_unless_shared(struct core_cache *cache, struct cache_name *directory,
+                                        struct span path)
+{
+    struct lease *lease = find_tree(directory);
+    lease = lease ? lease : get_lease(cache, directory, CACHE_LEASE_DIRECTORY, path);
+    if (!lease || (lease->is_avoided && has_name_leases(cache))) {
+        return NULL;
+    }
+    lease->is_optional = lease->is_wanted ? lease->is_optional : has_name_leases(cache);
+    return lease_want(&cache->leases, lease) ? lease : NULL;
+}
+
+int core_cache_acquire_name(struct core_cache *cache, struct span path, bool is_directory,
+                            void (*done)(void *arg), void *arg, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    struct cache_name *name = name_of(cache, path, true);
+    if (!name) {
+        return path.size > LIMIT_KEY_BYTES ? ERR_USAGE : ERR_NO_MEMORY;
+    }
+    if (covered_until(cache, name->parent, CACHE_LEASE_DIRECTORY, UINT64_MAX, 0, now_us) > 0) {
+        return CAIRN_KEEP_HELD;
+    }
+    struct lease *lease = want_unless_shared(cache, name->parent, cache_lease_parent(path));
+    const struct lease *wide = name->parent->leases[CACHE_LEASE_DIRECTORY];
+    /* Most names in a contended directory are files, for which a name lease would be in vain. */
+    bool is_promising = is_directory || (wide && now_us >= wide->barred_until_us);
+    if (!lease && is_promising && has_name_leases(cache) && path.size < LIMIT_KEY_BYTES) {
+        uint8_t marker[LIMIT_KEY_BYTES + 1];
+        struct span own = span_of(marker, write_marker(name, marker));
+        lease = get_lease(cache, name, CACHE_LEASE_NAME, own);
+        lease = lease && lease_want(&cache->leases, lease) ? lease : NULL;
+    }
+    if (lease &&
+        lease_covers_until(cache, lease, &(struct datum){ UINT64_MAX, now_us, 0, name }) > now_us) {
+        return CAIRN_KEEP_HELD;
+    }
+    return lease ? await(cache, lease, done, arg, now_us) : ERR_UNAVAILABLE;
+}
+
+void core_cache_acquire_ahead(struct core_cache *cache, struct span path, uint64_t now_us)
+{
+    set_now(cache, now_us);
+    struct cache_name *directory = directory_of(cache, path, true);
+    if (directory) {
+        want_unless_shared(cache, directory, path);
+    }
 }
 
 static void on_returning(struct leases *leases, struct lease *lease)
@@ -550,7 +687,14 @@ static void on_returning(struct leases *leases, struct lease *lease)
     struct cache_name *directory = lease ? lease->name : cache->root;
     bool is_tree = !lease || lease->kind == CACHE_LEASE_TREE;
     /* Nothing that the caller still uses was derived from a lease that is unused for long. */
-    if (!lease || leases->core->now_us < lease->used_us + 10 * CACHE_LEASE_US) {
+    bool is_used = !lease || leases->core->now_us < lease->used_us + 10 * CACHE_LEASE_US;
+    if (lease && lease->kind == CACHE_LEASE_NAME) {
+        if (is_used) {
+            drop(cache, lease->name, 1 << STAMP_SELF, false);
+        }
+        return;
+    }
+    if (is_used) {
         drop_children(cache, directory, is_tree, lease ? lease->wanted : 0);
         unsigned below = is_tree ? CAIRN_KEEP_NONE_BELOW | CAIRN_KEEP_SOME_BELOW : 0; /* K4 */
         drop(cache, directory, below | CAIRN_KEEP_MARKER, false);
@@ -563,7 +707,7 @@ static void on_returning(struct leases *leases, struct lease *lease)
 
 static void on_freeing(struct leases *leases, struct lease *lease)
 {
-    if (lease->kind >= CACHE_LEASE_SUPPRESS_ADDS) { /* changes may have gone unreported until now */
+    if (cache_lease_is_suppression(lease->kind)) { /* changes may have gone unreported until now */
         lease->name->changed[lease->kind - CACHE_LEASE_SUPPRESS_ADDS] = ++leases->turns;
         drop(cache_of(leases), lease->name, 1u << (lease->kind - CACHE_LEASE_SUPPRESS_ADDS), false);
         leases_end_drops(leases);
@@ -578,8 +722,14 @@ static void on_freeing(struct leases *leases, struct lease *lease)
 static void add_load(struct core_cache *cache, struct cache_name *name, int kind, uint32_t weight)
 {
     struct lease *lease = is_wanted(name, kind) ? name->leases[kind] : NULL;
-    uint64_t nodes = lease ? later(1, (uint64_t)__builtin_popcountll(lease->nodes)) : 0;
-    if (lease && (lease->load += weight) > nodes * RECALL_WEIGHT * cache->recalls_max) {
+    if (!lease) {
+        return;
+    }
+    /* Each replica of a key sends its own recall. */
+    uint64_t nodes = later(1, (uint64_t)__builtin_popcountll(lease->nodes));
+    uint32_t replicas = cache->leases.core->topology->replicas;
+    nodes = replicas > 0 && replicas < nodes ? replicas : nodes;
+    if ((lease->load += weight) > nodes * RECALL_WEIGHT * cache->recalls_max) {
         cache->leases.stats.contended++;
         lease_give_back(&cache->leases, lease, true);
     }
@@ -590,11 +740,15 @@ static void add_load(struct core_cache *cache, struct cache_name *name, int kind
 static void note_recall(struct core_cache *cache, struct cache_name *name, unsigned stamps,
                         struct span below)
 {
-    add_load(cache, name->parent, CACHE_LEASE_TREE, RECALL_WEIGHT);
+    /* From a distance, fewer recalls use up the writers' patience. */
+    uint64_t cost = cache->leases.recall_us * RECALL_WEIGHT * RECALLS_MAX / LEASE_RECALL_BUDGET_US;
+    uint32_t weight = (uint32_t)later(RECALL_WEIGHT, cost);
+    add_load(cache, name->parent, CACHE_LEASE_TREE, weight);
     if (stamps & 1 << STAMP_SELF) {
-        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT);
-        add_load(cache, name, CACHE_LEASE_DIRECTORY, RECALL_WEIGHT); /* it covers the marker */
-        add_load(cache, name, CACHE_LEASE_TREE, RECALL_WEIGHT);
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, weight);
+        add_load(cache, name, CACHE_LEASE_DIRECTORY, weight); /* it covers the marker */
+        add_load(cache, name, CACHE_LEASE_TREE, weight);
+        add_load(cache, name, CACHE_LEASE_NAME, weight);
         return;
     }
     for (int i = STAMP_ADDED; i <= STAMP_REMOVED; i++) {
@@ -608,7 +762,24 @@ static void note_recall(struct core_cache *cache, struct cache_name *name, unsig
             suppression->drop_id = cache->leases.issued + 1;
             lease_want(&cache->leases, suppression);
         }
-        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, suppression ? 1 : RECALL_WEIGHT);
+        add_load(cache, name->parent, CACHE_LEASE_DIRECTORY, suppression ? 1 : weight);
+    }
+}
+
+/* The time of the directory `name` changes. That recall is *idle* if the directory is not cached.
+ * The lease on its parent is given up for name leases once its idle recalls have cost more than
+ * reading the parent's entries again would. */
+static void note_time_recall(struct core_cache *cache, struct cache_name *name)
+{
+    bool is_idle = name->open[STAMP_SELF] == 0 && /* else another replica was first */
+                   (!name->entries || name->entries->flags & ENTRY_IS_READING) &&
+                   !is_wanted(name, CACHE_LEASE_DIRECTORY) && !find_tree(name);
+    struct lease *lease = name->parent->leases[CACHE_LEASE_DIRECTORY];
+    if (is_idle && lease && lease->is_wanted &&
+        ++lease->idle_recalls > IDLE_RECALLS_MIN + name->parent->entry_count) {
+        cache->leases.stats.contended++;
+        lease->is_avoided = true;
+        lease_give_back(&cache->leases, lease, true);
     }
 }
 
@@ -662,6 +833,9 @@ static bool apply(struct core_cache *cache, struct cache_lease_item item, struct
                 drop_children(cache, name->parent, true, 0);
             }
             continue;
+        }
+        if (change->by > 0 && !change->is_own && change->is_setattr && is_self && is_marker) {
+            note_time_recall(cache, name);
         }
         stamp(cache, name, stamps, change);
         if (change->by > 0 && stamps != 1 << STAMP_REMOVED) {
@@ -821,8 +995,8 @@ void core_cache_stats(const struct core_cache *cache, struct cairn_keep_stats *o
     LIST_FOR(at, &cache->leases.all)
     {
         const struct lease *lease = container_of(at, struct lease, link);
-        out->leases +=
-            lease->kind <= CACHE_LEASE_TREE && lease_end_us(&cache->leases, lease) > now_us;
+        out->leases += !cache_lease_is_suppression(lease->kind) &&
+                       lease_end_us(&cache->leases, lease) > now_us;
     }
 }
 

@@ -18,6 +18,10 @@ void core_cache_end(struct core_cache *cache, uint64_t now_us);
 void core_cache_close(struct core_cache *cache);
 int core_cache_acquire(struct core_cache *cache, struct span directory, enum cairn_keep_scope scope,
                        void (*done)(void *arg), void *arg, uint64_t now_us);
+/* See file_access_acquire_name and file_access_acquire_ahead. */
+int core_cache_acquire_name(struct core_cache *cache, struct span name, bool is_directory,
+                            void (*done)(void *arg), void *arg, uint64_t now_us);
+void core_cache_acquire_ahead(struct core_cache *cache, struct span directory, uint64_t now_us);
 uint64_t core_cache_turn(struct core_cache *cache);
 bool core_cache_fill(struct core_cache *cache, struct cairn_kept *entry, struct span name,
                      uint64_t turn, unsigned flags, uint64_t now_us);

@@ -62,6 +62,18 @@ int cairn_keep_acquire(struct cairn_keep *keep, const void *folder, size_t folde
                               touch(keep));
 }
 
+int file_access_acquire_name(struct cairn_keep *keep, const void *name, size_t name_size,
+                             bool is_directory, void (*done)(void *arg), void *arg)
+{
+    return core_cache_acquire_name(keep->cache, span_of(name, name_size), is_directory, done, arg,
+                                   touch(keep));
+}
+
+void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, size_t size)
+{
+    core_cache_acquire_ahead(keep->cache, span_of(directory, size), touch(keep));
+}
+
 uint64_t cairn_keep_turn(struct cairn_keep *keep)
 {
     return core_cache_turn(keep->cache);

@@ -11,7 +11,9 @@
  * L2  A recalled change stays open until the node reports it as settled or stops counting.
  * L3  Recalls are acknowledged, and leases returned or suppressions sent, only after the caller has
  *     confirmed that the entries which relied on them are dropped.
- * L4  A lease is timed from when its request was sent, which is before any node received it. */
+ * L4  A lease is timed from when its request was sent, which is before any node received it.
+ * L5  A lease is also valid for one partition while a majority of its replicas count for it, and
+ *     have reported since before the read that the topology names the group's true members. */
 #include "client/cache/lease_holder.h"
 
 #include "base/level.h"
@@ -27,13 +29,17 @@ enum {
     UNUSED_US = 60 * 1000 * 1000,
     BACKOFF_MIN_US = 1000 * 1000,
     BACKOFF_MAX_US = 60 * 1000 * 1000,
-    ROUND_TRIP_MAX_US = 5000,
     PROBES = 16, /* round trips that are measured without a pause */
+    MEASURE_US = 10 * 1000 * 1000,
 };
+
+/* By default, no lease is taken if one recall would exceed the budget. */
+_Static_assert((int)LEASE_RECALL_BUDGET_US < (int)CACHE_LEASE_SLOW_US,
+               "such a holder would be refused");
 
 struct update_item {
     struct lease *lease;
-    bool is_return;
+    bool is_return, is_optional;
 };
 
 struct waiter {
@@ -54,14 +60,12 @@ static void update(struct grantor *grantor);
 
 /* --- Validity */
 
-uint64_t lease_end_us(const struct leases *leases, const struct lease *lease)
+/* Returns until when `needed` of these nodes have renewed. */
+static uint64_t renewed_until_us(const struct leases *leases, uint64_t nodes, size_t needed)
 {
     uint64_t ends[LIMIT_NODES];
-    size_t count = 0, needed = leases->needed;
-    if (lease->nodes != 0 && leases->core->topology->node_count > leases->node_count) {
-        needed += leases->core->topology->node_count - leases->node_count;
-    }
-    for (uint64_t rest = lease->nodes; rest != 0; rest &= rest - 1) {
+    size_t count = 0;
+    for (uint64_t rest = nodes; rest != 0; rest &= rest - 1) {
         uint64_t end = leases->grantors[__builtin_ctzll(rest)].until_us;
         size_t at = count++;
         for (; at > 0 && ends[at - 1] < end; at--) { /* insertion sort, latest expiry first */
@@ -70,6 +74,38 @@ uint64_t lease_end_us(const struct leases *leases, const struct lease *lease)
         ends[at] = end;
     }
     return count >= needed && needed > 0 ? ends[needed - 1] : 0;
+}
+
+uint64_t lease_end_us(const struct leases *leases, const struct lease *lease)
+{
+    size_t needed = leases->needed;
+    if (lease->nodes != 0 && leases->core->topology->node_count > leases->node_count) {
+        needed += leases->core->topology->node_count - leases->node_count;
+    }
+    return renewed_until_us(leases, lease->nodes, needed);
+}
+
+/* L5. A majority of the members intersects every majority after one change of members, and the
+ * nodes hold that change back (H7 in replica/cache_leases.h). */
+uint64_t lease_partition_end_us(const struct leases *leases, const struct lease *lease,
+                                struct span key, uint64_t turn)
+{
+    const struct topology *topology = leases->core->topology;
+    if (lease->nodes == 0 || turn <= leases->groups_turn || topology->epoch != leases->epoch) {
+        return 0;
+    }
+    const struct topology_partition *partition =
+        &topology->partitions[topology_locate(topology, key)];
+    uint64_t members = 0;
+    for (size_t i = 0; i < LIMIT_NODES; i++) {
+        const struct buf *groups = &leases->grantors[i].groups;
+        if (partition->group / 8 < groups->size &&
+            groups->data[partition->group / 8] >> partition->group % 8 & 1) {
+            members |= 1ull << i;
+        }
+    }
+    return renewed_until_us(leases, lease->nodes & members,
+                            (size_t)partition->replica_count / 2 + 1);
 }
 
 static bool is_valid(const struct leases *leases, const struct lease *lease)
@@ -157,6 +193,7 @@ static void end_incarnation(struct grantor *grantor)
     discount(grantor, true);
     settle(grantor, UINT64_MAX);
     CHECK(grantor->unsettled.size == 0); /* L2 */
+    buf_clear(&grantor->groups);
     grantor->incarnation = grantor->until_us = 0;
     grantor->heard = grantor->dropped = grantor->awaited = 0;
 }
@@ -167,6 +204,7 @@ static void free_slot(struct grantor *grantor)
     timer_clear(grantor->leases->core, &grantor->timer);
     end_incarnation(grantor);
     grantor->id = grantor->retry_us = grantor->probes = 0;
+    grantor->round_trip_us = grantor->measured_us = 0;
     grantor->is_near = grantor->is_refusing = false;
 }
 
@@ -190,6 +228,7 @@ static void follow_topology(struct leases *leases)
     leases->epoch = topology->epoch;
     GRANTORS_FOR(leases)
     {
+        buf_clear(&grantor->groups); /* L5 */
         if (grantor->id != 0 && !topology_find_node(topology, grantor->id)) {
             free_slot(grantor);
         }
@@ -206,6 +245,25 @@ static void follow_topology(struct leases *leases)
 
 /* --- Renewals and recalls */
 
+/* Whether too few nodes have renewed for a while, although some partitions may have enough. */
+static bool wants_groups(struct leases *leases)
+{
+    const struct topology *topology = leases->core->topology;
+    uint64_t now_us = leases->core->now_us;
+    size_t count = 0;
+    GRANTORS_FOR(leases)
+    {
+        count += grantor->is_near && grantor->until_us > now_us;
+    }
+    if (count >= leases->needed) {
+        leases->short_since_us = 0;
+        return false;
+    }
+    leases->short_since_us = leases->short_since_us ? leases->short_since_us : now_us;
+    return now_us > leases->short_since_us + PATIENCE_US &&
+           topology->node_count > topology->replicas && topology->feature_level >= LEVEL_0_3;
+}
+
 static void renewal_send(struct core *core, struct question *question, uint64_t request_id)
 {
     struct grantor *grantor = container_of(question, struct grantor, renewal);
@@ -215,7 +273,10 @@ static void renewal_send(struct core *core, struct question *question, uint64_t 
     request.reign = grantor->incarnation;
     request.heard = grantor->heard;
     request.dropped = grantor->dropped;
-    request.at_once = grantor->until_us <= core->now_us || !grantor->is_near;
+    request.at_once = grantor->until_us <= core->now_us || !grantor->is_near ||
+                      core->now_us > grantor->measured_us + MEASURE_US;
+    request.wants_groups = wants_groups(grantor->leases) && grantor->is_near;
+    grantor->is_measuring = request.at_once;
     request.ends = grantor->leases->is_ending;
     struct frame frame = {
         .type = FRAME_REQUEST, .verb = VERB_PROMISE, .request_id = request_id, .deadline_ms = 1000
@@ -286,6 +347,7 @@ static bool take_recalls(struct grantor *grantor, const Cairn__V1__PromiseRespon
     struct leases *leases = grantor->leases;
     struct span rest = span_of(response->recalls.data, response->recalls.len);
     struct cache_lease_item item;
+    leases->recall_us = leases->options.round_trip_max_us == 0 ? grantor->round_trip_us : 0;
     while (cache_lease_next_item(&rest, &item)) {
         leases->stats.recalls++;
         bool is_key = !(item.kind & (CACHE_LEASE_BELOW | CACHE_LEASE_PREFIX));
@@ -304,6 +366,41 @@ static bool take_recalls(struct grantor *grantor, const Cairn__V1__PromiseRespon
     grantor->heard = response->asked;
     acknowledge(grantor);
     return rest.size == 0;
+}
+
+/* The estimate falls at once and rises slowly, because load only ever lengthens a round trip. */
+static void note_round_trip(struct grantor *grantor)
+{
+    const struct leases *leases = grantor->leases;
+    uint64_t took_us = leases->core->now_us - grantor->sent_us;
+    uint64_t risen_us = grantor->measured_us != 0 ? 2 * grantor->round_trip_us + 1 : took_us;
+    uint32_t max_us = leases->options.round_trip_max_us;
+    grantor->round_trip_us = took_us < risen_us ? took_us : risen_us;
+    grantor->measured_us = leases->core->now_us;
+    if (!grantor->is_near && took_us <= (max_us != 0 ? max_us : LEASE_RECALL_BUDGET_US)) {
+        grantor->is_near = true;
+        discount(grantor, true); /* it lacks all leases */
+    }
+}
+
+/* L5 */
+static void take_groups(struct grantor *grantor, const Cairn__V1__PromiseResponse *response)
+{
+    struct leases *leases = grantor->leases;
+    struct buf *known = &grantor->groups;
+    struct span groups = span_of(response->groups.data, response->groups.len);
+    if (groups.size > CACHE_LEASE_GROUPS_BYTES || response->groups_epoch != leases->epoch) {
+        groups.size = 0;
+    }
+    bool has_new = false;
+    for (size_t i = 0; i < groups.size; i++) {
+        has_new |= groups.data[i] & ~(i < known->size ? known->data[i] : 0);
+    }
+    leases->groups_turn = has_new ? ++leases->turns : leases->groups_turn;
+    buf_clear(known);
+    if (groups.size > 0 && buf_try_reserve(known, leases->core->gate, groups.size)) {
+        buf_append_span(known, groups);
+    }
 }
 
 static int renewal_answered(struct core *core, struct question *question, const struct frame *frame)
@@ -333,10 +430,10 @@ static int renewal_answered(struct core *core, struct question *question, const 
     grantor->dispensable = response->spare;
     CHECK(grantor->sent_us <= core->now_us); /* L4 */
     grantor->is_refusing = false;
-    if (!grantor->is_near && core->now_us - grantor->sent_us <= leases->options.round_trip_max_us) {
-        grantor->is_near = true;
-        discount(grantor, true); /* it lacks all leases */
+    if (grantor->is_measuring) {
+        note_round_trip(grantor);
     }
+    take_groups(grantor, response);
     count_needed(leases);
     if (response->ends || !take_recalls(grantor, response)) {
         hand_back(grantor);
@@ -400,14 +497,16 @@ static void update_send(struct core *core, struct question *question, uint64_t r
     LIST_FOR(at, &leases->due)
     {
         struct lease *lease = container_of(at, struct lease, in_due);
-        struct update_item item = { lease, !lease->is_wanted };
+        struct update_item item = { lease, !lease->is_wanted,
+                                    lease->is_wanted && lease->is_optional };
         if (grantor->batch.size == CACHE_LEASE_DIRECTORIES_MAX * sizeof item) {
             break;
         }
         if (is_due(lease, bit) && lease->drop_id <= leases->confirmed && /* L3 */
             buf_try_reserve(&items, core->gate, CACHE_LEASE_ITEM_BYTES) &&
             buf_try_reserve(&grantor->batch, core->gate, sizeof item)) {
-            uint8_t kind = lease->kind | (item.is_return ? CACHE_LEASE_RETURN : 0);
+            uint8_t kind = lease->kind | (item.is_return ? CACHE_LEASE_RETURN : 0) |
+                           (item.is_optional ? CACHE_LEASE_UNLESS_SHARED : 0);
             struct span path = span_of(lease->path, lease->size);
             cache_lease_append_item(&items, (struct cache_lease_item){ kind, path });
             buf_append(&grantor->batch, &item, sizeof item);
@@ -432,11 +531,16 @@ static void update_send(struct core *core, struct question *question, uint64_t r
     buf_fini(&items);
 }
 
-static void take_grant(struct grantor *grantor, struct lease *lease, uint8_t grant)
+static void take_grant(struct grantor *grantor, const struct update_item *item, uint8_t grant)
 {
     struct leases *leases = grantor->leases;
+    struct lease *lease = item->lease;
+    if (grant == CACHE_LEASE_REFUSED && item->is_optional && !lease->is_optional) {
+        return; /* it is asked for again, without the condition */
+    }
     if (grant == CACHE_LEASE_REFUSED) {
-        lease_give_back(leases, lease, true);
+        lease->is_avoided = item->is_optional;
+        lease_give_back(leases, lease, !item->is_optional);
         leases_end_drops(leases);
         return;
     }
@@ -446,6 +550,7 @@ static void take_grant(struct grantor *grantor, struct lease *lease, uint8_t gra
     }
     lease->is_partial |= grant == CACHE_LEASE_PARTIAL;
     lease->nodes |= bit_of(grantor);
+    lease->is_optional = lease->is_optional && !is_valid(leases, lease);
 }
 
 static int update_answered(struct core *core, struct question *question, const struct frame *frame)
@@ -466,7 +571,7 @@ static int update_answered(struct core *core, struct question *question, const s
         if (is_ok && items[i].is_return) {
             lease->sent &= ~bit_of(grantor);
         } else if (is_ok && lease->is_wanted) {
-            take_grant(grantor, lease, response->grants.data[i]);
+            take_grant(grantor, &items[i], response->grants.data[i]);
         }
     }
     buf_clear(&grantor->batch);
@@ -515,7 +620,7 @@ static void update_all(struct leases *leases)
 
 struct lease *lease_new(struct leases *leases, struct cache_lease_item item)
 {
-    size_t max = item.kind < CACHE_LEASE_SUPPRESS_ADDS ? LEASES_MAX : LEASES_MAX / 2;
+    size_t max = cache_lease_is_suppression(item.kind) ? LEASES_MAX / 2 : LEASES_MAX;
     struct lease *lease = leases->count < max
                               ? mem_try_zalloc(leases->core->gate, sizeof *lease + item.path.size)
                               : NULL;
@@ -527,6 +632,7 @@ struct lease *lease_new(struct leases *leases, struct cache_lease_item item)
     memcpy(lease->path, item.path.data, item.path.size);
     list_append(&leases->all, &lease->link);
     if (leases->count++ == 0) {
+        leases->short_since_us = 0;
         leases_wake(leases);
         GRANTORS_FOR(leases)
         {
@@ -561,9 +667,9 @@ void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off)
         lease->barred_until_us = now_us + lease->barred_for_us;
     }
     lease->is_wanted = false;
-    lease->nodes = lease->load = 0;
+    lease->nodes = lease->load = lease->idle_recalls = 0;
     mark_due(leases, lease);
-    if (lease->kind < CACHE_LEASE_SUPPRESS_ADDS) {
+    if (!cache_lease_is_suppression(lease->kind)) {
         lease->drop_id = leases->issued + 1;
         leases->events->returning(leases, lease);
     }
@@ -584,7 +690,8 @@ static bool has_prospects(const struct leases *leases)
 {
     size_t count = 0;
     for (size_t i = 0; i < LIMIT_NODES; i++) {
-        count += !leases->grantors[i].is_refusing && link_of(&leases->grantors[i]);
+        const struct link *link = link_of(&leases->grantors[i]);
+        count += !leases->grantors[i].is_refusing && link && !link_is_doubtful(leases->core, link);
     }
     return count > 0 && count >= leases->needed &&
            leases->core->now_us >= leases->impatient_until_us;
@@ -625,7 +732,7 @@ static void review(struct leases *leases)
     LIST_FOR_SAFE(at, &leases->all)
     {
         struct lease *lease = container_of(at, struct lease, link);
-        bool is_suppression = lease->kind >= CACHE_LEASE_SUPPRESS_ADDS;
+        bool is_suppression = cache_lease_is_suppression(lease->kind);
         bool is_unused = now_us > lease->used_us + UNUSED_US;
         lease->load = 0;
         if (lease->is_wanted && is_unused && !is_suppression) {
@@ -693,9 +800,6 @@ bool leases_init(struct leases *leases, struct core *core, const struct lease_ev
     leases->core = core;
     leases->events = events;
     leases->options = *options;
-    if (options->round_trip_max_us == 0) {
-        leases->options.round_trip_max_us = ROUND_TRIP_MAX_US;
-    }
     leases->id = core_random(core) | 1;
     leases->exempt_from = options->drop_own ? core->session.next : 0;
     leases->timer.fire = timer_fired;
@@ -735,6 +839,7 @@ void leases_fini(struct leases *leases)
         free_slot(grantor);
         buf_fini(&grantor->unsettled);
         buf_fini(&grantor->batch);
+        buf_fini(&grantor->groups);
     }
     while ((first = list_take_first(&leases->waiters))) {
         mem_free(container_of(first, struct waiter, link));

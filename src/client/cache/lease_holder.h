@@ -7,6 +7,9 @@
 #include "base/cache_lease.h"
 #include "client/core_private.h"
 
+/* For how long in each second the recalls of one lease may make writers wait. */
+enum { LEASE_RECALL_BUDGET_US = 80 * 1000 };
+
 /* A lease or a suppression (enum cache_lease_kind). Sets of nodes are bitmaps of slots in
  * `grantors`. */
 struct lease {
@@ -16,6 +19,9 @@ struct lease {
     uint8_t kind;
     bool is_wanted;  /* false from when it is given back */
     bool is_partial; /* the user may read only some keys in the directory */
+    /* A directory lease that is wanted only for single names is *optional*: it is not to be granted
+     * on a shared directory. After that refusal, or after idle recalls, it is *avoided*. */
+    bool is_optional, is_avoided;
     /* Nodes that count for it; nodes that may have it; nodes with a request for it in flight. */
     uint64_t nodes, sent, asked;
     uint64_t wanted;  /* the turn at which it was asked for; older entries never relied on it */
@@ -24,6 +30,7 @@ struct lease {
     uint64_t used_us;
     uint64_t barred_until_us, barred_for_us; /* the current or last back-off */
     uint32_t load;                           /* weighted recalls since the last review */
+    uint32_t idle_recalls;                   /* of subdirectories' times that were not cached */
     uint16_t size;
     uint8_t path[];
 };
@@ -39,9 +46,12 @@ struct grantor {
     uint64_t heard, dropped;   /* recall numbers */
     uint64_t awaited, drop_id; /* `dropped` becomes `awaited` when `drop_id` is confirmed */
     uint32_t dispensable;      /* how many nodes a lease can do without */
+    uint64_t round_trip_us, measured_us; /* an estimate, and when it was last updated; or 0 */
     uint32_t probes;           /* round trips that were too long */
     bool is_near;              /* one was short enough */
+    bool is_measuring;         /* the renewal in flight is answered at once */
     bool is_refusing;
+    struct buf groups;    /* as in the last PromiseResponse, if it had the epoch of `leases` */
     struct buf unsettled; /* unsettled recalls: a u64 number and an item each */
     struct buf batch;     /* the struct update_item of the request in flight */
 };
@@ -69,6 +79,9 @@ struct leases {
     uint64_t exempt_from; /* own writes from this session number on are not recalled; 0: none */
     uint64_t epoch;       /* of the topology that `grantors` reflects */
     size_t node_count, needed;
+    uint64_t short_since_us; /* since when fewer than `needed` nodes renew; 0: enough do */
+    uint64_t groups_turn;    /* the last turn at which a node began to count for a group */
+    uint64_t recall_us;      /* what the recalls that are being reported cost their writers */
     uint64_t review_us, impatient_until_us;
     bool is_ending;
     struct list all, due, waiters;
@@ -102,5 +115,9 @@ int lease_wait(struct leases *leases, struct lease *lease, void (*done)(void *ar
 void lease_give_back(struct leases *leases, struct lease *lease, bool backs_off);
 /* Returns until when the lease is valid, which may be in the past. */
 uint64_t lease_end_us(const struct leases *leases, const struct lease *lease);
+/* The same for one key's partition and for data from this turn. It is 0 unless so many nodes are
+ * missing that no lease is valid as a whole. */
+uint64_t lease_partition_end_us(const struct leases *leases, const struct lease *lease,
+                                struct span key, uint64_t turn);
 
 #endif

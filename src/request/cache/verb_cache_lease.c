@@ -24,6 +24,7 @@
 struct renewal {
     struct holder_question question;
     struct request *request;
+    bool wants_groups;
 };
 
 struct acquisition {
@@ -63,6 +64,44 @@ static uint32_t count_spare(const struct request *request)
         spare = of < spare ? of : spare;
     }
     return spare;
+}
+
+/* Whether the replica is a member of its group, whose members are on exactly the nodes that the
+ * topology names, with no change under way. */
+static bool votes_as_planned(const struct replica *replica, const struct topology_partition *plan)
+{
+    const struct raft *raft = replica_raft(replica);
+    const struct raft_members *members = raft_members_newest(raft);
+    int planned = 0;
+    bool is_member = false;
+    for (int i = 0; i < members->count; i++) {
+        is_member |= members->items[i].id == raft->config.self;
+        for (int j = 0; j < plan->replica_count; j++) {
+            planned += members->items[i].id == plan->replicas[j].id &&
+                       members->items[i].node == plan->replicas[j].node_id;
+        }
+    }
+    return is_member && !raft->is_suspect && members->index <= raft->commit &&
+           planned == members->count && planned == plan->replica_count;
+}
+
+/* Sets the bits of the groups for which a holder may count this node alone (H7). */
+static ProtobufCBinaryData list_groups(const struct request *request, uint8_t *bits)
+{
+    const struct groups *groups = request->host->groups;
+    size_t size = (groups->count + 7) / 8;
+    CHECK(size <= CACHE_LEASE_GROUPS_BYTES);
+    memset(bits, 0, size);
+    for (size_t i = 1; i < groups->topology->partition_count; i++) {
+        const struct topology_partition *plan = &groups->topology->partitions[i];
+        const struct replica *replica = groups_find(groups, plan->group);
+        if (replica && votes_as_planned(replica, plan)) {
+            bits[plan->group / 8] |= 1 << plan->group % 8;
+        }
+    }
+    request->host->cache_leases->members_fixed_until_us =
+        env_now_us(request->host->env) + CACHE_LEASE_US;
+    return (ProtobufCBinaryData){ size, bits };
 }
 
 static uint64_t rights_of(const struct request *request)
@@ -127,6 +166,11 @@ static void renew_answer(struct request *request)
     response.asked = holder->knows_end ? end_number : holder->sent;
     response.settled = holder_settled(cache_leases, holder, false);
     response.spare = count_spare(request);
+    uint8_t groups[CACHE_LEASE_GROUPS_BYTES];
+    if (request->renewal->wants_groups && !holder->is_ending) {
+        response.groups = list_groups(request, groups);
+        response.groups_epoch = request->host->groups->topology->epoch;
+    }
     request->started_us = env_now_us(request->host->env); /* the wait does not count as latency */
     leave_holder(request);
     if (status != 0) {
@@ -204,7 +248,7 @@ static void renew_start(struct request *request, const struct frame *frame)
         return;
     }
     struct holder *holder = NULL;
-    *request->renewal = (struct renewal){ .request = request };
+    *request->renewal = (struct renewal){ .request = request, .wants_groups = asked->wants_groups };
     status = status == 0 ? renew_lease(request, asked, &holder) : status;
     if (status != 0) {
         request_fail(request, status, text);
@@ -317,14 +361,17 @@ static bool note_readable(const struct request *request, struct holder *holder)
 static int change_lease(const struct request *request, struct holder *holder,
                         struct cache_lease_item item, bool *is_partial)
 {
-    if ((item.kind & (CACHE_LEASE_RETURN - 1)) >= CACHE_LEASE_KINDS ||
-        !cache_lease_is_directory(item.path)) {
+    uint8_t kind = cache_lease_kind_of(item.kind);
+    if (kind >= CACHE_LEASE_KINDS || !cache_lease_is_directory(item.path) ||
+        (kind == CACHE_LEASE_NAME && item.path.size == 0)) {
         return ERR_BAD_REQUEST;
     }
     const struct rights_user *user =
         request_is_judged(request) ? request->origin->principal->user : NULL;
-    *is_partial = user && item.kind <= CACHE_LEASE_TREE && !rights_list(user, item.path);
-    if (*is_partial && (item.kind == CACHE_LEASE_TREE || !rights_list_some(user, item.path))) {
+    struct span directory = cache_lease_directory_of(item);
+    bool is_wanted = !(item.kind & CACHE_LEASE_RETURN) && !cache_lease_is_suppression(kind);
+    *is_partial = user && is_wanted && !rights_list(user, directory);
+    if (*is_partial && (kind == CACHE_LEASE_TREE || !rights_list_some(user, directory))) {
         return ERR_DENIED;
     }
     if (*is_partial && holder->readable.size == 0 && !note_readable(request, holder)) {

@@ -20,6 +20,7 @@ enum {
     SECOND_US = 1000 * MS,
     FILES = 600,
     CROWD = 500,
+    HOMES = 70,
     BURST = 2000,
     SPREAD = 64,       /* keys that reach all 16 partitions */
     QUICK_US = 50 * MS /* far below any wait for a lease */
@@ -44,7 +45,7 @@ struct scenario {
     struct small_cluster cluster;
     struct caller writer;
     uint32_t machines;
-    struct client holder, distant, crowd[CROWD];
+    struct client holder, remote, distant, crowd[CROWD];
     struct cairn_kept files[FILES];
     void (*ok)(void *ctx, bool passed, const char *name);
     void *ctx;
@@ -292,24 +293,106 @@ static void change_attributes(struct scenario *scenario)
           "leases: a delete right after it still drops the entry");
 }
 
-static void stay_distant(struct scenario *scenario)
+/* Opens a client whose round trips to the nodes take that long. */
+static void open_distant(struct scenario *scenario, struct client *client, uint32_t round_trip_us)
 {
-    struct client *client = &scenario->distant;
     uint32_t machine = NODES + scenario->machines;
     for (uint32_t i = 0; i < NODES; i++) {
-        scenario->cluster.network.latency_us[i][machine] = 20 * MS;
-        scenario->cluster.network.latency_us[machine][i] = 20 * MS;
+        scenario->cluster.network.distance_us[i][machine] = round_trip_us / 2;
+        scenario->cluster.network.distance_us[machine][i] = round_trip_us / 2;
     }
     open_client(scenario, client, NULL);
     put(scenario, &client->caller, "distant", 0);
+}
+
+static void stay_remote(struct scenario *scenario)
+{
+    struct client *client = &scenario->remote;
+    open_distant(scenario, client, 100 * MS);
     uint64_t granted = node_at(scenario, 0)->cache_leases.granted;
     acquire(client, "far/", CAIRN_KEEP_DIRECTORY);
-    run(scenario, 2 * SECOND_US);
+    run(scenario, 10 * SECOND_US);
     check(scenario,
           acquire(client, "far/", CAIRN_KEEP_DIRECTORY) == ERR_UNAVAILABLE &&
               node_at(scenario, 0)->cache_leases.granted == granted,
-          "leases: a distant client takes none");
+          "leases: a client 100 ms away takes none");
     core_cache_close(client->cache);
+}
+
+static void stay_distant(struct scenario *scenario)
+{
+    struct client *client = &scenario->distant;
+    open_distant(scenario, client, 20 * MS);
+    bool is_filled = hold(scenario, client, "far/", CAIRN_KEEP_DIRECTORY) && fill(client, "far/0");
+    put(scenario, &scenario->writer, "far/0", 0);
+    check(scenario,
+          is_filled && !client->entry.name && hold(scenario, client, "far/", CAIRN_KEEP_DIRECTORY),
+          "leases: a client 20 ms away takes one, and keeps it after a recall");
+    put(scenario, &scenario->writer, "far/", 14);
+    run(scenario, QUICK_US);
+    check(scenario, acquire(client, "far/", CAIRN_KEEP_DIRECTORY) == ERR_UNAVAILABLE,
+          "leases: it returns it after fewer recalls than a near client");
+    core_cache_end(client->cache, caller_now_us(&client->caller));
+    caller_rouse(&client->caller);
+    run(scenario, 2 * QUICK_US);
+}
+
+/* Looks up the directory homes/N as a mount does, and caches it. */
+static bool enter_home(struct scenario *scenario, struct client *client, int number)
+{
+    char name[32];
+    snprintf(name, sizeof name, "homes/%d", number);
+    while (core_cache_acquire_name(client->cache, span_of_string(name), true, NULL, NULL,
+                                   caller_now_us(&client->caller)) == CAIRN_KEEP_WAIT) {
+        caller_rouse(&client->caller);
+        run(scenario, MS);
+    }
+    return fill(client, name);
+}
+
+/* Each client's directory gets a new time, as after a create. Returns the number of recalls. */
+static uint64_t touch_homes(struct scenario *scenario)
+{
+    uint64_t before = count_recalls(scenario);
+    for (int i = 0; i < HOMES; i++) {
+        char marker[32];
+        snprintf(marker, sizeof marker, "homes/%d/", i);
+        change(scenario, &scenario->crowd[i].caller, CAIRN_SETATTR, marker);
+        enter_home(scenario, &scenario->crowd[i], i);
+    }
+    return count_recalls(scenario) - before;
+}
+
+static void work_at_home(struct scenario *scenario)
+{
+    struct client *crowd = scenario->crowd;
+    int cached = 0;
+    for (int i = 0; i < HOMES; i++) {
+        char marker[32];
+        snprintf(marker, sizeof marker, "homes/%d/", i);
+        put(scenario, &scenario->writer, marker, 0);
+    }
+    for (int i = 0; i < HOMES; i++) {
+        enter_home(scenario, &crowd[i], i);
+    }
+    uint64_t first = touch_homes(scenario), second = touch_homes(scenario);
+    for (int i = 0; i < HOMES; i++) {
+        cached += is_cached(&crowd[i], &crowd[i].entry);
+    }
+    check(scenario, first < HOMES && second == 0 && cached == HOMES,
+          "leases: 70 clients cache their own directories, and cause each other no recalls");
+    struct client *last = &crowd[HOMES - 1];
+    check(scenario,
+          change(scenario, &scenario->writer, CAIRN_DELETE, "homes/69/") && !last->entry.name,
+          "leases: a name lease is recalled for its marker");
+    run(scenario, CACHE_LEASE_WAIT_US + QUICK_US); /* until the delete is reported as settled */
+    bool is_filled = enter_home(scenario, last, HOMES - 1);
+    put(scenario, &scenario->writer, "homes/69", 0);
+    check(scenario, is_filled && !last->entry.name, "leases: and for its own key");
+    for (int i = 0; i < HOMES; i++) {
+        core_cache_forget(crowd[i].cache, &crowd[i].entry);
+        crowd[i].drops = 0;
+    }
 }
 
 static void crowd_one_directory(struct scenario *scenario)
@@ -324,6 +407,7 @@ static void crowd_one_directory(struct scenario *scenario)
         end_puts(&greetings[i]);
     }
     mem_free(greetings);
+    work_at_home(scenario);
     for (int i = 0; i < CROWD; i++) {
         acquire(&crowd[i], "crowd/", CAIRN_KEEP_DIRECTORY);
         run(scenario, MS);
@@ -487,6 +571,7 @@ void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
     unpack_a_tree(scenario);
     write_elsewhere(scenario);
     change_attributes(scenario);
+    stay_remote(scenario);
     stay_distant(scenario);
     crowd_one_directory(scenario);
     stop_a_holder(scenario);
@@ -494,7 +579,8 @@ void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
     revoke_rights(scenario);
 
     struct caller *callers[] = { &scenario->writer, &scenario->holder.caller,
-                                 &scenario->distant.caller, &scenario->crowd[0].caller };
+                                 &scenario->remote.caller, &scenario->distant.caller,
+                                 &scenario->crowd[0].caller };
     for (size_t i = 0; i < sizeof callers / sizeof callers[0]; i++) {
         caller_kill(callers[i]);
     }
