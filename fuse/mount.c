@@ -120,6 +120,51 @@ static int check_nodes(struct cairn *cairn)
     return status != 0 ? status : result;
 }
 
+struct first_answer {
+    int status;
+    unsigned waiting;
+};
+
+static void first_answered(void *arg, struct cairn_result *result)
+{
+    struct first_answer *first = arg;
+    bool is_open = first->status > 0 || cairn_error(first->status)->is_retryable;
+    first->status = is_open ? result->status : first->status;
+    first->waiting--;
+}
+
+/* Reads keys in several partitions, and returns the first status that is no outage, if there is
+ * one. A mount of all keys is of use while some partitions are lost. */
+static int read_any_partition(struct cairn *cairn)
+{
+    enum { KEYS = 8 };
+    struct first_answer first = { .status = 1 };
+    uint64_t ids[KEYS];
+    unsigned count = 0;
+    for (; count < KEYS; count++) {
+        char key[] = { '/', (char)('0' + count) };
+        struct cairn_request request = { .verb = CAIRN_GET_META,
+                                         .key = key,
+                                         .key_size = count > 0 ? 2 : 1 };
+        int status = cairn_submit(cairn, &request, first_answered, &first, &ids[count]);
+        if (status != 0) {
+            first.status = status;
+            break;
+        }
+        first.waiting++;
+    }
+    while (first.waiting > 0) {
+        for (; count > 0 && first.status <= 0 && !cairn_error(first.status)->is_retryable;
+             count--) {
+            cairn_cancel(cairn, ids[count - 1]);
+        }
+        poll(&(struct pollfd){ .fd = cairn_fd(cairn), .events = POLLIN }, 1,
+             cairn_timeout_ms(cairn));
+        cairn_step(cairn);
+    }
+    return first.status;
+}
+
 /* One linearizable read: a mount that can't be served is not made. Returns 0 or the exit code. */
 static int connect_cluster(struct daemon *daemon, struct cairn **out)
 {
@@ -147,7 +192,8 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         .key_size = mapping->prefix_size > 0 ? mapping->prefix_size : 1,
     };
     struct cairn_result result = { 0 };
-    status = cairn_call(*out, &request, &result);
+    bool needs_one_key = mapping->prefix_size > 0 || daemon->options.reads_stale;
+    status = needs_one_key ? cairn_call(*out, &request, &result) : read_any_partition(*out);
     cairn_result_free(&result);
     if (daemon->options.reads_stale && cairn_error(status)->is_retryable) {
         daemon->starts_stale = true;

@@ -36,7 +36,7 @@ const char mount_options_usage[] =
     "                   its owner (default: CAIRN_TOKEN_FILE, CAIRN_TOKEN)\n"
     "  -o noac          cache nothing. By default names, attributes and small files are cached\n"
     "                   under leases, which the cluster recalls before a change\n"
-    "  -o ac            cache even if the round trip to the nodes is over 5 ms\n"
+    "  -o ac            cache at any distance, even if that slows other hosts' writes\n"
     "  -o stale         without a majority, stay readable: the mount becomes read-only and\n"
     "                   reads from any replica, which may be out of date\n"
     "  -o inplace       truncate files in place, as a disk does (default: a rewritten file "

@@ -7,6 +7,7 @@
 
 #include "name_cache.h"
 #include "fuse/inode/meta.h"
+#include "lost.h"
 #include "values.h"
 
 enum { CACHE_CHANGED_SLOTS = 4096 };
@@ -53,6 +54,7 @@ struct cache {
     size_t count, count_max;
     bool is_own_batch; /* the current drops are for a write of this mount */
     struct values values;
+    struct lost lost;
     /* grant.c */
     struct list negatives;
     size_t negative_count;
@@ -60,7 +62,7 @@ struct cache {
     /* refill.c */
     struct list marker_writes;
     /* prefetch.c */
-    struct trail listed, missed, read;
+    struct trail listed, missed, read, looked_up;
     bool is_reading_directory, is_reading_values;
 };
 
@@ -77,6 +79,11 @@ struct span cache_directory_of(struct span name);
 struct cache_entry *cache_entry_find(struct cache *cache, struct span name);
 /* Returns a turn for a read in the directory that is about to be sent, or 0 without a lease. */
 uint64_t cache_turn(struct cache *cache, struct span directory);
+/* The same for the lookup of one name; see file_access_acquire_name. If that has to wait and `done`
+ * is not NULL, it sets *wait. Then call it again from `done`. */
+uint64_t cache_turn_for_name(struct cache *cache, struct span name, bool is_directory,
+                             void (*done)(void *arg, int error), void *arg,
+                             struct cache_wait **wait);
 /* Caches what was learned after `turn`; `flags` is 0 or CAIRN_KEEP_WRITTEN. NULL: not cached. */
 struct cache_entry *cache_fill(struct cache *cache, struct span name,
                                const struct cache_name *state, uint64_t turn, unsigned flags);
@@ -115,6 +122,8 @@ struct cache_wait *prefetch_tree(struct cache *cache, struct span directory, boo
                                  void (*done)(void *arg, int error), void *arg);
 /* A name in a leased directory has to be looked up in the cluster. */
 void prefetch_directory(struct cache *cache, const struct mapping_path *path, struct span name);
+/* The same name may be a directory on a path that goes on. `is_first`: its own lease is new. */
+void prefetch_lease(struct cache *cache, struct span name, bool is_first);
 /* A file has to be read from the cluster. */
 void prefetch_values(struct cache *cache, struct span key);
 

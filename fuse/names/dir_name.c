@@ -184,6 +184,7 @@ void op_find_name(struct op *op, struct name *name, op_step step)
     name->step = step;
     name->attempts = name->rereads = 0;
     name->is_reread = false;
+    name->found.needs_proof = op->locked[0] != 0;
     find(op, name);
 }
 
@@ -199,7 +200,8 @@ bool name_guess(struct name *name, struct mount *mount)
         return false;
     }
     const struct cairn_meta *cached = cache_record(mount->cache, target->key, target->key_size);
-    if (cached != NULL && (inode == NULL || cached->version != inode->meta.version)) {
+    if (cached != NULL ? inode == NULL || cached->version != inode->meta.version
+                       : cache_may_presume(mount->cache)) {
         return false;
     }
     found->has_value = inode != NULL;

@@ -73,6 +73,7 @@ struct cache *cache_new(struct mount *mount)
     list_init(&cache->negatives);
     list_init(&cache->marker_writes);
     values_init(&cache->values);
+    lost_init(&cache->lost, mount);
     return cache;
 }
 
@@ -101,6 +102,16 @@ size_t cache_count(const struct cache *cache)
 bool cache_is_enabled(const struct cache *cache)
 {
     return cache->keep != NULL;
+}
+
+void cache_tick(struct cache *cache, uint64_t now_us)
+{
+    lost_tick(&cache->lost, now_us);
+}
+
+bool cache_may_presume(const struct cache *cache)
+{
+    return cache->lost.count > 0;
 }
 
 void cache_end(struct cache *cache)
@@ -278,6 +289,10 @@ struct cache_wait *cache_lease(struct cache *cache, struct span directory,
     if (cache->first_turn == 0) {
         return NULL;
     }
+    if (cache->lost.count > 0) { /* the wait would be in vain */
+        cairn_keep_acquire(cache->keep, directory.data, directory.size, scope, NULL, NULL);
+        return NULL;
+    }
     struct cache_wait *wait = cache_wait_new(done, arg);
     if (cairn_keep_acquire(cache->keep, directory.data, directory.size, scope, cache_wait_end,
                            wait) == CAIRN_KEEP_WAIT) {
@@ -292,7 +307,28 @@ uint64_t cache_turn(struct cache *cache, struct span directory)
     bool is_leased = cache->first_turn != 0 &&
                      cairn_keep_acquire(cache->keep, directory.data, directory.size,
                                         CAIRN_KEEP_DIRECTORY, NULL, NULL) == CAIRN_KEEP_HELD;
-    return is_leased ? cairn_keep_turn(cache->keep) : 0;
+    /* While partitions are lost, a lease may be valid for the others. cache_fill checks that. */
+    bool is_worth_trying = cache->first_turn != 0 && cache->lost.count > 0;
+    return is_leased || is_worth_trying ? cairn_keep_turn(cache->keep) : 0;
+}
+
+uint64_t cache_turn_for_name(struct cache *cache, struct span name, bool is_directory,
+                             void (*done)(void *arg, int error), void *arg,
+                             struct cache_wait **wait)
+{
+    if (cache->first_turn == 0) {
+        return 0;
+    }
+    struct cache_wait *mine =
+        done != NULL && cache->lost.count == 0 ? cache_wait_new(done, arg) : NULL;
+    int status = file_access_acquire_name(cache->keep, name.data, name.size, is_directory,
+                                          mine != NULL ? cache_wait_end : NULL, mine);
+    if (status == CAIRN_KEEP_WAIT) {
+        *wait = mine;
+    } else {
+        free(mine);
+    }
+    return status == CAIRN_KEEP_HELD ? cairn_keep_turn(cache->keep) : 0;
 }
 
 /* C5 */

@@ -31,6 +31,9 @@ size_t cache_count(const struct cache *cache);
 bool cache_is_enabled(const struct cache *cache);
 /* While reads may be stale, the cache takes nothing in. */
 void cache_suspend(struct cache *cache, bool is_suspended);
+void cache_tick(struct cache *cache, uint64_t now_us);
+/* Whether partitions are lost, so that a name which is not cached may only be presumed a file. */
+bool cache_may_presume(const struct cache *cache);
 /* Returns all leases. Call it after the unmount. */
 void cache_end(struct cache *cache);
 

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "client/file_access.h"
 #include "fuse/sys/host.h"
 
 enum {
@@ -264,6 +265,20 @@ void prefetch_directory(struct cache *cache, const struct mapping_path *path, st
     CHECK(scan->dir != NULL); /* a name in it has a key */
     cache->is_reading_directory = true;
     dir_seek(scan->dir, 0, directory_read, scan);
+}
+
+/* --- Paths: the lease for the next component is acquired during the lookup of this one */
+
+void prefetch_lease(struct cache *cache, struct span name, bool is_first)
+{
+    struct span directory = cache_directory_of(name);
+    struct trail *trail = &cache->looked_up;
+    bool is_descent = trail_is_within(trail, directory) && trail->size == directory.size;
+    trail_extend(trail, name, false);
+    trail->key[trail->size++] = '/';
+    if (is_first || is_descent) {
+        file_access_acquire_ahead(cache->keep, trail->key, trail->size);
+    }
 }
 
 /* --- Values: a program that reads files in the order of a listing gets the next ones in a batch */

@@ -8,6 +8,15 @@
  * A path is a directory if anything lies below it, else a file if the key exists. A key that ends
  * in '/' and carries the directory flag is a marker and no file.
  *
+ * While partitions are lost (lost.c), the others are asked first. That settles two cases:
+ *
+ * R1  A marker or a key below the name proves a directory. Its marker's partition must be up,
+ *     because the marker has the directory's permissions.
+ * R2  A key with nothing below it in those partitions is presumed to be a file. That is not cached,
+ *     and no name is changed on the strength of it.
+ *
+ * Every other case waits for all partitions, so an absent name is never presumed.
+ *
  * Who may read only some prefixes finds the folders above them, in which he sees the way down; any other path is refused. */
 #include "resolve.h"
 
@@ -17,6 +26,8 @@
 #include "cache_private.h"
 #include "fuse/inode/meta.h"
 #include "fuse/op/errors.h"
+
+enum { LEASE_WAITS_MAX = 2 }; /* for the directory's lease, and then for the name's */
 
 /* --- Probe */
 
@@ -74,7 +85,11 @@ void probe_start(struct probe *probe, struct cairn *cairn, const void *prefix, s
     probe->done = done;
     probe->arg = arg;
     probe->scan = NULL;
-    probe_read(probe, cairn_scan_open(cairn, &options, &probe->scan));
+    int status = cairn_scan_open(cairn, &options, &probe->scan);
+    if (status == 0 && probe->lost != NULL) {
+        lost_skip(probe->lost, probe->scan);
+    }
+    probe_read(probe, status);
 }
 
 void probe_cancel(struct probe *probe)
@@ -123,6 +138,54 @@ static void find_kind(struct resolve *resolve)
     }
 }
 
+/* The prefix of the keys below the name, which is also its marker's key. */
+static struct span own_prefix(struct resolve *resolve)
+{
+    size_t size = mapping_directory_prefix(&resolve->target);
+    return span_of(resolve->target.key, size);
+}
+
+static bool is_own_key_lost(const struct resolve *resolve)
+{
+    return resolve->probe.lost != NULL &&
+           lost_has_key(resolve->probe.lost,
+                        span_of(resolve->target.key, resolve->target.key_size));
+}
+
+/* Whether the answers of the partitions that are not lost will do. Limits what is cached of
+ * them. */
+static bool settle_without_lost(struct resolve *resolve)
+{
+    const struct lost *lost = resolve->probe.lost;
+    bool lacks_key = is_own_key_lost(resolve);
+    if (resolve->lost_generation != lost->generation) {
+        return false;
+    }
+    if (!resolve->has_below) { /* R2 */
+        resolve->turn = 0;
+        return resolve->has_value && !resolve->needs_proof && !resolve->expects_directory;
+    }
+    bool needs_contents = !resolve->expects_directory && !resolve->is_kind_enough;
+    if (lost_has_key(lost, own_prefix(resolve)) || /* R1 */
+        (needs_contents && (lacks_key || !resolve->has_more))) {
+        return false;
+    }
+    resolve->is_partial = lacks_key;
+    resolve->turn = lacks_key && !resolve->has_marker ? 0 : resolve->turn;
+    return true;
+}
+
+static void ask_both(struct resolve *resolve);
+
+static void forget_answers(struct resolve *resolve)
+{
+    resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
+    resolve->has_unflagged_marker = resolve->is_denied = resolve->is_allowed = false;
+    resolve->is_restarting = false;
+    resolve->device = 0;
+    resolve->error = 0;
+}
+
 static void resolve_answered(struct resolve *resolve, int error)
 {
     resolve->is_denied = resolve->is_denied || error == EACCES;
@@ -131,6 +194,13 @@ static void resolve_answered(struct resolve *resolve, int error)
         resolve->error = error;
     }
     if (--resolve->waiting > 0) {
+        return;
+    }
+    list_remove(&resolve->stall.link);
+    if (resolve->is_restarting ||
+        (resolve->error == 0 && resolve->probe.lost != NULL && !settle_without_lost(resolve))) {
+        forget_answers(resolve);
+        ask_both(resolve);
         return;
     }
     find_kind(resolve);
@@ -176,7 +246,8 @@ static void ask_value(struct resolve *resolve, enum cairn_verb verb, cairn_done 
         .consistency = resolve->snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
         .snapshot = resolve->snapshot,
     };
-    if (request.key_size == 0 || resolve->target.kind == MAPPING_PIECE) {
+    if (request.key_size == 0 || resolve->target.kind == MAPPING_PIECE ||
+        is_own_key_lost(resolve)) {
         resolve_answered(resolve, 0);
         return;
     }
@@ -247,8 +318,44 @@ static void ask_below(struct resolve *resolve)
                 below_answered, resolve);
 }
 
+static void cancel_both(struct resolve *resolve)
+{
+    if (resolve->request_id != 0) {
+        cairn_cancel(resolve->cache->cairn, resolve->request_id);
+    }
+    probe_cancel(&resolve->probe); /* last, because it may end the whole */
+}
+
+static void restart(struct lost_wait *stall)
+{
+    struct resolve *resolve = container_of(stall, struct resolve, stall);
+    resolve->is_restarting = true;
+    cancel_both(resolve);
+}
+
+static bool may_lack_partitions(const struct resolve *resolve)
+{
+    return resolve->snapshot == NULL && resolve->target.kind == MAPPING_PLAIN &&
+           resolve->target.key_size < CAIRN_KEY_BYTES_MAX;
+}
+
+/* Each set of lost partitions gets one attempt without them. */
+static bool skips_lost(const struct resolve *resolve)
+{
+    const struct lost *lost = &resolve->cache->lost;
+    return may_lack_partitions(resolve) && lost->count > 0 &&
+           resolve->lost_generation != lost->generation;
+}
+
 static void ask_both(struct resolve *resolve)
 {
+    struct lost *lost = &resolve->cache->lost;
+    resolve->probe.lost = skips_lost(resolve) ? lost : NULL;
+    resolve->lost_generation = lost->generation;
+    if (may_lack_partitions(resolve)) {
+        resolve->stall = (struct lost_wait){ .prefix = own_prefix(resolve), .restart = restart };
+        lost_watch(lost, &resolve->stall);
+    }
     resolve->waiting = 2;
     ask_value(resolve, CAIRN_GET_META, record_answered);
     ask_below(resolve);
@@ -282,7 +389,7 @@ static void look(struct resolve *resolve)
 {
     const struct mapping_target *target = &resolve->target;
     resolve->waiting = 1;
-    if (target->kind != MAPPING_PLAIN ||
+    if (target->kind != MAPPING_PLAIN || skips_lost(resolve) ||
         cairn_look(resolve->cache->cairn, target->key, target->key_size, looked, resolve,
                    &resolve->looking) != 0) {
         ask_both(resolve);
@@ -360,13 +467,6 @@ static bool is_settled(struct resolve *resolve, int error)
     return answer_from_cache(resolve);
 }
 
-/* The prefix of the keys below the name, which is also its marker's key. */
-static struct span own_prefix(struct resolve *resolve)
-{
-    size_t size = mapping_directory_prefix(&resolve->target);
-    return span_of(resolve->target.key, size);
-}
-
 static void own_directory_leased(void *arg, int error)
 {
     struct resolve *resolve = arg;
@@ -388,27 +488,10 @@ static void lease_own_directory(struct resolve *resolve)
     }
 }
 
-static void parent_leased(void *arg, int error)
-{
-    struct resolve *resolve = arg;
-    struct span name = cache_name_of(&resolve->target);
-    if (is_settled(resolve, error)) {
-        return;
-    }
-    resolve->turn = cache_turn(resolve->cache, cache_directory_of(name));
-    if (resolve->turn == 0 && resolve->expects_directory) {
-        lease_own_directory(resolve);
-        return;
-    }
-    if (resolve->turn != 0 && cache_find(resolve->cache, &resolve->target) == NULL) {
-        prefetch_directory(resolve->cache, &resolve->path, name);
-    }
-    look(resolve);
-}
-
 static void lease(void *arg, int error)
 {
     struct resolve *resolve = arg;
+    struct cache *cache = resolve->cache;
     struct span name = cache_name_of(&resolve->target);
     if (is_settled(resolve, error)) {
         return;
@@ -417,11 +500,23 @@ static void lease(void *arg, int error)
         lease_own_directory(resolve);
         return;
     }
-    resolve->wait = cache_lease(resolve->cache, cache_directory_of(name), CAIRN_KEEP_DIRECTORY,
-                                parent_leased, resolve);
-    if (resolve->wait == NULL) {
-        parent_leased(resolve, 0);
+    resolve->turn = cache_turn_for_name(cache, name, resolve->expects_directory,
+                                        resolve->lease_waits < LEASE_WAITS_MAX ? lease : NULL,
+                                        resolve, &resolve->wait);
+    if (resolve->wait != NULL) {
+        resolve->lease_waits++;
+        return;
     }
+    if (resolve->turn == 0 && resolve->expects_directory) {
+        lease_own_directory(resolve);
+        return;
+    }
+    if (resolve->turn != 0 && cache->lost.count == 0 &&
+        cache_find(cache, &resolve->target) == NULL) {
+        prefetch_directory(cache, &resolve->path, name);
+        prefetch_lease(cache, name, resolve->lease_waits > 0);
+    }
+    look(resolve);
 }
 
 void resolve_start(struct resolve *resolve, struct cache *cache, void (*done)(void *arg, int error),
@@ -430,15 +525,15 @@ void resolve_start(struct resolve *resolve, struct cache *cache, void (*done)(vo
     resolve->cache = cache;
     resolve->wait = NULL;
     resolve->turn = 0;
-    resolve->is_partial = resolve->has_unflagged_marker = false;
+    resolve->is_partial = false;
     resolve->kind = RESOLVE_NONE;
-    resolve->has_value = resolve->has_below = resolve->has_more = resolve->has_marker = false;
+    forget_answers(resolve);
     resolve->request_id = 0;
     resolve->looking = NULL;
-    resolve->device = 0;
     resolve->probe.scan = NULL;
-    resolve->is_denied = resolve->is_allowed = false;
-    resolve->error = 0;
+    resolve->probe.lost = NULL;
+    resolve->stall = (struct lost_wait){ 0 };
+    resolve->lost_generation = resolve->lease_waits = 0;
     resolve->done = done;
     resolve->arg = arg;
     int status = mapping_path_to_key(cache->mapping, resolve->path.text, resolve->path.size,
@@ -468,15 +563,16 @@ void resolve_cancel(struct resolve *resolve)
         cache_wait_cancel(resolve->wait);
         return;
     }
-    if (resolve->request_id != 0) {
-        cairn_cancel(resolve->cache->cairn, resolve->request_id);
+    list_remove(&resolve->stall.link);
+    resolve->is_restarting = false;
+    if (resolve->probe.lost != NULL) { /* an answer that is on its way must start no new attempt */
+        resolve->error = EINTR;
     }
-    /* Last: either may end the whole. */
     if (resolve->looking != NULL) {
         cairn_look_cancel(resolve->cache->cairn, resolve->looking);
         resolve->looking = NULL;
         resolve_answered(resolve, EINTR);
     } else {
-        probe_cancel(&resolve->probe);
+        cancel_both(resolve);
     }
 }

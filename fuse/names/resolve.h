@@ -8,6 +8,7 @@
 
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
+#include "lost.h"
 
 struct cache;
 struct cache_wait;
@@ -20,6 +21,7 @@ struct probe {
     const struct mapping
         *mapping; /* NULL: every key counts; else those that appear in `directory` */
     const struct cairn_snapshot *snapshot; /* NULL reads the present */
+    struct lost *lost;                     /* if not NULL, the lost partitions are left out */
     const char *directory;
     size_t directory_size;
     size_t wanted, count;
@@ -49,6 +51,7 @@ struct resolve {
      * instead of one for each node. */
     bool expects_directory;
     bool is_kind_enough; /* the same, but the marker is not read first */
+    bool needs_proof;    /* a key alone is not presumed to be a file while partitions are lost */
     /* The answer. */
     enum resolve_kind kind;
     bool has_value; /* the key itself stands there, and isn't a directory's marker */
@@ -64,6 +67,10 @@ struct resolve {
     uint64_t turn; /* 0: the answer is not cached */
     bool is_partial; /* only the marker is read, under a lease on the directory itself */
     bool has_unflagged_marker;
+    unsigned lease_waits;
+    struct lost_wait stall;
+    uint64_t lost_generation; /* of the last attempt without the lost partitions */
+    bool is_restarting;
     struct probe probe;
     uint64_t request_id;
     struct cairn_looking *looking;

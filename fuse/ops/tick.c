@@ -48,6 +48,7 @@ void mount_tick(struct mount *mount)
     op_tick(mount, now_us);
     outage_tick(mount, mount->ops != NULL); /* again, because op_tick resets the next tick */
     revoke_tick(mount, now_us);
+    cache_tick(mount->cache, now_us);
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
     background_tick(mount, now_us);

@@ -174,6 +174,17 @@ void client_read_stale(struct cairn *cairn, bool is_on)
     core_read_stale(cairn->core, is_on);
 }
 
+size_t client_partition_count(struct cairn *cairn)
+{
+    const struct topology *topology = core_topology(cairn->core);
+    return topology ? topology->partition_count - 1 : 0;
+}
+
+size_t client_partition_of(struct cairn *cairn, const void *key, size_t key_size)
+{
+    return topology_locate(core_topology(cairn->core), span_of(key, key_size)) - 1;
+}
+
 const char *client_trouble(struct cairn *cairn)
 {
     return core_trouble(cairn->core);

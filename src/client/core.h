@@ -214,6 +214,8 @@ void core_scan_fold(struct core_scan *scan, size_t prefix_size);
 /* Gives a scan that was just opened, reads values and has no limit, a packed program.
  * Returns 0, ERR_USAGE or ERR_NO_MEMORY. */
 int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_query_order order);
+/* See client_scan_only. */
+void core_scan_only(struct core_scan *scan, bool (*wants)(void *arg, size_t partition), void *arg);
 /* Returns NULL for a scan without a query. See scan/scan_query.h. */
 struct scan_query *core_scan_query(const struct core_scan *scan);
 /* 1 and *entry, 0 at the end, ERR_BUSY when a page is missing, or why the scan failed. */

@@ -1,6 +1,6 @@
 /* For programs that report an outage, or read through it, while their requests are still waiting.
  *
- * The mount and the command line use them. client.c implements the functions. */
+ * The mount and the command line use them. client.c and scan/client_scan.c implement them. */
 #ifndef CLIENT_TROUBLE_H
 #define CLIENT_TROUBLE_H
 
@@ -13,5 +13,14 @@ const char *client_trouble(struct cairn *cairn);
 /* While this is on, the handle's CAIRN_LINEARIZABLE gets and scans are sent as CAIRN_STALE, including
  * the retries of those that are waiting, and cairn_look is unavailable. */
 void client_read_stale(struct cairn *cairn, bool is_on);
+
+/* The number of partitions, or 0 while it is unknown. They are numbered from 0. */
+size_t client_partition_count(struct cairn *cairn);
+/* Returns the key's partition. Their number must be known. */
+size_t client_partition_of(struct cairn *cairn, const void *key, size_t key_size);
+/* Limits a scan that was just opened to the partitions for which `wants` returns true in a later
+ * step. */
+void client_scan_only(struct cairn_scan *scan, bool (*wants)(void *arg, size_t partition),
+                      void *arg);
 
 #endif

@@ -764,6 +764,22 @@ void client_read_stale(struct cairn *cairn, bool is_on)
     /* there is only one copy */
 }
 
+size_t client_partition_count(struct cairn *cairn)
+{
+    return 0; /* so none is ever taken for lost, and the next two are never called */
+}
+
+size_t client_partition_of(struct cairn *cairn, const void *key, size_t key_size)
+{
+    abort();
+}
+
+void client_scan_only(struct cairn_scan *scan, bool (*wants)(void *arg, size_t partition),
+                      void *arg)
+{
+    abort();
+}
+
 int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capacity_done done,
                           void *arg)
 {
@@ -1627,6 +1643,17 @@ void cairn_keep_end(struct cairn_keep *keep)
 
 int cairn_keep_acquire(struct cairn_keep *keep, const void *folder, size_t folder_size,
                        enum cairn_keep_scope scope, void (*done)(void *arg), void *arg)
+{
+    abort();
+}
+
+int file_access_acquire_name(struct cairn_keep *keep, const void *name, size_t name_size,
+                             bool is_directory, void (*done)(void *arg), void *arg)
+{
+    abort();
+}
+
+void file_access_acquire_ahead(struct cairn_keep *keep, const void *directory, size_t size)
 {
     abort();
 }

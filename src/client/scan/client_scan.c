@@ -9,6 +9,7 @@
 #include "client/cursor.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_query.h"
+#include "client/trouble.h"
 #include "wire/scan_page.h"
 
 struct cairn_scan {
@@ -92,6 +93,15 @@ static int scan_open(struct client_cursor *base, const void *given, uint64_t now
         scan->get.max_staleness_ms = options->max_staleness_ms;
     }
     return 0;
+}
+
+void client_scan_only(struct cairn_scan *scan, bool (*wants)(void *arg, size_t partition),
+                      void *arg)
+{
+    core_scan_only(scan->scan, wants, arg);
+    if (scan->rest) {
+        core_scan_only(scan->rest, wants, arg);
+    }
 }
 
 static void name_purged_key(const struct cairn_scan *scan)

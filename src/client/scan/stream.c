@@ -102,6 +102,8 @@ struct core_scan {
     uint32_t page_entries;
     uint64_t signature; /* of the partitions that the sources were built for */
     uint32_t sample;    /* partitions wanted, 0: all */
+    bool (*wants)(void *arg, size_t partition); /* NULL: all */
+    void *wants_arg;
     struct timer timer; /* waiting for a topology */
     bool is_round_open;
     struct quorum_round round;
@@ -484,10 +486,12 @@ static void scan_build(struct core_scan *scan)
         is_over = is_over || !range_after_key(&from);
     }
     if (!is_over) {
+        size_t wanted = 0;
         for (size_t i = 0; i < count; i++) {
-            groups[i] = core->topology->partitions[i + 1].group;
+            groups[wanted] = core->topology->partitions[i + 1].group;
+            wanted += !scan->wants || scan->wants(scan->wants_arg, i);
         }
-        sources_deal(scan, groups, scan_draw(scan, groups, count), buf_span(&from), to);
+        sources_deal(scan, groups, scan_draw(scan, groups, wanted), buf_span(&from), to);
     }
     round_begin(scan);
     mem_free(groups);
@@ -1166,6 +1170,13 @@ int core_scan_set_query(struct core_scan *scan, struct span packed, enum cairn_q
     scan->is_unordered = order != CAIRN_IN_ORDER && !scan->is_reverse;
     return scan_query_new(packed, scan->is_unordered && order == CAIRN_GATHERED,
                           scan->cursor.core->gate, &scan->query);
+}
+
+void core_scan_only(struct core_scan *scan, bool (*wants)(void *arg, size_t partition), void *arg)
+{
+    CHECK(!scan->is_built && !scan->query);
+    scan->wants = wants;
+    scan->wants_arg = arg;
 }
 
 void core_scan_fold(struct core_scan *scan, size_t prefix_size)
