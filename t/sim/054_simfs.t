@@ -28,6 +28,7 @@ passes('the scripted races', '--seed', 99);
 passes('open files follow their model', '--seed', $_) for 5, 15, 35, 45;
 passes('also with -o inplace', '--seed', $_) for 25, 125;
 passes('published trees are complete with -o writeback', '--seed', $_) for 20, 40, 60;
+passes('lost partitions give no wrong answer', qw(--bias lost --first 1 --seeds 6));
 
 my $out = passes('fixed seeds have no violation', '--first', 1000, '--seeds', $ENV{SIMFS_SEEDS} // 24);
 like($out, qr/^determinism: [1-9]/m, 'one of them runs twice, with the same trace');

@@ -45,6 +45,19 @@ static struct run *the_run;
 
 /* --- What a run is like */
 
+/* Two of five nodes are out of reach most of the time, beside the faults that were drawn. */
+static void lose_partitions(struct run *run)
+{
+    struct world *world = run->world;
+    run->is_scripted = run->checks_files = run->is_calm = false;
+    world->bias = BIAS_LOST;
+    world->node_count = 5;
+    world->replicas = 3;
+    world->may_strike[FAULT_ABSENCE] = true;
+    world->fault_interval_us /= 3;
+    world->trouble_us += world->options->fault_seconds ? 0 : 6 * SECOND_US;
+}
+
 /* Leases need a short round trip, and runs are short to keep them cheap. */
 static void run_bend(struct world *world)
 {
@@ -77,6 +90,9 @@ static void run_bend(struct world *world)
     world->fault_interval_us = (uint32_t)random_between(shape, SECOND_US, 4 * SECOND_US);
     world->bias = BIAS_NONE;
     world->node_count = world->replicas = random_one_in(shape, 8) ? 1 : 3;
+    if (options->bias == BIAS_LOST) {
+        lose_partitions(run);
+    }
     world->victim = 0;
     world->partitions = LIMIT_PARTITIONS_MIN;
     world->segment_bytes = 1 << 20;

@@ -5,7 +5,8 @@
  * Name N has two keys: its own, "kept/N" or the marker "kept/N/", and the inner key "kept/N/x". A
  * client caches the outer name, often together with what is below it, and the inner name. It fills
  * its cache from reads, from scans that make directories complete, and from the replies to its own
- * writes. It uses directory leases, tree leases and the calls of 0.1.0 side by side.
+ * writes. It uses directory leases, tree leases and the calls of 0.1.0 side by side, and with the
+ * bias `lost` also name leases.
  *
  * Each client also has a simulated kernel cache. The kernel gets an entry for the time that the
  * lease had left, drops it some time after an invalidation, and keeps serving it while the client
@@ -70,6 +71,7 @@ struct keeper {
     struct caller *caller;
     struct core_cache *keep; /* NULL until first used */
     bool is_exempt;          /* its own writes are not recalled */
+    bool takes_names;        /* it soon finds its directory contended, and then leases names */
     bool has_ended;
     bool is_batch_gone;    /* the kernel has dropped all entries of the current batch */
     uint32_t tree_percent; /* of its acquisitions */
@@ -417,6 +419,8 @@ static void open_keeper(struct keeper *keeper, struct session *session)
     CHECK(status == 0);
     uint32_t recalls_max = random_percent(random, 25) ? 16 : 100000;
     uint32_t idle_max = random_percent(random, 25) ? (uint32_t)random_below(random, 20) : 8192;
+    keeper->takes_names = workload->config.takes_name_leases && random_percent(random, 40);
+    recalls_max = keeper->takes_names ? (uint32_t)random_between(random, 1, 4) : recalls_max;
     core_cache_tune(keeper->keep, recalls_max, idle_max);
     schedule_add(workload->schedule, &keeper->look, workload->schedule->now_us + LOOK_US);
 }
@@ -508,6 +512,10 @@ static void begin_read(struct session *session, uint32_t key)
     if (asking->is_released) {
         asking->turn = core_cache_begin(keeper->keep, &keeper->copies[key].kept, name,
                                         caller_now_us(session->caller));
+    } else if (keeper->takes_names) {
+        core_cache_acquire_name(keeper->keep, name, true, on_acquired, NULL,
+                                caller_now_us(session->caller));
+        asking->turn = core_cache_turn(keeper->keep);
     } else {
         acquire(keeper, cache_lease_parent(name));
         asking->turn = core_cache_turn(keeper->keep);

@@ -117,9 +117,10 @@ static const char *const fault_names[FAULT_COUNT] = {
 const char *world_bias_name(enum world_bias bias)
 {
     static const char *const names[BIAS_COUNT] = {
-        "none",    "reigns",    "leaders", "images", "scans",   "disks",  "cutoff",  "logs",
-        "txns",    "snapshots", "watches", "expiry", "chunks",  "kept",   "looks",   "restarts",
-        "members", "handovers", "leaps",   "pins",   "rejoins", "ranges", "history", "rowlocks"
+        "none",    "reigns", "leaders",   "images",  "scans",     "disks",  "cutoff",
+        "logs",    "txns",   "snapshots", "watches", "expiry",    "chunks", "kept",
+        "lost",    "looks",  "restarts",  "members", "handovers", "leaps",  "pins",
+        "rejoins", "ranges", "history",   "rowlocks"
     };
     return names[bias];
 }

@@ -61,6 +61,7 @@ enum world_bias {
     BIAS_EXPIRY, /* by option, and in some runs beside others: keys that end, while leaders fall and one clock is hours off, or nodes start again */
     BIAS_CHUNKS, /* by option, and in some runs beside others: puts go as large values, of small chunks */
     BIAS_KEPT, /* by option, and in some runs beside others: what clients keep, while leaders fall, nodes start again and clocks drift */
+    BIAS_LOST, /* by option only: client caches, while two of five nodes are out of reach */
     BIAS_LOOKS,    /* by option only: nothing but looks at folders, with the faults of any run */
     BIAS_RESTARTS, /* by option only: all nodes restart soon after a flush, and watches must go on */
     BIAS_MEMBERS, /* by option only: a node always comes and goes, while others are absent, replaced or upgraded */

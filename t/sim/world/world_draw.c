@@ -242,6 +242,18 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix = 1u << WORKLOAD_KEPT;
         world->fault_interval_us = (uint32_t)random_between(draw, 200000, 3 * SECOND_US);
         return;
+    case BIAS_LOST:
+        allow_only(world, random_u64(draw) & (1ULL << FAULT_PAUSE | 1ULL << FAULT_RESTART |
+                                              1ULL << FAULT_BREAK | 1ULL << FAULT_CLOCK_DRIFT));
+        world->may_strike[FAULT_ABSENCE] = true;
+        world->node_count = 5;
+        world->replicas = 3;
+        world->mix = 1U << WORKLOAD_KEPT;
+        world->fault_interval_us = (uint32_t)random_between(draw, 500000, 2ULL * SECOND_US);
+        if (!world->options->fault_seconds) {
+            world->trouble_us = random_between(draw, 8, 16) * SECOND_US;
+        }
+        return;
     case BIAS_CHUNKS:
         world->mix = 0;
         for (uint64_t left = random_between(draw, 1, 3); left > 0; left--) {
@@ -517,6 +529,7 @@ static void init_workload(struct world *world)
         .scans_large = world->scans_large,
         .lease_percent = world->lease_percent,
         .snapshot_percent = world->snapshot_percent,
+        .takes_name_leases = world->bias == BIAS_LOST,
         .has_older_builds = !is_known,
         .judges_lives = judges_lives(world),
         .judges_early = judges_early(world),

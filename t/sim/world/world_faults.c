@@ -176,6 +176,38 @@ static bool strike_absence(struct world *world)
     return true;
 }
 
+/* Takes two nodes away, so that the partitions with a replica on both have no majority. The nodes
+ * crash, or are cut off from the others, together with some clients. Or they are hidden only from
+ * some clients, whose leases then lack a majority in partitions that still take writes. */
+static bool strike_pair(struct world *world)
+{
+    struct random *random = &world->nemesis;
+    struct world_node *pair[] = { world_draw_node(world), world_draw_node(world) };
+    if (pair[0] == pair[1] || schedule_is_waiting(&world->heal_links)) {
+        return false;
+    }
+    enum { CRASHED, SPLIT, HIDDEN, WAYS } way = random_below(random, WAYS);
+    uint64_t for_us = random_between(random, 2ULL * SECOND_US, 7ULL * SECOND_US);
+    uint64_t spared = random_u64(random) & random_u64(random) & UINT64_MAX << world->machine_count;
+    spared |= 1ULL << pair[0]->number | 1ULL << pair[1]->number;
+    spared |= way == HIDDEN ? (1ULL << world->machine_count) - 1 : 0;
+    for (int i = 0; i < 2; i++) {
+        LOG_INFO(&world->logger, "world: %s is %s for %lu us", pair[i]->name,
+                 way == CRASHED ? "down" : (way == SPLIT ? "split off" : "hidden"), for_us);
+        if (way == CRASHED && !pair[i]->env->is_dead) {
+            world_end_process(pair[i], ENV_SIM_CRASH);
+            pair[i]->is_absent = true;
+            world_boot_later(pair[i], for_us);
+        }
+        for (uint32_t other = 0; other < NETWORK_MACHINES_MAX && way != CRASHED; other++) {
+            network_block(&world->network, pair[i]->number, other, !(spared >> other & 1));
+            network_block(&world->network, other, pair[i]->number, !(spared >> other & 1));
+        }
+    }
+    schedule_add(&world->schedule, &world->heal_links, world->schedule.now_us + for_us);
+    return true;
+}
+
 static bool strike_pause(struct world *world)
 {
     struct world_node *node = world_draw_node(world);
@@ -452,7 +484,7 @@ static bool strike(struct world *world, enum world_fault fault)
     case FAULT_SLOW_FLUSH:
         return strike_slow_flush(world);
     case FAULT_ABSENCE:
-        return strike_absence(world);
+        return world->bias == BIAS_LOST ? strike_pair(world) : strike_absence(world);
     case FAULT_RESTART:
         return strike_restart(world);
     case FAULT_PAUSE:
