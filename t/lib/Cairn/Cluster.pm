@@ -10,7 +10,8 @@ package Cairn::Cluster;
 #
 # Nodes are counted from 1. Options of new: nodes (3), args (more options for every cairnd), standalone, folder (kept by the caller),
 # start (1; 0: the caller starts), network (a Cairn::Network: each node in its own namespace), shims (1: each node under t/lib/shim.c,
-# see the methods clock_offset, disk_delay and store_hangs), delay (the round trip of every link in ms, which may be 0; see the method delay).
+# see the methods clock_offset, disk_delay and store_hangs), delay (the round trip of every link in ms, which may be 0; see the method delay),
+# relay (the program that delays them, if it is not in BUILD).
 use strict;
 use warnings;
 use Carp;
@@ -133,7 +134,7 @@ sub new {
     $self->{shims} = $options{shims};
     $self->{ports} = [free_ports($count)];
     push @clusters, $self;
-    $self->start_relay($options{delay}) if defined $options{delay};
+    $self->start_relay(@options{qw(delay relay)}) if defined $options{delay};
     if ($options{start} // 1) {
         $self->start($_) for 1 .. $count;
         $self->wait_ready;
@@ -143,8 +144,8 @@ sub new {
 
 # Puts bench/relay.c in front of every node. The nodes' addresses are then the relay's.
 sub start_relay {
-    my ($self, $ms) = @_;
-    my $program = abs_path($ENV{BUILD} // 'build') . '/bench/relay';
+    my ($self, $ms, $program) = @_;
+    $program //= abs_path($ENV{BUILD} // 'build') . '/bench/relay';
     -x $program or croak "$program is not built: make $program";
     $self->{back_ports} = [free_ports($self->{count})];
     $self->delay($ms);
