@@ -65,11 +65,11 @@ sub mount_rows {
     my ($run, $site) = @_;
     my $mount = mount($site);
     my @names = map {"new$_"} 1 .. ($run->{smoke} ? 5 : 100);
-    my @rows  = (
-        row('mount: create, write and close',
-            median_ms(sub { write_bytes($mount->path(@_), 'x') eq '1' }, @names)),
-        row('mount: cached read', median_ms(sub { read_bytes($mount->path(@_)) eq 'x' }, @names)),
-    );
+    my @rows  = row('mount: create, write and close',
+        median_ms(sub { write_bytes($mount->path(@_), 'x') eq '1' }, @names));
+    read_bytes($mount->path($_)) for @names;
+    push @rows, row('mount: cached read',
+        median_ms(sub { read_bytes($mount->path(@_)) eq 'x' }, @names));
     $mount->unmount;
     $mount = mount($site, 'noac');
     push @rows, row('mount, `-o noac`: lookup of an absent name',

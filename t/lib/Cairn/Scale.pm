@@ -19,8 +19,9 @@ our @EXPORT_OK = qw(counter in_parallel make_tree make_homes recalls_per_file lo
 sub counter {
     my ($cluster, @names) = @_;
     return sum0 map {
-        my %status = ($cluster->cairn('-o', 'json', 'status', "n$_"))[1] =~ /"(\w+)":\s*(\d+)/g;
-        map { $status{$_} // die "a node reports no $_\n" } @names;
+        my (undef, $json, $errors) = $cluster->cairn(qw(--timeout 50s -o json status), "n$_");
+        my %status = $json =~ /"(\w+)":\s*(\d+)/g;
+        map { $status{$_} // die "a node reports no $_: $errors\n" } @names;
     } grep { $cluster->is_running($_) } $cluster->nodes;
 }
 
