@@ -56,7 +56,7 @@ struct cache_name {
     uint64_t filled;     /* the latest turn of its entries */
     uint64_t drop_id;    /* of its last drop */
     uint64_t complete;   /* the turn of its directory's listing; 0: not complete */
-    uint64_t incomplete; /* the latest `exists` of its freed children */
+    uint64_t incomplete; /* when one of its freed children may last have appeared */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
     uint32_t entry_count; /* of its children */
     uint16_t size;
@@ -176,6 +176,14 @@ static struct cache_name *directory_of(struct core_cache *cache, struct span pat
                : NULL;
 }
 
+/* Returns the last turn at which the name may have come to exist. A change sets `exists` when it
+ * opens, but a listing that begins before it closes may still miss the name. */
+static uint64_t last_may_appear(const struct cache_name *name)
+{
+    return later(later(name->exists, name->written),
+                 later(name->changed[STAMP_SELF], name->changed[STAMP_ADDED]));
+}
+
 static void prune(struct leases *leases)
 {
     struct core_cache *cache = cache_of(leases);
@@ -193,7 +201,7 @@ static void prune(struct leases *leases)
         }
         if (name->exists != 0) { /* K3 */
             parent->complete = 0;
-            parent->incomplete = later(parent->incomplete, name->exists);
+            parent->incomplete = later(parent->incomplete, last_may_appear(name));
         }
         CHECK(!name->entries && list_is_empty(&name->children)); /* K6 */
         list_remove(&name->idle);

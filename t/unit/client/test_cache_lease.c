@@ -319,6 +319,18 @@ static void a_complete_directory_answers_absent_names(void **state)
     assert_false(complete("a/", turn));
 }
 
+static void a_forgotten_name_voids_a_listing_that_overlapped_its_change(void **state)
+{
+    recall(0, CACHE_LEASE_ADDS, "a/new");
+    uint64_t turn = core_cache_turn(cache); /* the listing may come before the commit */
+    settle();
+    core_cache_tune(cache, 16, 0);
+    pass(1100);
+    assert_false(complete("a/", turn));
+    assert_false(is_absent("a/new"));
+    assert_true(complete("a/", core_cache_turn(cache)));
+}
+
 static void a_prefix_recalls_a_tree(void **state)
 {
     acquire("t/", CAIRN_KEEP_TREE);
@@ -475,6 +487,7 @@ int main(void)
         TEST(entries_survive_one_break_at_a_time),
         TEST(a_mute_bars_only_what_it_could_hide),
         TEST(a_complete_directory_answers_absent_names),
+        TEST(a_forgotten_name_voids_a_listing_that_overlapped_its_change),
         TEST(a_prefix_recalls_a_tree),
         TEST(a_marker_is_covered_by_its_own_directory),
         TEST(a_contended_lease_is_returned_for_ever_longer),
