@@ -30,7 +30,10 @@ note scalar(@up) . ' of ' . @files . ' files are reachable';
 
 sub unreadable { my ($mount) = @_; return [grep { read_bytes($mount->path($_)) ne $_ } @up] }
 is_deeply(unreadable($patient), [], 'a mount reads every reachable file');
-like($patient->log_text, qr/some partitions do not answer/, 'and logs the loss');
+ok(wait_until('the log line', sub {
+    unreadable($patient);    # the first reads may have come before its leases ended
+    return $patient->log_text =~ /some partitions do not answer/;
+}), 'and logs the loss');
 is_deeply(unreadable(mount($_)), [], "so does a new one with $_") for 'timeout=60s', 'noac,timeout=60s';
 
 my $directory = $up[0] =~ s{/f\d+$}{}r;
