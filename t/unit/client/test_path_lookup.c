@@ -144,6 +144,91 @@ static void what_is_forgotten_does_not_call_back(void **state)
     fake_free(fake);
 }
 
+/* --- Confirmation by the client. Node 0 leads all groups, and finds a key below in group 1. */
+
+enum story {
+    ALL_FOLLOW,
+    ONE_IS_SILENT,
+    TWO_ARE_SILENT,
+    FOLLOWERS_ARE_NO_VOTERS,
+    FIRST_GROUP_HAS_MOVED, /* to node 1, which finds nothing there; node 0 does not know */
+};
+
+static int answer_with_terms(struct fake *fake, int node, const struct frame *frame)
+{
+    static uint64_t voters[] = { 1, 2, 3 };
+    enum story story = (enum story)fake->rule_state;
+    if (frame->verb != VERB_LOOK) {
+        return FAKE_SERVE;
+    }
+    if ((node == 2 && story == ONE_IS_SILENT) || (node > 0 && story == TWO_ARE_SILENT)) {
+        return FAKE_DROP;
+    }
+    Cairn__V1__ReplicaTerm replicas[FAKE_PARTITIONS], *pointers[FAKE_PARTITIONS];
+    uint8_t groups[8] = { 0 };
+    for (uint32_t group = 1; group <= FAKE_PARTITIONS; group++) {
+        Cairn__V1__ReplicaTerm *replica = pointers[group - 1] = &replicas[group - 1];
+        bool has_moved = story == FIRST_GROUP_HAS_MOVED && group == 1 && node > 0;
+        cairn__v1__replica_term__init(replica);
+        replica->group = group;
+        replica->term = has_moved ? 2 : 1;
+        replica->replica = voters[node] + (node > 0 && story == FOLLOWERS_ARE_NO_VOTERS ? 10 : 0);
+        if (node == (has_moved ? 1 : 0)) {
+            replica->voters = voters;
+            replica->n_voters = FAKE_NODES;
+            groups[group / 8] |= (uint8_t)(1 << group % 8);
+        }
+    }
+    Cairn__V1__ReplicaTerms terms = CAIRN__V1__REPLICA_TERMS__INIT;
+    terms.node_id = fake->topology->nodes[node].id;
+    terms.version = 1 + (story > TWO_ARE_SILENT ? story : 0);
+    terms.replicas = pointers;
+    terms.n_replicas = FAKE_PARTITIONS;
+    Cairn__V1__LookResponse response = CAIRN__V1__LOOK_RESPONSE__INIT;
+    response.groups = (ProtobufCBinaryData){ sizeof groups, groups };
+    response.has_more = node == 0;
+    response.more_group = node == 0;
+    response.terms = &terms;
+    uint64_t link = 0;
+    while (!fake->links[link].is_open || fake->links[link].node != node) {
+        link++;
+    }
+    fake_answer(fake, link, frame, 0, 0, &response.base, span_of(NULL, 0));
+    return FAKE_DROP;
+}
+
+/* Returns the status of a lookup that follows one which all nodes have confirmed. */
+static int look_in(enum story story)
+{
+    struct fake *fake = fake_new();
+    fake->topology->feature_level = LEVEL_0_3;
+    assert_int_equal(fake_put(fake, "file", "1"), 0);
+    fake->rule = answer_with_terms;
+    fake->rule_state = ALL_FOLLOW;
+    assert_int_equal(look(fake, "name").status, 0);
+    fake->rule_state = (int)story;
+    struct looked looked = look(fake, "name");
+    assert_true(looked.status != 0 || looked.found.has_more);
+    fake_free(fake);
+    return looked.status;
+}
+
+static void a_majority_of_voters_must_answer_in_the_round(void **state)
+{
+    (void)state;
+    assert_int_equal(look_in(ALL_FOLLOW), 0);
+    assert_int_equal(look_in(ONE_IS_SILENT), 0);
+    assert_int_equal(look_in(TWO_ARE_SILENT), CAIRN_UNAVAILABLE);
+    assert_int_equal(look_in(FOLLOWERS_ARE_NO_VOTERS), CAIRN_UNAVAILABLE);
+}
+
+/* Node 0 has stopped searching at group 1, so its other groups may have keys below. */
+static void a_deposed_primary_proves_nothing(void **state)
+{
+    (void)state;
+    assert_int_equal(look_in(FIRST_GROUP_HAS_MOVED), CAIRN_UNAVAILABLE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -152,6 +237,8 @@ int main(void)
         cmocka_unit_test(a_refusal_or_silence_is_not_certain),
         cmocka_unit_test(it_goes_on_without_a_node_that_leads_nothing),
         cmocka_unit_test(what_is_forgotten_does_not_call_back),
+        cmocka_unit_test(a_majority_of_voters_must_answer_in_the_round),
+        cmocka_unit_test(a_deposed_primary_proves_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
