@@ -40,6 +40,7 @@ sub key_rows {
         my ($name, @options) = @$_;
         my $found = decode_json(output_of($run, @bench, @options));
         die "$name: requests failed\n" if grep {$_} values %{ $found->{errors} };
+        die "$name: no request was answered\n" if !$found->{ops} && !$run->{smoke};
         row($name, number($found->{latency_us}{p50} / 1000));
     } ['put', '--preload'], ['get', qw(--read-share 1)], ['transaction on two keys', qw(--txn-keys 2)];
 }
