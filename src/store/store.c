@@ -1204,6 +1204,7 @@ void store_close(struct store *store)
     store_jobs_detach(store);
     store_images_detach(store);
     store_scrub_detach(store);
+    store_directories_close(store);
     store_stages_free(store);
     store_removals_free(store);
     store_flush_close(store);
@@ -1223,7 +1224,6 @@ void store_close(struct store *store)
     }
     store_snapshots_fini(store);
     changes_free(store->changes);
-    directory_index_fini(&store->folders.index);
     generation_free(store->active);
     generation_free(store->frozen);
     generation_free(store->released);

@@ -273,8 +273,8 @@ void store_replica_is_late(struct store_replica *replica, bool is_late);
 
 /* From now on it is noted which replicas of the store of this one may have keys below which folder. groups: above the number of each. */
 void store_directories_want(struct store_replica *replica, uint32_t groups);
-/* Goes on with the keys that were there before, if that is due: to be called now and then. True: something was read, so the turn must end. */
-bool store_directories_step(struct store *store);
+/* Goes on with the keys that were there before, if that is due: to be called now and then. It never waits for the disk. */
+void store_directories_step(struct store *store);
 /* Takes out of `groups` (a bit for each group number, `words` × 64 of them) those whose replicas here certainly have no key that begins with `folder`,
  * which ends in '/'. */
 void store_find_directory(const struct store_replica *replica, struct span folder, uint64_t *groups, size_t words);

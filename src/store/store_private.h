@@ -228,6 +228,14 @@ struct store_map {
 };
 
 /* store_directories.c */
+enum directory_layer { DIRECTORY_LAYER_ACTIVE, DIRECTORY_LAYER_FROZEN, DIRECTORY_LAYER_LMDB };
+
+struct directory_place {
+    size_t bytes_left; /* that may still be walked in this tick */
+    size_t key_size;   /* of the last key walked in the layer; 0: none */
+    uint8_t key[LIMIT_KEY_BYTES];
+};
+
 struct store_directories {
     struct directory_index index; /* without rows: nobody has asked for it */
     uint32_t groups;
@@ -235,8 +243,9 @@ struct store_directories {
     uint64_t vain;
     bool has_unknown;             /* perhaps */
     struct store_replica *walked; /* NULL: none */
-    size_t from_size;             /* where the walk goes on */
-    uint8_t from[LIMIT_KEY_BYTES];
+    enum directory_layer layer;
+    struct directory_place place;
+    struct directory_job *step; /* NULL: no job is under way */
 };
 
 struct store {
@@ -316,6 +325,8 @@ static inline struct span span_of_val(MDB_val val)
 
 /* The replica's content is another one, or it is going. */
 void store_directories_forget(struct store_replica *replica);
+/* Call it after store_jobs_detach. */
+void store_directories_close(struct store *store);
 
 /* --- store.c */
 
@@ -788,6 +799,7 @@ int store_state_verify(MDB_txn *txn, MDB_dbi dbi, const struct store_name *name,
 
 /* --- store_scrub.c */
 
+bool store_directories_use(const struct store *store, const struct store_name *name);
 bool store_scrub_uses(const struct store *store, const struct store_name *name);
 /* Ends it when the store is closed. After store_jobs_detach. */
 void store_scrub_detach(struct store *store);
