@@ -183,6 +183,15 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "slow log"
 
+      - alert: CairnNetworkSlow
+        expr: cairn_network_slow == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The network of {{ $labels.instance }} is much slower than that of the other nodes"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "slow network"
+
       - alert: CairnWritesWaitForFlush
         expr: avg_over_time(cairn_flush_awaited[5m]) > 0.2
         for: 5m

@@ -324,6 +324,19 @@ tests:
           - { labels: '{alertname="CairnDiskSlow", instance="flush"}', value: 1 }
           - { labels: '{alertname="CairnDiskSlow", instance="log"}', value: 1 }
 
+  - name: CairnNetworkSlow
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_network_slow{instance="far"}', values: 1x10 }
+      - { series: 'cairn_network_slow{instance="good"}', values: 1 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="CairnNetworkSlow", instance="far"}', value: 1 }
+
   - name: CairnWritesWaitForFlush
     interval: 1m
     input_series:

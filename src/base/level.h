@@ -33,7 +33,8 @@ enum {
     LEVEL_PROMISE = 11, /* cache leases: VERB_PROMISE, VERB_HOLD */
     LEVEL_LOOK = 12, /* path lookups: VERB_LOOK */
     LEVEL_0_2 = 13, /* release 0.2.0; from here on, each release adds at most one level */
-    /* Also labels in the author of a write (base/author.h), and CONDITION_APPEND. */
+    /* Also labels in the author of a write (base/author.h), CONDITION_APPEND, VERB_VALIDATE with
+     * CONSISTENCY_TENTATIVE, and the timing fields of Raft frames (peer/distance.h). */
     LEVEL_0_3 = 14, /* row locks: VERB_ROW_LOCK, BATCH_IF_LOCKED, TXN_LOCKS_HELD */
     LEVEL_KNOWN = LEVEL_0_3 + FORMAT_STEP,
 };

@@ -339,6 +339,8 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "flush_awaited", "waits for a flush", "if this lasts, check its disk" },
         { "disk_slow", "slow log", "check its disk; other nodes lead its partitions" },
         { "flush_slow", "slow flushes", "check its disk; other nodes lead its partitions" },
+        { "network_slow", "slow network",
+          "check its links to the other nodes; they lead its partitions" },
     };
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
         if (cluster_number(counters, flags[i].counter) > 0) {

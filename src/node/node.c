@@ -6,6 +6,7 @@
  * proposes, sends, applies and answers, read rounds are asked, and one frame leaves per peer; but see send_frames. And the tick,
  * which does what no event asks for. Also here: how a node ends, and what its links carry. */
 #include "base/check.h"
+#include "base/level.h"
 #include "node/node_private.h"
 
 enum {
@@ -229,6 +230,7 @@ static void on_raft_frame(void *ctx, struct peer_link *link, const struct frame 
     bool round_answered;
     link->heard_us = env_now_us(node->env);
     node->now_ms = link->heard_us / 1000;
+    distance_hear(&link->peer.distance, frame->request_id, frame->deadline_ms, link->heard_us);
     if (frame->trace_id != 0) {
         node_hear_clock(node, link, frame->trace_id);
     }
@@ -335,11 +337,13 @@ static void send_frames(struct node *node, uint64_t now_us)
         node->may_hold && log_in_flight(node->log) >= HOLD_RECORDS && now_us - held_us < HOLD_US;
     node->held_us = 0;
     node_tell_clock(node);
+    uint64_t timing_us = node->groups.topology->feature_level >= LEVEL_0_3 ? now_us : 0;
     for (size_t i = 0; i < node->links.count; i++) {
         struct peer *peer = &node->links.items[i]->peer;
         if (may_hold && peer_may_wait(peer)) {
             node->held_us = held_us;
         } else {
+            peer->own_now_us = timing_us;
             peer_flush(peer, node->groups.topology->epoch, node->hlc.time, node->changes);
         }
     }
@@ -469,8 +473,8 @@ static void look_at_disks(struct node *node)
             .log_us = u32_at_most(log_us),
             .flush_us = u32_at_most(flush_us),
             /* Who stops should lead as little: else the others hand back what it has handed over. */
-            .is_slow =
-                slow_disk_is_unfit(&node->disks) || node->is_stopping || node->host.is_data_lost,
+            .is_slow = slow_disk_is_unfit(&node->disks) || node->network.is_slow ||
+                       node->is_stopping || node->host.is_data_lost,
         };
     }
 }
@@ -576,6 +580,9 @@ static void node_tick(struct env_timer *timer)
         }
         data_watch_tick(node->data_watch);
         node_look_at_budget(node);
+        if (node->ticks % NODE_TELL_TICKS == 0) {
+            slow_network_tick(&node->network, &node->links);
+        }
         look_at_disks(node);
         node_check_clocks(node);
         expire_keys(node);

@@ -149,6 +149,8 @@ void node_count(void *ctx, struct counters *out)
     out->log_latency_us = log_latency_us(node->log);
     out->data_directory_lost = node->host.is_data_lost;
     out->disk_slow = node->disks.log.is_slow;
+    out->network_slow = node->network.is_slow;
+    out->round_trip_us = node->links.distance_us;
     out->flush_slow = node->disks.flush.is_slow;
     out->clock_offset_ms = (uint64_t)llabs(node->clocks.off_us) / 1000;
     out->clock_wrong = node->clocks.own.is_wrong;

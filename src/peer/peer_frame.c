@@ -340,6 +340,10 @@ static bool pack_and_send(struct peer *peer, size_t first, size_t last, size_t r
     struct frame frame = {
         .type = FRAME_RAFT, .trace_id = peer->own_wall_us, .epoch = epoch, .time = time
     };
+    if (peer->own_now_us != 0) {
+        frame.request_id = distance_stamp(&peer->distance, peer->own_now_us);
+        frame.deadline_ms = peer->distance.opinion;
+    }
     return conn_try_send_pieces(peer->conn, &frame, pieces, entry_count + 1);
 }
 

@@ -1,5 +1,5 @@
 /* Raft between nodes: one frame per peer per loop turn carries the messages of all groups as fixed records. The frame's trace id is what the
- * sender's wall clock shows, µs since 1970, 0 = not told.
+ * sender's wall clock shows, µs since 1970, 0 = not told. Its request id is the timing field of distance.h, and its deadline the sender's opinion of the link.
  *
  * Payload of a FRAME_RAFT:
  *
@@ -10,7 +10,7 @@
  *       20    4 entry count (of all messages)
  *       24    8 changes: the sender's count of them (raft.h, raft_config) as the frame leaves
  *       32    4 what a batch of the sender's log takes, µs, 0 = not known
- *       36    4 1: the sender's disk is slow or full (node/monitor/slow_disk.h), or it is stopping
+ *       36    4 1: the sender's disk is slow or full (node/monitor/slow_disk.h), its network is slow, or it is stopping
  *       40    4 what a flush of the sender's store takes, µs, 0 = not known
  *       44    4 beat count
  *       48    8 stamp: the sender's monotonic clock when it made the first of the beats, ms
@@ -34,6 +34,7 @@
 #define PEER_PEER_FRAME_H
 
 #include "base/mem.h"
+#include "peer/distance.h"
 #include "raft/raft.h"
 #include "wire/conn.h"
 
@@ -84,6 +85,8 @@ struct peer {
     uint64_t frames_sent, messages_sent;
     uint64_t own_wall_us; /* what the own wall clock shows as frames leave, 0: they don't tell */
     bool owes_clock;      /* send a frame even if it is empty, to report own_wall_us */
+    uint64_t own_now_us;  /* the monotonic time as frames leave; 0: they carry no timing */
+    struct distance distance;
     struct peer_disk {
         uint32_t log_us, flush_us; /* 0: not known */
         bool is_slow;

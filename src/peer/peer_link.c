@@ -191,6 +191,7 @@ uint64_t peer_links_patience_us(const struct peer_links *links)
 void peer_link_open(struct peer_link *link)
 {
     round_trip_cancel(&link->round_trip);
+    link->peer.distance.stamp = 0; /* it may be from an earlier process */
     peer_up(&link->peer, link->conn);
     link->peer.owes_clock = true;
     link->notice.hash = 0;

@@ -116,6 +116,7 @@ struct peer_links {
     struct logger *logger;
     const struct hlc *hlc; /* the node's hybrid logical clock */
     uint64_t silence_us;   /* a running peer is never silent for this long */
+    uint32_t distance_us;  /* set by the owner: the median round trip of the links; 0: not known */
     const struct peer_link_events *events;
     void *ctx;
     size_t count;

@@ -6,10 +6,10 @@
 #include "base/hash.h"
 
 enum {
-    PATIENCE_US =
-        /* How long an answered round waits for the rounds sent with it, and how long an unanswered
-         * round delays the next one. */
-        5 * 1000,
+    /* See patience_us. The minimum allows for the peer's event loop and scheduler. */
+    PATIENCE_ROUND_TRIPS = 3,
+    PATIENCE_LEAST_US = 5 * 1000,
+    PATIENCE_MOST_US = 500 * 1000,
     LOST_US = 1000 * 1000, /* after this a round counts as lost and is repeated */
 };
 
@@ -34,7 +34,7 @@ struct read_round {
     bool is_useful;   /* it covers a group that no earlier slot covers */
     bool is_for_all;  /* read_index_all is waiting for the answer */
     bool is_answered; /* answered, and waiting for the other peers' rounds */
-    bool is_late; /* the last round took over PATIENCE_US: do not wait for the next */
+    bool is_late; /* the last round took over patience_us: do not wait for the next */
 };
 
 void read_index_want(struct read_index *reads, const struct replica *replica)
@@ -52,12 +52,20 @@ void read_index_all(struct read_index *reads, struct read_all *read)
     reads->wake(reads->ctx);
 }
 
+/* Returns how long an answered round waits for the rounds sent with it, and how long an unanswered
+ * round delays the next one. It follows the median link, so a peer is late only by comparison. */
+static uint64_t patience_us(const struct read_index *reads)
+{
+    uint64_t us = (uint64_t)reads->links->distance_us * PATIENCE_ROUND_TRIPS;
+    return us < PATIENCE_LEAST_US ? PATIENCE_LEAST_US : us < PATIENCE_MOST_US ? us : PATIENCE_MOST_US;
+}
+
 /* Whether a round has been sent and is not overdue yet. */
 static bool is_in_flight(const struct read_index *reads, size_t slot, uint64_t now_us)
 {
     const struct peer *peer = &reads->links->items[slot]->peer;
     return peer->conn && !peer_round_is_free(peer) &&
-           now_us - reads->rounds[slot].asked_us < PATIENCE_US;
+           now_us - reads->rounds[slot].asked_us < patience_us(reads);
 }
 
 /* Whether the peer is connected but silent. A hung or unreachable peer keeps its connection for a
@@ -66,6 +74,13 @@ static bool is_silent(const struct read_index *reads, size_t slot, uint64_t now_
 {
     const struct peer_link *link = reads->links->items[slot];
     return link->peer.conn && now_us - link->heard_us >= reads->links->silence_us;
+}
+
+/* Whether the peer is asked only if the others are not a majority. */
+static bool is_last_resort(const struct read_index *reads, size_t slot, uint64_t now_us)
+{
+    return reads->links->items[slot]->peer.distance.opinion > DISTANCE_NEAR ||
+           is_silent(reads, slot, now_us);
 }
 
 static void observe(struct read_index *reads, const struct replica *replica)
@@ -188,12 +203,12 @@ void read_index_answered(struct read_index *reads, const struct peer_link *link)
     struct read_round *round = &reads->rounds[link->slot];
     uint64_t now_us = env_now_us(reads->env);
     round->is_answered = true;
-    round->is_late = now_us - round->asked_us >= PATIENCE_US;
+    round->is_late = now_us - round->asked_us >= patience_us(reads);
     end_for_all(reads, round, link->peer.changes == round->ride_changes);
     for (size_t i = 0; i < reads->links->count; i++) {
         if (!reads->rounds[i].is_late && is_in_flight(reads, i, now_us)) {
             if (reads->delay_timer.due_us == 0) {
-                env_timer_start(reads->env, &reads->delay_timer, PATIENCE_US);
+                env_timer_start(reads->env, &reads->delay_timer, patience_us(reads));
             }
             return;
         }
@@ -376,8 +391,8 @@ static void begin_all(struct read_index *reads)
 
 /* Starts a round for the groups whose reads are waiting. Each group asks only as many peers as it
  * needs for a majority, and the peers take turns. No round starts while another is in flight, so
- * reads that arrive meanwhile share the next one. If a peer does not answer within PATIENCE_US, the
- * others are asked. Silent peers are asked last, and only if the others are not a majority. */
+ * reads that arrive meanwhile share the next one. If a peer does not answer within patience_us, the
+ * others are asked. Silent and distant peers are asked last. */
 void read_index_ask(struct read_index *reads)
 {
     if (reads->all_awaited > 0) {
@@ -400,7 +415,7 @@ void read_index_ask(struct read_index *reads)
         size_t slot = (reads->next_asked + i) % count;
         struct peer_link *link = reads->links->items[slot];
         struct read_round *round = &reads->rounds[slot];
-        if (is_silent(reads, slot, now_us) != (i >= count)) {
+        if (is_last_resort(reads, slot, now_us) != (i >= count)) {
             continue;
         }
         if (link->peer.conn && now_us - round->asked_us >= LOST_US) {

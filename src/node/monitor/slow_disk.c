@@ -35,7 +35,7 @@ static const struct line log_far = { 10, 6 * 1000 }, log_near = { 4, 4 * 1000 };
 static const struct line flush_far = { 4, 2000 * 1000 };
 
 /* Of those that are known; with an even number the lesser of the two in the middle: a node of two may be the slow one, too. */
-static uint64_t median(uint64_t own_us, const uint64_t *others_us, size_t count)
+uint64_t slow_disk_median(uint64_t own_us, const uint64_t *others_us, size_t count)
 {
     uint64_t sorted[LIMIT_NODES + 1];
     size_t known = 0;
@@ -68,8 +68,8 @@ static bool is_stall(struct slow_disk_verdict *verdict, uint64_t now_us, bool lo
     return is_broken && now_us - verdict->stall_us < STALL_US;
 }
 
-static bool judge(struct slow_disk_verdict *verdict, uint64_t now_us, bool looks_slow,
-                  bool is_clearly_well)
+bool slow_disk_judge(struct slow_disk_verdict *verdict, uint64_t now_us, bool looks_slow,
+                     bool is_clearly_well)
 {
     if (is_stall(verdict, now_us, looks_slow)) {
         return false;
@@ -94,18 +94,18 @@ bool slow_disk_look_log(struct slow_disk *disks, uint64_t now_us, uint64_t own_u
                         const uint64_t *others_us, size_t count)
 {
     struct slow_disk_verdict *log = &disks->log;
-    log->middle_us = median(own_us, others_us, count);
-    return judge(log, now_us, exceeds(&log_far, own_us, log->middle_us),
-                 !exceeds(&log_near, own_us, log->middle_us));
+    log->middle_us = slow_disk_median(own_us, others_us, count);
+    return slow_disk_judge(log, now_us, exceeds(&log_far, own_us, log->middle_us),
+                           !exceeds(&log_near, own_us, log->middle_us));
 }
 
 bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, bool is_felt,
                           const uint64_t *others_us, size_t count)
 {
     struct slow_disk_verdict *flush = &disks->flush;
-    flush->middle_us = median(own_us, others_us, count);
+    flush->middle_us = slow_disk_median(own_us, others_us, count);
     bool is_far = exceeds(&flush_far, own_us, flush->middle_us);
-    return judge(flush, now_us, is_felt && is_far, !is_far);
+    return slow_disk_judge(flush, now_us, is_felt && is_far, !is_far);
 }
 
 uint64_t slow_disk_room_wanted(const struct slow_disk *disks, uint64_t now_us)

@@ -44,6 +44,13 @@ bool slow_disk_look_log(struct slow_disk *disks, uint64_t now_us, uint64_t own_u
  * and a flush is under way: nobody is slow whose flush holds up nothing. */
 bool slow_disk_look_flush(struct slow_disk *disks, uint64_t now_us, uint64_t own_us, bool is_felt, const uint64_t *others_us, size_t count);
 
+/* These two also serve slow_network.h. The first returns the lower median of the measures that are
+ * known, or 0. The second updates a verdict with the delays that slow_disk.c describes, and returns
+ * whether is_slow has changed. */
+uint64_t slow_disk_median(uint64_t own_us, const uint64_t *others_us, size_t count);
+bool slow_disk_judge(struct slow_disk_verdict *verdict, uint64_t now_us, bool looks_slow,
+                     bool is_clearly_well);
+
 /* The size of a write that must fit for the node to count as having room. */
 uint64_t slow_disk_room_wanted(const struct slow_disk *disks, uint64_t now_us);
 /* From the tick. `has_room`: a write of that size would be admitted. True: is_full has changed. */
