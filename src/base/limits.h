@@ -96,6 +96,11 @@ enum {
     /* Snapshots that a node holds its part of, and for how long at most. More: ERR_BUSY, unless one was not read from for a while. */
     LIMIT_SNAPSHOTS = 256,
     LIMIT_SNAPSHOT_MS = 10 * 60 * 1000,
+    /* One validation of tentative reads: its keys, its ranges, and the recent changes that a node
+     * compares with them. Beyond any of these it fails, and the client takes a read snapshot. */
+    LIMIT_VALIDATE_KEYS = 1024,
+    LIMIT_VALIDATE_RANGES = 32,
+    LIMIT_VALIDATE_CHANGES = 8192,
     /* Damaged stores that are kept beside the one in use. More: the node refuses to start, the disk needs a look. */
     LIMIT_STORE_ASIDE = 3,
     /* A configuration file. Larger: refused. */

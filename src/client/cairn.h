@@ -439,6 +439,24 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
  * uses the snapshot any more, and before cairn_close. Accepts NULL. */
 void cairn_snapshot_close(struct cairn_snapshot *snapshot);
 
+/* A read snapshot briefly pauses all commits in the cluster. A small read can avoid that with a
+ * *tentative* snapshot: read from it with CAIRN_SNAPSHOT, keep the results, and validate them before
+ * you use them. Only the handle that opened it may read from it, and not with cairn_range_read.
+ * Close it with cairn_snapshot_close.
+ *
+ * cairn_snapshot_tentative blocks only if the handle has not reached the cluster yet. It returns
+ * CAIRN_UNSUPPORTED if a node is older than 0.3.0.
+ *
+ * cairn_snapshot_validate blocks. It returns 0 if all results so far were the state of the cluster
+ * at one instant during the call, and always for other kinds of snapshots. It returns CAIRN_ABORTED
+ * if a key has changed, or if that cannot be ruled out within 2 s; read again from
+ * cairn_snapshot_open then. That is always the result after more than CAIRN_TENTATIVE_KEYS_MAX gets
+ * or 32 separate ranges, and for a range that the user may read only in part. A hard link counts as
+ * one more get. */
+enum { CAIRN_TENTATIVE_KEYS_MAX = 1024 };
+int cairn_snapshot_tentative(struct cairn *cairn, struct cairn_snapshot **out);
+int cairn_snapshot_validate(struct cairn_snapshot *snapshot);
+
 /* The next four functions refer to a snapshot by its id, which is valid in every process. None of
  * them blocks or runs callbacks.
  *

@@ -32,6 +32,9 @@ int client_turn(struct cairn *cairn, const bool *is_done);
  * the hook's error. */
 int client_wait_for(struct cairn *cairn, const bool *is_done, uint64_t id);
 
+/* Waits until the handle knows the topology. timeout_ms 0 uses the handle's timeout. */
+int client_wait_for_topology(struct cairn *cairn, uint32_t timeout_ms);
+
 /* The state that a blocking call waits on, and the callbacks that fill it in. */
 struct client_waiting {
     bool is_done;

@@ -23,6 +23,7 @@
 #include "base/reference.h"
 #include "base/units.h"
 #include "client/core_private.h"
+#include "client/snapshot/tentative.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
 #include "client/read_quorum.h"
@@ -228,6 +229,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->free_flights);
     list_init(&core->asks);
     list_init(&core->asks_done);
+    list_init(&core->tentatives);
     list_init(&core->looks);
     list_init(&core->looks_done);
     list_init(&core->streams);
@@ -260,6 +262,7 @@ void core_close(struct core *core)
     call_cancel_all(core);
     ask_fini(core);
     look_fini(core);
+    tentative_fini(core);
     while (!list_is_empty(&core->finished) || core->calls.count) {
         call_callbacks(core);
         call_cancel_all(core); /* what a callback submitted just now */

@@ -142,11 +142,24 @@ struct cairn_snapshot {
     struct cairn *cairn; /* the public face's */
     uint64_t id;         /* with is_past, the commit time */
     bool is_past;        /* see cairn_snapshot_at */
+    bool is_tentative;   /* see cairn_snapshot_tentative */
 };
 /* done() gets a result whose meta.version is the id. */
 int core_snapshot_open(struct core *core, uint32_t timeout_ms, cairn_done done, void *arg, uint64_t now_us, uint64_t *id);
 /* Leaves with the next step; nobody hears what becomes of it. */
 void core_snapshot_close(struct core *core, uint64_t snapshot, uint64_t now_us);
+
+/* As cairn_snapshot_tentative, for a core that knows the topology. */
+int core_tentative_open(struct core *core, struct cairn_snapshot *out);
+/* As cairn_snapshot_validate. Returns 0 if `done` will be called with the verdict, ERR_ABORTED, or
+ * CORE_VALIDATED if nothing was read. Only one validation of a snapshot may be pending. */
+enum { CORE_VALIDATED = 1 };
+int core_tentative_validate(struct core *core, uint64_t snapshot, void (*done)(void *arg, int status),
+                            void *arg, uint64_t now_us);
+/* Ends a pending validation without its callback. */
+void core_tentative_abandon(struct core *core, uint64_t snapshot);
+/* The same, and frees the snapshot's state. */
+void core_tentative_close(struct core *core, uint64_t snapshot);
 
 /* As cairn_history_submit. `id`, which may be NULL, is for core_cancel and core_abandon. */
 int core_history_submit(struct core *core, const struct cairn_history_request *request,

@@ -149,12 +149,17 @@ static inline bool identity_is_sound(const struct cairn_request *request)
 /* Inside the core, a read from a snapshot of the past has a consistency of its own, as on the
  * wire. */
 enum { CORE_PAST = CAIRN__V1__CONSISTENCY__PAST };
+/* So has a read from a tentative snapshot (snapshot/tentative.h). */
+enum { CORE_TENTATIVE = CAIRN__V1__CONSISTENCY__TENTATIVE };
 #define HISTORY_LEVEL_TEXT "history needs Cairn 0.2.0 or later on all nodes"
 
 static inline uint8_t consistency_of_caller(enum cairn_consistency consistency,
                                             const struct cairn_snapshot *snapshot)
 {
-    return consistency == CAIRN_SNAPSHOT && snapshot->is_past ? CORE_PAST : (uint8_t)consistency;
+    if (consistency != CAIRN_SNAPSHOT) {
+        return (uint8_t)consistency;
+    }
+    return snapshot->is_past ? CORE_PAST : snapshot->is_tentative ? CORE_TENTATIVE : CAIRN_SNAPSHOT;
 }
 
 /* Returns whether a caller's claim, which may be NULL, is well formed. Else sets the last error. */
@@ -295,6 +300,8 @@ void mismatch_note_failure(struct core *core, struct link *link, bool is_foreign
 enum { CORE_TXN = CAIRN_FOLLOW + 1, CORE_OUTCOME, CORE_STAGE, CORE_SNAPSHOT };
 /* Its value is a packed JournalRequest, and its result's value the packed response. */
 enum { CORE_LOG = CORE_SNAPSHOT + 1 };
+/* Its value is a packed ValidateRequest. */
+enum { CORE_VALIDATE = CORE_LOG + 1 };
 /* Set in a staged part's number of pieces if the nodes should prepare that part first. */
 #define STAGE_EARLY (1u << 31)
 
@@ -396,7 +403,8 @@ static inline uint64_t operation_past_time(const struct operation *operation)
 static inline struct cairn_snapshot operation_snapshot(const struct operation *operation)
 {
     return (struct cairn_snapshot){ .id = operation->max_staleness_ms,
-                                    .is_past = operation->consistency == CORE_PAST };
+                                    .is_past = operation->consistency == CORE_PAST,
+                                    .is_tentative = operation->consistency == CORE_TENTATIVE };
 }
 
 /* Returns the claim for further writes on behalf of the operation. It is never NULL, which would
@@ -648,6 +656,8 @@ struct core {
     uint64_t quorum_pause_us, quorum_again_us; /* until then the nodes confirm all reads */
     struct own_rights *own_rights; /* NULL: nobody wants to know */
     struct tickets *tickets;       /* NULL: no internal record has been seen */
+    struct list tentatives;
+    uint64_t last_tentative; /* id */
     struct list streams;
     bool streams_dirty; /* a scan may want a page or have something to say */
     struct list locks;

@@ -118,6 +118,7 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_snapshot VERB_kv
 #define VERB_step VERB_none
 #define VERB_pin VERB_none
+#define VERB_validate VERB_none
 #define VERB_watch VERB_none
 #define VERB_users VERB_none
 #define VERB_raise VERB_none

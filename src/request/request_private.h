@@ -58,6 +58,7 @@ struct operation {
     bool is_control;          /* of a key of the control group: asked by nodes, or by the verb users */
     Cairn__V1__Space space;   /* what the key names */
     bool was_read_here;
+    bool is_tentative;        /* a read that reports its log index in staleness_ms */
     bool guards_xattrs;       /* of a delete: see files/xattr_guard.h */
     Cairn__V1__Consistency consistency; /* of a read; becomes linearizable when the weaker way is barred */
     uint64_t max_staleness_ms;          /* 0: any */
@@ -120,6 +121,7 @@ struct request {
     struct snapshot_opening *opening;
     struct snapshot_round *round;
     struct snapshot_pin *pin;
+    struct validation *validation;
     struct watching *watching;
     struct renewal *renewal;
     struct acquisition *acquisition;
@@ -154,6 +156,7 @@ struct request_peer {
 };
 
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
+extern const struct request_verb verb_validate;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;

@@ -73,6 +73,9 @@ static void read_record(struct operation *operation)
     operation->has_record = operation->status == 0;
     operation->was_read_here = true;
     operation->state = OPERATION_DONE;
+    if (operation->is_tentative) {
+        operation->staleness_ms = store_replica_applied(replica_store(replica)) + 1;
+    }
     if (operation->status != 0 && operation->status != ERR_NOT_FOUND &&
         operation->status != ERR_SNAPSHOT_LOST && !past_is_refusal(operation->status)) {
         LOG_ERROR(host->logger, "part=%u read failed: %s (%s)", operation->group, err.text,

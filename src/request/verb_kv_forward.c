@@ -26,7 +26,8 @@ static Operation *remake_operation(const struct operation *operation, struct rem
     cairn__v1__operation__init(out);
     out->kind = operation->kind;
     out->key = (ProtobufCBinaryData){ operation->key.size, (uint8_t *)operation->key.data };
-    out->consistency = operation->consistency;
+    out->consistency =
+        operation->is_tentative ? CAIRN__V1__CONSISTENCY__TENTATIVE : operation->consistency;
     out->max_staleness_ms = operation->max_staleness_ms;
     out->is_control = operation->is_control;
     out->space = operation->space;

@@ -232,9 +232,15 @@ static bool begin_operation(struct request *request, struct operation *operation
     status = key_status != 0 ? key_status : status;
     if (status == 0 && operation->consistency > CAIRN__V1__CONSISTENCY__SNAPSHOT) {
         bool is_of_key = operation->space == CAIRN__V1__SPACE__KEYS && !operation->is_control;
-        status = kv_is_past_read(operation) && is_of_key
-                     ? past_admit(request, operation->max_staleness_ms)
-                     : ERR_BAD_REQUEST;
+        if (operation->consistency == CAIRN__V1__CONSISTENCY__TENTATIVE && kv_is_read(operation) &&
+            is_of_key) {
+            operation->consistency = CAIRN__V1__CONSISTENCY__LEASE;
+            operation->is_tentative = true;
+        } else {
+            status = kv_is_past_read(operation) && is_of_key
+                         ? past_admit(request, operation->max_staleness_ms)
+                         : ERR_BAD_REQUEST;
+        }
         operation->text = status == ERR_UNSUPPORTED ? past_level_text : NULL;
     }
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {

@@ -319,6 +319,23 @@ bool changes_seek(const struct changes *changes, uint32_t number, uint64_t index
     return true;
 }
 
+bool changes_may_match(const struct changes *changes, uint32_t number, uint64_t index,
+                       bool (*matches)(void *ctx, struct span key), void *ctx)
+{
+    if (number >= changes->group_count || index < changes->groups[number].known_from) {
+        return true;
+    }
+    const struct group_state *group = &changes->groups[number];
+    for (const struct slot *slot = slot_of_group(changes, group, group->last);
+         slot && slot->index > index; slot = slot_of_group(changes, group, slot->before)) {
+        size_t key_at = slot->has_attributes ? sizeof(struct attributes) : 0;
+        if (matches(ctx, span_of(slot->rest + key_at, slot->key_size))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at)
 {
     return group < changes->group_count && changes->groups[group].last > at;

@@ -75,6 +75,10 @@ uint64_t changes_begun(const struct changes *changes);
  * or were never in this ring. */
 bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index, uint32_t ordinal,
                   uint64_t *at);
+/* Whether `matches` is true of the key of one of the group's changes with an index above `index`.
+ * Also returns true if some of those changes are not in the ring. */
+bool changes_may_match(const struct changes *changes, uint32_t group, uint64_t index,
+                       bool (*matches)(void *ctx, struct span key), void *ctx);
 /* Whether the group has a change at or after offset `at`. */
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at);
 /* Returns in *out the first change that remains at or after *at, and advances *at. Its key and

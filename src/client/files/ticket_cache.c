@@ -462,6 +462,22 @@ struct tickets_shown tickets_show(struct core *core, struct link *link,
     };
 }
 
+ProtobufCBinaryData tickets_show_reads(struct core *core, const ProtobufCBinaryData *keys,
+                                       size_t count)
+{
+    struct operation get = { .verb = CAIRN_GET };
+    struct visit visit = { .core = core, .meet = add_ticket };
+    if (!core->tickets) {
+        return (ProtobufCBinaryData){ 0 };
+    }
+    begin_visit(core->tickets);
+    for (size_t i = 0; i < count; i++) {
+        get.key = span_of(keys[i].data, keys[i].len);
+        visit_operation(&visit, &get);
+    }
+    return (ProtobufCBinaryData){ core->tickets->out.size, core->tickets->out.data };
+}
+
 bool tickets_need_one_frame(struct span batch)
 {
     struct batch_item item;

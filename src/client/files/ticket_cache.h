@@ -38,6 +38,10 @@ struct tickets_shown {
 struct tickets_shown tickets_show(struct core *core, struct link *link,
                                   const struct operation *const *operations, size_t count);
 
+/* Like tickets_show, for gets of these keys. If memory is short, some tickets are missing. */
+ProtobufCBinaryData tickets_show_reads(struct core *core, const ProtobufCBinaryData *keys,
+                                       size_t count);
+
 /* Reads the source keys to get the tickets that the operation lacks or, after a denial, to renew
  * all its tickets. Each is tried once per operation. Returns true if the operation now waits for
  * those reads; it is then routed again or finished. */

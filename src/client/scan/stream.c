@@ -42,6 +42,7 @@
 #include "client/cursor.h"
 #include "client/read_quorum.h"
 #include "client/scan/scan_query.h"
+#include "client/snapshot/tentative.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
 
@@ -751,6 +752,19 @@ static void note_queried(struct scan_query *query, const Cairn__V1__ScanResponse
     }
 }
 
+/* Records the part of the range that the source has read so far. A scan that stops early is thus
+ * not affected by changes beyond its last page. */
+static void note_tentative(const struct source *source, const Cairn__V1__ScanResponse *response,
+                           size_t group_count)
+{
+    const struct core_scan *scan = source->scan;
+    bool is_partial = !source->is_done && !scan->is_unordered;
+    const struct buf *from = is_partial && scan->is_reverse ? &source->to : &scan->from;
+    const struct buf *to = is_partial && !scan->is_reverse ? &source->from : &scan->to;
+    tentative_note_page(scan->cursor.core, scan->max_staleness_ms, response, group_count,
+                        buf_span(from), buf_span(to));
+}
+
 static int source_take_page(struct core *core, struct source *source, const struct frame *frame)
 {
     struct arena arena = { .gate = core->gate };
@@ -768,6 +782,7 @@ static int source_take_page(struct core *core, struct source *source, const stru
         return 0;
     }
     bool has_more = frame->flags & FRAME_MORE;
+    size_t group_count = source_asked_groups(source);
     if (status == 0 && response->counted > 0 && !source->scan->shape) {
         status = ERR_PROTOCOL;
     }
@@ -796,6 +811,9 @@ static int source_take_page(struct core *core, struct source *source, const stru
     }
     if (status == 0) {
         note_counted(source->scan, response);
+    }
+    if (status == 0 && (int)source->scan->consistency == CORE_TENTATIVE) {
+        note_tentative(source, response, group_count);
     }
     if (status == 0 && source->scan->query) {
         note_queried(source->scan->query, response, count);

@@ -14,6 +14,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
+#include "client/snapshot/tentative.h"
 #include "wire/attributes_message.h"
 #include "wire/gets_page.h"
 
@@ -273,6 +274,7 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
                                       [CAIRN_SETATTR] = VERB_SETATTR, [CORE_TXN] = VERB_TXN,
                                       [CORE_OUTCOME] = VERB_OUTCOME,  [CORE_STAGE] = VERB_STAGE,
                                       [CORE_SNAPSHOT] = VERB_SNAPSHOT,
+                                      [CORE_VALIDATE] = VERB_VALIDATE,
                                       [CORE_LOG] = VERB_LOG };
     struct flight *flight = link_add_flight(core, link, verbs[operation->verb], 1);
     if (!flight) {
@@ -294,6 +296,7 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
         break;
     case CORE_OUTCOME:
     case CORE_SNAPSHOT:
+    case CORE_VALIDATE:
         frame.message = operation->value;
         link_send_packed(core, link, &frame);
         break;
@@ -553,6 +556,10 @@ static bool operation_answer(struct core *core, struct operation *operation,
     result->meta.version = outcome->version;
     result->meta.time_us = hlc_to_us(outcome->time);
     result->meta.size = outcome->size;
+    if (operation->consistency == CORE_TENTATIVE) {
+        tentative_note_get(core, operation, outcome->staleness_ms);
+        result->staleness_ms = 0;
+    }
     if (outcome->meta) {
         exchange_take_meta(outcome->meta, &result->meta);
         tickets_note_meta(core, operation->key, outcome->meta, operation_past_time(operation));
@@ -848,6 +855,7 @@ static int exchange_read_one(struct core *core, struct flight *flight, const str
         out->value = frame->message;
         return operation->verb == CORE_TXN        ? read_txn(core, operation, frame, out)
                : operation->verb == CORE_SNAPSHOT ? read_snapshot(core, frame, out)
+               : operation->verb == CORE_VALIDATE ? tentative_read_answer(core, frame)
                                                   : 0;
     }
     bool has_version = frame->status == ERR_EXISTS || frame->status == ERR_CONDITION_FAILED;

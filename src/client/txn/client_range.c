@@ -26,8 +26,7 @@ static void on_topology(void *arg, int status, const struct frame *frame)
     waiting->is_done = true;
 }
 
-/* A handle that has only borrowed the snapshot may not know the partitions yet. */
-static int wait_for_topology(struct cairn *cairn, uint32_t timeout_ms)
+int client_wait_for_topology(struct cairn *cairn, uint32_t timeout_ms)
 {
     struct client_waiting waiting = { 0 };
     uint64_t request;
@@ -78,7 +77,8 @@ int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *optio
     struct span from = span_of(options->from, options->from_size);
     struct span to = span_of(options->to, options->to_size);
     struct span prefix = span_of(options->prefix, options->prefix_size);
-    if (options->consistency != CAIRN_SNAPSHOT || !options->snapshot || options->snapshot->is_past) {
+    if (options->consistency != CAIRN_SNAPSHOT || !options->snapshot ||
+        options->snapshot->is_past || options->snapshot->is_tentative) {
         core_set_error(cairn->core, ERR_USAGE,
                        "a range must be read from a read snapshot of the present");
         return ERR_USAGE;
@@ -102,7 +102,8 @@ int cairn_range_read(struct cairn *cairn, const struct cairn_scan_options *optio
                                       .snapshot = options->snapshot,
                                       .timeout_ms = options->timeout_ms };
     struct cairn_scan *scan;
-    int status = wait_for_topology(cairn, options->timeout_ms);
+    /* A handle that has only borrowed the snapshot may not know the partitions yet. */
+    int status = client_wait_for_topology(cairn, options->timeout_ms);
     status = status ? status : cairn_scan_open(cairn, &all, &scan);
     if (status == 0) {
         status = summarize(cairn, scan, from, to, out);

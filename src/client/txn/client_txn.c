@@ -223,7 +223,10 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
 
 void cairn_snapshot_close(struct cairn_snapshot *snapshot)
 {
-    if (!snapshot || snapshot->is_past) {
+    if (snapshot && snapshot->is_tentative) {
+        core_tentative_close(snapshot->cairn->core, snapshot->id);
+    }
+    if (!snapshot || snapshot->is_past || snapshot->is_tentative) {
         mem_free(snapshot);
         return;
     }

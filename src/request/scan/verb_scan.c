@@ -35,6 +35,7 @@
 #include "request/scan/count_page.h"
 #include "request/history/past_read.h"
 #include "request/scan/query_page.h"
+#include "request/scan/scan_origins.h"
 #include "request/replica_terms.h"
 #include "request/request_private.h"
 #include "store/history/store_history.h"
@@ -180,7 +181,7 @@ static void scan_start(struct request *request, const struct frame *frame)
         request_fail_unpack(request);
         return;
     }
-    if (asked->consistency > CAIRN__V1__CONSISTENCY__PAST) {
+    if (asked->consistency > CAIRN__V1__CONSISTENCY__TENTATIVE) {
         request_fail(request, ERR_BAD_REQUEST, "unknown consistency level");
         return;
     }
@@ -340,7 +341,7 @@ static bool forward_parts(struct request *request, struct peer_link *link, size_
     if (is_of_past(scan)) { /* versions tell the absent keys */
         message.meta_only = message.meta_only || message.keys_only;
         message.keys_only = false;
-    } else if (is_linearizable) {
+    } else if (is_linearizable && message.consistency != CAIRN__V1__CONSISTENCY__TENTATIVE) {
         message.consistency = CAIRN__V1__CONSISTENCY__LINEARIZABLE;
     }
     for (size_t i = first; i < scan->part_count; i++) {
@@ -1176,6 +1177,27 @@ static bool report_terms(struct request *request, Cairn__V1__ScanResponse *respo
     return true;
 }
 
+/* Reports where the parts were read. */
+static void add_origins(struct request *request, Cairn__V1__ScanResponse *response)
+{
+    const struct scan *scan = request->scan;
+    bool is_tentative = scan->asked->consistency == CAIRN__V1__CONSISTENCY__TENTATIVE;
+    if ((!is_tentative && scan->page_count == 0) ||
+        !scan_origins_begin(request, scan->part_count, response)) {
+        return;
+    }
+    for (size_t i = 0; i < scan->part_count; i++) {
+        if (scan->parts[i].state == PART_FETCHED) {
+            scan_origins_add_hint(request, scan->parts[i].group, response);
+        } else if (is_tentative) {
+            scan_origins_add_local(find_here(request, scan->parts[i].group), response);
+        }
+    }
+    for (size_t i = 0; is_tentative && i < scan->page_count; i++) {
+        scan_origins_add_fetched(scan->pages[i]->response, scan->pages[i]->group_count, response);
+    }
+}
+
 /* All parts are there: merges and answers. Frees the request then. */
 static void scan_settle(struct request *request)
 {
@@ -1219,6 +1241,7 @@ static void scan_settle(struct request *request)
     if (status < 0) {
         request_fail(request, status, err.text);
     } else {
+        add_origins(request, &response);
         struct blob *page = buf_take_blob(&payload);
         struct conn_piece piece = { blob_span(page), page };
         request_answer(request, 0, status == 1 ? FRAME_MORE : 0, &response.base, &piece, 1);

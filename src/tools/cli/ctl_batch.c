@@ -13,6 +13,7 @@
 enum {
     BATCH_OPERATIONS = 4096, /* of mput, mget and del --prefix, sent at once */
     BATCH_BYTES = 16 << 20,  /* of values, likewise */
+    MGET_KEYS = 64,          /* read at once; few, because the values may be large */
 };
 
 void batch_init(struct batch *batch)
@@ -281,6 +282,41 @@ static void print_found(const struct ctl *ctl, const struct cairn_request *reque
     }
 }
 
+/* With --snapshot, first reads a few keys without a read snapshot, which would pause all commits.
+ * Returns whether the batch now has valid results for all keys; otherwise it is empty. */
+static bool read_validated(struct ctl *ctl, struct batch *batch)
+{
+    struct cairn_snapshot *tentative;
+    if (!ctl_flag(ctl, "snapshot") || ctl_option(ctl, "at") || ctl->argc > MGET_KEYS ||
+        ctl->consistency != CAIRN_LINEARIZABLE) {
+        return false;
+    }
+    int status = cairn_snapshot_tentative(ctl_open(ctl), &tentative);
+    if (status == CAIRN_UNSUPPORTED) {
+        return false;
+    }
+    if (status != 0) {
+        exit(ctl_fail_last(ctl, status));
+    }
+    for (int i = 0; i < ctl->argc; i++) {
+        batch_add(batch, CAIRN_GET, ctl->argv[i], strlen(ctl->argv[i]), NULL, 0);
+        batch->requests[i].consistency = CAIRN_SNAPSHOT;
+        batch->requests[i].snapshot = tentative;
+    }
+    status = cairn_call_many(ctl_open(ctl), batch->requests, batch->count, batch->results);
+    bool is_valid = status == 0 || status == CAIRN_NOT_FOUND;
+    for (size_t i = 0; i < batch->count; i++) {
+        status = batch->results[i].status;
+        is_valid = is_valid && (status == 0 || status == CAIRN_NOT_FOUND);
+    }
+    is_valid = is_valid && cairn_snapshot_validate(tentative) == 0;
+    cairn_snapshot_close(tentative);
+    if (!is_valid) {
+        batch_clear(batch);
+    }
+    return is_valid;
+}
+
 int ctl_mget(struct ctl *ctl)
 {
     struct batch batch;
@@ -291,10 +327,15 @@ int ctl_mget(struct ctl *ctl)
     for (int i = 0; i < ctl->argc && exit_code == 0; i++) {
         exit_code = check_key(ctl->argv[i], strlen(ctl->argv[i]));
     }
-    exit_code = exit_code ? exit_code : ctl_open_snapshot(ctl);
-    for (int i = 0; i < ctl->argc && exit_code == 0; i++) {
+    bool is_read = exit_code == 0 && read_validated(ctl, &batch);
+    for (size_t i = 0; i < batch.count; i++) {
+        print_found(ctl, &batch.requests[i], &batch.results[i], list);
+        found += batch.results[i].status == 0;
+    }
+    exit_code = exit_code || is_read ? exit_code : ctl_open_snapshot(ctl);
+    for (int i = 0; i < ctl->argc && exit_code == 0 && !is_read; i++) {
         batch_add(&batch, CAIRN_GET, ctl->argv[i], strlen(ctl->argv[i]), NULL, 0);
-        if (batch.count == 64 || i + 1 == ctl->argc) { /* few at once: the values may be large */
+        if (batch.count == MGET_KEYS || i + 1 == ctl->argc) {
             exit_code = batch_send(ctl, &batch, &found);
             for (size_t j = 0; j < batch.count; j++) {
                 const struct cairn_result *result = &batch.results[j];

@@ -1,0 +1,354 @@
+/* Records and validates the reads of tentative snapshots; see tentative.h.
+ *
+ * Invariants
+ *   T1  Unless the snapshot is void, every answered read is covered by a key or a range, and by an
+ *       index of each of its partitions that is no higher than the one at which it was read.
+ *   T2  Partitions are numbered as in the topology of `epoch`. Another epoch voids the snapshot. */
+#include "client/snapshot/tentative.h"
+
+#include <stdlib.h>
+
+#include "base/level.h"
+#include "client/files/ticket_cache.h"
+
+enum {
+    /* A validation takes two or three round trips. After this long a read snapshot is the better
+     * way, because it waits for elections. */
+    VALIDATE_MS = 2000,
+};
+
+_Static_assert((int)CAIRN_TENTATIVE_KEYS_MAX == (int)LIMIT_VALIDATE_KEYS,
+               "cairn.h states the limit");
+
+struct tentative_key {
+    struct tentative_key *next;
+    size_t partition;
+    struct span key;
+};
+
+struct tentative_range {
+    struct span from, to; /* an empty `to` is open */
+};
+
+struct tentative {
+    struct list node; /* in core->tentatives */
+    struct core *core;
+    uint64_t id, epoch;
+    bool is_void;
+    struct arena arena;
+    uint64_t *positions; /* by partition: the lowest log index plus 1; 0 if it was not read */
+    struct tentative_key *keys;
+    size_t key_count;
+    struct tentative_range ranges[LIMIT_VALIDATE_RANGES];
+    size_t range_count;
+    /* The pending validation. It has a call for each node that is asked. */
+    void (*done)(void *arg, int status);
+    void *arg;
+    struct tentative_call {
+        struct tentative *tentative;
+        uint64_t id;
+        bool is_pending;
+    } * calls;
+    size_t call_count, pending_count;
+};
+
+static struct tentative *find(const struct core *core, uint64_t id)
+{
+    LIST_FOR(at, &core->tentatives)
+    {
+        struct tentative *tentative = container_of(at, struct tentative, node);
+        if (tentative->id == id) {
+            return tentative;
+        }
+    }
+    return NULL;
+}
+
+/* Returns NULL if the snapshot is closed or void. */
+static struct tentative *find_sound(const struct core *core, uint64_t id)
+{
+    struct tentative *tentative = find(core, id);
+    if (tentative && (!core->topology || core->topology->epoch != tentative->epoch)) {
+        tentative->is_void = true; /* T2 */
+    }
+    return tentative && !tentative->is_void ? tentative : NULL;
+}
+
+/* Returns zeroed memory. If there is none, returns NULL and voids the snapshot. */
+static void *try_alloc(struct tentative *tentative, size_t size)
+{
+    void *memory = arena_try_alloc(&tentative->arena, size + 1);
+    tentative->is_void = tentative->is_void || !memory;
+    return memory ? memset(memory, 0, size) : NULL;
+}
+
+/* --- Opening and closing */
+
+int core_tentative_open(struct core *core, struct cairn_snapshot *out)
+{
+    if (!core->topology || core->topology->feature_level < LEVEL_0_3) {
+        core_set_error(core, ERR_UNSUPPORTED, "validated reads need Cairn 0.3.0 on all nodes");
+        return ERR_UNSUPPORTED;
+    }
+    struct tentative *tentative = MEM_TRY_NEW(core->gate, struct tentative);
+    if (!tentative) {
+        return ERR_NO_MEMORY;
+    }
+    tentative->core = core;
+    tentative->id = ++core->last_tentative;
+    tentative->epoch = core->topology->epoch;
+    tentative->arena.gate = core->gate;
+    tentative->positions =
+        try_alloc(tentative, core->topology->partition_count * sizeof *tentative->positions);
+    list_append(&core->tentatives, &tentative->node);
+    *out = (struct cairn_snapshot){ .id = tentative->id, .is_tentative = true };
+    return 0;
+}
+
+static void abandon(struct tentative *tentative)
+{
+    for (size_t i = 0; i < tentative->call_count; i++) {
+        if (tentative->calls[i].is_pending) {
+            core_abandon(tentative->core, tentative->calls[i].id);
+        }
+    }
+    tentative->call_count = tentative->pending_count = 0;
+}
+
+static void tentative_free(struct tentative *tentative)
+{
+    abandon(tentative);
+    list_remove(&tentative->node);
+    arena_fini(&tentative->arena);
+    mem_free(tentative);
+}
+
+void core_tentative_abandon(struct core *core, uint64_t snapshot)
+{
+    struct tentative *tentative = find(core, snapshot);
+    if (tentative) {
+        abandon(tentative);
+    }
+}
+
+void core_tentative_close(struct core *core, uint64_t snapshot)
+{
+    struct tentative *tentative = find(core, snapshot);
+    if (tentative) {
+        tentative_free(tentative);
+    }
+}
+
+void tentative_fini(struct core *core)
+{
+    LIST_FOR_SAFE(at, &core->tentatives)
+    {
+        tentative_free(container_of(at, struct tentative, node));
+    }
+}
+
+/* --- Recording */
+
+static struct span copy(struct tentative *tentative, struct span bytes)
+{
+    void *memory = bytes.size > 0 ? try_alloc(tentative, bytes.size) : NULL;
+    return memory ? span_of(memcpy(memory, bytes.data, bytes.size), bytes.size) : span_of(NULL, 0);
+}
+
+static void note_position(struct tentative *tentative, size_t partition, uint64_t position)
+{
+    uint64_t *lowest = &tentative->positions[partition];
+    if (partition == 0 || position == 0) {
+        tentative->is_void = true;
+    } else if (*lowest == 0 || position < *lowest) {
+        *lowest = position;
+    }
+}
+
+void tentative_note_get(struct core *core, const struct operation *operation, uint64_t position)
+{
+    struct tentative *tentative = find_sound(core, operation->max_staleness_ms);
+    struct tentative_key *read = tentative ? try_alloc(tentative, sizeof *read) : NULL;
+    if (!read) {
+        return;
+    }
+    *read = (struct tentative_key){ .next = tentative->keys,
+                                    .partition = operation_partition(core, operation),
+                                    .key = copy(tentative, operation->key) };
+    tentative->keys = read;
+    note_position(tentative, read->partition, position);
+    if (++tentative->key_count > LIMIT_VALIDATE_KEYS) {
+        tentative->is_void = true;
+    }
+}
+
+static bool ends_before(struct span to, struct span key)
+{
+    return to.size > 0 && span_compare(to, key) < 0;
+}
+
+/* The pages of one scan overlap, so they make one range. */
+static void note_range(struct tentative *tentative, struct span from, struct span to)
+{
+    for (size_t i = 0; i < tentative->range_count; i++) {
+        struct tentative_range *range = &tentative->ranges[i];
+        if (ends_before(range->to, from) || ends_before(to, range->from)) {
+            continue;
+        }
+        if (span_compare(from, range->from) < 0) {
+            range->from = copy(tentative, from);
+        }
+        if (to.size == 0 || ends_before(range->to, to)) {
+            range->to = copy(tentative, to);
+        }
+        return;
+    }
+    if (tentative->range_count == LIMIT_VALIDATE_RANGES) {
+        tentative->is_void = true;
+        return;
+    }
+    tentative->ranges[tentative->range_count++] =
+        (struct tentative_range){ copy(tentative, from), copy(tentative, to) };
+}
+
+void tentative_note_page(struct core *core, uint64_t snapshot,
+                         const Cairn__V1__ScanResponse *response, size_t group_count,
+                         struct span from, struct span to)
+{
+    struct tentative *tentative = find_sound(core, snapshot);
+    if (!tentative) {
+        return;
+    }
+    if (response->n_read_at != 2 * group_count) {
+        tentative->is_void = true;
+        return;
+    }
+    for (size_t i = 0; i < response->n_read_at; i += 2) {
+        note_position(tentative, route_find_group(core, (uint32_t)response->read_at[i]),
+                      response->read_at[i + 1] + 1);
+    }
+    note_range(tentative, from, to);
+}
+
+/* --- Validating */
+
+int tentative_read_answer(struct core *core, const struct frame *frame)
+{
+    const Cairn__V1__ValidateResponse *response =
+        message_unpack(&cairn__v1__validate_response__descriptor, &core->allocator, frame->message);
+    for (size_t i = 0; response && i < response->n_hints; i++) {
+        route_learn(core, response->hints[i]);
+    }
+    return response ? 0 : ERR_PROTOCOL;
+}
+
+static void on_answer(void *arg, struct cairn_result *result)
+{
+    struct tentative_call *call = arg;
+    struct tentative *tentative = call->tentative;
+    CHECK(call->is_pending && tentative->pending_count > 0);
+    call->is_pending = false;
+    if (--tentative->pending_count == 0 || result->status != 0) {
+        abandon(tentative);
+        tentative->done(tentative->arg, result->status == 0 ? 0 : ERR_ABORTED);
+    }
+}
+
+static ProtobufCBinaryData bytes_of(struct span span)
+{
+    return (ProtobufCBinaryData){ span.size, (uint8_t *)span.data };
+}
+
+static int compare_groups(const void *left, const void *right)
+{
+    uint64_t first = *(const uint64_t *)left;
+    uint64_t second = *(const uint64_t *)right;
+    return (first > second) - (first < second);
+}
+
+/* Fills in the partitions and the keys whose primary is believed to be on this node. */
+static void fill_request(const struct tentative *tentative, size_t node,
+                         Cairn__V1__ValidateRequest *request)
+{
+    const struct core *core = tentative->core;
+    request->n_read_at = request->n_keys = 0;
+    for (size_t i = 1; i < core->topology->partition_count; i++) {
+        if (tentative->positions[i] != 0 && route_preferred(core, i) == node) {
+            request->read_at[request->n_read_at++] = core->topology->partitions[i].group;
+            request->read_at[request->n_read_at++] = tentative->positions[i] - 1;
+        }
+    }
+    qsort(request->read_at, request->n_read_at / 2, 2 * sizeof(uint64_t), compare_groups);
+    for (const struct tentative_key *read = tentative->keys; read; read = read->next) {
+        if (route_preferred(core, read->partition) == node) {
+            request->keys[request->n_keys++] = bytes_of(read->key);
+        }
+    }
+}
+
+/* Returns false if out of memory. */
+static bool ask(struct tentative *tentative, Cairn__V1__ValidateRequest *request)
+{
+    static const uint8_t any_key[] = { 0 }; /* the group routes it */
+    struct core *core = tentative->core;
+    request->tickets = tickets_show_reads(core, request->keys, request->n_keys);
+    uint8_t *packed = try_alloc(tentative, message_size(&request->base));
+    if (!packed) {
+        return false;
+    }
+    struct core_question question = {
+        .verb = CORE_VALIDATE,
+        .key = span_of(any_key, sizeof any_key),
+        .value = span_of(packed, message_pack(&request->base, packed)),
+        .group = (uint32_t)request->read_at[0],
+        .timeout_ms = core->timeout_ms < VALIDATE_MS ? core->timeout_ms : VALIDATE_MS,
+    };
+    struct tentative_call *call = &tentative->calls[tentative->call_count++];
+    call->tentative = tentative;
+    call->is_pending = call_submit_question(core, &question, on_answer, call, &call->id) == 0;
+    tentative->pending_count += call->is_pending;
+    return call->is_pending;
+}
+
+static bool ask_all(struct tentative *tentative)
+{
+    const struct topology *topology = tentative->core->topology;
+    ProtobufCBinaryData bounds[2 * LIMIT_VALIDATE_RANGES];
+    Cairn__V1__ValidateRequest request = CAIRN__V1__VALIDATE_REQUEST__INIT;
+    request.read_at = try_alloc(tentative, 2 * topology->partition_count * sizeof(uint64_t));
+    request.keys = try_alloc(tentative, tentative->key_count * sizeof *request.keys);
+    request.bounds = bounds;
+    tentative->calls = try_alloc(tentative, topology->node_count * sizeof *tentative->calls);
+    if (!request.read_at || !request.keys || !tentative->calls) {
+        return false;
+    }
+    for (size_t i = 0; i < tentative->range_count; i++) {
+        bounds[request.n_bounds++] = bytes_of(tentative->ranges[i].from);
+        bounds[request.n_bounds++] = bytes_of(tentative->ranges[i].to);
+    }
+    for (size_t node = 0; node < topology->node_count; node++) {
+        fill_request(tentative, node, &request);
+        if (request.n_read_at > 0 && !ask(tentative, &request)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int core_tentative_validate(struct core *core, uint64_t snapshot,
+                            void (*done)(void *arg, int status), void *arg, uint64_t now_us)
+{
+    struct tentative *tentative = find_sound(core, snapshot);
+    if (!tentative) {
+        return ERR_ABORTED;
+    }
+    CHECK(tentative->pending_count == 0);
+    core->now_us = now_us > core->now_us ? now_us : core->now_us;
+    tentative->done = done;
+    tentative->arg = arg;
+    if (!ask_all(tentative)) {
+        abandon(tentative);
+        return ERR_ABORTED;
+    }
+    return tentative->pending_count > 0 ? 0 : CORE_VALIDATED;
+}

@@ -1,0 +1,31 @@
+/* Tentative snapshots: reads that pause no commits, and are validated afterwards.
+ *
+ * A get or scan from a tentative snapshot is a lease read whose response names the log index at
+ * which each partition was read. This module records the keys, the ranges and the lowest index of
+ * each partition. The inode of a hard link is read from the same snapshot, so it is recorded too.
+ * The chunks of a large value never change, so its reference is enough.
+ *
+ * To validate, the client asks the primaries of those partitions whether any of it has changed
+ * (request/snapshot/verb_validate.c). If none has, everything that was read was current at the
+ * instant when the validation began. A read that cannot be recorded makes the snapshot *void*, and
+ * its validation then fails without a request.
+ *
+ * core.h has the functions for the snapshot's owner. Those below are for the rest of the core. They
+ * ignore a snapshot that has been closed. */
+#ifndef CLIENT_TENTATIVE_H
+#define CLIENT_TENTATIVE_H
+
+#include "client/core_private.h"
+
+/* Records an answered get. `position` is the log index plus 1, or 0 if the node has reported none. */
+void tentative_note_get(struct core *core, const struct operation *operation, uint64_t position);
+/* Records a page of a scan of `group_count` partitions, which have now been read in [from, to). */
+void tentative_note_page(struct core *core, uint64_t snapshot,
+                         const Cairn__V1__ScanResponse *response, size_t group_count,
+                         struct span from, struct span to);
+/* Learns the hints of a ValidateResponse. Returns 0 or ERR_PROTOCOL. */
+int tentative_read_answer(struct core *core, const struct frame *frame);
+/* Frees the snapshots that are still open. */
+void tentative_fini(struct core *core);
+
+#endif
