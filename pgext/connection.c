@@ -695,6 +695,32 @@ int connection_snapshot_open(struct connection *connection, struct cairn_snapsho
     return status;
 }
 
+struct cairn_snapshot *connection_tentative_open(struct connection *connection)
+{
+    struct cairn_snapshot *tentative = NULL;
+    int status;
+
+    library_enter(connection);
+    status = cairn_snapshot_tentative(connection->handle, &tentative);
+    library_leave(connection);
+    connection->round_trips--; /* it sends no request */
+    if (status != 0 && status != CAIRN_UNSUPPORTED) {
+        connection_raise(connection, status, NULL);
+    }
+    return tentative;
+}
+
+bool connection_validate(struct connection *connection, struct cairn_snapshot *tentative)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_snapshot_validate(tentative);
+    library_leave(connection);
+    connection_rethrow(connection, NULL);
+    return status == 0;
+}
+
 void connection_snapshot_close(struct connection *connection, struct cairn_snapshot *snapshot)
 {
     if (connection->depth == 0) {

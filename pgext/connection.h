@@ -119,6 +119,10 @@ extern int connection_range_read(struct connection *connection,
                                  struct cairn_range **out);
 /* Opens a read snapshot of all keys. Returns the status and never raises an error. */
 extern int connection_snapshot_open(struct connection *connection, struct cairn_snapshot **out);
+/* Opens a tentative snapshot. Returns NULL if the cluster has none, and raises other errors. */
+extern struct cairn_snapshot *connection_tentative_open(struct connection *connection);
+/* Returns whether the reads from a tentative snapshot are valid. */
+extern bool connection_validate(struct connection *connection, struct cairn_snapshot *tentative);
 /* These two do nothing if the process is exiting from inside a library call. */
 extern void connection_snapshot_close(struct connection *connection,
                                       struct cairn_snapshot *snapshot);

@@ -134,6 +134,7 @@ static void install_check_privileges(void)
 
 static void on_executor_run(COMPAT_RUN_PARAMETERS)
 {
+    reading_statement_run(query, count);
     cluster_lock_renew();
     switch (repeat_choose(query, count)) {
     case REPEAT_NOTHING:

@@ -565,6 +565,7 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
     private =
         lappend(private, makeInteger(bms_is_member((int)rel->relid, root->all_result_relids)));
     private = lappend(private, node_query);
+    private = lappend(private, makeInteger((int)Min(rel->tuples, PG_INT32_MAX)));
     return make_foreignscan(tlist, local, counted != NULL ? 0 : rel->relid, lists.expressions,
                             private, add_to_flat_tlist(NIL, counts),
                             counted != NULL ? NIL : extract_actual_clauses(access.exact, false),

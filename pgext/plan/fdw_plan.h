@@ -29,6 +29,7 @@ enum scan_private {
     SCAN_LOCK,        /* the LockClauseStrength with which the statement locks the rows it wants */
     SCAN_IS_MODIFIED, /* the table is a target of UPDATE or DELETE */
     SCAN_NODE_QUERY,  /* what the nodes compute (enum node_private); NIL for nothing */
+    SCAN_TABLE_ROWS,  /* the estimated number of rows of the whole table */
     SCAN_SETS_TAG,    /* the rows count towards the command tag; only for fdw_direct.c */
     SCAN_EFFECTS,     /* the statement's enum effects; only for fdw_direct.c */
     SCAN_PRIVATE_COUNT

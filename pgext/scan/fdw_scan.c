@@ -77,7 +77,7 @@ static bool returns_partials(const struct scan_state *state)
     return state->node_query != NULL && state->node_query->aggregator != NULL;
 }
 
-static void close_run(struct scan_state *state)
+void scan_stop(struct scan_state *state)
 {
     for (int i = 0; i < state->result_count; i++) {
         cairn_result_free(&state->results[i]);
@@ -95,7 +95,8 @@ static void close_scan(void *arg)
 
     if (state->is_counted) {
         state->is_counted = false;
-        close_run(state);
+        scan_stop(state);
+        small_read_end(state);
         ahead_forget(state);
         state->connection->scans--;
     }
@@ -114,6 +115,7 @@ static void read_plan(struct scan_state *state, ForeignScan *plan)
     state->limit_hint = intVal(list_nth(plan->fdw_private, SCAN_LIMIT));
     state->handle = intVal(list_nth(plan->fdw_private, SCAN_NEEDS_HANDLE));
     state->expected = intVal(list_nth(plan->fdw_private, SCAN_EXPECTED));
+    state->table_rows = intVal(list_nth(plan->fdw_private, SCAN_TABLE_ROWS));
     state->totals = list_nth(plan->fdw_private, SCAN_TOTALS);
     state->lock_strength = intVal(list_nth(plan->fdw_private, SCAN_LOCK));
     state->is_modified = intVal(list_nth(plan->fdw_private, SCAN_IS_MODIFIED)) != 0;
@@ -247,11 +249,12 @@ static void rescan(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
 
+    CHECK(state->small_read == NULL);
     if (rescan_cache_rewind(node)) {
         return;
     }
     row_lock_early_end(state);
-    close_run(state);
+    scan_stop(state);
     state->is_started = false;
 }
 
@@ -259,8 +262,10 @@ static void rescan(ForeignScanState *node)
 static const struct cairn_snapshot *snapshot_of(struct scan_state *state)
 {
     uint64 before = state->connection->round_trips;
-    const struct cairn_snapshot *snapshot =
-        state->past != NULL ? state->past : reading_snapshot(state->reading);
+    const struct cairn_snapshot *snapshot = state->past != NULL ? state->past
+                                            : state->tentative != NULL
+                                                ? state->tentative
+                                                : reading_snapshot(state->reading);
 
     state->round_trips += state->connection->round_trips - before;
     return snapshot;
@@ -287,7 +292,8 @@ void scan_evaluate(ForeignScanState *node)
 
         argument->value = ExecEvalExpr((ExprState *)lfirst(cell), context, &argument->is_null);
     }
-    key_set_make(state->table, state->arguments, state->argument_count, &state->set);
+    key_set_make_sized(state->table, state->table_rows, state->arguments, state->argument_count,
+                       &state->set);
     MemoryContextSwitchTo(old);
 }
 
@@ -530,7 +536,7 @@ static void fetch_chunk(ForeignScanState *node)
     int count = Min(state->chunk_size, state->set.key_count - state->next_key), asked = 0;
     size_t bytes = 0;
 
-    close_run(state);
+    scan_stop(state);
     reserve_chunk(state, node->ss.ps.state->es_query_cxt, count);
     for (int i = 0; i < count; i++) {
         struct key_item *item = nth_key(state, state->next_key + i);
@@ -839,7 +845,7 @@ static TupleTableSlot *count_rows(ForeignScanState *node)
     }
     if (!add_rows(node, &rows, &bytes)) {
         state->shape[0] = '\0';
-        close_run(state);
+        scan_stop(state);
         scan_start(node);
         add_rows(node, &rows, &bytes);
     }
@@ -874,19 +880,13 @@ static TupleTableSlot *next_partial(ForeignScanState *node)
     return node->ss.ss_ScanTupleSlot;
 }
 
-static TupleTableSlot *iterate(ForeignScanState *node)
+TupleTableSlot *scan_produce(ForeignScanState *node)
 {
     struct scan_state *state = node->fdw_state;
     TupleTableSlot *slot = state->row_slot;
     struct stored_row row;
     uint64 counted;
 
-    if (rescan_cache_next(state, slot)) {
-        return slot;
-    }
-    if (!state->is_started) {
-        scan_start(node);
-    }
     if (state->totals != NIL) {
         return count_rows(node);
     }
@@ -906,6 +906,25 @@ static TupleTableSlot *iterate(ForeignScanState *node)
     }
     rescan_cache_note(state, slot);
     return slot;
+}
+
+static TupleTableSlot *iterate(ForeignScanState *node)
+{
+    struct scan_state *state = node->fdw_state;
+
+    if (state->runs == 0) {
+        small_read_try(node);
+    }
+    if (state->small_read != NULL) {
+        return small_read_next(node);
+    }
+    if (rescan_cache_next(state, state->row_slot)) {
+        return state->row_slot;
+    }
+    if (!state->is_started) {
+        scan_start(node);
+    }
+    return scan_produce(node);
 }
 
 /* For a scan of totals, a recheck (EvalPlanQual) asks this callback for the row. */

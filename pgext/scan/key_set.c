@@ -44,8 +44,9 @@
 
 /* Each range costs a request, so more ranges than this are merged into one that covers them all. */
 enum { RANGES_MAX = 256 };
-/* A range of at most this many integers is read as single keys. */
-enum { SPAN_KEYS_MAX = 128 };
+/* A range of at most this many integers is read as single keys. The second limit applies if a scan
+ * would mostly find longer numbers, as it finds 10010 between 1001 and 2000. */
+enum { SPAN_KEYS_MAX = 128, CROWDED_SPAN_KEYS_MAX = CAIRN_TENTATIVE_KEYS_MAX };
 
 struct prefixes {
     StringInfoData *items;
@@ -482,22 +483,24 @@ static struct values values_of(const struct key_argument *argument)
 }
 
 /* Lists the integers between the bounds if there are few, because looking up their keys is cheaper
- * than a scan. Returns false otherwise. */
-static bool integers_of_span(const struct column *column, const struct bounds *bounds,
+ * than a scan. Returns false otherwise. The column is assumed to count from 1 to about `rows`. */
+static bool integers_of_span(const struct column *column, const struct bounds *bounds, int rows,
                              struct values *out)
 {
     int64 low, high;
+    uint64 keys_max;
 
     if (!segment_type_is_integer(column->type) || bounds->low == NULL || bounds->high == NULL) {
         return false;
     }
     low = integer_of(bounds->low);
     high = integer_of(bounds->high);
-    if (low <= high && (uint64)high - (uint64)low >= SPAN_KEYS_MAX) {
+    keys_max = low >= 0 && high <= rows / 10 ? CROWDED_SPAN_KEYS_MAX : SPAN_KEYS_MAX;
+    if (low <= high && (uint64)high - (uint64)low >= keys_max) {
         return false;
     }
     *out = (struct values){ .type = INT8OID };
-    out->items = palloc(sizeof(Datum) * SPAN_KEYS_MAX);
+    out->items = palloc(sizeof(Datum) * keys_max);
     for (uint64 i = 0; low <= high && i <= (uint64)high - (uint64)low; i++) {
         out->items[out->count++] = Int64GetDatum((int64)((uint64)low + i));
     }
@@ -540,8 +543,8 @@ static void extend_prefixes(struct prefixes *begin, enum table_format format,
     *begin = (struct prefixes){ next, count };
 }
 
-static void add_branch(const struct table *table, const struct key_argument *arguments, int count,
-                       struct key_set *set)
+static void add_branch(const struct table *table, int rows, const struct key_argument *arguments,
+                       int count, struct key_set *set)
 {
     StringInfoData prefix;
     struct prefixes begin = { &prefix, 1 };
@@ -564,7 +567,8 @@ static void add_branch(const struct table *table, const struct key_argument *arg
         } else if (table->format == FORMAT_RAW) {
             add_raw(table, arguments, count, set);
             return;
-        } else if (!is_last || begin.count > 1 || !integers_of_span(described, &bounds, &values)) {
+        } else if (!is_last || begin.count > 1 ||
+                   !integers_of_span(described, &bounds, column == 0 ? rows : 0, &values)) {
             for (int i = 0; i < begin.count; i++) {
                 column_ranges(set, described, &begin.items[i], &bounds);
             }
@@ -692,11 +696,17 @@ static void check_order(const struct key_set *set)
 void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                   struct key_set *out)
 {
+    key_set_make_sized(table, 0, arguments, count, out);
+}
+
+void key_set_make_sized(const struct table *table, int rows, const struct key_argument *arguments,
+                        int count, struct key_set *out)
+{
     int from = 0;
 
     *out = (struct key_set){ 0 };
     if (count == 0) {
-        add_branch(table, arguments, 0, out);
+        add_branch(table, rows, arguments, 0, out);
     }
     while (from < count) {
         int to = from;
@@ -704,7 +714,7 @@ void key_set_make(const struct table *table, const struct key_argument *argument
         while (to < count && arguments[to].branch == arguments[from].branch) {
             to++;
         }
-        add_branch(table, arguments + from, to - from, out);
+        add_branch(table, rows, arguments + from, to - from, out);
         from = to;
     }
     if (out->range_count > 0) {

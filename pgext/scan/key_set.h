@@ -42,6 +42,9 @@ struct key_set {
  * be adjacent. */
 extern void key_set_make(const struct table *table, const struct key_argument *arguments, int count,
                          struct key_set *out);
+/* The same for a table of about `rows` rows, which can make single keys the cheaper choice. */
+extern void key_set_make_sized(const struct table *table, int rows,
+                               const struct key_argument *arguments, int count, struct key_set *out);
 /* key_set_add appends the keys of `other`, and shares their bytes with it. key_set_unite sorts the
  * keys and removes duplicates. */
 extern void key_set_add(struct key_set *set, const struct key_set *other);

@@ -54,6 +54,7 @@ struct scan_state {
     bool is_reverse;
     int limit_hint;
     int expected; /* expected number of entries; 0 if unknown */
+    int table_rows; /* estimated */
     int handle;   /* rows need read set handles: 0 no, 1 for DELETE, 2 for UPDATE */
     LockClauseStrength lock_strength; /* LCS_NONE if the statement locks none of the rows */
     bool is_modified;                 /* the table is a target of UPDATE or DELETE */
@@ -110,6 +111,9 @@ struct scan_state {
     bool is_repeatable; /* every run reads the same rows */
     struct rescan_cache *rescan_cache;
 
+    struct cairn_snapshot *tentative; /* while small_read.c reads from it */
+    struct small_read *small_read;    /* the validated rows, or NULL */
+
     /* For EXPLAIN ANALYZE. */
     uint64 runs, round_trips, keys_read, own_rows;
 };
@@ -123,6 +127,10 @@ extern void scan_evaluate(ForeignScanState *node);
 /* Stores the next row in state->row_slot, and its stored form in *row. Returns false at the end.
  * *counted receives the number of rows that the nodes counted without sending them. */
 extern bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted);
+/* Returns the next output row of the run, or an empty slot at its end. */
+extern TupleTableSlot *scan_produce(ForeignScanState *node);
+/* Closes the library's scans and frees the results of the run. */
+extern void scan_stop(struct scan_state *state);
 
 /* Adds the row that scan_next returned to the read set. */
 extern struct read_row *scan_save_row(struct scan_state *state, const struct stored_row *row);
@@ -144,6 +152,12 @@ extern void rescan_cache_note(struct scan_state *state, TupleTableSlot *slot);
  * if the scan has to read the next row itself. */
 extern bool rescan_cache_next(struct scan_state *state, TupleTableSlot *slot);
 extern void rescan_cache_end(struct scan_state *state);
+
+/* In small_read.c. small_read_try sets state->small_read if it has read all rows without a read
+ * snapshot; small_read_next then returns them. Otherwise the scan has not started. */
+extern void small_read_try(ForeignScanState *node);
+extern TupleTableSlot *small_read_next(ForeignScanState *node);
+extern void small_read_end(struct scan_state *state);
 
 extern void scan_explain(ForeignScanState *node, ExplainState *es);
 

@@ -10,7 +10,8 @@
  *
  * A snapshot is taken at the first read, or when a cursor is opened. That costs a round trip, plus
  * several between the nodes. So a statement that reads a single key takes none, if nothing else can
- * read under its PostgreSQL snapshot: a single get is already consistent.
+ * read under its PostgreSQL snapshot: a single get is already consistent. Under the same
+ * condition, a query with a single scan first tries to do without one (scan/small_read.c).
  *
  * I1: Whether a statement reads a single key is known before its first read, because all its scans
  *     have called reading_join by then (ExecutorStart).
@@ -61,6 +62,8 @@ struct reading {
     struct cairn_snapshot *snapshot; /* the pair's */
     int scans;
     bool is_single; /* it reads one key once, and nothing else reads under its snapshot */
+    const PlanState *sole_plan; /* of a query under whose snapshot nothing else reads; or NULL */
+    bool fetches_all;
     MemoryContextCallback callback;
 };
 
@@ -317,6 +320,15 @@ bool reading_sees_latest(const struct reading *reading)
            pair_find(reading->estate->es_snapshot) == NULL;
 }
 
+const PlanState *reading_sole_plan(const struct reading *reading, bool *fetches_all)
+{
+    *fetches_all = reading->fetches_all;
+    return reading->scans == 1 && !reading->is_single &&
+                   !reading->connection->options.isolation_downgrade && reading_sees_latest(reading)
+               ? reading->sole_plan
+               : NULL;
+}
+
 /* --- The start and end of a statement */
 
 static bool calls_user_function(const PlannedStmt *plan)
@@ -365,6 +377,22 @@ void reading_statement_start(QueryDesc *query)
         } else if (calls_user_function(query->plannedstmt) ||
                    (is_read_only(query) && sharing_is_possible(query))) {
             reading->is_single = false;
+        } else if (is_read_only(query)) {
+            reading->sole_plan = query->planstate;
+        }
+    }
+}
+
+void reading_statement_run(QueryDesc *query, uint64 count)
+{
+    dlist_iter walk;
+
+    dlist_foreach(walk, &readings)
+    {
+        struct reading *reading = dlist_container(struct reading, node, walk.cur);
+
+        if (reading->estate == query->estate) {
+            reading->fetches_all = count == 0;
         }
     }
 }

@@ -26,9 +26,15 @@ extern const struct cairn_snapshot *reading_snapshot(struct reading *reading);
 /* Returns true if the next read will see every write that has been committed by now, because no
  * snapshot has been taken for it yet. */
 extern bool reading_sees_latest(const struct reading *reading);
+/* Returns the statement's plan if it is a query that would take a read snapshot for a single scan,
+ * and nothing else can read under its PostgreSQL snapshot. Otherwise returns NULL. *fetches_all
+ * receives whether the statement's caller fetches all its rows. */
+extern const PlanState *reading_sole_plan(const struct reading *reading, bool *fetches_all);
 
 /* Call after ExecutorStart. Decides whether the statement needs a snapshot; a cursor takes it now. */
 extern void reading_statement_start(QueryDesc *query);
+/* Call before ExecutorRun, with its count of rows. */
+extern void reading_statement_run(QueryDesc *query, uint64 count);
 /* Call before ExecutorEnd. */
 extern void reading_statement_end(QueryDesc *query);
 /* Releases the read snapshots under which no further statement can run. */
