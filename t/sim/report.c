@@ -56,6 +56,9 @@ void report_add(struct report *report, const struct world_report *run, double cp
                                   ? run->log_percent_max
                                   : report->log_percent_max;
     report->flushes_hung += run->flushes_hung;
+    report->validated += run->validated;
+    report->invalidated += run->invalidated;
+    report->slow_networks += run->slow_networks;
     report->boots += run->boots;
     report->jobs_cut += run->jobs_cut;
     report->sectors_lost += run->sectors_lost;
@@ -209,6 +212,10 @@ void report_print(const struct report *report)
            report->boots, report->elections, report->committed, report->images,
            report->log_percent_max, report->flushes_hung, (double)report->recovery_us_max / 1e6,
            (double)report->writable_us_max / 1e6);
+    if (!world_program.live) {
+        printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
+               report->slow_networks, report->validated, report->invalidated);
+    }
     printf("clients: %lu operations (%.0f per simulated second): %lu ok, %lu refused by condition, "
            "%lu unknown, %lu not applied; "
            "%lu histories undecided; %lu uploads of large values, %lu chunks in the end\n",

@@ -1,6 +1,6 @@
-/* Read snapshots and named snapshots on six simulated nodes with slow links, beside a writer. Times
- * are virtual, so the counts and bounds hold on any machine. The workloads check what snapshots
- * contain. */
+/* Read snapshots, validated reads and named snapshots on six simulated nodes with slow links, beside
+ * a writer. Times are virtual, so the counts and bounds hold on any machine. The workloads check
+ * what snapshots contain. */
 #include "sim/scenarios/distance_test.h"
 
 #include <stdio.h>
@@ -18,6 +18,7 @@ enum {
     MS = 1000,
     SECOND_US = 1000 * MS,
     KEYS = 64, /* reach all 16 partitions */
+    ROWS = 50, /* keys that the writer leaves alone */
     FAR_US = 150 * MS,
     PENDING = 1, /* the status of a call that has not ended */
 };
@@ -94,7 +95,12 @@ static void on_result(void *arg, struct cairn_result *result)
 {
     struct scenario *scenario = arg;
     scenario->status = result->status;
-    scenario->snapshot.id = result->meta.version;
+    scenario->snapshot = (struct cairn_snapshot){ .id = result->meta.version };
+}
+
+static void on_done(void *arg, struct cairn_result *result)
+{
+    ((struct scenario *)arg)->status = result->status;
 }
 
 static void on_page(void *arg, int status)
@@ -145,15 +151,31 @@ static int await(struct scenario *scenario, int status)
     return scenario->status;
 }
 
-/* Takes a read snapshot and returns whether a scan of it finds all keys. */
-static bool read_snapshot(struct scenario *scenario)
+static uint64_t now_us(const struct scenario *scenario)
+{
+    return scenario->cluster.schedule.now_us;
+}
+
+/* A call of the reader. A get reads from its snapshot. */
+static int call(struct scenario *scenario, enum cairn_verb verb, const char *key)
 {
     struct caller *reader = &scenario->reader;
-    if (await(scenario, core_snapshot_open(reader->core, 0, on_result, scenario,
-                                           caller_now_us(reader), NULL)) != 0) {
-        return false;
+    struct cairn_request request = { .verb = verb, .key = key, .key_size = strlen(key) };
+    if (verb == CAIRN_GET) {
+        request.consistency = CAIRN_SNAPSHOT;
+        request.snapshot = &scenario->snapshot;
     }
-    struct cairn_scan_options options = { .consistency = CAIRN_SNAPSHOT,
+    return await(scenario, core_submit(reader->core, &request, on_done, scenario,
+                                       caller_now_us(reader), NULL));
+}
+
+/* Scans a prefix in the snapshot. Returns the number of keys, or an error. */
+static int count_keys(struct scenario *scenario, const char *prefix)
+{
+    struct caller *reader = &scenario->reader;
+    struct cairn_scan_options options = { .prefix = prefix,
+                                          .prefix_size = strlen(prefix),
+                                          .consistency = CAIRN_SNAPSHOT,
                                           .snapshot = &scenario->snapshot };
     struct core_scan *scan;
     struct cairn_entry entry;
@@ -166,8 +188,57 @@ static bool read_snapshot(struct scenario *scenario)
         found += status == 1;
     }
     core_scan_close(scan);
+    return status == 0 ? found : status;
+}
+
+/* Takes a read snapshot and returns whether a scan of it finds all the writer's keys. */
+static bool read_snapshot(struct scenario *scenario)
+{
+    struct caller *reader = &scenario->reader;
+    if (await(scenario, core_snapshot_open(reader->core, 0, on_result, scenario,
+                                           caller_now_us(reader), NULL)) != 0) {
+        return false;
+    }
+    int found = count_keys(scenario, "k/");
     core_snapshot_close(reader->core, scenario->snapshot.id, caller_now_us(reader));
-    return status == 0 && found == KEYS;
+    return found == KEYS;
+}
+
+static void open_tentative(struct scenario *scenario)
+{
+    int status = core_tentative_open(scenario->reader.core, &scenario->snapshot);
+    CHECK(status == 0);
+}
+
+/* Validates and closes the tentative snapshot. */
+static bool is_valid(struct scenario *scenario)
+{
+    struct caller *reader = &scenario->reader;
+    int status = core_tentative_validate(reader->core, scenario->snapshot.id, on_page, scenario,
+                                         caller_now_us(reader));
+    status = status ? status : await(scenario, 0);
+    core_tentative_close(reader->core, scenario->snapshot.id);
+    return status == 0;
+}
+
+/* Returns whether a validated scan finds all rows. */
+static bool read_rows(struct scenario *scenario)
+{
+    open_tentative(scenario);
+    int found = count_keys(scenario, "r/");
+    return is_valid(scenario) && found == ROWS;
+}
+
+/* Returns the mean time of 20 reads, or UINT32_MAX if one fails. */
+static uint64_t time_reads(struct scenario *scenario, bool (*read)(struct scenario *scenario))
+{
+    uint64_t began_us = now_us(scenario);
+    for (int i = 0; i < 20; i++) {
+        if (!read(scenario)) {
+            return UINT32_MAX;
+        }
+    }
+    return (now_us(scenario) - began_us) / 20;
 }
 
 /* Returns how many of `count` reads fail. */
@@ -207,6 +278,16 @@ static void begin(struct scenario *scenario)
     }
 }
 
+static void add_rows(struct scenario *scenario)
+{
+    for (int i = 0; i < ROWS; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "r/%d", i);
+        int status = call(scenario, CAIRN_PUT, key);
+        CHECK(status == 0);
+    }
+}
+
 static void end(struct scenario *scenario)
 {
     caller_kill(&scenario->reader);
@@ -223,6 +304,44 @@ static void move_away(struct scenario *scenario, uint32_t node, uint32_t round_t
         scenario->cluster.network.distance_us[node][i] = round_trip_us / 2;
         scenario->cluster.network.distance_us[i][node] = round_trip_us / 2;
     }
+}
+
+static void move_all(struct scenario *scenario, uint32_t round_trip_us)
+{
+    for (uint32_t i = 0; i < NETWORK_MACHINES_MAX; i++) {
+        move_away(scenario, i, round_trip_us);
+    }
+}
+
+/* Returns the nodes that find their network slow, a bit for each. */
+static uint32_t find_slow(const struct scenario *scenario)
+{
+    uint32_t slow = 0;
+    for (uint32_t i = 0; i < NODES; i++) {
+        slow |= (uint32_t)node_at(scenario, i)->network.is_slow << i;
+    }
+    return slow;
+}
+
+static bool has_primaries(const struct scenario *scenario, uint32_t node)
+{
+    for (uint32_t group = 0; group < node_at(scenario, node)->groups.count; group++) {
+        if (find_primary(scenario, group) == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the nodes that were slow at some time while it ran. */
+static uint32_t run_seconds(struct scenario *scenario, int seconds)
+{
+    uint32_t slow = 0;
+    for (int i = 0; i < seconds; i++) {
+        small_cluster_run(&scenario->cluster, SECOND_US);
+        slow |= find_slow(scenario);
+    }
+    return slow;
 }
 
 /* Pauses a node and reads until its primaries have moved. Returns whether the reads succeed, no
@@ -259,17 +378,21 @@ static void spread_over_zones(struct scenario *scenario)
     end(scenario);
 }
 
-static void move_one_node(struct scenario *scenario)
+static void lengthen_one_link(struct scenario *scenario)
 {
     struct attempts attempts;
     begin(scenario);
     uint32_t node = find_bystander(scenario);
     int failed = read_snapshots(scenario, 10, &attempts);
-    move_away(scenario, node, FAR_US);
+    uint32_t coordinator = find_primary(scenario, 1);
+    scenario->cluster.network.distance_us[node][coordinator] = FAR_US / 2;
+    scenario->cluster.network.distance_us[coordinator][node] = FAR_US / 2;
     failed += read_snapshots(scenario, 5, &attempts);
     failed += read_snapshots(scenario, 20, &attempts);
     check(scenario, failed == 0 && attempts.voided == 0 && find_bystander(scenario) == node,
-          "distance: no snapshot read fails when one node moves 150 ms away");
+          "distance: no snapshot read fails when a node is 150 ms from the coordinator");
+    check(scenario, run_seconds(scenario, 15) == 0, "distance: one long link makes no node slow");
+    read_snapshots(scenario, 3, &attempts);
     check(scenario, survives_pause(scenario, node, 2 * FAR_US + 10 * MS),
           "distance: when that node is paused, commits are held for two round trips at most");
     end(scenario);
@@ -282,8 +405,128 @@ static void move_the_coordinator(struct scenario *scenario)
     uint32_t node = find_primary(scenario, 1);
     move_away(scenario, node, FAR_US);
     int failed = read_snapshots(scenario, 20, &attempts);
-    check(scenario, failed == 0 && find_primary(scenario, 1) == node,
-          "distance: no snapshot read fails when the coordinator is 150 ms away");
+    check(scenario, failed == 0 && find_primary(scenario, 1) != node,
+          "distance: no snapshot read fails while a coordinator 150 ms away is replaced");
+    end(scenario);
+}
+
+static void move_one_node(struct scenario *scenario)
+{
+    begin(scenario);
+    move_all(scenario, MS);
+    add_rows(scenario);
+    uint32_t node = find_bystander(scenario);
+    uint64_t validated_us = time_reads(scenario, read_rows);
+    uint64_t snapshot_us = time_reads(scenario, read_snapshot);
+    uint64_t moved_us = now_us(scenario);
+    int failed = 0;
+    move_away(scenario, node, FAR_US);
+    while (has_primaries(scenario, node) && now_us(scenario) - moved_us < 60ULL * SECOND_US) {
+        failed += !read_rows(scenario) && !read_snapshot(scenario);
+        failed += !read_snapshot(scenario);
+    }
+    printf("# the node handed over after %lu ms\n", (now_us(scenario) - moved_us) / MS);
+    check(scenario, failed == 0, "distance: no read fails when one node moves 150 ms away");
+    check(scenario,
+          find_slow(scenario) == 1U << node && now_us(scenario) - moved_us < 20ULL * SECOND_US,
+          "distance: that node alone is slow, and has no primaries after 20 s");
+    time_reads(scenario, read_rows); /* the client learns of the new primaries */
+    uint64_t validated_far_us = time_reads(scenario, read_rows);
+    uint64_t snapshot_far_us = time_reads(scenario, read_snapshot);
+    printf("# validated reads take %lu us, and took %lu; snapshot reads %lu us, and took %lu\n",
+           validated_far_us, validated_us, snapshot_far_us, snapshot_us);
+    check(scenario, validated_far_us < 2 * validated_us && snapshot_far_us < 2 * snapshot_us,
+          "distance: reads then take less than twice as long as before");
+    run_seconds(scenario, 30);
+    check(scenario, !has_primaries(scenario, node) && find_slow(scenario) == 1U << node,
+          "distance: it gets no primaries back while it is far");
+    move_away(scenario, node, MS);
+    run_seconds(scenario, 30);
+    check(scenario, has_primaries(scenario, node) && find_slow(scenario) == 0,
+          "distance: its primaries return when it is near again");
+    end(scenario);
+}
+
+/* Returns how many puts the writer makes in two seconds, while the reader calls `read` or rests. */
+static int count_puts(struct scenario *scenario, bool (*read)(struct scenario *scenario))
+{
+    int before = scenario->puts;
+    uint64_t began_us = now_us(scenario);
+    while (now_us(scenario) - began_us < 2ULL * SECOND_US) {
+        if (read) {
+            read(scenario);
+        } else {
+            step(scenario);
+        }
+    }
+    return (int)((uint64_t)(scenario->puts - before) * 2 * SECOND_US /
+                 (now_us(scenario) - began_us));
+}
+
+static void count_round_trips(struct scenario *scenario)
+{
+    enum { TRIP_US = 20 * MS };
+    begin(scenario);
+    add_rows(scenario);
+    move_all(scenario, MS);
+    int alone = count_puts(scenario, NULL);
+    int beside = count_puts(scenario, read_rows);
+    struct attempts attempts = count_attempts(scenario, (struct attempts){ 0 });
+    printf("# %d puts alone, %d beside validated reads, %d beside read snapshots\n", alone, beside,
+           count_puts(scenario, read_snapshot));
+    check(scenario, beside * 100 > alone * 95 && attempts.taken + attempts.voided == 0,
+          "distance: validated reads of other keys pause no commits, and cost puts under 5%");
+    move_all(scenario, TRIP_US);
+    check(scenario, run_seconds(scenario, 15) == 0,
+          "distance: if all links are long, no node is slow");
+    uint64_t validated_us = time_reads(scenario, read_rows);
+    printf("# a validated scan takes %.1f round trips, a scan of a read snapshot %.1f\n",
+           (double)validated_us / TRIP_US, (double)time_reads(scenario, read_snapshot) / TRIP_US);
+    check(scenario, validated_us < 7 * TRIP_US / 2,
+          "distance: a validated scan of 50 keys takes three round trips");
+    end(scenario);
+}
+
+/* Reads `key`, or scans r/ if that is NULL, lets `written` be created and deleted, and validates. */
+static bool survives_write(struct scenario *scenario, const char *key, const char *written)
+{
+    open_tentative(scenario);
+    int status = key ? call(scenario, CAIRN_GET, key) : count_keys(scenario, "r/");
+    CHECK(status >= 0 || status == ERR_NOT_FOUND);
+    status = call(scenario, CAIRN_PUT, written);
+    status = status ? status : call(scenario, CAIRN_DELETE, written);
+    CHECK(status == 0);
+    return is_valid(scenario);
+}
+
+static void validate_changes(struct scenario *scenario)
+{
+    struct caller *reader = &scenario->reader;
+    begin(scenario);
+    add_rows(scenario);
+    check(scenario, survives_write(scenario, NULL, "r0") && survives_write(scenario, "r/1", "r/1x"),
+          "validation: writes next to what was read leave it valid");
+    check(scenario, !survives_write(scenario, NULL, "r/") && !survives_write(scenario, "x", "x"),
+          "validation: a key that came and went invalidates a scan, and a get that found nothing");
+
+    struct cairn_linking linking = { .key = "r/1", .key_size = 3, .name = "link", .name_size = 4 };
+    int status = await(scenario,
+                       core_link(reader->core, &linking, on_done, scenario, caller_now_us(reader)));
+    CHECK(status == 0);
+    check(scenario, survives_write(scenario, "r/1", "y"), "validation: a hard link can be valid");
+    open_tentative(scenario);
+    status = call(scenario, CAIRN_GET, "r/1");
+    status = status ? status : call(scenario, CAIRN_PUT, "link");
+    check(scenario, status == 0 && !is_valid(scenario),
+          "validation: a write through another hard link invalidates it");
+
+    open_tentative(scenario);
+    for (int i = 0; i <= LIMIT_VALIDATE_RANGES; i++) {
+        char prefix[16];
+        snprintf(prefix, sizeof prefix, "none/%d/", 100 + 2 * i);
+        status = status ? status : count_keys(scenario, prefix);
+    }
+    check(scenario, status == 0 && !is_valid(scenario), "validation: it fails beyond 32 ranges");
     end(scenario);
 }
 
@@ -313,7 +556,10 @@ void distance_test(void (*ok)(void *ctx, bool passed, const char *name), void *c
     scenario->ok = ok;
     scenario->ctx = ctx;
     spread_over_zones(scenario);
+    lengthen_one_link(scenario);
     move_one_node(scenario);
+    count_round_trips(scenario);
+    validate_changes(scenario);
     move_the_coordinator(scenario);
     name_snapshots(scenario);
     mem_free(scenario);

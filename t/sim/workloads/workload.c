@@ -564,14 +564,53 @@ void session_open_snapshot(struct session *session,
     submitted(session);
 }
 
+bool session_open_tentative(struct session *session)
+{
+    CHECK(session->snapshot.id == 0);
+    session->is_snapshot_calm = must_succeed(session);
+    return core_tentative_open(session->caller->core, &session->snapshot) == 0;
+}
+
+static void on_validated(void *arg, int status)
+{
+    struct session *session = arg;
+    struct workload *workload = session->part->workload;
+    if (!session->caller->core) {
+        return; /* the world ends */
+    }
+    end_call(session, "a validation", CALM_US);
+    workload->stats.validated += status == 0;
+    workload->stats.invalidated += status != 0;
+    schedule_note(workload->schedule, (uint64_t)-status);
+    session_close_snapshot(session);
+    session->opened(session, status);
+    think(session);
+}
+
+void session_validate(struct session *session, void (*heard)(struct session *session, int status))
+{
+    struct workload *workload = session->part->workload;
+    begin_call(session, (uint64_t)workload->config.timeout_ms * 1000);
+    session->opened = heard;
+    workload->stats.calls++;
+    int status = core_tentative_validate(session->caller->core, session->snapshot.id, on_validated,
+                                         session, caller_now_us(session->caller));
+    if (status != 0) {
+        on_validated(session, status == CORE_VALIDATED ? 0 : status);
+    }
+    submitted(session);
+}
+
 void session_close_snapshot(struct session *session)
 {
-    if (session->snapshot.id != 0) {
+    if (session->snapshot.is_tentative) {
+        core_tentative_close(session->caller->core, session->snapshot.id);
+    } else if (session->snapshot.id != 0) {
         core_snapshot_close(session->caller->core, session->snapshot.id,
                             caller_now_us(session->caller));
         caller_wake(session->caller);
     }
-    session->snapshot.id = 0;
+    session->snapshot = (struct cairn_snapshot){ 0 };
 }
 
 /* --- Scans */

@@ -55,6 +55,7 @@ struct workload_config {
     uint32_t lease_percent; /* of the gets, whatever their workload: by lease */
     uint32_t snapshot_percent; /* of WORKLOAD_TXN: most of what is left reads from one */
     uint32_t company_percent; /* of the linearizable gets: not alone under way, so that they go to one node of all (call.c) */
+    uint32_t validate_percent; /* of WORKLOAD_TXN: reads from a tentative snapshot */
     bool has_older_builds;    /* some nodes begin as a build without transactions and snapshots */
     bool judges_lives; /* WORKLOAD_EXPIRY, WORKLOAD_LOCKS: how long keys and locks lasted, too */
     bool judges_early; /* the same workloads: that none ends early, which holds under more faults */
@@ -88,6 +89,7 @@ enum history_check {
 struct workload_stats {
     uint64_t history[CHECKED_KINDS];
     uint64_t calls, ok, refused, absent, unknown, nothing, scans, entries;
+    uint64_t validated, invalidated; /* tentative snapshots */
     uint64_t longest_us;
 };
 

@@ -80,6 +80,10 @@ void session_ask_outcome(struct session *session, const char *id,
                          void (*heard)(struct session *session, const struct cairn_result *results, size_t count));
 /* Takes a snapshot, for requests and scans with CAIRN_SNAPSHOT. `heard` may read from it at once. */
 void session_open_snapshot(struct session *session, void (*heard)(struct session *session, int status));
+/* Opens a tentative snapshot instead, without a call. Returns false if the client cannot yet. */
+bool session_open_tentative(struct session *session);
+/* Validates and closes it. `heard` gets 0 or ERR_ABORTED. */
+void session_validate(struct session *session, void (*heard)(struct session *session, int status));
 /* Gives it back; no call. */
 void session_close_snapshot(struct session *session);
 /* A scan to its end: `scanned` for each entry, then `ended` (0, or why it failed). That keys come in strict order, within the limit,

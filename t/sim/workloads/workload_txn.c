@@ -1,7 +1,7 @@
 /* The transaction workload: transactions on append-only lists in any partitions, mixed with single
- * writes and all kinds of reads of the same keys, including from read snapshots. The history must
- * be strictly serializable (history.h). If a response is lost, the session asks for the
- * transaction's outcome, and the answer must be true. */
+ * writes and all kinds of reads of the same keys, including from read snapshots and validated ones.
+ * The history must be strictly serializable (history.h). If a response is lost, the session asks
+ * for the transaction's outcome, and the answer must be true. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -26,7 +26,7 @@ struct txn_session {
     uint32_t first, age;                /* the part's values when the keys were chosen */
     char names[HISTORY_KEYS][NAME_BYTES];
     uint64_t versions[HISTORY_KEYS];
-    uint64_t scan_asked, scan_number;
+    uint64_t scan_asked, scan_number, scan_limit;
     uint8_t scan_seen[KEYS_MAX];
     char doubtful[CAIRN_TXN_ID_BYTES]; /* id of a transaction whose outcome is unknown; "": none */
     uint64_t doubtful_number;
@@ -442,6 +442,118 @@ static void open_snapshot(struct session *session)
     session_open_snapshot(session, hear_opened);
 }
 
+/* --- Tentative snapshots. A valid one counts as one read during its validation. */
+
+static void hear_validated(struct session *session, int status)
+{
+    struct txn_part *part = session->part->own;
+    struct txn_session *own = session->own;
+    own->operation.answered = session_place(session);
+    own->operation.state = HISTORY_DONE;
+    if (status == 0) {
+        history_add(&part->history, &own->operation);
+    }
+}
+
+static void validate(struct session *session)
+{
+    struct txn_session *own = session->own;
+    own->operation.asked = session_place(session);
+    session_validate(session, hear_validated);
+}
+
+static void get_tentatively(struct session *session);
+
+static void hear_tentative(struct session *session, const struct cairn_result *results, size_t count)
+{
+    struct txn_session *own = session->own;
+    uint64_t elements[HISTORY_LIST_MAX + 1];
+    for (size_t i = 0; i < count; i++) {
+        uint32_t at = own->snapshot.reads++;
+        if (session_outcome(CAIRN_GET, results[i].status) == LINEAR_NOTHING ||
+            !see(session, own->names[at], own->operation.keys[at].list, &results[i], elements,
+                 &own->operation.keys[at].seen)) {
+            session_close_snapshot(session);
+            return;
+        }
+    }
+    if (own->snapshot.reads < own->operation.key_count) {
+        get_tentatively(session);
+    } else {
+        validate(session);
+    }
+}
+
+/* Reads some of the remaining keys. */
+static void get_tentatively(struct session *session)
+{
+    struct txn_session *own = session->own;
+    struct cairn_request requests[HISTORY_KEYS] = { 0 };
+    uint32_t done = own->snapshot.reads;
+    size_t count = random_between(&session->part->random, 1, own->operation.key_count - done);
+    for (size_t i = 0; i < count; i++) {
+        requests[i] = (struct cairn_request){ .verb = CAIRN_GET,
+                                              .key = own->names[done + i],
+                                              .key_size = strlen(own->names[done + i]),
+                                              .consistency = CAIRN_SNAPSHOT,
+                                              .snapshot = &session->snapshot };
+    }
+    session_call(session, requests, count, hear_tentative);
+}
+
+/* Names sort as text: 0, 1, 10, 11, ..., 2. */
+static uint32_t nth_by_name(const struct txn_part *part, uint32_t at)
+{
+    _Static_assert(KEYS_MAX <= 20, "all numbers with two digits begin with 1");
+    uint32_t long_count = part->key_count > 10 ? part->key_count - 10 : 0;
+    return at < 2 ? at : at < 2 + long_count ? at + 8 : at - long_count;
+}
+
+/* A scan that has reached its limit says nothing about the keys beyond its last one. */
+static void on_tentative_scanned(struct session *session, int status)
+{
+    struct txn_part *part = session->part->own;
+    struct txn_session *own = session->own;
+    uint64_t left = own->scan_limit;
+    if (status != 0) {
+        session_close_snapshot(session);
+        return;
+    }
+    own->operation = (struct history_operation){ 0 };
+    for (uint32_t i = 0; i < part->key_count && left > 0; i++) {
+        uint32_t key = nth_by_name(part, session->scan_is_reverse ? part->key_count - 1 - i : i);
+        own->operation.keys[i].list = own->first + key;
+        own->operation.keys[i].seen = own->scan_seen[key];
+        own->operation.key_count++;
+        left -= own->scan_seen[key] > 0;
+    }
+    validate(session);
+}
+
+static void read_tentatively(struct session *session)
+{
+    struct txn_session *own = session->own;
+    struct random *random = &session->part->random;
+    choose_keys(session, (uint32_t)random_between(random, 2, TXN_KEYS_MAX));
+    if (random_percent(random, 50)) {
+        own->snapshot.reads = 0;
+        get_tentatively(session);
+        return;
+    }
+    char prefix[NAME_BYTES];
+    snprintf(prefix, sizeof prefix, "txn/%u/", own->age);
+    own->scan_limit = random_between(random, 1, KEYS_MAX);
+    struct cairn_scan_options options = { .prefix = prefix,
+                                          .prefix_size = strlen(prefix),
+                                          .reverse = random_percent(random, 50),
+                                          .limit = own->scan_limit,
+                                          .page_entries = (uint32_t)random_below(random, 4),
+                                          .consistency = CAIRN_SNAPSHOT,
+                                          .snapshot = &session->snapshot };
+    memset(own->scan_seen, 0, sizeof own->scan_seen);
+    session_scan(session, &options, on_entry, on_tentative_scanned);
+}
+
 /* --- Unknown outcomes */
 
 static void hear_doubt(struct session *session, const struct cairn_result *results, size_t count)
@@ -476,6 +588,12 @@ static void txn_ask(struct session *session)
         if (random_percent(random, 70)) {
             session_close_snapshot(session);
         }
+    }
+    uint32_t validate_percent = session->part->workload->config.validate_percent;
+    if (validate_percent > 0 && session->snapshot.id == 0 &&
+        random_percent(random, validate_percent) && session_open_tentative(session)) {
+        read_tentatively(session);
+        return;
     }
     if (random_percent(random, part->scan_percent)) {
         ask_scan(session);

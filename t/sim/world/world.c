@@ -119,7 +119,8 @@ const char *world_bias_name(enum world_bias bias)
     static const char *const names[BIAS_COUNT] = {
         "none",    "reigns",    "leaders", "images", "scans",   "disks",  "cutoff",  "logs",
         "txns",    "snapshots", "watches", "expiry", "chunks",  "kept",   "looks",   "restarts",
-        "members", "handovers", "leaps",   "pins",   "rejoins", "ranges", "history", "rowlocks"
+        "members", "handovers", "leaps",   "pins",   "rejoins", "ranges", "history", "distance",
+        "rowlocks"
     };
     return names[bias];
 }
@@ -395,7 +396,8 @@ static bool has_got_back_what_it_holds(struct world *world)
 static bool are_disks_well(struct world *world)
 {
     for (uint32_t i = 0; i < world->node_count; i++) {
-        if (slow_disk_is_slow(&server_node(world->nodes[i].server)->disks)) {
+        const struct node *node = server_node(world->nodes[i].server);
+        if (slow_disk_is_slow(&node->disks) || node->network.is_slow) {
             return false;
         }
     }
@@ -916,6 +918,8 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->virtual_us = world->schedule.now_us - BEGIN_US;
     report->nodes = world->node_count;
     report->calls = world->workload.stats.calls;
+    report->validated = world->workload.stats.validated;
+    report->invalidated = world->workload.stats.invalidated;
     report->ok = world->workload.stats.ok;
     report->refused = world->workload.stats.refused;
     report->unknown = world->workload.stats.unknown;

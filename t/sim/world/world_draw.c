@@ -30,6 +30,8 @@ enum {
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
+    DISTANCE_PERCENT = 10, /* ... BIAS_DISTANCE, from RANGES_SEED on */
+    DISTANCE_RATE = 1000,  /* about the most; more writes would leave few reads valid */
     RATE_LEAST = 450,      /* see draw_rate */
     RATE_MOST = 5000,
     SCANS_LARGE_FACTOR = 20, /* so many fewer where scans read many MB */
@@ -90,6 +92,22 @@ static void bend_history(struct world *world, struct random *draw)
     if (!world->options->fault_seconds) {
         world->trouble_us = random_between(draw, 8, 20) * SECOND_US;
     }
+}
+
+/* Transactions and validated reads, often beside reads that depend on clocks and round trips. */
+static void bend_distance(struct world *world, struct random *draw)
+{
+    static const uint32_t others[] = { 1U << WORKLOAD_CONSISTENCY, 1U << WORKLOAD_KEPT,
+                                       1U << WORKLOAD_LOOK, 1U << WORKLOAD_SET };
+    allow_only(world, random_u64(draw) & (1ULL << FAULT_ISOLATE | 1ULL << FAULT_ONE_WAY |
+                                          1ULL << FAULT_PAUSE | 1ULL << FAULT_RESTART |
+                                          1ULL << FAULT_CRASH | 1ULL << FAULT_REIGNS |
+                                          1ULL << FAULT_ABSENCE | 1ULL << FAULT_CLOCK_DRIFT |
+                                          1ULL << FAULT_FRAME_LOST | 1ULL << FAULT_NO_MEMORY));
+    world->may_strike[FAULT_BREAK] = true;
+    world->mix = random_percent(draw, 50) ? 0 : others[random_below(draw, 4)];
+    world->mix |= 1U << WORKLOAD_TXN;
+    world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US / 2, 4ULL * SECOND_US);
 }
 
 /* Bends what was drawn, see enum world_bias. */
@@ -291,6 +309,9 @@ static void bend_run(struct world *world, struct random *draw)
         world->mix &= ~(1u << WORKLOAD_LARGE); /* the log's segments may be too small for it */
         world->mix |= 1u << WORKLOAD_RANGES | 1u << WORKLOAD_RENAMES;
         return;
+    case BIAS_DISTANCE:
+        bend_distance(world, draw);
+        return;
     case BIAS_HISTORY:
         bend_history(world, draw);
         return;
@@ -341,6 +362,11 @@ static void draw_run(struct world *world)
     if (world->bias == BIAS_NONE && world->options->bias == BIAS_DRAWN) {
         struct random rare = shape_stream(world, 5); /* others are what they were */
         world->bias = random_percent(&rare, SNAPSHOTS_PERCENT) ? BIAS_SNAPSHOTS : BIAS_NONE;
+        uint64_t like = world->options->like ? world->options->like : world->options->seed;
+        if (world->bias == BIAS_NONE && like >= RANGES_SEED && !world_program.live &&
+            random_percent(&rare, DISTANCE_PERCENT)) {
+            world->bias = BIAS_DISTANCE;
+        }
     }
     bend_run(world, draw);
     LOG_INFO(&world->logger, "world: bias %s", world_bias_name(world->bias));
@@ -398,6 +424,9 @@ static uint32_t draw_rate(struct world *world)
     uint64_t rate = random_between(draw, fills_logs ? most / 2 : RATE_LEAST, most);
     if (world->bias == BIAS_HISTORY) {
         return HISTORY_RATE;
+    }
+    if (world->bias == BIAS_DISTANCE) {
+        return (uint32_t)(rate * DISTANCE_RATE / RATE_MOST) + RATE_LEAST / 2;
     }
     if (world->bias == BIAS_ROW_LOCKS) {
         return ROW_LOCKS_RATE;
@@ -517,6 +546,7 @@ static void init_workload(struct world *world)
         .scans_large = world->scans_large,
         .lease_percent = world->lease_percent,
         .snapshot_percent = world->snapshot_percent,
+        .validate_percent = world->bias == BIAS_DISTANCE ? (uint32_t)random_between(draw, 30, 85) : 0,
         .has_older_builds = !is_known,
         .judges_lives = judges_lives(world),
         .judges_early = judges_early(world),

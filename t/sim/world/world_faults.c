@@ -505,6 +505,9 @@ void world_run_strike(struct schedule_event *event)
         if (strike(world, fault)) {
             world_note_fault(world, fault);
         }
+        if (world->bias == BIAS_DISTANCE) {
+            world_strike_distance(world);
+        }
     }
     /* draws that hit nothing cost no time, so that the rate does not hang on how many faults there
      * are */
@@ -531,6 +534,9 @@ void world_heal(struct world *world)
         world->workload.config.judges_early &= world->node_count > 1;
     }
     world_calm(world);
+    if (world->bias == BIAS_DISTANCE) {
+        world_end_distances(world);
+    }
     memset(world->network.fates_per_10000, 0, sizeof world->network.fates_per_10000);
     world_end_starving(world);
     for (uint32_t i = 0; i < world->machine_count; i++) {

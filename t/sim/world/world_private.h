@@ -217,6 +217,9 @@ void world_watch_swaps(struct world *world, struct world_node *node);
 void world_watch_handovers(struct world *world, struct world_node *node);
 /* After a step of a node, with BIAS_LEAPS. Never ends the process of that node. */
 void world_watch_decisions(struct world *world, struct world_node *node);
+/* With BIAS_DISTANCE: now and then changes which links are long or slow; makes all links short. */
+void world_strike_distance(struct world *world);
+void world_end_distances(struct world *world);
 /* After a step of a node, with BIAS_PINS. */
 void world_watch_pins(struct world *world, struct world_node *node);
 /* What befalls a frame with Raft messages. */
