@@ -338,6 +338,9 @@ static void send_frames(struct node *node, uint64_t now_us)
     node->held_us = 0;
     node_tell_clock(node);
     uint64_t timing_us = node->groups.topology->feature_level >= LEVEL_0_3 ? now_us : 0;
+    for (size_t i = 0; i < node->awake_count; i++) {
+        replica_before_send(node->awake[i]);
+    }
     for (size_t i = 0; i < node->links.count; i++) {
         struct peer *peer = &node->links.items[i]->peer;
         if (may_hold && peer_may_wait(peer)) {
@@ -598,6 +601,7 @@ static void node_tick(struct env_timer *timer)
         images_tick(node->images);
         scrub_tick(node->scrub);
         node_flush_tick(node);
+        store_directories_step(node->store);
         if (node->held_us != 0) {
             node_wake(node);
         }
