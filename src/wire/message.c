@@ -64,6 +64,12 @@ static size_t repeated_size(const Field *field, size_t count, const void *array)
         }
         return size;
     }
+    if (field->type == PROTOBUF_C_TYPE_BYTES) {
+        for (size_t i = 0; i < count; i++) {
+            size += bytes_size(field, ((const ProtobufCBinaryData *)array)[i].len);
+        }
+        return size;
+    }
     if (field->type == PROTOBUF_C_TYPE_FIXED64) {
         return bytes_size(field, count * sizeof(uint64_t));
     }
@@ -149,6 +155,12 @@ static uint8_t *put_repeated(uint8_t *out, const Field *field, size_t count, con
     if (field->type == PROTOBUF_C_TYPE_MESSAGE) {
         for (size_t i = 0; i < count; i++) {
             out = put_message(out, field, ((ProtobufCMessage *const *)array)[i]);
+        }
+        return out;
+    }
+    if (field->type == PROTOBUF_C_TYPE_BYTES) {
+        for (const ProtobufCBinaryData *bytes = array; count-- > 0; bytes++) {
+            out = put_bytes(out, field, bytes->len ? (const void *)bytes->data : "", bytes->len);
         }
         return out;
     }

@@ -31,6 +31,8 @@ static const ProtobufCMessageDescriptor *const descriptors[] = {
     &cairn__v1__scan_response__descriptor,
     &cairn__v1__look_request__descriptor,
     &cairn__v1__look_response__descriptor,
+    &cairn__v1__validate_request__descriptor,
+    &cairn__v1__validate_response__descriptor,
     &cairn__v1__topology_request__descriptor,
     &cairn__v1__topology_response__descriptor,
     &cairn__v1__status_response__descriptor,
@@ -147,10 +149,12 @@ static void *fill(struct world *world, const ProtobufCMessageDescriptor *descrip
         }
         size_t count = draw(world, 5), *out = (size_t *)(base + field->quantifier_offset);
         bool is_message = field->type == PROTOBUF_C_TYPE_MESSAGE;
-        void *array = arena_alloc(&world->arena, (count + 1) * sizeof(void *));
+        void *array = arena_alloc(&world->arena, (count + 1) * sizeof(ProtobufCBinaryData));
         for (*out = 0; *out < count; (*out)++) {
             if (is_message) {
                 ((void **)array)[*out] = fill(world, field->descriptor);
+            } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
+                fill_member(world, field, (ProtobufCBinaryData *)array + *out);
             } else if (field->type == PROTOBUF_C_TYPE_UINT32) {
                 fill_member(world, field, (uint32_t *)array + *out);
             } else {
