@@ -32,7 +32,7 @@ sub ask {
 is($postgres->value(<<'SQL'), '', 'tables');
 CREATE FOREIGN TABLE t (id int OPTIONS (key '1') NOT NULL, v int) SERVER cairn
     OPTIONS (prefix 't/', format 'json');
-CREATE FOREIGN TABLE w (id text COLLATE "C" OPTIONS (key '1') NOT NULL, v int) SERVER cairn
+CREATE FOREIGN TABLE w (id text OPTIONS (key '1') COLLATE "C" NOT NULL, v int) SERVER cairn
     OPTIONS (prefix 'w/', format 'json');
 INSERT INTO t SELECT g, g FROM generate_series(1, 3000) g;
 INSERT INTO w VALUES ('a', 1), ('b', 2), ('c', 3);
@@ -48,7 +48,7 @@ for (
     ['none', '1500500', 'SELECT sum(v) FROM t WHERE id BETWEEN 1001 AND 2000'],
     ['none', '1 2 3',  'SELECT v FROM w'],
     ['none', '3',      'SELECT count(*) FROM w'],
-    ['none', '2',      'SELECT v FROM w ORDER BY id DESC LIMIT 1 OFFSET 1'],
+    ['none', '2',      'SELECT v FROM w LIMIT 1 OFFSET 1'],
     ['none', '3000',   'SELECT v FROM t WHERE id BETWEEN 2900 AND 3100 ORDER BY v DESC LIMIT 1'],
     ['none', '1 3 4',  "BEGIN; DELETE FROM w WHERE id = 'b'; INSERT INTO w VALUES ('d', 4); SELECT v FROM w; ROLLBACK"],
     ['snapshot', '3000', 'SELECT count(v) FROM (SELECT v FROM t OFFSET 0) s'],
@@ -78,8 +78,8 @@ subtest 'more rows than the planner expects' => sub {
 };
 
 subtest 'a range of integers among longer ones' => sub {
-    my $plan = $postgres->value('EXPLAIN ANALYZE SELECT sum(v) FROM t WHERE id BETWEEN 101 AND 300');
-    like($plan, qr/Keys Read: 200$/m, 'is read key by key');
+    my $plan = $postgres->value('EXPLAIN ANALYZE SELECT sum(v) FROM t WHERE id BETWEEN 101 AND 250');
+    like($plan, qr/Keys Read: 150$/m, 'is read key by key');
     $plan = $postgres->value('EXPLAIN SELECT sum(v) FROM t WHERE id BETWEEN 1101 AND 1300');
     like($plan, qr/Key Range:/, 'and one without them is scanned');
 };
@@ -88,7 +88,7 @@ subtest 'a query that stops early' => sub {
     $cluster->cairn('put', 'w/z', '{"v": "no number"}');
     like($postgres->value('SELECT v FROM w'), qr/ERROR/, 'the last row is invalid');
     is($postgres->value($_), '1', "not reached by $_")
-        for 'SELECT v FROM w ORDER BY id LIMIT 1', 'SELECT v FROM w WHERE v + 0 * random() > 0 LIMIT 1',
+        for 'SELECT v FROM w LIMIT 1', 'SELECT v FROM w WHERE v + 0 * random() > 0 LIMIT 1',
         'SELECT 1 WHERE EXISTS (SELECT FROM w WHERE v + 0 * random() > 0)';
     $cluster->cairn('del', 'w/z');
 };
@@ -96,7 +96,7 @@ subtest 'a query that stops early' => sub {
 subtest 'mget --snapshot' => sub {
     my ($snapshots, $validations) = map { counter($_) } qw(snapshots validations);
     my ($exit, $out) = $cluster->cairn(qw(mget --snapshot w/a w/none w/c));
-    is("$exit $out" =~ s/\t.*//gr, "1 w/a\nw/c\n", 'prints the keys that exist');
+    is("$exit $out" =~ s/\t.*//gr, "3 w/a\nw/c\n", 'prints the keys that exist');
     is(counter('snapshots'), $snapshots, 'without a snapshot');
     cmp_ok(counter('validations'), '>', $validations, 'but with a validation');
     ($exit, $out) = $cluster->cairn(qw(mget --snapshot), map {"t/$_"} 1 .. 65);

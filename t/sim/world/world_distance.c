@@ -6,10 +6,11 @@
 #include "server/server.h"
 
 enum {
-    MOVE_PERCENT = 25,        /* of the other faults; a node needs about 10 s to find itself slow */
-    FAR_LEAST_US = 10 * 1000, /* one way */
-    FAR_MOST_US = 120 * 1000, /* the same */
-    SITE_MOST_US = 15 * 1000, /* the same, if all links are distant */
+    STAY_LEAST_US = 2 * SECOND_US, /* a node needs about 7 s to find itself slow */
+    STAY_MOST_US = 20 * SECOND_US,
+    FAR_LEAST_US = 10 * 1000,  /* one way */
+    FAR_MOST_US = 120 * 1000,  /* the same */
+    SITE_MOST_US = 15 * 1000,  /* the same, if all links are distant */
     JITTER_MOST_US = 40 * 1000 /* the typical delay of a slow link */
 };
 
@@ -47,15 +48,17 @@ void world_end_distances(struct world *world)
 void world_strike_distance(struct world *world)
 {
     struct random *random = &world->nemesis;
-    if (!random_percent(random, MOVE_PERCENT)) {
+    if (world->schedule.now_us < world->distances_until_us) {
         return;
     }
+    world->distances_until_us =
+        world->schedule.now_us + random_between(random, STAY_LEAST_US, STAY_MOST_US);
     world_end_distances(world);
     uint32_t node = world_draw_node(world)->number;
     uint32_t other = world_draw_node(world)->number;
     uint32_t far_us = (uint32_t)random_between(random, FAR_LEAST_US, FAR_MOST_US);
     uint32_t site_us = (uint32_t)random_below(random, SITE_MOST_US);
-    switch (random_below(random, 7)) {
+    switch (random_below(random, 9)) {
     case 0:
         LOG_INFO(&world->logger, "world: all nodes are near");
         break;

@@ -108,6 +108,9 @@ static void bend_distance(struct world *world, struct random *draw)
     world->mix = random_percent(draw, 50) ? 0 : others[random_below(draw, 4)];
     world->mix |= 1U << WORKLOAD_TXN;
     world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US / 2, 4ULL * SECOND_US);
+    if (!world->options->fault_seconds) {
+        world->trouble_us = random_between(draw, 15, 30) * SECOND_US;
+    }
 }
 
 /* Bends what was drawn, see enum world_bias. */

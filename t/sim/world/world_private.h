@@ -94,6 +94,7 @@ struct world {
     enum world_bias bias;
     uint32_t mix;            /* of workloads */
     uint64_t swaps_until_us; /* images that are swapped in before strike their process */
+    uint64_t distances_until_us; /* with BIAS_DISTANCE: the links stay as they are until then */
     bool may_strike[FAULT_COUNT];
     uint64_t starves_every
         [MEM_KINDS]; /* so many allocations per one that fails; 0: none does by itself */
