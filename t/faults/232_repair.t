@@ -99,17 +99,17 @@ for my $attempt (1 .. 5) {
     cmp_ok(damage_text($store, $seen), '>=', 1, 'one more record rots');
     $cluster->start(3);
     $cluster->wait_settled;
-    ($lost, my $read, $why) = $cluster->cairn('mget', '--snapshot', $led);
+    ($lost, my $read, $why) = $cluster->cairn('scan', '--snapshot', '--limit', 1, $led);
     last if $lost ne '0';
     is($read, "$led\t$seen\n", 'an intact replica has answered');
     wait_until('n3 to be repaired', sub {
-        $cluster->cairn('mget', '--snapshot', $led);
+        $cluster->cairn('scan', '--snapshot', '--limit', 1, $led);
         return counter($cluster, 3, 'replicas_repaired') >= 1;
     });
 }
 is($lost, 5, 'the snapshot is lost, not the data');
 like($why, qr/a node lost its part of it/, 'and that is said');
-wait_until('the next snapshot to have it', sub { ($cluster->cairn('mget', '--snapshot', $led))[1] eq "$led\t$seen\n" });
+wait_until('the next snapshot to have it', sub { ($cluster->cairn('scan', '--snapshot', '--limit', 1, $led))[1] eq "$led\t$seen\n" });
 
 # --- All of it
 is($cluster->stop(3), 0, 'n3 stops');

@@ -1,6 +1,7 @@
 #!/usr/bin/perl
 # Shows which SELECTs and mgets are validated instead of taking a read snapshot, by the nodes'
-# counters, and that their results are exact while rows move between partitions.
+# counters, and that their results are exact while rows move between partitions. It also covers users
+# with grants, and a node of 0.2.0.
 use strict;
 use warnings;
 use lib 't/lib';
@@ -124,5 +125,37 @@ subtest 'a row that keeps moving' => sub {
     is($postgres->value('SELECT id FROM w'), 300 % 8, 'and did move');
     note counter('validations_failed'), ' of ', counter('validations'), ' validations failed';
 };
+
+subtest 'a user with grants' => sub {
+    my $folder = $cluster->folder;
+    $cluster->cairn('put', $_, '{"v": 5}') for qw(u/a/1 u/b/1);
+    is(($cluster->cairn(qw(ln u/b/1 u/a/link)))[0], 0, 'a hard link');
+    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
+    my (undef, $token) = $cluster->cairn(qw(user add alice --read u/a/));
+    chomp $token;
+    is($postgres->value(<<SQL), '', 'a server for that user');
+CREATE SERVER limited FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $cluster->endpoints ]}');
+CREATE USER MAPPING FOR CURRENT_USER SERVER limited OPTIONS (token '$token');
+CREATE FOREIGN TABLE seen (key text COLLATE "C" NOT NULL, value text) SERVER limited;
+SQL
+    is_deeply([ask("SELECT key, length(value) FROM seen WHERE key LIKE 'u/a/%'")],
+        ['u/a/1|8 u/a/link|8', 'none'], 'validates what it may read, also through the link');
+    is_deeply([ask("SELECT key FROM seen WHERE key LIKE 'u/%'")],
+        ['u/a/1 u/a/link', 'snapshot'], 'but not a range that it may read only in part');
+};
+
+SKIP: {
+    my $released = ($ENV{BUILD} // 'build') . '/released/030688dd/build/bin/cairnd';
+    skip '030688dd is not built, because the git history is missing', 2 if !-x $released;
+    $cluster->destroy;
+    $cluster = Cairn::Cluster->new(standalone => 1, start => 0);
+    $cluster->program(1, $released);
+    $cluster->start(1);
+    $cluster->wait_ready;
+    $cluster->cairn('mput', { input => "a\t1\nb\t2\n" });
+    $postgres->value("ALTER SERVER cairn OPTIONS (SET endpoints '@{[ $cluster->endpoints ]}')");
+    is_deeply([ask('SELECT value FROM kv')], ['1 2', 'snapshot'], 'a node of 0.2.0 takes a snapshot');
+    is(($cluster->cairn(qw(mget --snapshot a b)))[1], "a\t1\nb\t2\n", 'also for mget');
+}
 
 done_testing;

@@ -306,6 +306,13 @@ static void move_away(struct scenario *scenario, uint32_t node, uint32_t round_t
     }
 }
 
+/* One long link makes no node hand over its primaries. */
+static void lengthen_link(struct scenario *scenario, uint32_t node, uint32_t other)
+{
+    scenario->cluster.network.distance_us[node][other] = FAR_US / 2;
+    scenario->cluster.network.distance_us[other][node] = FAR_US / 2;
+}
+
 static void move_all(struct scenario *scenario, uint32_t round_trip_us)
 {
     for (uint32_t i = 0; i < NETWORK_MACHINES_MAX; i++) {
@@ -384,9 +391,7 @@ static void lengthen_one_link(struct scenario *scenario)
     begin(scenario);
     uint32_t node = find_bystander(scenario);
     int failed = read_snapshots(scenario, 10, &attempts);
-    uint32_t coordinator = find_primary(scenario, 1);
-    scenario->cluster.network.distance_us[node][coordinator] = FAR_US / 2;
-    scenario->cluster.network.distance_us[coordinator][node] = FAR_US / 2;
+    lengthen_link(scenario, node, find_primary(scenario, 1));
     failed += read_snapshots(scenario, 5, &attempts);
     failed += read_snapshots(scenario, 20, &attempts);
     check(scenario, failed == 0 && attempts.voided == 0 && find_bystander(scenario) == node,
@@ -534,7 +539,7 @@ static void name_snapshots(struct scenario *scenario)
 {
     int failed = 0;
     begin(scenario);
-    move_away(scenario, find_bystander(scenario), FAR_US);
+    lengthen_link(scenario, find_bystander(scenario), find_primary(scenario, 0));
     for (int i = 0; i < 5; i++) {
         char name[] = { (char)('a' + i), 0 };
         struct cairn_history_request create = { .verb = CAIRN_HISTORY_SNAPSHOT_CREATE,
