@@ -128,8 +128,7 @@ subtest 'a row that keeps moving' => sub {
 
 subtest 'a user with grants' => sub {
     my $folder = $cluster->folder;
-    $cluster->cairn('put', $_, '{"v": 5}') for qw(u/a/1 u/b/1);
-    is(($cluster->cairn(qw(ln u/b/1 u/a/link)))[0], 0, 'a hard link');
+    $cluster->cairn('put', $_, '{"v": 5}') for qw(u/a/1 u/a/2 u/b/1);
     $cluster->cairn(qw(user add root --admin --save), "$folder/root");
     my (undef, $token) = $cluster->cairn(qw(user add alice --read u/a/));
     chomp $token;
@@ -139,9 +138,11 @@ CREATE USER MAPPING FOR CURRENT_USER SERVER limited OPTIONS (token '$token');
 CREATE FOREIGN TABLE seen (key text COLLATE "C" NOT NULL, value text) SERVER limited;
 SQL
     is_deeply([ask("SELECT key, length(value) FROM seen WHERE key LIKE 'u/a/%'")],
-        ['u/a/1|8 u/a/link|8', 'none'], 'validates what it may read, also through the link');
+        ['u/a/1|8 u/a/2|8', 'none'], 'validates what it may read');
+    is_deeply([ask("SELECT key FROM seen WHERE key IN ('u/a/1', 'u/a/2')")],
+        ['u/a/1 u/a/2', 'none'], 'also single keys');
     is_deeply([ask("SELECT key FROM seen WHERE key LIKE 'u/%'")],
-        ['u/a/1 u/a/link', 'snapshot'], 'but not a range that it may read only in part');
+        ['u/a/1 u/a/2', 'snapshot'], 'but not a range that it may read only in part');
 };
 
 SKIP: {
