@@ -162,6 +162,11 @@ static uint64_t find_agreeing(const struct read_quorum *quorum, const struct rep
     return slots;
 }
 
+static bool is_majority(const struct replica_term *primary, uint64_t slots)
+{
+    return (uint32_t)__builtin_popcountll(primary->agreeing & slots) > primary->voter_count / 2;
+}
+
 static void refresh_agreeing(struct read_quorum *quorum)
 {
     for (size_t slot = 0; slot < quorum->count; slot++) {
@@ -205,8 +210,7 @@ bool quorum_confirm(const struct core *core, const struct quorum_round *round,
         CHECK(!core->quorum->has_changed);
         for (size_t i = 0; i < report->count; i++) {
             const struct replica_term *replica = &report->replicas[i];
-            uint32_t votes = (uint32_t)__builtin_popcountll(replica->agreeing & round->counted);
-            if (votes > replica->voter_count / 2) {
+            if (replica->voter_count > 0 && is_majority(replica, round->counted)) {
                 group_set_add(&confirmed, replica->group);
             }
         }
@@ -217,6 +221,19 @@ bool quorum_confirm(const struct core *core, const struct quorum_round *round,
         groups->words[i] &= confirmed.words[i];
     }
     return missing == 0;
+}
+
+void quorum_update_routes(struct core *core, const struct quorum_round *round)
+{
+    for (size_t slot = 0; core->quorum && slot < core->quorum->count; slot++) {
+        const struct report *report = core->quorum->reports[slot];
+        for (size_t i = 0; round->counted >> slot & 1 && i < report->count; i++) {
+            const struct replica_term *replica = &report->replicas[i];
+            if (replica->voter_count > 0 && is_majority(replica, round->counted)) {
+                route_learn_primary(core, replica->group, report->node_id);
+            }
+        }
+    }
 }
 
 void quorum_end(struct core *core, bool is_confirmed)
