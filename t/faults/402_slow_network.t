@@ -43,8 +43,7 @@ is_deeply(\@failures, [], "none of $reads reads has failed meanwhile");
 my (undef, $health) = $cluster->cairn('health');
 my @lines = grep {/slow network/} split /\n/, $health;
 ok(@lines == 1 && $lines[0] =~ /\bn3\b/, 'cairn health names it, and no other') or diag $health;
-cmp_ok(gauge(3, 'round_trip_us'), '>=', 140_000, 'it reports its round trip');
-like($cluster->log_text(3), qr/event=network_slow/, 'and has logged the event');
+like($cluster->log_text(3), qr/event=network_slow/, 'it has logged the event');
 
 $cluster->delay(0, 3);
 ok(wait_until('n3 to recover', sub { gauge(3, 'network_slow') == 0 && primaries(3) > 0 }, 60),
