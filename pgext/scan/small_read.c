@@ -1,16 +1,16 @@
-/* small_read.c: runs a statement's only scan without a read snapshot, which would pause all commits.
+/* small_read.c: runs a statement's only scan without a read snapshot, which pauses commits.
  *
- * Before it returns its first row, the scan reads all rows from a tentative snapshot (cairn.h), keeps
- * them in memory and validates them. If they have not changed, they were the table's state at one
- * instant, and are returned from memory. Otherwise, or if there are too many, they are dropped and
- * the scan starts again with a read snapshot. docs/internals/validated-reads.md has the reasons.
+ * Before it returns its first row, the scan reads all rows from a tentative snapshot (cairn.h),
+ * keeps them in memory and validates them. If they have not changed, they were the table's state at
+ * one instant, and are returned from memory. Otherwise, or if there are too many, they are dropped
+ * and the scan starts again with a read snapshot. See docs/internals/validated-reads.md.
  *
  * fdw_scan.c calls small_read_try before the scan's first run, small_read_next for each row, and
  * small_read_end when the scan is closed, also after an error.
  *
  * I1: No row is returned before all are validated, and none is read afterwards.
  * I2: Only rows that the statement would fetch anyway are read, because converting a row can raise
- *     an error. So the plan must fetch all rows, or a number that is known beforehand, exactly once. */
+ *     an error. So the plan must fetch all rows, or a known number of them, exactly once. */
 #include "pgext/scan/scan_state.h"
 
 #include "access/htup_details.h"
@@ -63,7 +63,7 @@ static int64 rows_from_child(const PlanState *node, int64 fetched)
                                  ((const Agg *)node->plan)->aggstrategy == AGG_HASHED))) {
         return ALL_ROWS;
     }
-    /* A hash join stops early if its inner side is empty, and a window function at a run condition. */
+    /* A hash join stops early if its inner side is empty, and a window at a run condition. */
     bool fetches_all = IsA(node, ResultState) || IsA(node, AggState) || IsA(node, GroupState) ||
                        IsA(node, UniqueState) || IsA(node, IncrementalSortState) ||
                        IsA(node, ProjectSetState) || IsA(node, NestLoopState) ||

@@ -57,7 +57,8 @@ void read_index_all(struct read_index *reads, struct read_all *read)
 static uint64_t patience_us(const struct read_index *reads)
 {
     uint64_t us = (uint64_t)reads->links->distance_us * PATIENCE_ROUND_TRIPS;
-    return us < PATIENCE_LEAST_US ? PATIENCE_LEAST_US : us < PATIENCE_MOST_US ? us : PATIENCE_MOST_US;
+    us = us > PATIENCE_LEAST_US ? us : PATIENCE_LEAST_US;
+    return us < PATIENCE_MOST_US ? us : PATIENCE_MOST_US;
 }
 
 /* Whether a round has been sent and is not overdue yet. */

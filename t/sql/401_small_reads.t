@@ -128,9 +128,11 @@ subtest 'a row that keeps moving' => sub {
 
 subtest 'a user with grants' => sub {
     my $folder = $cluster->folder;
-    $cluster->cairn('put', $_, '{"v": 5}') for qw(u/a/1 u/a/2 u/b/1);
+    $cluster->cairn(qw(put u/a/1 plain));
+    my $links = join '', map {qq({"key":"$_","value":"x","link":"00000000000000aa"}\n)} qw(u/a/2 u/b/1);
+    is(($cluster->cairn('import', '-', { input => $links }))[0], 0, 'a hard link across its grant');
     $cluster->cairn(qw(user add root --admin --save), "$folder/root");
-    my (undef, $token) = $cluster->cairn(qw(user add alice --read u/a/));
+    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add alice --read u/a/));
     chomp $token;
     is($postgres->value(<<SQL), '', 'a server for that user');
 CREATE SERVER limited FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '@{[ $cluster->endpoints ]}');
@@ -138,7 +140,7 @@ CREATE USER MAPPING FOR CURRENT_USER SERVER limited OPTIONS (token '$token');
 CREATE FOREIGN TABLE seen (key text COLLATE "C" NOT NULL, value text) SERVER limited;
 SQL
     is_deeply([ask("SELECT key, length(value) FROM seen WHERE key LIKE 'u/a/%'")],
-        ['u/a/1|8 u/a/2|8', 'none'], 'validates what it may read');
+        ['u/a/1|5 u/a/2|1', 'none'], 'validates what it may read, with the linked inode');
     is_deeply([ask("SELECT key FROM seen WHERE key IN ('u/a/1', 'u/a/2')")],
         ['u/a/1 u/a/2', 'none'], 'also single keys');
     is_deeply([ask("SELECT key FROM seen WHERE key LIKE 'u/%'")],
