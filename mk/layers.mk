@@ -55,7 +55,7 @@ SIBLINGS_request/history  := files
 SIBLINGS_request/large    := txn
 SIBLINGS_request/lock     :=
 SIBLINGS_request/scan     := history/past_read.h
-SIBLINGS_request/snapshot :=
+SIBLINGS_request/snapshot := files/tickets.h
 SIBLINGS_request/txn      := files lock
 
 SIBLINGS_node/membership  :=
@@ -67,9 +67,9 @@ SIBLINGS_client/files     :=
 SIBLINGS_client/history   := files large lock transport/wall_clock.h
 SIBLINGS_client/large     := files
 SIBLINGS_client/lock      :=
-SIBLINGS_client/scan      := files large
-SIBLINGS_client/snapshot  :=
-SIBLINGS_client/transport := files/ticket_cache.h
+SIBLINGS_client/scan      := files large snapshot/tentative.h
+SIBLINGS_client/snapshot  := files/ticket_cache.h
+SIBLINGS_client/transport := files/ticket_cache.h snapshot/tentative.h
 SIBLINGS_client/txn       := files large
 SIBLINGS_client/watch     :=
 
