@@ -94,6 +94,7 @@ struct world {
     enum world_bias bias;
     uint32_t mix;            /* of workloads */
     uint64_t swaps_until_us; /* images that are swapped in before strike their process */
+    uint64_t distances_until_us; /* with BIAS_DISTANCE: the links stay as they are until then */
     bool may_strike[FAULT_COUNT];
     uint64_t starves_every
         [MEM_KINDS]; /* so many allocations per one that fails; 0: none does by itself */
@@ -217,6 +218,9 @@ void world_watch_swaps(struct world *world, struct world_node *node);
 void world_watch_handovers(struct world *world, struct world_node *node);
 /* After a step of a node, with BIAS_LEAPS. Never ends the process of that node. */
 void world_watch_decisions(struct world *world, struct world_node *node);
+/* With BIAS_DISTANCE: now and then changes which links are long or slow; makes all links short. */
+void world_strike_distance(struct world *world);
+void world_end_distances(struct world *world);
 /* After a step of a node, with BIAS_PINS. */
 void world_watch_pins(struct world *world, struct world_node *node);
 /* What befalls a frame with Raft messages. */
