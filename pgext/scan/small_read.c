@@ -196,8 +196,12 @@ void small_read_try(ForeignScanState *node)
         return;
     }
     MemoryContextDelete(context);
+    /* EXPLAIN and warnings describe the run that returns the rows. Only round trips add up. */
+    if (state->node_query != NULL) {
+        state->node_query->counts = (struct cairn_query_counts){ 0 };
+    }
     state->oddities = (struct oddities){ .context = state->oddities.context };
-    state->runs = state->own_rows = 0;
+    state->runs = state->own_rows = state->keys_read = 0;
     state->is_started = false;
 }
 
