@@ -440,9 +440,9 @@ int cairn_snapshot_open(struct cairn *cairn, uint32_t timeout_ms, struct cairn_s
 void cairn_snapshot_close(struct cairn_snapshot *snapshot);
 
 /* A read snapshot briefly pauses all commits in the cluster. A small read can avoid that with a
- * *tentative* snapshot: read from it with CAIRN_SNAPSHOT, keep the results, and validate them before
- * you use them. Only the handle that opened it may read from it, and not with cairn_range_read.
- * Close it with cairn_snapshot_close.
+ * *tentative* snapshot: read from it with CAIRN_SNAPSHOT, keep the results, and validate them
+ * before you use them. Only the handle that opened it may read from it, and not with
+ * cairn_range_read. Close it with cairn_snapshot_close.
  *
  * cairn_snapshot_tentative blocks only if the handle has not reached the cluster yet. It returns
  * CAIRN_UNSUPPORTED if a node is older than 0.3.0.
