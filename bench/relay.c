@@ -35,7 +35,7 @@ enum { NODES_MAX = 64, EVENTS = 256, READ_BYTES = 64 << 10, QUEUE_BYTES = 4 << 2
 
 /* Bytes on their way. Size 0 stands for the end of the stream. */
 struct chunk {
-    struct list link;
+    struct chunk *next;
     uint64_t due_ns;
     size_t size, sent;
     uint8_t bytes[];
@@ -46,8 +46,8 @@ struct end {
     int fd;
     int party;         /* an index into the file: who is at this socket, or whom it listens for */
     struct end *other; /* NULL for a listening socket */
-    struct list queue; /* what is to be written to this socket */
-    struct list busy;  /* in relay.busy while the queue has chunks */
+    struct chunk *first, *last; /* the queue of what is to be written to this socket */
+    struct list busy;           /* in relay.busy while the queue has chunks */
     size_t queued;
     uint32_t events;
     bool has_spoken, has_ended, is_full;
@@ -93,17 +93,30 @@ static struct end *end_new(int fd, int party)
     need(end != NULL, "calloc");
     end->fd = fd;
     end->party = party;
-    list_init(&end->queue);
     fcntl(fd, F_SETFL, O_NONBLOCK);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
     return end;
 }
 
+static void enqueue(struct end *end, struct chunk *chunk)
+{
+    *(end->first ? &end->last->next : &end->first) = chunk;
+    end->last = chunk;
+    end->queued += chunk->size;
+}
+
+static void drop_first(struct end *end)
+{
+    struct chunk *chunk = end->first;
+    end->first = chunk->next;
+    end->queued -= chunk->size;
+    free(chunk);
+}
+
 static void end_free(struct end *end)
 {
-    struct list *link;
-    while ((link = list_take_first(&end->queue))) {
-        free(container_of(link, struct chunk, link));
+    while (end->first) {
+        drop_first(end);
     }
     list_remove(&end->busy);
     close(end->fd);
@@ -164,8 +177,7 @@ static void receive(struct end *from)
     need(chunk != NULL, "malloc");
     *chunk = (struct chunk){ .due_ns = clock_ns(CLOCK_MONOTONIC) + delay_ns, .size = size };
     memcpy(chunk->bytes, bytes, size);
-    list_append(&to->queue, &chunk->link);
-    to->queued += size;
+    enqueue(to, chunk);
     if (!list_is_linked(&to->busy)) {
         list_append(&relay.busy, &to->busy);
     }
@@ -176,8 +188,8 @@ static void receive(struct end *from)
 static uint64_t deliver(struct end *to, uint64_t now_ns)
 {
     to->is_full = false;
-    while (!list_is_empty(&to->queue) && !to->is_full) {
-        struct chunk *chunk = container_of(to->queue.next, struct chunk, link);
+    while (to->first && !to->is_full) {
+        struct chunk *chunk = to->first;
         if (chunk->due_ns > now_ns) {
             return chunk->due_ns;
         }
@@ -189,8 +201,7 @@ static uint64_t deliver(struct end *to, uint64_t now_ns)
         chunk->sent += sent > 0 ? (size_t)sent : 0;
         to->is_full = chunk->sent < chunk->size;
         if (!to->is_full) {
-            to->queued -= chunk->size;
-            free(container_of(list_take_first(&to->queue), struct chunk, link));
+            drop_first(to);
         }
     }
     return UINT64_MAX;
@@ -213,7 +224,7 @@ static void deliver_all(void)
             continue;
         }
         next_ns = due_ns < next_ns ? due_ns : next_ns;
-        if (!list_is_empty(&to->queue)) {
+        if (to->first) {
             list_append(&relay.busy, link);
         }
         watch(to);
