@@ -9,6 +9,7 @@
 #include "client/cursor.h"
 #include "client/scan/client_query.h"
 #include "client/scan/scan_query.h"
+#include "client/scan/stream.h"
 #include "client/trouble.h"
 #include "wire/scan_page.h"
 
@@ -127,6 +128,10 @@ static int take_named(struct cairn_scan *scan, struct cairn_entry *entry)
         int status = result->status == ERR_NOT_FOUND ? 0 : result->status;
         if (status == ERR_PURGED) { /* the caller does not know the key yet */
             name_purged_key(scan);
+        }
+        if (status == 0) { /* a scan that ends below its limit must have reached the range's end */
+            scan->given--;
+            stream_discount_entry(scan->scan);
         }
         client_cursor_end_inode(&scan->base);
         return status;

@@ -42,6 +42,7 @@
 #include "client/cursor.h"
 #include "client/read_quorum.h"
 #include "client/scan/scan_query.h"
+#include "client/scan/stream.h"
 #include "client/snapshot/tentative.h"
 #include "wire/key_shape.h"
 #include "wire/scan_page.h"
@@ -1439,6 +1440,12 @@ int core_scan_try(struct core_scan *scan, struct cairn_entry *entry)
         scan_move_on(scan, source);
     }
     return status;
+}
+
+void stream_discount_entry(struct core_scan *scan)
+{
+    CHECK(scan->handed_out > 0);
+    scan->handed_out--;
 }
 
 bool core_scan_wants_page(const struct core_scan *scan)

@@ -1,0 +1,10 @@
+/* What client_scan.c needs from stream.c, besides the functions in core.h. */
+#ifndef CLIENT_SCAN_STREAM_H
+#define CLIENT_SCAN_STREAM_H
+
+#include "client/core.h"
+
+/* The caller has dropped the entry that it got last, so that does not count toward the limit. */
+void stream_discount_entry(struct core_scan *scan);
+
+#endif
