@@ -304,6 +304,9 @@ static bool read_validated(struct ctl *ctl, struct batch *batch)
         batch->requests[i].snapshot = tentative;
     }
     status = cairn_call_many(ctl_open(ctl), batch->requests, batch->count, batch->results);
+    if (cairn_error(status)->is_retryable) { /* a read snapshot would need these partitions too */
+        exit(ctl_fail_last(ctl, status));
+    }
     bool is_valid = status == 0 || status == CAIRN_NOT_FOUND;
     for (size_t i = 0; i < batch->count; i++) {
         status = batch->results[i].status;
