@@ -141,8 +141,11 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.mask |= CAIRN_ATTR_EXPIRES;
         attributes.expires_at_us = known->expires_at_us;
     }
+    /* The time identifies a put of appends that their writer may not be waiting for. */
+    bool needs_proof =
+        data->changes.appends.count > 0 && (data->is_in_background || data->readers > 0);
     if (data->changed_us != 0 && data->mount->knows_nodes_clock &&
-        (data->is_time_shown || data->is_in_background ||
+        (data->is_time_shown || needs_proof ||
          data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;

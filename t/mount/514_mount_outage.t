@@ -56,6 +56,8 @@ is($mount->unmount, 0, 'unmounted');
 $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
 my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada");
 
+# A mount that has never written does not know the nodes' clock, so it cannot prove that a put is its own.
+write_bytes($mount->path('etc/app/9'), 'value 9') eq '1' or die 'cannot write';
 open my $log, '>>', $mount->path('etc/app/9') or die "open: $!";
 syswrite $log, ' and more' or die "write: $!";
 
