@@ -1,6 +1,6 @@
 #!/usr/bin/perl
-# Shows that a run of the tests ends with the reasons for its failures, and that the tests' random
-# numbers depend only on SEED.
+# Shows that a run of the tests ends with the reasons for its failures, that its jobs do not wait for
+# each other, and that the tests' random numbers depend only on SEED.
 use strict;
 use warnings;
 use Test::More;
@@ -14,11 +14,15 @@ my %samples   = (
     'bad.t'  => 'use Test::More; diag "noise" for 1 .. 50; is 3, 4, "the sum"; diag "log" for 1 .. 50; die "gave up"',
     'unit'   => qq(#!/bin/sh\nprintf '1..1\\nnot ok 1 - test_add\\n# 5 != 6\\n'),
 );
-for my $name (keys %samples) {
+
+sub write_sample {
+    my ($name, $text) = @_;
     open my $file, '>', "$directory/$name" or die "$name: $!";
-    print $file $samples{$name};
+    print $file $text;
     chmod 0755, $file;
+    return "$directory/$name";
 }
+write_sample($_, $samples{$_}) for keys %samples;
 
 for my $jobs (1, 3) {
     local $ENV{FAILURE_LOG} = "$directory/log$jobs";
@@ -32,6 +36,13 @@ for my $jobs (1, 3) {
     unlike($summary, qr/good|noise/, 'but nothing that went well');
     cmp_ok($summary =~ tr/\n//, '<=', 16, 'and it is short');
 }
+
+# The first test ends only after the third has run, which needs the second one's slot.
+my ($status) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness -j2),
+    write_sample('silent.t', "use Test::More tests => 1; -e '$directory/ran' or sleep 1 for 1 .. 30; ok -e '$directory/ran'"),
+    write_sample('second.t', 'use Test::More; pass for 1 .. 20; done_testing'),
+    write_sample('third.t',  "use Test::More; ok mkdir '$directory/ran'; done_testing") ]);
+is($status, 0, 'a test that prints nothing for a while does not hold up the others');
 
 sub output_of { return (run_command([ $^X, '-It/lib', '-MFile::Temp', '-e', $_[0] ]))[1] || die "no output from $_[0]" }
 

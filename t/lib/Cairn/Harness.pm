@@ -46,14 +46,15 @@ sub is_allowed {
 }
 
 # Fills %$diagnostics for the tests that fail. Standard error goes through a file, because merged
-# into the TAP stream a program's message could pass for a result.
+# into the TAP stream a program's message could pass for a result. The shell must outlive the test and
+# keep its own standard error open: prove takes a closed pipe for output, and blocks on that one test.
 sub collect_diagnostics {
     my ($self, $diagnostics) = @_;
     my %files;
     $self->exec(sub {
         my (undef, $test) = @_;
         $files{$test} = File::Temp->new;
-        return [ 'sh', '-c', 'exec "$@" 2>>"$0"', "$files{$test}", $test =~ /\.t$/ ? ($^X, $self->lib) : (), $test ];
+        return [ 'sh', '-c', '"$@" 2>>"$0"; exit $?', "$files{$test}", $test =~ /\.t$/ ? ($^X, $self->lib) : (), $test ];
     });
     $self->callback(after_test => sub {
         my ($job, $parser) = @_;
