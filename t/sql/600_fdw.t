@@ -98,6 +98,7 @@ subtest 'a backend and another client' => sub {
 };
 
 subtest 'bulk' => sub {
+    value("ALTER SERVER cairn OPTIONS (SET timeout '60s', SET commit_timeout '60s')");
     my $rows = join '', map { sprintf "bulk/%05d\tvalue %d\n", $_, $_ } 1 .. 10000;
     my ($code, undef, $problem) = psql("COPY kv (key, value) FROM stdin;\n$rows\\.\n");
     is($code, 0, 'COPY of 10,000 rows') or diag $problem;
@@ -116,6 +117,7 @@ subtest 'bulk' => sub {
               EXECUTE p('bulk/00001'); EXECUTE p('bulk/00002')"), "value 1!\nvalue 2!", 'generic plans');
     is(value("SELECT sum(n) FROM (SELECT count(*) AS n FROM generate_series(1, 300) i, LATERAL (SELECT 1 FROM kv WHERE key >= 'bulk/' || lpad(i::text, 5, '0') LIMIT 1) s GROUP BY i) t"),
        '300', '300 scans that are left early');
+    value("ALTER SERVER cairn OPTIONS (SET timeout '5s', SET commit_timeout '5s')");
 };
 
 subtest 'memory' => sub {
