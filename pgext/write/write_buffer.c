@@ -312,12 +312,25 @@ static void refuse_second_writer(struct connection *other, void *arg)
     const struct write_request *request = writing->request;
     const struct write_key *key;
 
-    if (other == writing->connection || other->server_id != writing->connection->server_id ||
-        other->buffer == NULL) {
+    if (other == writing->connection || other->buffer == NULL ||
+        (other->server_id != writing->connection->server_id &&
+         other->endpoints_hash != writing->connection->endpoints_hash)) {
         return;
     }
     key = write_buffer_find(other->buffer, request->key, request->key_size);
-    if (key != NULL && key->newest != NULL) {
+    if (key == NULL || key->newest == NULL) {
+        return;
+    }
+    if (other->server_id != writing->connection->server_id) {
+        ereport(ERROR,
+                (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                 errmsg("cannot write a key through both server \"%s\" and server \"%s\" in one "
+                        "transaction",
+                        other->server_name, writing->connection->server_name),
+                 errdetail("Both have the same endpoints, and key %s is already written.",
+                           key_quote(request->key, request->key_size)),
+                 errhint("Use one of the servers, or two transactions.")));
+    } else {
         ereport(ERROR,
                 (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                  errmsg("cannot write a key of server \"%s\" with two different credentials in one "

@@ -90,6 +90,10 @@ subtest 'roles' => sub {
     ours('one key cannot be written with two credentials', '0A000 1|10 2|20',
         'SET ROLE app; BEGIN; INSERT INTO w VALUES (3, 1)',
         'INSERT INTO t VALUES (3, 2)', 'COMMIT', $rows);
+    ours('nor through two servers with the same endpoints', '0A000 1|10 2|20',
+        "BEGIN; CREATE SERVER twin FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints }')",
+        "CREATE FOREIGN TABLE twin (key text, value text) SERVER twin OPTIONS (prefix 't/')",
+        'UPDATE t SET v = 11 WHERE id = 1', "DELETE FROM twin WHERE key = '1'", 'COMMIT', $rows);
     ours('two keys can', '1|11 2|21', 'SET ROLE app; BEGIN; UPDATE w SET v = 11 WHERE id = 1; UPDATE t SET v = 21 WHERE id = 2; COMMIT', $rows);
     ours('what was read with the one is checked before the other writes', '20 40001 1|10 2|0',
         "SET ROLE app; $serializable; UPDATE w SET v = 11 WHERE id = 1; SELECT v FROM t WHERE id > 1",
