@@ -427,13 +427,13 @@ const char *document_decode(const struct table *table, const char *text, int siz
         } else if (found[i] == NULL && table->columns[i].is_path) {
             found[i] = find_path(&outline, table->columns[i].field);
         }
+        *current = &table->columns[i];
         if (found[i] == NULL) {
             if (table->columns[i].role == ROLE_FIELD && table->columns[i].has_default) {
                 values[i] = column_default_absent(table, &table->columns[i], &isnull[i]);
             }
             continue;
         }
-        *current = &table->columns[i];
         if (table->columns[i].role == ROLE_DOCUMENT && table->columns[i].declared == TEXTOID) {
             int text_size;
             const char *plain = text_from_cluster(found[i]->value, found[i]->end - found[i]->value,
