@@ -135,6 +135,30 @@ static void store(const struct table *table, const char *key, const char *value,
     write_buffer_add(connection, &put);
 }
 
+/* Returns the name under which the table was last published or imported. */
+static const char *published_name(const struct table *table)
+{
+    return pnstrdup(table->published, strcspn(table->published, "/"));
+}
+
+/* The old definition is not deleted, because the caller may have renamed only its own copy. */
+static void warn_of_old_name(const struct table *table)
+{
+    const char *key;
+
+    if (table->published == NULL || strcmp(published_name(table), table->name) == 0) {
+        return;
+    }
+    key = key_of(table->prefix, published_name(table));
+    ereport(WARNING,
+            (errmsg("foreign table \"%s\" was published as \"%s\" before", table->name,
+                    published_name(table)),
+             errdetail("That definition stays at key %s, and its copies are not reported as "
+                       "outdated.",
+                       key_quote(key, (int)strlen(key))),
+             errhint("Delete that key, and rename the table on the other servers.")));
+}
+
 Datum cairn_fdw_publish(PG_FUNCTION_ARGS)
 {
     Relation relation = function_open_table(PG_GETARG_OID(0));
@@ -154,6 +178,7 @@ Datum cairn_fdw_publish(PG_FUNCTION_ARGS)
                 (errmsg("the triggers of foreign table \"%s\" are not published", table->name),
                  errhint("Create them on each server.")));
     }
+    warn_of_old_name(table);
     relation_close(relation, NoLock);
     catalog_set_option(table->relid, NULL, "published",
                        stamp_of(table->name, hash_of(value, strlen(value))));
@@ -173,6 +198,16 @@ struct search {
 static void name_key(void *key)
 {
     errcontext("published definition at key %s", (const char *)key);
+}
+
+/* Returns false for a file that is plainly no definition, such as a README or an editor's swap
+ * file. A damaged definition must be an error, or IMPORT would guess its table. */
+static bool may_be_definition(const struct cairn_entry *entry)
+{
+    const char *value = entry->value;
+
+    return memchr(value, '\0', entry->value_size) == NULL &&
+           memchr(value, '{', entry->value_size) != NULL;
 }
 
 static void add_definition(struct search *search, const struct cairn_entry *entry)
@@ -218,8 +253,14 @@ static void search_directory(struct connection *connection, struct search *searc
     PG_TRY();
     {
         while ((status = connection_scan_next_quiet(connection, scan, &entry)) == 1) {
-            if (entry.value_size > 0) { /* not a directory's marker */
+            if (entry.value_size == 0) { /* a directory's marker */
+                continue;
+            }
+            if (may_be_definition(&entry)) {
                 add_definition(search, &entry);
+            } else {
+                ereport(WARNING, (errmsg("ignoring key %s, which is not a table definition",
+                                         key_quote(entry.key, (int)entry.key_size))));
             }
         }
     }
@@ -229,7 +270,14 @@ static void search_directory(struct connection *connection, struct search *searc
         connection_scan_close(connection, scan);
     }
     PG_END_TRY();
-    if (status != 0 && status != CAIRN_DENIED) { /* a user may have rights only on the rows */
+    if (status == CAIRN_DENIED) { /* a user may have rights only on the rows */
+        ereport(NOTICE,
+                (errmsg("cannot read published definitions in %s: permission denied",
+                        key_quote(search->directory, (int)options.prefix_size)),
+                 errdetail("A guessed table can lack columns, and has no defaults or constraints."),
+                 errhint("If tables are published there, grant the Cairn user read access to that "
+                         "directory, and import them again.")));
+    } else if (status != 0) {
         connection_raise(connection, status, NULL);
     }
 }
@@ -287,7 +335,7 @@ void publish_check(struct connection *connection, const struct table *table)
         return;
     }
     last->time = now;
-    name = pnstrdup(table->published, strcspn(table->published, "/"));
+    name = published_name(table);
     key = key_of(table->prefix, name);
     if (read_hash(connection, key, CHECK_TIMEOUT_MS, &hash, &version) == 0 &&
         hash != last->reported_hash && strcmp(stamp_of(name, hash), table->published) != 0) {
