@@ -8,14 +8,18 @@
  * I2: Where options are not enough, a message says so and names the remedy.
  * I3: Constraints are checked last, when all columns of the statement have their options. */
 #include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
 #include "pgext/files/file_option.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/schema/catalog.h"
 #include "pgext/schema/definition.h"
 
+#include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/relation.h"
+#include "access/reloptions.h"
+#include "access/sysattr.h"
 #include "catalog/heap.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_inherits.h"
@@ -34,7 +38,9 @@
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 #include "utils/syscache.h"
+#include "utils/typcache.h"
 
 PG_FUNCTION_INFO_V1(cairn_fdw_ddl_end);
 
@@ -258,16 +264,66 @@ static void rename_column(Form_pg_attribute column, const char *old_name)
                      quote_literal_cstr(old_name))));
 }
 
+/* The keys stay as they are, and a key with another number of parts is not a row. */
+static void warn_of_key_columns(Oid relid)
+{
+    ereport(WARNING,
+            (errmsg("the key columns of foreign table \"%s\" have changed", get_rel_name(relid)),
+             errdetail("ALTER TABLE renames no keys. A key is no longer a row unless it has one "
+                       "part for each key column."),
+             errhint("To keep the rows, undo this change, and copy them into a new table with "
+                     "another prefix.")));
+}
+
+/* Returns the options that a column had before the statement, whose snapshot still shows them. */
+static List *dropped_options(Oid relid, const char *name)
+{
+    Relation catalog = relation_open(AttributeRelationId, AccessShareLock);
+    Snapshot before = RegisterSnapshot(GetActiveSnapshot());
+    List *options = NIL;
+    ScanKeyData keys[2];
+    SysScanDesc scan;
+    HeapTuple tuple;
+
+    ScanKeyInit(&keys[0], Anum_pg_attribute_attrelid, BTEqualStrategyNumber, F_OIDEQ,
+                ObjectIdGetDatum(relid));
+    ScanKeyInit(&keys[1], Anum_pg_attribute_attname, BTEqualStrategyNumber, F_NAMEEQ,
+                CStringGetDatum(name));
+    scan = systable_beginscan(catalog, AttributeRelidNameIndexId, true, before, 2, keys);
+    tuple = systable_getnext(scan);
+    if (tuple != NULL) {
+        bool is_null;
+        Datum array = heap_getattr(tuple, Anum_pg_attribute_attfdwoptions,
+                                   RelationGetDescr(catalog), &is_null);
+
+        options = is_null ? NIL : untransformRelOptions(array);
+    }
+    systable_endscan(scan);
+    UnregisterSnapshot(before);
+    relation_close(catalog, AccessShareLock);
+    return options;
+}
+
 static void report_dropped(Oid relid, const char *name)
 {
-    if (is_json_table(relid)) {
-        ereport(
-            NOTICE,
+    List *options;
+    DefElem *field;
+
+    if (!is_json_table(relid)) {
+        return;
+    }
+    options = dropped_options(relid, name);
+    if (catalog_find_option(options, "key") != NULL) {
+        warn_of_key_columns(relid);
+        return;
+    }
+    field = catalog_find_option(options, "field");
+    ereport(NOTICE,
             (errmsg("the values of column \"%s\" stay in the stored rows of foreign table \"%s\"",
                     name, get_rel_name(relid)),
-             errhint("A new column with that name would show them, unless it has another \"field\" "
-                     "option. To erase them, set the column to NULL before you drop it.")));
-    }
+             errhint("A new column named \"%s\" would show them, unless it has another \"field\" "
+                     "option. To erase them, set the column to NULL before you drop it.",
+                     field != NULL ? defGetString(field) : name)));
 }
 
 static void name_missing(void *description)
@@ -294,11 +350,22 @@ static void validate_missing(Form_pg_attribute column)
 
 static void report_new_type(Form_pg_attribute column)
 {
-    if (has_role(column, "field")) {
+    const char *type = format_type_with_typemod(column->atttypid, column->atttypmod);
+    const char *name = quote_identifier(NameStr(column->attname));
+    Oid base = getBaseType(column->atttypid);
+
+    if (has_role(column, "key")) {
+        ereport(NOTICE, (errmsg("the stored values of key %s are not converted", describe(column)),
+                         errdetail("A key that is not a valid %s is no longer a row.", type)));
+    } else if (has_role(column, "field") && (base == TIMESTAMPTZOID || base == TIMETZOID)) {
+        ereport(WARNING,
+                (errmsg("the stored values of %s are not converted", describe(column)),
+                 errdetail("Each session reads a value that has no time zone in its own TimeZone."),
+                 errhint("To store this session's time zone, run UPDATE %s SET %s = %s.",
+                         catalog_table_name(column->attrelid), name, name)));
+    } else if (has_role(column, "field")) {
         ereport(NOTICE, (errmsg("the stored values of %s are not converted", describe(column)),
-                         errhint("They are now read as %s. If some do not fit, change the type "
-                                 "back, add a new column and fill it with UPDATE.",
-                                 format_type_with_typemod(column->atttypid, column->atttypmod))));
+                         errdetail("They are now read as %s, without a cast.", type)));
     }
 }
 
@@ -315,35 +382,61 @@ static void report_nullable(Form_pg_attribute column)
 
 /* --- Constraints */
 
+/* As on a local table, the query sees the newest rows at every isolation level. So the
+ * transaction's read snapshot is put aside while it runs. */
 static bool has_row(Oid relid, const char *condition)
 {
+    struct connection *connection = connection_get(GetForeignTable(relid)->serverid, GetUserId());
+    struct cairn_snapshot *older = connection->snapshot;
     int nest_level = NewGUCNestLevel();
-    uint64 rows;
+    volatile uint64 rows = 0;
 
     catalog_override("constraint_exclusion", "off"); /* the planner would trust the constraint */
     catalog_override("cairn.as_of", "");
-    rows = catalog_run(
-        psprintf("SELECT FROM ONLY %s WHERE %s LIMIT 1", catalog_table_name(relid), condition));
+    connection->snapshot = NULL;
+    connection->scans++;
+    PG_TRY();
+    {
+        rows = catalog_run(
+            psprintf("SELECT FROM ONLY %s WHERE %s LIMIT 1", catalog_table_name(relid), condition));
+    }
+    PG_FINALLY();
+    {
+        if (older != NULL) {
+            connection_snapshot_close(connection, connection->snapshot);
+            connection->snapshot = older;
+        }
+        connection->scans--;
+    }
+    PG_END_TRY();
     AtEOXact_GUC(true, nest_level);
     return rows > 0;
 }
 
+/* The planner may reduce IS NULL to false, because the column is already NOT NULL. */
+static bool has_nulls(Form_pg_attribute column, int count)
+{
+    return has_row(column->attrelid, psprintf("pg_catalog.num_nulls(%s) OPERATOR(pg_catalog.=) %d",
+                                              quote_identifier(NameStr(column->attname)), count));
+}
+
+/* Fails if a row has NULL in the column, and the column or its domain forbids that. */
 static void validate_not_null(Form_pg_attribute column)
 {
-    const char *name = NameStr(column->attname);
-
-    if (!column->attnotnull || has_role(column, "key")) {
+    if (!(column->attnotnull || DomainHasConstraints(column->atttypid)) ||
+        has_role(column, "key")) {
         return;
     }
     column_default_ignore(column->attrelid, column->attnum);
     PG_TRY();
     {
-        /* The planner may reduce IS NULL to false, because the column is already NOT NULL. */
-        if (has_row(column->attrelid, psprintf("pg_catalog.num_nulls(%s) OPERATOR(pg_catalog.=) 1",
-                                               quote_identifier(name)))) {
-            ereport(ERROR, (errcode(ERRCODE_NOT_NULL_VIOLATION),
-                            errmsg("column \"%s\" of relation \"%s\" contains null values", name,
-                                   get_rel_name(column->attrelid))));
+        if (has_nulls(column, 1)) {
+            if (column->attnotnull) {
+                ereport(ERROR, (errcode(ERRCODE_NOT_NULL_VIOLATION),
+                                errmsg("column \"%s\" of relation \"%s\" contains null values",
+                                       NameStr(column->attname), get_rel_name(column->attrelid))));
+            }
+            domain_check((Datum)0, true, column->atttypid, NULL, NULL);
         }
     }
     PG_FINALLY();
@@ -385,11 +478,35 @@ static void validate_constraint(Oid relid, Oid declared, const List *added)
     }
 }
 
+/* Fails if the column's new type cannot read a row. Appends the CHECK constraints on the column to
+ * `constraints`, because the type may round the values or compare them differently. */
+static void validate_type(Form_pg_attribute column, List **constraints)
+{
+    Relation relation;
+    const TupleConstr *all;
+
+    (void)has_nulls(column, 2); /* no row matches, so the query decodes them all */
+    relation = relation_open(column->attrelid, AccessShareLock);
+    all = RelationGetDescr(relation)->constr;
+    for (int i = 0; all != NULL && i < all->num_check; i++) {
+        Bitmapset *used = NULL;
+
+        pull_varattnos(stringToNode(all->check[i].ccbin), 1, &used);
+        if (bms_is_member(column->attnum - FirstLowInvalidHeapAttributeNumber, used)) {
+            *constraints = list_append_unique_oid(
+                *constraints,
+                get_relation_constraint_oid(column->attrelid, all->check[i].ccname, false));
+        }
+    }
+    relation_close(relation, NoLock);
+}
+
 /* --- Statements */
 
 /* What must hold for the old rows of one table (I3). */
 struct checks {
     List *not_null;    /* Form_pg_attribute */
+    List *retyped;     /* Form_pg_attribute */
     List *constraints; /* Oid */
     List *added;       /* the numbers of the new columns */
 };
@@ -403,6 +520,9 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
     choose_member(column);
     if (!is_merged && has_role(column, "field") && !add_column(column, definition)) {
         checks->not_null = lappend(checks->not_null, column);
+    }
+    if (!is_merged && has_role(column, "key")) {
+        warn_of_key_columns(relid);
     }
     checks->added = lappend_int(checks->added, column->attnum);
     warn_of_sequences(relid, definition->colname);
@@ -423,7 +543,7 @@ static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct ch
         report_dropped(relid, command->name);
     } else if (type == AT_AlterColumnType && is_own) {
         validate_missing(get_column(relid, command->name));
-        report_new_type(get_column(relid, command->name));
+        checks->retyped = lappend(checks->retyped, get_column(relid, command->name));
     } else if (type == AT_DropNotNull && is_own) {
         report_nullable(get_column(relid, command->name));
     } else if ((type == AT_ColumnDefault || type == AT_AddIdentity) && is_own) {
@@ -452,6 +572,10 @@ static void after_alter(Oid relid, const List *subcommands)
     }
     if (file_options_parse(GetForeignTable(relid)->options) != NULL) {
         return; /* there NOT NULL says how to read files that lack the column */
+    }
+    foreach (cell, checks.retyped) {
+        validate_type(lfirst(cell), &checks.constraints);
+        report_new_type(lfirst(cell));
     }
     foreach (cell, checks.not_null) {
         validate_not_null(lfirst(cell));

@@ -82,6 +82,15 @@ SET datestyle = 'SQL, DMY'; @ ADD c date DEFAULT '02/03/2026'; RESET datestyle
 @ RENAME v TO w; @ ADD v text; UPDATE t SET v = w + 1; @ DROP w
 @ ADD v_2 int DEFAULT 2; @ RENAME v TO w; @ ADD v int NOT NULL DEFAULT 9; UPDATE t SET v = 1 WHERE id = 1
 @ ADD c text DEFAULT 'long'; @ ALTER c TYPE varchar(2) -- 22001
+@ ADD c text; UPDATE t SET c = 'long' WHERE id = 3; @ ALTER c TYPE varchar(2) -- 22001
+UPDATE t SET v = 100000 WHERE id = 3; @ ALTER v TYPE smallint -- 22003
+@ ADD c numeric CHECK (c < 2); UPDATE t SET c = 1.96; @ ALTER c TYPE numeric(3, 1) -- 23514
+@ ADD c numeric CHECK (c < 2); UPDATE t SET c = 1.94; @ ALTER c TYPE numeric(3, 1), ALTER id TYPE bigint
+@ ADD CONSTRAINT k CHECK (v > 10) NOT VALID; @ ALTER v TYPE bigint
+@ ADD c timestamp; UPDATE t SET c = '2026-01-01'; SET timezone = 9; @ ALTER c TYPE timestamptz; UPDATE t SET c = c; SET timezone = 0
+CREATE DOMAIN d AS int NOT NULL; @ ADD c d -- 23502
+CREATE DOMAIN d AS int CHECK (VALUE IS NOT NULL); @ ADD c d -- 23514
+CREATE DOMAIN d AS int CHECK (VALUE > 0); @ ADD c d
 @ ADD c int NOT NULL -- 23502
 @ ALTER v SET NOT NULL -- 23502
 @ ALTER v SET DEFAULT 1; @ ALTER v SET NOT NULL -- 23502
@@ -93,6 +102,7 @@ SET constraint_exclusion = on; @ ADD CHECK (v > 10) -- 23514
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID; @ VALIDATE CONSTRAINT k -- 23514
 $parent ADD c int DEFAULT 7
+UPDATE t SET v = 100000; $parent ALTER v TYPE smallint -- 22003
 $parent RENAME v TO w
 $parent ALTER v SET NOT NULL -- 23502
 $parent ADD CHECK (v > 10) -- 23514
@@ -107,6 +117,20 @@ END
     }
 };
 
+subtest 'ALTER TABLE checks rows that are newer than the snapshot' => sub {
+    my $session = $near->session;
+    for my $schema (qw(ours native)) {
+        $session->ask("BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL search_path = $schema; TABLE t; SAVEPOINT s");
+        sql("UPDATE $schema.t SET v = 99 WHERE id = 2");
+        like($session->ask('ALTER TABLE t ADD CHECK (v < 50)'), qr/23514/, "$schema: a new violation");
+        like($session->ask('ROLLBACK TO s; ALTER TABLE t ADD CHECK (1 / (v - 99) = 0)'), qr/22012/, "$schema: an error in the check");
+        is($session->ask('ROLLBACK TO s; ALTER TABLE t ALTER v SET NOT NULL; SELECT count(v) FROM t; ROLLBACK'), "2\n",
+            "$schema: a repaired row passes, and the transaction keeps its snapshot");
+        sql("UPDATE $schema.t SET v = NULL WHERE id = 2");
+    }
+    $session->close;
+};
+
 is(sql('CREATE TABLE whole (a serial PRIMARY KEY) PARTITION BY LIST (a)', 'CREATE TABLE part PARTITION OF whole FOR VALUES IN (1)',
     'ALTER TABLE whole DETACH PARTITION part CONCURRENTLY', 'ALTER TABLE IF EXISTS nothing ADD b int',
     'ALTER TABLE part_pkey RENAME TO k', 'ALTER TABLE part SET SCHEMA native', 'ALTER TABLE whole ADD b serial',
@@ -118,6 +142,10 @@ subtest 'what ALTER TABLE cannot do' => sub {
         ['ADD c int GENERATED ALWAYS AS (v + 1) STORED', qr/NULL in existing rows/],
         ['ADD c numeric DEFAULT 1.5; ALTER TABLE ours.t ALTER c TYPE int', qr/22P02.*option "missing" of column "c"/s],
         ['DROP v', qr/stay in the stored rows/], ['ALTER v TYPE text', qr/not converted/],
+        ['RENAME v TO w; ALTER TABLE ours.t DROP w', qr/new column named "v"/],
+        ['ADD c timestamp; ALTER TABLE ours.t ALTER c TYPE timestamptz', qr/WARNING.*own TimeZone.*SET c = c/s],
+        ["ADD k int OPTIONS (key '2')", qr/WARNING.*key columns .* have changed/], ['DROP id', qr/WARNING.*key columns .* have changed/],
+        ['ALTER id TYPE numeric', qr/ERROR:  HV004/], ['ALTER id TYPE uuid', qr/skipped 3 .*not a valid uuid/s],
         ['OPTIONS (DROP keep_fields); ALTER TABLE ours.t RENAME v TO w', qr/WARNING.*ADD field 'v'/s])
     {
         like(messages('BEGIN', "ALTER TABLE ours.t $_->[0]"), $_->[1], $_->[0]);
@@ -130,6 +158,7 @@ subtest 'absent members' => sub {
     is(sql(table('d', "doc jsonb OPTIONS (role 'document')"), "INSERT INTO d VALUES (1, '{}')",
         "ALTER TABLE d ADD c int OPTIONS (field 'a.b') DEFAULT 7", "INSERT INTO d VALUES (2, '{}')",
         "INSERT INTO d VALUES (3, '{}', NULL)", 'SELECT id, c FROM d ORDER BY id'), "1|7\n2|7\n3|", 'nested, beside a document');
+    like(sql('BEGIN', "ALTER TABLE d ALTER c OPTIONS (SET missing 'x')", 'TABLE d'), qr/22P02.*column "c" of key/s, 'an error names the column');
     like((run_command([qw(pg_dump -s -t d)]))[1], qr/missing '7'/, 'pg_dump keeps the value');
     sql(table('big', 'v int'), 'INSERT INTO big SELECT g, g FROM generate_series(1, 3000) g',
         'ALTER TABLE big ADD c int DEFAULT 7', 'UPDATE big SET c = nullif(id, 1) WHERE id < 3');
@@ -187,6 +216,13 @@ END
     sql(table('arrays', "a int[] DEFAULT ARRAY[]::int[] CHECK (a::bigint[] <> '{1}')", 'lists/a/'), "SELECT cairn_publish('arrays')");
     is(far_sql($import =~ s/shop/lists/r, 'INSERT INTO arrays VALUES (1) RETURNING a'), '{}', 'an empty ARRAY, and the cast of an array');
 
+    $cluster->cairn('put', 'lists/.sql-tables/README', 'Do not edit.');
+    sql("INSERT INTO kvb VALUES ('lists/.sql-tables/.arrays.swp', 'b0VIM\\000{')");
+    like((on_far { messages('BEGIN', 'DROP FOREIGN TABLE arrays', $import =~ s/shop/lists/r, 'SELECT a[1] FROM arrays') }),
+        qr/WARNING.*arrays\.swp.*WARNING.*README(?!.*ERROR)/s, 'stray files among the definitions are ignored');
+    like(messages('BEGIN', 'ALTER TABLE arrays RENAME TO lists', "SELECT cairn_publish('lists')"),
+        qr{WARNING.*stays at key "lists/.sql-tables/arrays"}s, 'a renamed table names its old definition');
+
     like(sql("SELECT cairn_publish('kv')"), qr/0A000/, 'a table of all keys is refused');
     like(sql('BEGIN', 'ALTER TABLE orders ADD s serial', $publish), qr/0A000.*column "s"/, 'so is a local sequence');
     like(sql('GRANT SELECT ON orders TO ann', 'SET ROLE ann', $publish), qr/must be owner/, 'and another role');
@@ -225,6 +261,14 @@ subtest 'a claim with LIMIT 1 takes one job' => sub {
         is($worker->ask('EXECUTE claim') . sql($claim), "1\n2", "$size jobs");
     }
     $worker->close;
+};
+
+subtest 'an importer with rights only on the rows' => sub {
+    local $ENV{CAIRN_TOKEN} = ($cluster->cairn(qw(user add admin --admin)))[1] =~ s/\s+//r;
+    my ($token) = ($cluster->cairn(qw(user add reader --read shop/o/)))[1] =~ /(\S+)/;
+    like(messages('BEGIN', "CREATE USER MAPPING FOR CURRENT_USER SERVER cairn OPTIONS (token '$token')", 'CREATE SCHEMA r',
+        'IMPORT FOREIGN SCHEMA "shop/o" FROM SERVER cairn INTO r'),
+        qr{NOTICE.*"shop/.sql-tables/": permission denied(?!.*ERROR)}s, 'is told that the table is guessed');
 };
 
 subtest 'older versions of the extension' => sub {
