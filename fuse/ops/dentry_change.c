@@ -4,7 +4,10 @@
  * request is refused, and the retry's own lookup ends the timeout (inode/knode.c, N3).
  *
  * When a directory is removed or replaced, the kernel marks the knode that it holds as dead. That
- * must not be one that another host has only renamed, because it may be a working directory. */
+ * must not be one that another host has only renamed, because it may be a working directory. That
+ * request is refused too.
+ *
+ * The kernel retries only once, so each of these refusals also removes the cause of the other. */
 #include "dentry_change.h"
 
 #include "fuse/inode/revoke.h"
@@ -31,6 +34,18 @@ static void end_timeouts(const struct mount *mount, const struct name *name)
     }
 }
 
+/* The directory's lock is ours, so no other caller holds these, and the next one must look the name
+ * up. That lookup shows which of them the kernel still has. */
+static void forget_victims(struct mount *mount, const struct name *name)
+{
+    for (struct dentry *dentry = first_of(mount, name), *next; dentry != NULL; dentry = next) {
+        next = dentry->next;
+        if (dentry->is_reset && dentry->knode->inode->is_directory) {
+            dentry_remove(mount, dentry);
+        }
+    }
+}
+
 bool op_refuse_timed_names(struct op *op, const struct name *removed, const struct name *moved,
                            bool is_exchange)
 {
@@ -38,6 +53,9 @@ bool op_refuse_timed_names(struct op *op, const struct name *removed, const stru
         end_timeouts(op->mount, removed);
         end_timeouts(op->mount, moved);
         return false;
+    }
+    if (!is_exchange) {
+        forget_victims(op->mount, removed);
     }
     refusal_note_change(op->mount, removed->text);
     if (moved != NULL) {

@@ -2,8 +2,8 @@
  *
  * Host B has a slow link. In the first three scripts it renames a file in each round. The other side
  * of the race starts a little later in each round, until the rename has already ended. So it meets
- * every step of the rename. The hosts do not cache, and no random fault strikes. A file is
- * recognized by its size. */
+ * every step of the rename. The hosts do not cache, except in the last script, and no random fault
+ * strikes. A file is recognized by its size. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "cluster/topology.h"
+#include "fuse/names/name_cache.h"
 #include "sim/mount/run.h"
 
 enum { SLOW_US = 50 * 1000, STEP_US = SLOW_US / 2, POLL_US = 1000, LEVEL_PUTS_MAX = 1000 };
@@ -413,5 +414,73 @@ void script_rename_unknown_create(struct fiber *fiber)
     join(round, round->renamer);
     if (size_of(director, "/log") > 0 || size_of(director, "/log.1") != SOURCE_BYTES) {
         run_fail(director->run, "a line that was written once is missing or stored twice");
+    }
+}
+
+/* --- Host B renames a directory with a timed name to a name that host A has vacated */
+
+enum { VACATED_ROUNDS = 4, LEASE_STATS = 5 };
+
+static void remount_with_cache(struct round *round)
+{
+    struct machine *machine = round->renamer->machine;
+    struct world *world = round->renamer->run->world;
+    for (uint32_t node = 0; node < world->node_count; node++) {
+        world->network.latency_us[node][machine->caller.env->machine] = POLL_US / 10;
+        world->network.latency_us[machine->caller.env->machine][node] = POLL_US / 10;
+    }
+    machine_kill(machine, ENV_SIM_CRASH);
+    snprintf(machine->options, sizeof machine->options, "ac");
+    machine->names_max = CACHE_NAMES_MAX;
+    machine_mount(machine);
+    vfs_attach(&round->renamer->process, machine->vfs);
+    vfs_attach(&round->reader->process, machine->vfs);
+}
+
+/* The target has just been changed, so host B gets no lease on it and no recall when it moves. It
+ * is a working directory, so the kernel does not forget it. */
+static void enter_target(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    CHECK(vfs_chdir(&round->reader->process, round->target) == 0);
+}
+
+static void rename_timed_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    for (int i = 0; i < LEASE_STATS; i++) {
+        fiber_sleep(fiber, SLOW_US);
+        CHECK(size_of(round->renamer, round->source) >= 0);
+    }
+    int result = vfs_rename(&round->renamer->process, round->source, round->target, 0);
+    if (result != 0) {
+        run_fail(round->renamer->run, "a rename to a vacated name fails with %s",
+                 strerrorname_np(-result));
+    }
+}
+
+void script_rename_to_vacated_name(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct vfs_process *process = &round->director->process;
+    remount_with_cache(round);
+    CHECK(vfs_mkdir(process, "/from") == 0 && vfs_mkdir(process, "/to") == 0);
+    for (int i = 0; i < VACATED_ROUNDS; i++) {
+        snprintf(round->source, sizeof round->source, "/from/%d", i);
+        CHECK(vfs_mkdir(process, round->source) == 0);
+    }
+    for (int i = 0; i < VACATED_ROUNDS; i++) {
+        snprintf(round->source, sizeof round->source, "/from/%d", i);
+        snprintf(round->target, sizeof round->target, "/to/%d", i);
+        snprintf(round->rival, sizeof round->rival, "/to/moved%d", i);
+        CHECK(vfs_mkdir(process, round->target) == 0);
+        start(round->reader, enter_target);
+        join(round, round->reader);
+        CHECK(vfs_chmod(process, round->target, 0775) == 0); /* recalls host B's lease */
+        start(round->reader, enter_target);
+        join(round, round->reader);
+        CHECK(vfs_rename(process, round->target, round->rival, 0) == 0);
+        start(round->renamer, rename_timed_source);
+        join(round, round->renamer);
     }
 }
