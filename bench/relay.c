@@ -28,7 +28,6 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#include "base/list.h"
 #include "common.h"
 
 enum { NODES_MAX = 64, EVENTS = 256, READ_BYTES = 64 << 10, QUEUE_BYTES = 4 << 20 };
@@ -47,10 +46,10 @@ struct end {
     int party;         /* an index into the file: who is at this socket, or whom it listens for */
     struct end *other; /* NULL for a listening socket */
     struct chunk *first, *last; /* the queue of what is to be written to this socket */
-    struct list busy;           /* in relay.busy while the queue has chunks */
+    struct end *next_busy;      /* if is_busy */
     size_t queued;
     uint32_t events;
-    bool has_spoken, has_ended, is_full;
+    bool has_spoken, has_ended, is_full, is_busy, is_over;
 };
 
 static struct {
@@ -58,7 +57,7 @@ static struct {
     const volatile int64_t *distances_us;
     uint16_t fronts[NODES_MAX + 1], backs[NODES_MAX + 1];
     struct end listeners[NODES_MAX + 1];
-    struct list busy;
+    struct end *busy; /* the ends that have chunks, or whose connection is over */
 } relay;
 
 static void need(bool is_ok, const char *what)
@@ -98,6 +97,15 @@ static struct end *end_new(int fd, int party)
     return end;
 }
 
+static void mark_busy(struct end *end)
+{
+    if (!end->is_busy) {
+        end->is_busy = true;
+        end->next_busy = relay.busy;
+        relay.busy = end;
+    }
+}
+
 static void enqueue(struct end *end, struct chunk *chunk)
 {
     *(end->first ? &end->last->next : &end->first) = chunk;
@@ -118,7 +126,6 @@ static void end_free(struct end *end)
     while (end->first) {
         drop_first(end);
     }
-    list_remove(&end->busy);
     close(end->fd);
     free(end);
 }
@@ -178,9 +185,7 @@ static void receive(struct end *from)
     *chunk = (struct chunk){ .due_ns = clock_ns(CLOCK_MONOTONIC) + delay_ns, .size = size };
     memcpy(chunk->bytes, bytes, size);
     enqueue(to, chunk);
-    if (!list_is_linked(&to->busy)) {
-        list_append(&relay.busy, &to->busy);
-    }
+    mark_busy(to);
     watch(from);
 }
 
@@ -207,29 +212,38 @@ static uint64_t deliver(struct end *to, uint64_t now_ns)
     return UINT64_MAX;
 }
 
+/* Removes the ends with nothing to deliver from the list, and frees those that are over. */
+static void sweep_busy(void)
+{
+    for (struct end **at = &relay.busy; *at;) {
+        struct end *end = *at;
+        end->is_busy = end->first && !end->is_over;
+        if (end->is_busy) {
+            at = &end->next_busy;
+            continue;
+        }
+        *at = end->next_busy;
+        if (end->is_over) {
+            end_free(end);
+        }
+    }
+}
+
 static void deliver_all(void)
 {
     uint64_t now_ns = clock_ns(CLOCK_MONOTONIC), next_ns = UINT64_MAX;
-    struct list pending, *link;
-    list_init(&pending);
-    while ((link = list_take_first(&relay.busy))) {
-        list_append(&pending, link);
-    }
-    while ((link = list_take_first(&pending))) {
-        struct end *to = container_of(link, struct end, busy);
-        uint64_t due_ns = deliver(to, now_ns);
+    for (struct end *to = relay.busy; to; to = to->next_busy) {
+        uint64_t due_ns = to->is_over ? 0 : deliver(to, now_ns);
         if (due_ns == 0) {
-            end_free(to->other);
-            end_free(to);
+            to->is_over = to->other->is_over = true;
+            mark_busy(to->other);
             continue;
         }
         next_ns = due_ns < next_ns ? due_ns : next_ns;
-        if (to->first) {
-            list_append(&relay.busy, link);
-        }
         watch(to);
         watch(to->other);
     }
+    sweep_busy();
     struct itimerspec at = { 0 }; /* setting the timer also clears its readiness */
     if (next_ns != UINT64_MAX) {
         at.it_value = (struct timespec){ (time_t)(next_ns / 1000000000), next_ns % 1000000000 };
@@ -283,7 +297,6 @@ int main(int argc, char **argv)
     relay.node_count = argc - 2;
     relay.epoll_fd = epoll_create1(0);
     relay.timer_fd = timerfd_create(CLOCK_MONOTONIC, 0);
-    list_init(&relay.busy);
     need(epoll_ctl(relay.epoll_fd, EPOLL_CTL_ADD, relay.timer_fd,
                    &(struct epoll_event){ .events = EPOLLIN }) == 0,
          "epoll");
