@@ -59,6 +59,7 @@ struct cache_name {
     uint64_t incomplete; /* when one of its freed children may last have appeared */
     uint64_t pruned;     /* the latest stamp of its freed descendants */
     uint32_t entry_count; /* of its children */
+    uint32_t tree_entry_count; /* of all its descendants */
     uint16_t size;
     uint8_t component[];
 };
@@ -340,6 +341,14 @@ uint64_t core_cache_left_us(const struct core_cache *cache, const struct cairn_k
 
 /* --- Entries */
 
+static void count_entry(struct cache_name *name, int by)
+{
+    name->parent->entry_count += (uint32_t)by;
+    for (struct cache_name *above = name->parent; above; above = above->parent) {
+        above->tree_entry_count += (uint32_t)by;
+    }
+}
+
 void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
 {
     if (!entry->name) {
@@ -349,7 +358,7 @@ void core_cache_forget(struct core_cache *cache, struct cairn_kept *entry)
     if (entry->next) {
         entry->next->link = entry->link;
     }
-    entry->name->parent->entry_count--;
+    count_entry(entry->name, -1);
     update_idle(cache, entry->name);
     *entry = (struct cairn_kept){ 0 };
 }
@@ -464,7 +473,7 @@ static bool fill(struct core_cache *cache, struct cairn_kept *entry, struct cach
         entry->next->link = &entry->next;
     }
     name->entries = entry;
-    name->parent->entry_count++;
+    count_entry(name, 1);
     name->filled = later(name->filled, turn);
     update_idle(cache, name);
     return true;
@@ -791,6 +800,23 @@ static void note_time_recall(struct core_cache *cache, struct cache_name *name)
     }
 }
 
+/* The same for the tree leases above a changed name that is not cached. Otherwise the mount that
+ * has created a shared directory would be recalled for every file in it, as long as it runs. */
+static void note_tree_recall(struct core_cache *cache, const struct cache_name *name)
+{
+    if (name->open[STAMP_SELF] > 0 || name->entries) {
+        return;
+    }
+    for (const struct cache_name *above = name->parent; above; above = above->parent) {
+        struct lease *lease = above->leases[CACHE_LEASE_TREE];
+        if (is_wanted(above, CACHE_LEASE_TREE) &&
+            ++lease->idle_recalls > (uint64_t)cache->recalls_max + above->tree_entry_count) {
+            cache->leases.stats.contended++;
+            lease_give_back(&cache->leases, lease, true);
+        }
+    }
+}
+
 static void stamp(struct core_cache *cache, struct cache_name *name, unsigned stamps,
                   struct change *change)
 {
@@ -844,6 +870,9 @@ static bool apply(struct core_cache *cache, struct cache_lease_item item, struct
         }
         if (change->by > 0 && !change->is_own && change->is_setattr && is_self && is_marker) {
             note_time_recall(cache, name);
+        }
+        if (change->by > 0 && !change->is_own && is_self) {
+            note_tree_recall(cache, name);
         }
         stamp(cache, name, stamps, change);
         if (change->by > 0 && stamps != 1 << STAMP_REMOVED) {

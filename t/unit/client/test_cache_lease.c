@@ -387,6 +387,22 @@ static void a_contended_tree_leaves_older_entries_alone(void **state)
     assert_true(left_us(&kept) > 0);
 }
 
+static void a_tree_is_returned_after_many_slow_recalls_of_uncached_names(void **state)
+{
+    acquire("t/", CAIRN_KEEP_TREE);
+    pass(50);
+    assert_true(fill(&kept, "t/mine/a", 0));
+    for (int i = 0; i < 16 + 1 + 1; i++) { /* the entry buys one more */
+        assert_true(left_us(&kept) > 0);
+        recall(0, CACHE_LEASE_ADDS, "t/theirs/b");
+        recall(1, CACHE_LEASE_ADDS, "t/theirs/b"); /* another replica of the same change */
+        settle();
+        pass(500);
+    }
+    assert_null(kept.name);
+    assert_int_equal(nodes.last_kind, CACHE_LEASE_TREE | CACHE_LEASE_RETURN);
+}
+
 static void a_refused_tree_falls_back_to_its_directory(void **state)
 {
     nodes.grant = CACHE_LEASE_REFUSED;
@@ -492,6 +508,7 @@ int main(void)
         TEST(a_marker_is_covered_by_its_own_directory),
         TEST(a_contended_lease_is_returned_for_ever_longer),
         TEST(a_contended_tree_leaves_older_entries_alone),
+        TEST(a_tree_is_returned_after_many_slow_recalls_of_uncached_names),
         TEST(a_refused_tree_falls_back_to_its_directory),
         TEST(an_own_write_waits_for_its_drops_and_refills),
         TEST(an_unknown_outcome_ends_the_exemption_of_that_write),
