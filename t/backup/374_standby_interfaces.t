@@ -21,7 +21,17 @@ my $postgres  = Cairn::Postgres->new(endpoints => $source->endpoints, options =>
 my $there     = Cairn::Mount->new(source => $source->endpoints . '/files');
 my $follower  = Cairn::Standby->start($standby, 'restore', $directory, '--follow');
 
-sub carry_over { $follower->wait_applied(must($source, 'backup', $directory) =~ /^backup (\d+)/) }
+# Returns the state that the standby should have. The mount stores a directory's time up to a second
+# after the change, so the backup is repeated if the source has changed meanwhile.
+sub carry_over {
+    my ($before, $after) = ({}, state_of($source));
+    until (eq_hash($before, $after)) {
+        $follower->wait_applied(must($source, 'backup', $directory) =~ /^backup (\d+)/);
+        ($before, $after) = ($after, state_of($source));
+    }
+    return $after;
+}
+
 sub curl { return (run_command([ qw(curl -sS -w), ' %{http_code}', @_ ]))[1] }
 sub grpc {
     return (run_command([ $Cairn::Api::PYTHON, '-c', <<'END', $http, @_ ]))[1];
@@ -74,14 +84,14 @@ write_bytes($there->path('b'), 'two');
 write_bytes($there->path('dir/c'), 'three');
 write_bytes($there->path('large'), 'tail', O_WRONLY | O_APPEND);
 rename $there->path('old'), $there->path('new');
-carry_over();
+my $state = carry_over();
 is(read_bytes($here->path('dir/a')), 'two', 'a layer replaces what the mount has cached');
 is(names($here->root), 'b dir empty large new pointer', 'also a listing');
 is(join(' ', sort grep { !/^\./ } readdir $inside), 'a c', 'an open directory stays valid');
 closedir $inside;
 is(sprintf('%s %o', xattr($here->path('new'), 'user.color'), (stat $here->path('new'))[2]), 'blue 100604', 'a renamed file keeps its attributes');
 ok(read_bytes($here->path('large')) eq "${large}tail", 'the large file has grown');
-is_deeply(state_of($standby), state_of($source), 'all keys are equal');
+is_deeply(state_of($standby), $state, 'all keys are equal');
 
 # --- SQL, HTTP, gRPC and the metrics
 $postgres->value("DROP SCHEMA old CASCADE; ALTER SERVER cairn OPTIONS (SET endpoints '${\ $standby->endpoints}')");
