@@ -159,16 +159,18 @@ for my $history (qw(in both)) {
 }
 
 my $point = begin_story('in', 'w in/a A; w in/b B; w out/c C');
-shell('w in/a E; mv in/a in/b out/; mv out/c in/');
+# Without the touch, the directory's time would be stored up to a second later.
+shell('w in/a E; mv in/a in/b out/; mv out/c in/; touch in');
 is(cairn('undo', "$top/in/", '-n', '--to', $point) =~ s{$top/}{}gr =~ s/\d\S+Z.*/DATE/r, <<'END', 'the preview explains the outside keys');
 would undo the changes after DATE
+attributes  in/
 create      in/a
 create      in/b
 delete      in/c
 delete      out/b  (outside; its file is moved back inside)
 create      out/c  (outside; moved back there)
 keep        out/a  (outside; moving it back would lose its present state)
-would change 5 keys
+would change 6 keys
 END
 
 my $request = { headers => { 'Content-Type' => 'application/json' },
