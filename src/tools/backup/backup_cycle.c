@@ -5,6 +5,7 @@
 
 #include "client/users.h"
 #include "tools/backup/backup_copy.h"
+#include "tools/backup/backup_tiers.h"
 #include "tools/backup/ctl_fences.h"
 #include "tools/backup/ctl_settings.h"
 #include "tools/cli/ctl_outage.h"
@@ -106,20 +107,17 @@ static int open_new_snapshot(struct cycle *cycle)
     return status ? status : past_open_time(ctl, new->time);
 }
 
-/* The dates of --follow decide which layers are merged, and which ones a standby applies. So they
- * never fall, and one clock that jumps ahead cannot make all earlier layers look expired. */
+/* The dates of --follow decide which layers are merged. So they never fall, and one clock that
+ * jumps ahead cannot make all earlier layers look expired. */
 static void choose_date(struct cycle *cycle)
 {
     struct layer_end *end = &cycle->result->end;
-    const struct backup_set *set = cycle->set;
     end->commit_time = cycle->named[NEW].time;
     end->is_past = cycle->source->past_time != 0;
     end->snapshot_us = end->is_past ? cycle->source->past_us : now_us();
     if (is_following(cycle)) {
         uint64_t most_us = cycle->named[NEW].date_us + CLOCK_LEAD_US;
-        uint64_t least_us =
-            set->backup_count ? set->layers[set->backups[set->backup_count - 1]].end.snapshot_us + 1
-                              : 0;
+        uint64_t least_us = tiers_now_us(cycle->set) + 1;
         end->snapshot_us = end->snapshot_us < most_us ? end->snapshot_us : most_us;
         end->snapshot_us = end->snapshot_us > least_us ? end->snapshot_us : least_us;
     }

@@ -88,6 +88,17 @@ int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct e
 
 /* --- Planning */
 
+uint64_t tiers_now_us(const struct backup_set *set)
+{
+    for (size_t i = set->backup_count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[set->backups[i]];
+        if (layer->head.is_followed) {
+            return layer->end.snapshot_us;
+        }
+    }
+    return 0;
+}
+
 static bool is_mergeable(const struct backup_layer *layer, const struct backup_layer *with)
 {
     return layer->err.code == 0 && layer->head.is_followed &&
@@ -143,7 +154,7 @@ bool tiers_find_merge(const struct tiers *tiers, const struct backup_set *set, s
         return false;
     }
     size_t newest = set->backups[set->backup_count - 1];
-    uint64_t now_us = set->layers[newest].end.snapshot_us;
+    uint64_t now_us = tiers_now_us(set);
     for (size_t last = limit < newest ? limit : newest; last-- > 0;) {
         const struct backup_layer *layer = &set->layers[last];
         if (!is_mergeable(layer, layer) || !layer->end.is_complete) {

@@ -39,6 +39,10 @@ struct tiers {
 /* `every_us` is the interval between layers. Returns 0, or ERR_USAGE with the reason. */
 int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct err *err);
 
+/* Returns the date from which ages count: that of the newest backup of --follow, or 0. The date of
+ * a single backup is not checked against the cluster's clock, and so must expire nothing. */
+uint64_t tiers_now_us(const struct backup_set *set);
+
 /* Indexes into set->layers, with first < last. */
 struct tiers_merge {
     size_t first, last;

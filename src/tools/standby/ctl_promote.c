@@ -18,6 +18,7 @@
 #include "tools/backup/ctl_restore_users.h"
 #include "tools/backup/ctl_settings.h"
 #include "tools/standby/ctl_standby.h"
+#include "tools/standby/standby_choose.h"
 #include "tools/standby/standby_large.h"
 #include "tools/watch/ctl_follow.h"
 
@@ -73,8 +74,8 @@ static int read_saved(struct promotion *promotion)
     for (size_t i = 0; i < set->backup_count; i++) {
         size_t at = set->backups[standby->mark_version ? i : set->backup_count - 1 - i];
         const struct backup_layer *layer = &set->layers[at];
-        bool is_fit = standby->mark_version == 0 ||
-                      (layer->end.snapshot_us >= standby->mark.data_us &&
+        bool is_fit = standby->mark_version == 0 || layer->head.id == standby->mark.layer_id ||
+                      (standby_is_behind(standby, set, layer) &&
                        memcmp(layer->head.cluster_id, standby->mark.source_id, 16) == 0);
         if (is_fit && read_layer(promotion, at, &err) == 0) {
             return 0;

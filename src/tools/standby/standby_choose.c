@@ -8,15 +8,43 @@
 
 enum verdict { UNREAD, INTACT, DAMAGED };
 
-static bool is_wanted(const struct standby *standby, const struct backup_layer *layer)
+/* Whether the mark's layer is in this directory's sequence of layers, and not only in another
+ * directory of the same cluster. The layer itself may have been merged or removed since. */
+static bool continues_mark(const struct standby_mark *mark, const struct backup_set *set)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        const struct layer_head *head = &layer->head;
+        bool is_merged_from_it = head->first != 0 && head->first <= mark->layer_number &&
+                                 layer->number > mark->layer_number &&
+                                 layer->end.snapshot_us > mark->data_us;
+        if (layer->err.code == 0 &&
+            (head->id == mark->layer_id || head->before == mark->layer_id || is_merged_from_it)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A date comes from the host that took the backup, so it decides only where the number cannot. */
+bool standby_is_behind(const struct standby *standby, const struct backup_set *set,
+                       const struct backup_layer *layer)
 {
     const struct standby_mark *mark = &standby->mark;
     if (standby->mark_version == 0) {
         return true;
     }
-    /* A load that cannot be finished may return to the last whole layer. */
-    return layer->end.snapshot_us > mark->data_us ||
-           (mark->is_loading && layer->head.id == mark->layer_id);
+    return !layer->end.is_past && continues_mark(mark, set)
+               ? layer->number > mark->layer_number
+               : layer->end.snapshot_us > mark->data_us;
+}
+
+/* A load that cannot be finished may return to the last whole layer. */
+static bool is_wanted(const struct standby *standby, const struct backup_set *set,
+                      const struct backup_layer *layer)
+{
+    return standby_is_behind(standby, set, layer) ||
+           (standby->mark.is_loading && layer->head.id == standby->mark.layer_id);
 }
 
 static void note_damage(struct standby *standby, const struct err *err)
@@ -70,7 +98,7 @@ static size_t shorten(const struct standby *standby, const struct backup_set *se
             break;
         }
         bool is_backup = layer->end.is_complete && layer->end.has_counts && !layer->end.is_past;
-        chosen = is_backup && is_wanted(standby, layer) ? i : chosen;
+        chosen = is_backup && is_wanted(standby, set, layer) ? i : chosen;
     }
     return chosen;
 }
@@ -128,7 +156,7 @@ int standby_choose(struct standby *standby, const struct backup_set *set, size_t
         struct err err = { 0 };
         *last = set->backups[i];
         status = check_source(standby, set, layer);
-        if (status != 0 || !is_wanted(standby, layer)) {
+        if (status != 0 || !is_wanted(standby, set, layer)) {
             break;
         }
         if (!layer->end.has_counts) {

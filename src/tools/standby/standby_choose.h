@@ -14,4 +14,8 @@
 int standby_choose(struct standby *standby, const struct backup_set *set, size_t *first,
                    size_t *last);
 
+/* Whether a backup in the set has newer data than the standby. Without a mark, every backup has. */
+bool standby_is_behind(const struct standby *standby, const struct backup_set *set,
+                       const struct backup_layer *layer);
+
 #endif

@@ -140,6 +140,18 @@ static void single_backups_stay(void **state)
     mem_free(plan);
 }
 
+static void a_single_backups_date_expires_nothing(void **state)
+{
+    struct plan *plan = plan_new(TIERS_DEFAULT, 10 * second_us);
+    for (uint64_t i = 0; i < 10; i++) {
+        plan_add(plan, start_us + i * 10 * second_us, true);
+    }
+    plan_add(plan, start_us + 100 * day_us, false);
+    plan_merge(plan);
+    assert_int_equal(plan->count, 11);
+    mem_free(plan);
+}
+
 static void bad_policies_are_refused(void **state)
 {
     static const char *const policies[] = {
@@ -474,6 +486,7 @@ int main(void)
         cmocka_unit_test(months_keep_a_bounded_number),
         cmocka_unit_test(dates_that_stand_still_are_bounded_too),
         cmocka_unit_test(single_backups_stay),
+        cmocka_unit_test(a_single_backups_date_expires_nothing),
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(a_walk_needs_bounded_memory),
