@@ -158,6 +158,23 @@ static bool is_written_before(const struct backup_set *set, struct layer_name na
     return is_there && file.st_mtim.tv_sec * 1000000 + file.st_mtim.tv_nsec / 1000 < before_us;
 }
 
+/* Returns the first index into set->replaced of a layer that set->layers[at] replaces, or
+ * set->replaced_count. */
+static size_t find_replaced(const struct backup_set *set, size_t at)
+{
+    size_t from = 0;
+    while (from < set->replaced_count && set->replaced[from].by != set->layers[at].number) {
+        from++;
+    }
+    return from;
+}
+
+bool backup_merge_is_recent(const struct backup_set *set, size_t at, int64_t before_us)
+{
+    return find_replaced(set, at) < set->replaced_count &&
+           !is_written_before(set, backup_layer_name(&set->layers[at]), before_us);
+}
+
 static void ignore_progress(void *ctx, uint64_t done)
 {
 }
@@ -181,12 +198,8 @@ int backup_merge_remove_replaced(const struct backup_set *set, size_t at, int64_
 {
     const struct backup_layer *layer = &set->layers[at];
     uint64_t done = 0;
-    size_t from = 0;
-    while (from < set->replaced_count && set->replaced[from].by != layer->number) {
-        from++;
-    }
-    if (from == set->replaced_count ||
-        !is_written_before(set, backup_layer_name(layer), before_us)) {
+    size_t from = find_replaced(set, at);
+    if (from == set->replaced_count || backup_merge_is_recent(set, at, before_us)) {
         return 0;
     }
     int code = exclude_readers(set, is_stopped, err); /* so as not to verify in vain */

@@ -26,6 +26,10 @@
 int backup_merge(const struct backup_set *set, size_t first, size_t last, bool is_full,
                  const atomic_bool *is_stopped, struct err *err);
 
+/* Whether set->layers[at] replaces layers that must stay for now, because it was not written before
+ * `before_us`. */
+bool backup_merge_is_recent(const struct backup_set *set, size_t at, int64_t before_us);
+
 /* Removes the layers that set->layers[at] replaces, if it was written before `before_us` (by the
  * file system's clock). Returns ERR_BUSY if other sets keep the directory open for some seconds.
  * Only set->replaced is stale afterwards. */

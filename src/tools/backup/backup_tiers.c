@@ -54,12 +54,15 @@ static uint64_t grace_us(const struct tiers *tiers)
     return tiers->items[tiers->count - 1].age_us / 4;
 }
 
-/* A tier keeps its layers until their whole period of the next tier is due. */
+/* A tier keeps its layers until their whole period of the next tier is due. The last one keeps them
+ * until the next full merge, which also waits for the removal of what the previous one replaced. */
 static uint64_t count_layers(const struct tiers *tiers, size_t index, uint64_t every_us)
 {
     const struct tier *tier = &tiers->items[index];
+    uint64_t removal_us = tiers->items[0].age_us;
+    uint64_t full_every_us = grace_us(tiers) > removal_us ? grace_us(tiers) : removal_us;
     uint64_t span_us = tier->age_us - (index > 0 ? tier[-1].age_us : 0) +
-                       (index + 1 < tiers->count ? tier[1].step_us : grace_us(tiers));
+                       (index + 1 < tiers->count ? tier[1].step_us : full_every_us);
     return span_us / (tier->step_us > every_us ? tier->step_us : every_us) + 2;
 }
 

@@ -346,6 +346,27 @@ static void merges_keep_every_backup(void **state)
     backup_set_fini(&set);
 }
 
+/* With one tier, a full merge is due more often than the replaced layers may be removed. */
+static void full_layers_do_not_pile_up(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tiers tiers;
+    struct backup_set set;
+    assert_int_equal(tiers_parse("all:8h", hour_us, &tiers, NULL), 0);
+    for (uint32_t at = 1; at <= 40; at++) {
+        size_t old_full_count = 0;
+        add_layer(fixture, at, start_us + hour_us * at);
+        run_pass(fixture, &tiers, at % 8 == 0);
+        read_set(fixture, &set);
+        for (size_t i = 0; i < set.replaced_count; i++) {
+            old_full_count += set.replaced[i].name.first == 1 || set.replaced[i].name.number == 1;
+        }
+        assert_true(old_full_count <= 1 && set.count <= tiers.layers_max);
+        assert_true(at < 40 || set.layers[0].number == 32);
+        backup_set_fini(&set);
+    }
+}
+
 static void a_walk_needs_bounded_memory(void **state)
 {
     struct fixture *fixture = *state;
@@ -489,6 +510,7 @@ int main(void)
         cmocka_unit_test(a_single_backups_date_expires_nothing),
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
+        WITH_FILES(full_layers_do_not_pile_up),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
         WITH_FILES(seven_digits_bring_the_guard),
