@@ -132,6 +132,23 @@ int backup_set_lock(struct backup_set *set, const char *directory, struct err *e
     return code ? code : clean(directory, err);
 }
 
+int backup_set_check_lock(const struct backup_set *set, const char *directory, struct err *err)
+{
+    struct stat held, named;
+    char *path = mem_printf("%s/lock", directory);
+    bool is_lost = stat(path, &named) != 0
+                       ? errno == ENOENT
+                       : fstat(set->lock, &held) == 0 &&
+                             (held.st_dev != named.st_dev || held.st_ino != named.st_ino);
+    int code = is_lost ? err_set(err, ERR_NOT_FOUND,
+                                 "%s was removed or replaced during the backup; check the "
+                                 "directory, and start the command again",
+                                 path)
+                       : 0;
+    mem_free(path);
+    return code;
+}
+
 /* --- Layers */
 
 static struct backup_layer inspect_layer(const char *directory, struct layer_name name)

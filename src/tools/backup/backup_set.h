@@ -62,6 +62,9 @@ struct backup_set {
 /* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. Returns
  * ERR_BUSY if another run holds the lock. */
 int backup_set_lock(struct backup_set *set, const char *directory, struct err *err);
+/* For a set that backup_set_lock has locked. Returns ERR_NOT_FOUND if the lock file has been removed
+ * or replaced since, so that it no longer keeps other writers out. */
+int backup_set_check_lock(const struct backup_set *set, const char *directory, struct err *err);
 /* Lists the layers and reads their headers and end records. Damage, including a newest layer that
  * has lost its keys file, is recorded in the layer's `err`. A directory without layers is
  * ERR_NOT_FOUND unless is_new is set. May also return ERR_IO. */

@@ -19,6 +19,7 @@ enum {
 struct follower {
     struct backup_source *source;
     struct tiers tiers;
+    struct backup_set lock; /* lists no layers */
     bool is_identified;
     bool needs_full;       /* until a full layer has been committed */
     uint32_t damaged;      /* as in struct merger_result, until a cycle has considered it */
@@ -138,7 +139,8 @@ static int run_cycle(struct follower *follower, struct cycle_result *result)
         return source_describe_error(source, status, &result->err);
     }
     follower->is_identified = true;
-    status = backup_set_read(&set, source->directory, true, &result->err);
+    status = backup_set_check_lock(&follower->lock, source->directory, &result->err);
+    status = status ? status : backup_set_read(&set, source->directory, true, &result->err);
     status = status ? status : check_base(follower, &set, &result->err);
     result->is_local = status != 0;
     status = status ? status : cycle_run(source, &set, follower->needs_full, result);
@@ -217,7 +219,6 @@ static int follow(struct follower *follower)
 int backup_follow(struct backup_source *source)
 {
     struct follower follower = { .source = source, .needs_full = ctl_flag(source->ctl, "full") };
-    struct backup_set lock;
     struct err err = { 0 };
     const char *policy = ctl_option(source->ctl, "retain");
     policy = policy ? policy : TIERS_DEFAULT;
@@ -225,7 +226,7 @@ int backup_follow(struct backup_source *source)
         return ctl_usage("--retain \"%s\": %s", policy, err.text);
     }
     int exit_code;
-    if (backup_set_lock(&lock, source->directory, &err) != 0) {
+    if (backup_set_lock(&follower.lock, source->directory, &err) != 0) {
         exit_code = ctl_fail(err.code, "%s", err.text);
     } else {
         source_name(source);
@@ -233,6 +234,6 @@ int backup_follow(struct backup_source *source)
         exit_code = follow(&follower);
         merger_stop(follower.merger);
     }
-    backup_set_fini(&lock);
+    backup_set_fini(&follower.lock);
     return exit_code;
 }
