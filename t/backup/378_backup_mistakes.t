@@ -22,4 +22,27 @@ unlink "$folder/unlocked/lock" or die "lock: $!";
 is($backup->stop, 3, '--follow ends when its lock file is removed');
 like($backup->output, qr{unlocked/lock was removed or replaced}, 'and says why');
 
+my $directory = "$folder/backup";
+one_cycle($source, $directory) for 1 .. 5;
+my $follower = Cairn::Standby->start($standby, 'restore', $directory, '--follow');
+$follower->wait_applied(5);
+$follower->stop('TERM');
+like(said($standby, 'backup', "$folder/of-standby"), qr/\A0 .*is a standby, so the backup will lack/s, 'a backup of a standby warns');
+unlike(said($source, 'backup', $directory), qr/standby/, 'and others do not');
+
+unlink glob "$directory/000002-*.values" or die "layer 2: $!";
+my $verdict = said($source, 'verify', $directory);
+like($verdict, qr/\A1 good backups: 1\n.*: 2 to 6\n/, 'verify finds a lost file');
+is(scalar(() = $verdict =~ /ERR_CORRUPT/g), 1, 'and names it once, not for each later layer');
+
+must($source, qw(snapshot schedule --hourly 3));
+like(said($source, qw(snapshot schedule --hourly 2)), qr/\A4  cairn: these settings would discard/, 'errors of schedules');
+like(said($source, qw(snapshot unschedule none)), qr/\A3  cairn: there is no schedule/, 'do not speak of keys');
+
+must($source, qw(user add root --admin --save), "$folder/root.token");
+for my $options ([], ['--follow']) {
+    like(said($source, 'backup', "$folder/denied", @$options), qr/\A1 .*cairn user grant NAME --backup/s,
+        "a denied backup @$options names the right that it needs");
+}
+
 done_testing;

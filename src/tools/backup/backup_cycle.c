@@ -252,6 +252,11 @@ static int note_error(struct cycle *cycle, int status)
     if (status == 0 || result->is_local) {
         return status;
     }
+    if (status == CAIRN_DENIED && cycle->settings.size == 0) { /* in read_front */
+        return err_set(&result->err, status,
+                       "permission denied: only an administrator or a backup user may take a "
+                       "backup (grant the right with: cairn user grant NAME --backup)");
+    }
     if (cycle->named[NEW].name[0] &&
         (status == CAIRN_NO_HISTORY || status == CAIRN_SNAPSHOT_LOST)) {
         return err_set(&result->err, CAIRN_SNAPSHOT_LOST,

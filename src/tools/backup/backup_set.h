@@ -56,7 +56,7 @@ struct backup_set {
     struct backup_layer *unused; /* unreadable merged layers whose last layer exists separately */
     size_t unused_count;
     DIR *listing; /* holds the shared lock */
-    int lock; /* descriptor of the lock file; -1 if not locked */
+    int lock;     /* descriptor of the lock file; -1 if not locked */
 };
 
 /* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. Returns

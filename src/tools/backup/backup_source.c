@@ -8,6 +8,7 @@
 
 #include "base/hash.h"
 #include "health/cluster_view.h"
+#include "health/standby_lag.h"
 
 #define NAME_PREFIX "backup-"
 
@@ -47,6 +48,12 @@ int source_identify(struct backup_source *source)
     snprintf(source->cluster_name, sizeof source->cluster_name, "%s",
              cluster_text(cluster, "cluster_name"));
     source->key_estimate = count_keys(cluster);
+    json_t *standby = standby_lag_describe(cluster);
+    if (standby) {
+        ctl_warn("this cluster is a standby, so the backup will lack its source's users, fences, "
+                 "history rules and schedules; back up the source, or copy its backup directory");
+    }
+    json_decref(standby);
     json_decref(cluster);
     return 0;
 }

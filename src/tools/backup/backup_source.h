@@ -38,6 +38,7 @@ struct source_snapshot {
     uint64_t time, date_us;
 };
 
+/* Also warns if the cluster is a standby. */
 int source_identify(struct backup_source *source);
 /* The directory must exist. */
 void source_name(struct backup_source *source);

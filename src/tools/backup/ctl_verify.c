@@ -38,10 +38,10 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
         int code =
             err.code ? err.code : backup_verify(set, i, report_progress, &progress, &done, &err);
         size_t first;
-        if (code == 0) {
+        bool is_gap = i == 0 || (set->layers[i - 1].err.code == 0 &&
+                                 set->layers[i - 1].head.id != set->layers[i].head.before);
+        if (code == 0 && is_gap) { /* any other break of the chain is already reported */
             code = backup_set_chain(set, i, &first, &err);
-            /* the previous layer's error is already reported */
-            code = i > 0 && set->layers[i - 1].err.code != 0 ? 0 : code;
         }
         if (code != 0) {
             progress_end(&progress);

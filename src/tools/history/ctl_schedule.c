@@ -84,6 +84,17 @@ static int plan_read(struct ctl *ctl, struct plan *plan)
     return exit_code;
 }
 
+/* The general text of these two errors is about keys, so only the node's reason is shown. */
+static int fail_change(struct ctl *ctl, int status)
+{
+    const char *text = cairn_last_error(ctl_open(ctl)), *plain = cairn_error(status)->text;
+    size_t size = strlen(plain);
+    bool has_reason = strncmp(text, plain, size) == 0 && strncmp(text + size, ": ", 2) == 0;
+    return has_reason && (status == CAIRN_CONDITION_FAILED || status == CAIRN_NOT_FOUND)
+               ? ctl_fail(status, "%s", text + size + 2)
+               : ctl_fail_last(ctl, status);
+}
+
 int ctl_snapshot_schedule(struct ctl *ctl)
 {
     struct plan plan = { 0 };
@@ -94,7 +105,7 @@ int ctl_snapshot_schedule(struct ctl *ctl)
         char prefix[PAST_KEY_TEXT_BYTES], every[PAST_DURATION_BYTES];
         int status = schedule_set(ctl_open(ctl), schedule, ctl_flag(ctl, "force"));
         if (status != 0) {
-            exit_code = ctl_fail_last(ctl, status);
+            exit_code = fail_change(ctl, status);
         } else if (ctl_is_json(ctl)) {
             past_json_add(ctl, schedule_json(schedule), &printed);
         } else {
@@ -170,7 +181,7 @@ int ctl_snapshot_unschedule(struct ctl *ctl)
         const char *name = ctl->argv[i];
         int status = schedule_delete(ctl_open(ctl), name, with_snapshots);
         if (status != 0) {
-            exit_code = ctl_fail_last(ctl, status);
+            exit_code = fail_change(ctl, status);
         } else if (ctl_is_json(ctl)) {
             past_json_add(ctl, json_pack("{s:s}", "removed", name), &printed);
         } else {
