@@ -30,6 +30,16 @@ $follower->stop('TERM');
 like(said($standby, 'backup', "$folder/of-standby"), qr/\A0 .*is a standby, so the backup will lack/s, 'a backup of a standby warns');
 unlike(said($source, 'backup', $directory), qr/standby/, 'and others do not');
 
+# A loop stands for a file of another user, because the tests may run as root.
+my $keys = "$directory/000006.keys";
+rename $keys, "$folder/keys" or die "$keys: $!";
+symlink $keys, $keys or die "$keys: $!";
+like(said($standby, 'restore', $directory, '--promote'), qr/\A1 .*cannot use a newer backup: .*\Q$keys\E/s,
+    'promotion does not pass over a backup that it cannot open');
+like(said($standby, qw(put b x)), qr/ERR_READ_ONLY/, 'so the cluster stays a standby');
+like(said($standby, 'restore', $directory, qw(--promote --skip-damaged)), qr/\A0 .*data of backup 5 /s, 'unless it is told to');
+rename "$folder/keys", $keys or die "$keys: $!";
+
 unlink glob "$directory/000002-*.values" or die "layer 2: $!";
 my $verdict = said($source, 'verify', $directory);
 like($verdict, qr/\A1 good backups: 1\n.*: 2 to 6\n/, 'verify finds a lost file');

@@ -87,7 +87,7 @@ static int read_saved(struct promotion *promotion)
     if (!ctl_flag(standby->ctl, "skip-damaged")) {
         return err_set(&standby->err, err.code ? err.code : ERR_NOT_FOUND,
                        "cannot read the users, fences and rules of the standby's backup: %s; "
-                       "--skip-damaged promotes without them",
+                       "if the directory is really lost, --skip-damaged promotes without them",
                        err.code ? err.text : "the directory has only older backups");
     }
     return 0;
@@ -110,6 +110,20 @@ static int check_role(struct promotion *promotion)
     }
     promotion->was_promoted = status == 0 && found.role == STANDBY_PROMOTED;
     return status;
+}
+
+/* A promotion cannot be undone. So it passes over a damaged backup, but not over one that another
+ * user or another release may be able to read. */
+static int check_passed_over(struct standby *standby)
+{
+    const struct err *damage = &standby->damage;
+    if (damage->code == 0 || damage->code == ERR_CORRUPT ||
+        ctl_flag(standby->ctl, "skip-damaged")) {
+        return 0;
+    }
+    return err_set(&standby->err, damage->code,
+                   "cannot use a newer backup: %s; --skip-damaged promotes without it",
+                   damage->text);
 }
 
 /* Steps 1 and 2. */
@@ -140,6 +154,7 @@ static int stop_following(struct promotion *promotion)
                                             : "the directory has only older backups");
     }
     status = status ? status : read_saved(promotion);
+    status = status ? status : check_passed_over(standby);
     struct standby_mark next = standby_next_mark(standby);
     next.is_promoting = true;
     return status ? status : standby_write(standby, &next);
