@@ -928,7 +928,8 @@ const struct ctl_command ctl_commands[] = {
               "those that were removed on purpose" },
             { "skip-damaged", 0, NULL,
               "restore the intact part of a damaged backup and list the rest; exit 1 if "
-              "anything was skipped" },
+              "anything was skipped; with --promote, go on although DIR or a newer backup is "
+              "unreadable" },
             { "follow", 0, NULL,
               "make an empty cluster a read-only standby, and keep applying the backups that "
               "arrive in DIR" },
