@@ -54,12 +54,15 @@ static uint64_t grace_us(const struct tiers *tiers)
     return tiers->items[tiers->count - 1].age_us / 4;
 }
 
-/* A tier keeps its layers until their whole period of the next tier is due. */
+/* A tier keeps its layers until their whole period of the next tier is due. The last one keeps them
+ * until the next full merge, which also waits for the removal of what the previous one replaced. */
 static uint64_t count_layers(const struct tiers *tiers, size_t index, uint64_t every_us)
 {
     const struct tier *tier = &tiers->items[index];
+    uint64_t removal_us = tiers->items[0].age_us;
+    uint64_t full_every_us = grace_us(tiers) > removal_us ? grace_us(tiers) : removal_us;
     uint64_t span_us = tier->age_us - (index > 0 ? tier[-1].age_us : 0) +
-                       (index + 1 < tiers->count ? tier[1].step_us : grace_us(tiers));
+                       (index + 1 < tiers->count ? tier[1].step_us : full_every_us);
     return span_us / (tier->step_us > every_us ? tier->step_us : every_us) + 2;
 }
 
@@ -87,6 +90,17 @@ int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct e
 }
 
 /* --- Planning */
+
+uint64_t tiers_now_us(const struct backup_set *set)
+{
+    for (size_t i = set->backup_count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[set->backups[i]];
+        if (layer->head.is_followed) {
+            return layer->end.snapshot_us;
+        }
+    }
+    return 0;
+}
 
 static bool is_mergeable(const struct backup_layer *layer, const struct backup_layer *with)
 {
@@ -143,7 +157,7 @@ bool tiers_find_merge(const struct tiers *tiers, const struct backup_set *set, s
         return false;
     }
     size_t newest = set->backups[set->backup_count - 1];
-    uint64_t now_us = set->layers[newest].end.snapshot_us;
+    uint64_t now_us = tiers_now_us(set);
     for (size_t last = limit < newest ? limit : newest; last-- > 0;) {
         const struct backup_layer *layer = &set->layers[last];
         if (!is_mergeable(layer, layer) || !layer->end.is_complete) {

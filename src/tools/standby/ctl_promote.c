@@ -18,6 +18,7 @@
 #include "tools/backup/ctl_restore_users.h"
 #include "tools/backup/ctl_settings.h"
 #include "tools/standby/ctl_standby.h"
+#include "tools/standby/standby_choose.h"
 #include "tools/standby/standby_large.h"
 #include "tools/watch/ctl_follow.h"
 
@@ -73,8 +74,8 @@ static int read_saved(struct promotion *promotion)
     for (size_t i = 0; i < set->backup_count; i++) {
         size_t at = set->backups[standby->mark_version ? i : set->backup_count - 1 - i];
         const struct backup_layer *layer = &set->layers[at];
-        bool is_fit = standby->mark_version == 0 ||
-                      (layer->end.snapshot_us >= standby->mark.data_us &&
+        bool is_fit = standby->mark_version == 0 || layer->head.id == standby->mark.layer_id ||
+                      (standby_is_behind(standby, set, layer) &&
                        memcmp(layer->head.cluster_id, standby->mark.source_id, 16) == 0);
         if (is_fit && read_layer(promotion, at, &err) == 0) {
             return 0;
@@ -86,7 +87,7 @@ static int read_saved(struct promotion *promotion)
     if (!ctl_flag(standby->ctl, "skip-damaged")) {
         return err_set(&standby->err, err.code ? err.code : ERR_NOT_FOUND,
                        "cannot read the users, fences and rules of the standby's backup: %s; "
-                       "--skip-damaged promotes without them",
+                       "if the directory is really lost, --skip-damaged promotes without them",
                        err.code ? err.text : "the directory has only older backups");
     }
     return 0;
@@ -109,6 +110,20 @@ static int check_role(struct promotion *promotion)
     }
     promotion->was_promoted = status == 0 && found.role == STANDBY_PROMOTED;
     return status;
+}
+
+/* A promotion cannot be undone. So it passes over a damaged backup, but not over one that another
+ * user or another release may be able to read. */
+static int check_passed_over(struct standby *standby)
+{
+    const struct err *damage = &standby->damage;
+    if (damage->code == 0 || damage->code == ERR_CORRUPT ||
+        ctl_flag(standby->ctl, "skip-damaged")) {
+        return 0;
+    }
+    return err_set(&standby->err, damage->code,
+                   "cannot use a newer backup: %s; --skip-damaged promotes without it",
+                   damage->text);
 }
 
 /* Steps 1 and 2. */
@@ -139,6 +154,7 @@ static int stop_following(struct promotion *promotion)
                                             : "the directory has only older backups");
     }
     status = status ? status : read_saved(promotion);
+    status = status ? status : check_passed_over(standby);
     struct standby_mark next = standby_next_mark(standby);
     next.is_promoting = true;
     return status ? status : standby_write(standby, &next);
