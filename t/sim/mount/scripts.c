@@ -2,8 +2,8 @@
  *
  * Host B has a slow link. In the first three scripts it renames a file in each round. The other side
  * of the race starts a little later in each round, until the rename has already ended. So it meets
- * every step of the rename. The hosts do not cache, except in the last script, and no random fault
- * strikes. A file is recognized by its size. */
+ * every step of the rename. The hosts do not cache, except in the last two scripts, and no random
+ * fault strikes. A file is recognized by its size. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -13,6 +13,7 @@
 #include "cluster/topology.h"
 #include "fuse/names/name_cache.h"
 #include "sim/mount/run.h"
+#include "sim/mount/vfs_private.h"
 
 enum { SLOW_US = 50 * 1000, STEP_US = SLOW_US / 2, POLL_US = 1000, LEVEL_PUTS_MAX = 1000 };
 enum { SOURCE_BYTES = 3, RIVAL_BYTES = 5 };
@@ -445,13 +446,19 @@ static void enter_target(struct fiber *fiber)
     CHECK(vfs_chdir(&round->reader->process, round->target) == 0);
 }
 
-static void rename_timed_source(struct fiber *fiber)
+static void cache_source(struct fiber *fiber)
 {
     struct round *round = &the_round;
     for (int i = 0; i < LEASE_STATS; i++) {
         fiber_sleep(fiber, SLOW_US);
         CHECK(size_of(round->renamer, round->source) >= 0);
     }
+}
+
+static void rename_timed_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    cache_source(fiber);
     int result = vfs_rename(&round->renamer->process, round->source, round->target, 0);
     if (result != 0) {
         run_fail(round->renamer->run, "a rename to a vacated name fails with %s",
@@ -483,4 +490,46 @@ void script_rename_to_vacated_name(struct fiber *fiber)
         start(round->renamer, rename_timed_source);
         join(round, round->renamer);
     }
+}
+
+/* --- Host A renames a directory whose name host B cannot expire, because the parent is locked */
+
+enum { LOCKED_US = 2 * SECOND_US }; /* longer than a lease */
+
+/* As a process does that is preempted in the middle of a change. */
+static void hold_parent(struct fiber *fiber)
+{
+    struct vfs_process *process = &the_round.reader->process;
+    CHECK(vfs_chdir(process, "/locked") == 0);
+    vfs_lock(fiber, process->cwd->inode);
+    the_round.step = 1; /* host A's turn */
+    fiber_sleep(fiber, LOCKED_US);
+    vfs_unlock(process->cwd->inode);
+}
+
+static void expect_no_source(struct fiber *fiber)
+{
+    struct round *round = &the_round;
+    if (size_of(round->renamer, round->source) != -ENOENT) {
+        run_fail(round->renamer->run, "the old name %s works after a rename", round->source);
+    }
+}
+
+void script_recall_behind_lock(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, false);
+    struct vfs_process *process = &round->director->process;
+    snprintf(round->source, sizeof round->source, "/locked/old");
+    CHECK(vfs_mkdir(process, "/locked") == 0 && vfs_mkdir(process, round->source) == 0);
+    remount_with_cache(round);
+    fiber_sleep(fiber, LOCKED_US); /* until the leases of the former mount have expired */
+    start(round->renamer, cache_source);
+    join(round, round->renamer);
+    round->step = 0;
+    start(round->reader, hold_parent);
+    await_step(round, fiber, 1);
+    CHECK(vfs_rename(process, round->source, "/locked/new", 0) == 0);
+    start(round->renamer, expect_no_source);
+    join(round, round->renamer);
+    join(round, round->reader);
 }
