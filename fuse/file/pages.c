@@ -7,7 +7,8 @@
  *     through that knode needs the working copy, they all move to it.
  * P3  sendfile does not ask for the size. A size that is too small is raised, but only after the
  *     pages are dropped, because the rest of the last page would read as zeros. The kernel corrects
- *     a size that is too large at the first short read.
+ *     a size that is too large at the next reply or short read, unless an invalidation overtakes
+ *     that. The reader then gets zeros. So such a size causes one invalidation, which opens wait for.
  * P4  An invalidation makes the kernel ignore the replies that are on their way, and so end a read
  *     at the old size. A file that has only grown therefore gets none until a request needs the size.
  * P5  The pages of a read-only description never get an unstored append, because another host's
@@ -102,6 +103,7 @@ static uint64_t least_size(uint64_t known, uint64_t size)
 
 void pages_note_padding(struct knode *knode, uint64_t size)
 {
+    knode->size = size < knode->size ? size : knode->size; /* the read was short (P3) */
     knode->padding_size = least_size(knode->padding_size, size + 1);
     knode->new_padding_size = least_size(knode->new_padding_size, size + 1);
 }
@@ -292,8 +294,10 @@ void pages_note_open(const struct description *description)
         return;
     }
     bool has_other_pages = knode->pages_version != 0 && knode->pages_version != version_of(data);
+    bool is_reloaded = knode->pages_version == version_of(data) && !data_is_changed(data);
+    bool is_too_large = knode->size > data_size(data) && !is_reloaded; /* P3 */
     if (knode->size < data_size(data) ||
-        (description->can_read && (knode->has_other_size || knode->size > data_size(data))) ||
+        (description->can_read && (knode->has_other_size || is_too_large)) ||
         (has_other_pages && description->has_pages)) {
         reload(knode, data);
     } else if (description->can_read) {
@@ -304,7 +308,7 @@ void pages_note_open(const struct description *description)
 void pages_note_attributes(struct knode *knode, const struct stat *attributes)
 {
     uint64_t *numbers = knode->shown.last;
-    knode->has_other_size |= numbers[0] != 0 && knode->size != (uint64_t)attributes->st_size;
+    knode->has_other_size |= numbers[0] != 0 && knode->size < (uint64_t)attributes->st_size;
     knode->size = (uint64_t)attributes->st_size;
     knode->mode = attributes->st_mode;
     knode->uid = attributes->st_uid;

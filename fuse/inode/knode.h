@@ -37,7 +37,7 @@ struct knode {
     struct list descriptions;
     uint64_t pages_version; /* of the bytes in its pages; 0: it has none */
     uint64_t size;          /* as last reported to the kernel */
-    bool has_other_size;    /* the kernel may have ignored that report */
+    bool has_other_size;    /* the kernel may have a smaller one, if it ignored that report */
     bool lacks_appends;     /* its size is to be raised when they are stored */
     uint32_t drops;         /* invalidations and raises that are under way */
     /* The least size at which the pages would show padding, or 0. The second counts only the

@@ -100,6 +100,7 @@ void script_read_before_append(struct fiber *fiber);
 void script_rename_unknown_create(struct fiber *fiber);
 void script_rename_to_vacated_name(struct fiber *fiber);
 void script_recall_behind_lock(struct fiber *fiber);
+void script_shrink_during_opens(struct fiber *fiber);
 
 /* --- files_sim.c: the main function of the plain client's fiber */
 

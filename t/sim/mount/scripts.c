@@ -2,7 +2,7 @@
  *
  * Host B has a slow link. In the first three scripts it renames a file in each round. The other side
  * of the race starts a little later in each round, until the rename has already ended. So it meets
- * every step of the rename. The hosts do not cache, except in the last two scripts, and no random
+ * every step of the rename. The hosts do not cache, except in the last three scripts, and no random
  * fault strikes. A file is recognized by its size. */
 #include <errno.h>
 #include <fcntl.h>
@@ -532,4 +532,40 @@ void script_recall_behind_lock(struct fiber *fiber)
     start(round->renamer, expect_no_source);
     join(round, round->renamer);
     join(round, round->reader);
+}
+
+/* --- Host A shortens a file that two processes on host B have looked up and are about to open */
+
+enum { OPEN_STEPS = 8, OPEN_DELAY_US = SECOND_US, SHORT_BYTES = 1 };
+
+static void read_whole(struct fiber *fiber)
+{
+    struct actor *actor = container_of(fiber, struct actor, process.fiber);
+    char bytes[SOURCE_BYTES + 1];
+    struct vfs_file *file;
+    CHECK(vfs_open(&actor->process, the_round.source, O_RDONLY, &file) == 0);
+    actor->process.open_delay_us = 0;
+    fiber_sleep(fiber,
+                STEP_US); /* so that the READ asks the cluster, and the other open meets it */
+    int size = vfs_splice(file, bytes, sizeof bytes, 0);
+    if (size < 0 || memchr(bytes, 0, (size_t)size) != NULL) {
+        run_fail(actor->run, "a reader got zeros after the end of %s", the_round.source);
+    }
+    vfs_close(file);
+}
+
+void script_shrink_during_opens(struct fiber *fiber)
+{
+    struct round *round = begin_script(fiber, true);
+    for (uint32_t step = 0; step < OPEN_STEPS; step++) {
+        begin_round(round);
+        round->reader->process.open_delay_us = OPEN_DELAY_US;
+        round->renamer->process.open_delay_us = OPEN_DELAY_US + step * STEP_US;
+        start(round->reader, read_whole);
+        start(round->renamer, read_whole);
+        fiber_sleep(fiber, OPEN_DELAY_US / 2);
+        CHECK(vfs_truncate(&round->director->process, round->source, SHORT_BYTES) == 0);
+        join(round, round->reader);
+        join(round, round->renamer);
+    }
 }

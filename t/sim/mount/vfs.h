@@ -54,6 +54,7 @@ struct vfs_process {
     struct vfs_dentry *cwd; /* NULL: none */
     struct vfs_file *files[VFS_FILES_MAX];
     uint32_t write_delay_us; /* from the invalidation of a direct write to its request */
+    uint32_t open_delay_us;  /* from the permission check of an open to its request */
 
     /* The system call in progress. */
     const char *call; /* NULL: none */

@@ -285,6 +285,9 @@ static int open_existing(struct vfs_process *process, struct vfs_dentry *dentry,
                                 .number = inode->number,
                                 .info.flags = call->flags & ~hidden };
     int error = vfs_permission(process, inode);
+    if (process->open_delay_us > 0) {
+        fiber_sleep(&process->fiber, process->open_delay_us);
+    }
     error = error != 0 ? error : vfs_request(process, &request);
     if (error != 0) {
         return error;
