@@ -416,6 +416,8 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_read_before_append);
     run_alone(&run->actors[0], script_rename_unknown_create);
     run_alone(&run->actors[0], script_rename_to_vacated_name);
+    run_alone(&run->actors[0], script_recall_behind_lock);
+    run_alone(&run->actors[0], script_shrink_during_opens);
 }
 
 static void run_live(struct world *world)
