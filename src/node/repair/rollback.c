@@ -29,7 +29,14 @@
  *    after that step and names such a replica, the replica becomes suspect then.
  * R6 The step of R2 also waits until that topology is saved. The old disk's topology may name a
  *    lost replica that the newest one does not, and that is still a member of its group. A restart
- *    would open that replica empty, and nothing would mark it suspect. */
+ *    would open that replica empty, and nothing would mark it suspect.
+ * R7 A peer forgets the votes and acknowledgements of a member when it removes that member. An old
+ *    disk can bring the member back, and together with an outdated member it could form a majority
+ *    of an earlier membership. So a peer whose group has no member on this node reports the group's
+ *    last committed entry instead. A replica that the peer's topology no longer names treats that
+ *    entry as acknowledged, and its vote in the entry's term as spent. That covers what it may have
+ *    lost, because a primary commits in its own term before it removes a member. It is harmless on
+ *    a sound disk: that term has had its primary, and every later primary needs the entry. */
 #include "node/repair/rollback.h"
 
 #include "base/check.h"
@@ -39,6 +46,10 @@
 /* Extra time for a peer that is known to run. An old disk may have an outdated address for it, and
  * then the peer calls here only after 1.5 s (UNCALLED_US in peer/peer_link.c). */
 enum { RUNNING_PEER_US = 2 * 1000 * 1000 };
+
+/* Set in the group number of a record about removed replicas (R7). Such a record describes all of
+ * the group's replicas on the receiving node, up to the id that it names. */
+#define REMOVED_FLAG (UINT32_C(1) << 31)
 
 /* What one peer has reported. */
 struct witness {
@@ -224,6 +235,28 @@ static uint64_t replica_on(const struct replica *replica, uint64_t node_id)
     return id_on(replica_topology(replica), node_id);
 }
 
+/* Packs the record for a node on which the replica's group has no member (R7). */
+static void pack_removed(const struct node *node, const struct replica *replica, uint64_t node_id,
+                         struct buf *out)
+{
+    const struct topology *topology = node->groups.topology;
+    const struct topology_partition *target = topology_find_group(topology, replica_group(replica));
+    const struct raft *raft = replica_raft(replica);
+    uint64_t term = raft_term_at(raft, raft->commit);
+    if (!target || term == 0) {
+        return;
+    }
+    uint64_t successor = id_on(target, node_id);
+    struct raft_memory memory = { .now = term,
+                                  .term = term,
+                                  .voted_term = term,
+                                  .ack_term = term,
+                                  .index = raft->commit,
+                                  .log_term = term };
+    pack_memory(buf_extend(out, RECALL_BYTES), replica_group(replica) | REMOVED_FLAG,
+                (successor != 0 ? successor : topology->next_replica_id) - 1, &memory);
+}
+
 static void pack_memories(const struct node *node, uint64_t node_id, struct buf *out)
 {
     for (size_t i = 0; i < node->groups.count; i++) {
@@ -234,6 +267,8 @@ static void pack_memories(const struct node *node, uint64_t node_id, struct buf 
             raft_recall(replica_raft(replica), member, &memory);
             pack_memory(buf_extend(out, RECALL_BYTES), replica_group(replica),
                         node->host.feature_level >= LEVEL_MEMBERS ? member : 0, &memory);
+        } else if (replica && node->host.feature_level >= LEVEL_0_3) {
+            pack_removed(node, replica, node_id, out);
         }
     }
 }
@@ -355,6 +390,17 @@ static bool was_missed(const struct rollback *rollback, const uint8_t *record,
            is_of(record, replica) && is_of_id_from(record, rollback->first_unchecked_id);
 }
 
+/* Applies the record if it says that the replica was removed (R7). A sound disk lacks the reported
+ * entry too, so this is no sign of a rollback. */
+static void remind_if_removed(struct replica *replica, const uint8_t *record)
+{
+    struct raft_memory told;
+    if (unpack_memory(record, &told) == (replica_group(replica) | REMOVED_FLAG) &&
+        is_of_id_from(record, replica_raft(replica)->config.self)) {
+        replica_remind(replica, 0, &told);
+    }
+}
+
 void rollback_opened(struct rollback *rollback, struct replica *replica)
 {
     const struct node *node = rollback->node;
@@ -369,6 +415,7 @@ void rollback_opened(struct rollback *rollback, struct replica *replica)
         }
         for (size_t at = 0; at < witness->deferred.size; at += RECALL_BYTES) {
             may_have_lost |= was_missed(rollback, witness->deferred.data + at, replica);
+            remind_if_removed(replica, witness->deferred.data + at);
         }
     }
     if (may_have_lost && replica_topology(replica)->replica_count != 1) {
@@ -496,7 +543,13 @@ static void apply_memories(struct node *node, const struct peer_link *link, stru
     buf_clear(&witness->deferred);
     for (size_t at = 0; at < memory.size; at += RECALL_BYTES) {
         struct raft_memory told;
-        struct replica *replica = node_find_replica(node, unpack_memory(memory.data + at, &told));
+        uint32_t group = unpack_memory(memory.data + at, &told);
+        struct replica *replica = node_find_replica(node, group & ~REMOVED_FLAG);
+        if (replica && (group & REMOVED_FLAG)) {
+            remind_if_removed(replica, memory.data + at);
+            buf_append(&witness->deferred, memory.data + at, RECALL_BYTES); /* for a successor */
+            continue;
+        }
         uint64_t member = replica ? replica_on(replica, link->node_id) : 0;
         bool is_heard = replica && is_of(memory.data + at, replica);
         bool is_replaced = replica && is_of_later(memory.data + at, replica) &&

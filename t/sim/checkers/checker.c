@@ -549,6 +549,9 @@ void checker_old_ended(struct checker *checker, uint32_t node)
         if (!partition) { /* it has left, unhealed: a start may find it once more, as a suspect */
             group->kept[node].led = group->kept[node].durable = 0;
             group->kept[node].has_left_unrepaired = true;
+            if (group->kept[node].self != 0) { /* R7 in rollback.c spends a forgotten vote */
+                vote_of(group, group->kept[node].self)->may_be_spent = true;
+            }
             continue;
         }
         meet(checker, node, i, replica_raft(partition));
