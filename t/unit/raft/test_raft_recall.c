@@ -344,6 +344,54 @@ static void a_suspect_follows_no_leader_of_an_older_term(void **state)
     world_free(w);
 }
 
+/* Leader 1 changes the members to `set`, and commits that. */
+static void commit_members(struct world *w, uint32_t set)
+{
+    uint64_t index;
+    struct raft_members next = world_members_of((struct world_members){ .set = set });
+    assert_int_equal(raft_change_members(world_raft(w, 1), &next, &index), 0);
+    world_log_effects(&w->nodes[1], NULL);
+    world_turn(w, 1);
+    world_run(w, 4 * WORLD_HEARTBEAT_MS);
+    assert_int_equal(world_raft(w, 1)->commit, index);
+}
+
+/* Replica 4 replaces 2 while 3 is cut off. Then 2 returns with a disk from before that, and only 3
+ * can reach it. Returns whether one of the two is elected. */
+static bool is_outdated_majority_elected(bool is_last_commit_reported)
+{
+    struct world *w = world_new_with(4, &(struct raft_config){ .seed = 1, .replica_count = 3 });
+    world_elect(w, 1);
+    world_run(w, 2 * WORLD_HEARTBEAT_MS);
+    struct image *before = image_take(w, 2);
+    world_isolate(w, 3, true);
+    commit_members(w, 1u << 1 | 1u << 2 | 1u << 3 | 1u << 4);
+    commit_members(w, 1u << 1 | 1u << 3 | 1u << 4);
+    image_put(w, 2, before);
+    assert_false(remind(w, 1, 2)); /* it has forgotten the removed member */
+    assert_false(remind(w, 4, 2));
+    if (is_last_commit_reported) {
+        uint64_t term = world_raft(w, 1)->term, index = world_raft(w, 1)->commit;
+        struct raft_memory told = { .ack_term = term, .index = index, .log_term = term };
+        raft_remind(world_raft(w, 2), 0, &told);
+    }
+    w->blocked[2][3] = w->blocked[3][2] = false;
+    w->blocked[2][1] = w->blocked[1][2] = true;
+    world_run(w, 10 * WORLD_T_MS);
+    assert_int_equal(world_raft(w, 1)->role, RAFT_LEADER);
+    bool is_elected =
+        world_raft(w, 2)->role == RAFT_LEADER || world_raft(w, 3)->role == RAFT_LEADER;
+    world_free(w);
+    return is_elected;
+}
+
+/* R7 in node/repair/rollback.c. */
+static void a_removed_member_is_bound_by_the_last_commit(void **state)
+{
+    assert_true(is_outdated_majority_elected(false));
+    assert_false(is_outdated_majority_elected(true));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -352,6 +400,7 @@ int main(void)
         cmocka_unit_test(a_leader_counts_nothing_of_an_earlier_process),
         cmocka_unit_test(a_vote_outlives_the_disk),
         cmocka_unit_test(a_reign_outlives_the_disk),
+        cmocka_unit_test(a_removed_member_is_bound_by_the_last_commit),
         cmocka_unit_test(a_leader_whose_disk_was_not_done_has_forgotten_nothing),
         cmocka_unit_test(an_honest_restart_is_told_nothing),
         cmocka_unit_test(what_a_later_leader_replaced_is_not_owed),
