@@ -482,6 +482,11 @@ void task_end(struct data *data, int error)
 {
     struct task *task = data->task;
     CHECK(task != NULL && data->waiters != NULL && error != EAGAIN); /* I1 */
+    /* An outage has begun during the commit that a refresh needed (data_load.c). */
+    if (error == EIO && data->waiters->goal == DATA_REFRESH && data_rests_on_base(data) &&
+        data->mount->outage.began_us != 0) {
+        error = 0;
+    }
     error = error == 0 && task->has_dropped_edits ? ESTALE : error;
     buffer_clear(&task->other);
     buffer_clear(&task->retired);

@@ -2,7 +2,8 @@
  *
  * If the key no longer holds the file, the mount follows its forwarding note. A newer version
  * replaces the bytes (versions.c), unless they have changes. Those are committed, which merges them
- * into it or finds their conflict. */
+ * into it or finds their conflict. In an outage (names/outage.h) no commit can succeed, so changed
+ * bytes stay as they are, whichever version the replica has. */
 #include "task.h"
 
 #include <errno.h>
@@ -157,7 +158,7 @@ static void value_read(void *arg, struct cairn_result *result)
         bool is_base = data->is_created
                            ? result->status == CAIRN_NOT_FOUND
                            : result->status == 0 && result->meta.version == data->base_version;
-        if (is_base) {
+        if (is_base || data->mount->outage.began_us != 0) {
             task_end(data, 0);
         } else {
             commit_start(data);

@@ -116,6 +116,14 @@ static bool meets_appends(const struct description *description, uint64_t end)
            pages_have_reader(description->knode);
 }
 
+static void read_loaded(struct op *op, int error);
+
+/* If an outage has begun meanwhile, the appends count as they are (data_settled_size). */
+static void read_committed(struct op *op, int error)
+{
+    read_loaded(op, error == EIO && op->mount->outage.began_us != 0 ? 0 : error);
+}
+
 static void read_loaded(struct op *op, int error)
 {
     struct io *self = OP_STATE(struct io, op);
@@ -132,7 +140,7 @@ static void read_loaded(struct op *op, int error)
         meets_appends(self->description, self->offset + self->size)) {
         self->holds_appends = true;
         data->append_holds++;
-        op_data(op, data, DATA_COMMIT, read_loaded);
+        op_data(op, data, DATA_COMMIT, read_committed);
         return;
     }
     if (error == 0 && meets_resize(self->description, self->offset + self->size)) {

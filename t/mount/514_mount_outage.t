@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
+use IO::Handle;
 use Time::HiRes ();
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of);
@@ -34,6 +35,18 @@ sub space {
     return \%space;
 }
 
+sub wait_for_n3 {
+    my ($key, $value) = @_;
+    my @get = (bin('cairn'), '--endpoints', $cluster->address(3), 'get', $key, qw(--consistency stale));
+    wait_until("n3 to have $key", sub { (run_command(\@get))[1] eq $value });
+}
+
+sub open_file {
+    my ($mode, $path) = @_;
+    open my $file, $mode, $path or die "open $path: $!";
+    return $file;
+}
+
 my $large = join '', map { sprintf '%15d,', $_ } 1 .. 600_000;
 my $before = space();
 cmp_ok($before->{size}, '<=', 1 << 30, 'df shows at most what one node may store');
@@ -47,10 +60,7 @@ wait_until('df to count one copy of the new bytes and keys', sub {
 });
 pass('df follows the data');
 $cluster->wait_settled;
-wait_until('n3 to have everything', sub {
-    my ($exit, $out) = run_command([bin('cairn'), '--endpoints', $cluster->address(3), qw(get etc/large --consistency stale)]);
-    return $out eq $large;
-});
+wait_for_n3('etc/large', $large);
 
 is($mount->unmount, 0, 'unmounted');
 $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
@@ -58,18 +68,37 @@ my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout
 
 # A mount that has never written does not know the nodes' clock, so it cannot prove that a put is its own.
 write_bytes($mount->path('etc/app/9'), 'value 9') eq '1' or die 'cannot write';
-open my $log, '>>', $mount->path('etc/app/9') or die "open: $!";
-syswrite $log, ' and more' or die "write: $!";
+my $log = open_file('>>', $mount->path('etc/app/9'));
+my $stored = open_file('>>', $mount->path('etc/app/10'));
+syswrite $stored, ' and more' and $stored->sync or die "append: $!";
+wait_for_n3('etc/app/10', 'value 10 and more');
 
-# One node dies and the other hangs.
+# n3 gets another version than the one that this mount appends to. It also has one if it lags, or
+# if the put of the appends lands and the reply is lost.
+my $uncached = Cairn::Mount->new(source => $cluster->endpoints, options => "noac,$options");
+write_bytes($uncached->path('etc/app/12'), 'value 12') eq '1' or die 'cannot write';
+my $outdated = open_file('>>', $uncached->path('etc/app/11'));
+cairn('put', 'etc/app/11', 'other');
+wait_for_n3('etc/app/11', 'other');
+my $followed = open_file('>>', $uncached->path('etc/app/12'));
+my $follower = open_file('<', $uncached->path('etc/app/12'));
+
+# One node dies and the other hangs. The appends come afterwards, so they cannot be stored.
 $cluster->kill9(1);
 $cluster->pause(2);
+syswrite $_, ' and more' or die "write: $!" for $log, $outdated, $followed;
+my $bytes;
+is(sysread($follower, $bytes, 100) ? $bytes : "error: $!", 'value 12 and more',
+    'a read of appends succeeds if the mount notices the outage while it stores them');
+is(read_bytes($uncached->path('etc/app/11')), 'value 11 and more',
+    'appends are readable if the replica has another version');
 my $began = Time::HiRes::time;
 is(error_of(sub { stat $plain->path('etc') }), 'EIO', 'a mount without the option fails');
 my $failed_ms = 1000 * (Time::HiRes::time - $began);
 wait_until('the mount to notice', sub { -e $mount->path('etc/absent' . time); $mount->log_text =~ /no majority/ });
 is(read_bytes($mount->path('etc/app/7')), 'value 7', 'a file that was never read is readable');
 is(read_bytes($mount->path('etc/app/9')), 'value 9 and more', 'so is one with unstored appends');
+is(read_bytes($mount->path('etc/app/10')), 'value 10 and more', 'and one with stored appends');
 is(names($mount->path('etc/app')), join(' ', sort 1 .. 20), 'its directory is listed');
 ok(read_bytes($mount->path('etc/large')) eq $large, 'a large file is readable');
 is(error_of(sub { open my $file, '>', $mount->path('etc/app/7') }), 'EROFS', 'no file is changed');
@@ -83,13 +112,16 @@ like($late->log_text, qr/no majority/, 'and says so');
 unlike($late->log_text, qr/no such key/, 'with the error of the read that failed');
 
 $cluster->resume(2);
-for my $each ($mount, $late) {
+for my $each ($mount, $late, $uncached) {
     wait_until('the end of the outage', sub { $each->log_text =~ /a majority is back/ });
 }
 wait_until('a write', sub { write_bytes($mount->path('etc/app/8'), 'new') eq '1' });
 is(read_bytes($late->path('app/8')), 'new', 'afterwards, reads are current again');
 ok(close $log, 'and the appends are stored');
 is(read_bytes($late->path('app/9')), 'value 9 and more', 'once');
+ok(close $_, 'another file is closed') for $stored, $outdated, $followed, $follower;
+is(read_bytes($late->path('app/11')), 'other and more', 'appends go to the newest version');
+is($uncached->unmount, 0, 'unmounted');
 
 # That mount has been idle since its failure.
 wait_until('its log line', sub {
