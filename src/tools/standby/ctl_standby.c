@@ -136,8 +136,10 @@ struct warning {
 static void warn(struct warning *warning, const struct err *err, unsigned rounds,
                  const char *effect)
 {
-    bool is_same = err->code == warning->err.code && strcmp(err->text, warning->err.text) == 0;
-    warning->rounds = is_same ? warning->rounds + 1 : 1;
+    if (err->code != warning->err.code || strcmp(err->text, warning->err.text) != 0) {
+        warning->rounds = 0;
+    }
+    warning->rounds++;
     warning->err = *err;
     if (err->code != 0 && warning->rounds == rounds) {
         ctl_warn("%s; %s", err->text, effect);
