@@ -289,13 +289,33 @@ static void take_reply(struct op *op, int error)
 }
 
 /* An append's position begins at the kernel's size, which only a reply can lower. */
+static bool is_position_too_large(const struct description *description)
+{
+    return description->is_append && description->knode->size > data_size(description->data);
+}
+
+/* The file may have no path, or may have lost it during the visit. */
+static void take_visited(struct op *op, int error)
+{
+    const struct description *description = OP_STATE(struct locking, op)->description;
+    if (error == 0 && revisit_is_pending(op, description->knode)) {
+        op_poll(op, take_visited);
+        return;
+    }
+    if (error == 0 && is_position_too_large(description)) {
+        revisit_description(op, description);
+    }
+    take_reply(op, error);
+}
+
+/* The path comes first, because it also serves callers that /proc does not show. */
 static void take_reloaded(struct op *op, int error)
 {
     const struct description *description = OP_STATE(struct locking, op)->description;
-    if (description->is_append && description->knode->size > data_size(description->data)) {
+    if (is_position_too_large(description)) {
         revisit_start(op->mount, description->knode);
     }
-    take_reply(op, 0);
+    take_visited(op, 0);
 }
 
 static void take_refreshed(struct op *op, int error)

@@ -1,12 +1,15 @@
 /* The kernel resolves `..` and getcwd from its dentries. It moves a directory's dentry only when a
  * lookup of the new name returns that knode. Likewise, only a reply can lower a file's size, at
  * which the next append's position begins. So a child process, the *visitor*, calls lstat on the
- * path, and its lookups get the knode and the directories that the kernel has above it. */
+ * path, and its lookups get the knode and the directories that the kernel has above it. A file
+ * that was removed or has hard links has no such path, and is reached through /proc/PID/fd. */
 #include "revisit.h"
 
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "fuse/file/description.h"
+#include "fuse/sys/holders.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
 
@@ -15,6 +18,8 @@ enum { PATIENCE_US = 500 * 1000, GAP_US = 1000 * 1000 };
 struct visit {
     struct mount *mount;
     struct knode *knode; /* with a lookup */
+    pid_t thread;        /* whose descriptors are visited; or 0 */
+    unsigned calls;      /* that have not ended */
 };
 
 /* Another knode may have taken the place of one that was not returned for long. */
@@ -29,9 +34,23 @@ bool revisit_is_due(const struct mount *mount, const struct knode *directory)
            (is_displaced || !knode_is_in_place(mount, directory));
 }
 
+/* The new visit counts one call. */
+static struct visit *visit_new(struct mount *mount, struct knode *knode, pid_t thread)
+{
+    struct visit *visit = mem_alloc(sizeof *visit);
+    *visit = (struct visit){ .mount = mount, .knode = knode, .thread = thread, .calls = 1 };
+    knode->lookups++;
+    knode->is_revisiting = true;
+    knode->revisited_us = clock_now_us();
+    return visit;
+}
+
 static void visited(void *arg, int error)
 {
     struct visit *visit = arg;
+    if (--visit->calls > 0) {
+        return;
+    }
     visit->knode->is_revisiting = false;
     visit->knode->revisited_turn = visit->mount->inodes.turn;
     knode_forget(visit->mount, visit->knode, 1);
@@ -45,12 +64,30 @@ void revisit_start(struct mount *mount, struct knode *knode)
         inode->parent == mount->inodes.linked) {
         return;
     }
-    struct visit *visit = mem_alloc(sizeof *visit);
-    *visit = (struct visit){ mount, knode };
-    knode->lookups++;
-    knode->is_revisiting = true;
-    knode->revisited_us = clock_now_us();
-    notifier_visit(mount->notifier, inode->path, visited, visit);
+    notifier_visit(mount->notifier, inode->path, visited, visit_new(mount, knode, 0));
+}
+
+static void visit_descriptor(void *arg, int fd)
+{
+    struct visit *visit = arg;
+    visit->calls++;
+    notifier_visit_descriptor(visit->mount->notifier, visit->thread, fd, visited, visit);
+}
+
+/* /proc does not tell a file's knodes apart, so the visitor tries each descriptor that fits. */
+void revisit_description(const struct op *op, const struct description *description)
+{
+    struct knode *knode = description->knode;
+    if (knode->is_revisiting) {
+        return;
+    }
+    struct held_file file = { .device = op->mount->device,
+                              .shown = knode->shown,
+                              .is_append = description->is_append,
+                              .can_read = description->can_read };
+    struct visit *visit = visit_new(op->mount, knode, op->thread);
+    holders_list(op->thread, &file, visit_descriptor, visit);
+    visited(visit, 0);
 }
 
 bool revisit_is_pending(const struct op *op, const struct knode *knode)

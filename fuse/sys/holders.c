@@ -154,6 +154,26 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
     return false;
 }
 
+void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
+                  void *arg)
+{
+    char path[300], fdinfo[512];
+    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
+    DIR *listing = holders_are_visible(thread) ? opendir(path) : NULL;
+    if (listing == NULL) {
+        return;
+    }
+    const struct dirent *entry;
+    while ((entry = readdir(listing)) != NULL) {
+        snprintf(path, sizeof path, "fdinfo/%s", entry->d_name);
+        if (entry->d_name[0] != '.' &&
+            is_writer(thread, proc_read(thread, path, fdinfo, sizeof fdinfo), file)) {
+            each(arg, (int)strtol(entry->d_name, NULL, 10));
+        }
+    }
+    closedir(listing);
+}
+
 bool holders_are_family(pid_t opener, pid_t asking)
 {
     char status[2048];

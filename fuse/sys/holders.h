@@ -48,6 +48,10 @@ bool holders_are_visible(pid_t thread);
 /* Whether the closing process, the opener, or a process forked since the open has another writable
  * descriptor of the file. Takes a few microseconds if nothing was forked. */
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file);
+/* Calls `each` for the thread's writable descriptors that have this file and its flags. The position
+ * and the fields after it are ignored. */
+void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
+                  void *arg);
 /* Whether the asking thread belongs to the opener's process or to one of its descendants. */
 bool holders_are_family(pid_t opener, pid_t asking);
 

@@ -30,6 +30,7 @@ struct job {
     int error;
     struct notifier_call call;
     uint64_t grows_to; /* not 0: `name` is the last byte of a file of this size */
+    bool is_in_proc;   /* `name` is the absolute path of a descriptor */
     size_t size;       /* of the name or path */
     char name[];
 };
@@ -81,7 +82,9 @@ static int run_child(void *arg)
     if (worker == &notifier->events) {
         return event_call_make(notifier->mountpoint, job->name, &job->call);
     }
-    if (snprintf(path, sizeof path, "%s/%s", notifier->mountpoint, job->name) < PATH_MAX) {
+    if (job->is_in_proc) {
+        stat(job->name, &found);
+    } else if (snprintf(path, sizeof path, "%s/%s", notifier->mountpoint, job->name) < PATH_MAX) {
         lstat(path, &found);
     }
     return 0;
@@ -262,6 +265,16 @@ void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char
 void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg)
 {
     submit(&notifier->visits, job_new(0, 0, path, strlen(path), done, arg));
+}
+
+void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
+                               void *arg)
+{
+    char path[48];
+    snprintf(path, sizeof path, "/proc/%ld/fd/%d", (long)thread, fd);
+    struct job *job = job_new(0, 0, path, strlen(path), done, arg);
+    job->is_in_proc = true;
+    submit(&notifier->visits, job);
 }
 
 void *notifier_visit_of(const struct notifier *notifier, pid_t thread)

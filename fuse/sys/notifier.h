@@ -40,6 +40,9 @@ void notifier_expire_name(struct notifier *notifier, uint64_t parent, const char
                           notifier_done done, void *arg);
 /* Has a child process call lstat on a path below the mount point. */
 void notifier_visit(struct notifier *notifier, const char *path, notifier_done done, void *arg);
+/* Has that child call stat on the file that a thread has open as `fd`. */
+void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
+                               void *arg);
 /* The `arg` of the visit that this thread is making, or NULL. */
 void *notifier_visit_of(const struct notifier *notifier, pid_t thread);
 

@@ -4,6 +4,7 @@
 # paused until its locks expire, programs that share a counter, and sqlite.
 use strict;
 use warnings;
+use IO::Handle ();
 use POSIX ();
 use Test::More;
 use Fcntl qw(:DEFAULT :flock :seek);
@@ -57,6 +58,29 @@ sysseek $reader, 0, SEEK_SET;
 sysread $reader, $bytes, 20;
 is($bytes, 'new and longer', 'who gets a lock reads what was written under the last one, also if his file has long been open');
 close $_ for $reader, $writer;
+
+# --- The append position in a file that has become shorter, and that no path of its own leads to
+for my $case (
+    ['was removed', sub { unlink "$m/log" }],
+    ['was replaced', sub { write_bytes("$m/next", 'next'); rename "$m/next", "$m/log" }],
+    ['has a hard link', sub { link "$m/log", "$m/next" }],
+) {
+    my ($what, $change) = @$case;
+    write_bytes("$m/log", '');
+    my $appender = opened("$m/log", O_RDWR | O_APPEND);
+    syswrite $appender, 'a long first line';
+    $appender->sync or die "fsync: $!";
+    write_bytes("$m/log", 'short');
+    $change->() or die "$what: $!";
+    flock $appender, LOCK_EX or die "flock: $!";
+    syswrite $appender, 'er';
+    is(sysseek($appender, 0, SEEK_CUR), 7, "a lock lowers the append position in a file that $what");
+    sysseek $appender, 0, SEEK_SET;
+    sysread $appender, $bytes, 20;
+    is($bytes, 'shorter', 'and the append is at the end');
+    close $appender;
+    unlink "$m/log", "$m/next";
+}
 
 # --- fcntl
 ($a, $b) = map { opened("$_/ranges") } $m, $n;

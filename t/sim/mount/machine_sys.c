@@ -153,6 +153,18 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
                           file->lookalikes;
 }
 
+void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
+                  void *arg)
+{
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
+    for (int fd = 0; process && fd < VFS_FILES_MAX; fd++) {
+        if (vfs_file_matches(process->files[fd], &file->shown, flags)) {
+            each(arg, fd);
+        }
+    }
+}
+
 bool holders_are_family(pid_t opener, pid_t asking)
 {
     return opener == asking;
@@ -164,6 +176,8 @@ struct notice {
     struct list link;
     uint64_t number;
     char name[8 * VFS_NAME_BYTES]; /* or a path to visit */
+    pid_t holder;                  /* not 0: visit its descriptor `fd` */
+    int fd;
     uint64_t grows_to;
     uint8_t last;
     notifier_done done;
@@ -206,7 +220,9 @@ static void notifier_work(struct fiber *fiber)
             fiber_sleep(fiber, env->paused_until_us - env->schedule->now_us);
         }
         struct notice *notice = container_of(thread->notices.next, struct notice, link);
-        if (thread == &thread->notifier->visits) {
+        if (notice->holder != 0) {
+            vfs_stat_descriptor(&thread->process, notice->holder, notice->fd);
+        } else if (thread == &thread->notifier->visits) {
             vfs_stat(&thread->process, notice->name, &(struct stat){ 0 });
         } else if (notice->grows_to > 0) {
             if (machine->store_delay_us > 0) {
@@ -298,6 +314,13 @@ void notifier_visit(struct notifier *notifier, const char *path, notifier_done d
 {
     struct notice notice = { .done = done, .arg = arg };
     snprintf(notice.name, sizeof notice.name, "/%s", path);
+    thread_give(&notifier->visits, &notice);
+}
+
+void notifier_visit_descriptor(struct notifier *notifier, pid_t thread, int fd, notifier_done done,
+                               void *arg)
+{
+    struct notice notice = { .holder = thread, .fd = fd, .done = done, .arg = arg };
     thread_give(&notifier->visits, &notice);
 }
 

@@ -144,7 +144,11 @@ bool vfs_has_requests(const struct vfs *vfs);
 
 /* What /proc tells. */
 const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
-/* `flags` has the access mode and O_APPEND. Without O_APPEND, one must be at `position`. */
+/* stat("/proc/HOLDER/fd/FD") */
+int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd);
+/* `flags` has the access mode and O_APPEND. `file` may be NULL. */
+bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *shown, int flags);
+/* Counts the descriptors that match. Without O_APPEND, one must be at `position`. */
 unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
                                int flags, off_t position);
 

@@ -92,6 +92,12 @@ int vfs_close(struct vfs_file *file)
     return end_call(file, NULL, error);
 }
 
+bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *shown, int flags)
+{
+    return file && shown_numbers_have(shown, file->inode->attr.st_ino) &&
+           (file->flags & (O_ACCMODE | O_APPEND)) == flags;
+}
+
 unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
                                int flags, off_t position)
 {
@@ -99,8 +105,7 @@ unsigned vfs_count_descriptors(const struct vfs_process *process, const struct s
     bool has_position = flags & O_APPEND;
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         const struct vfs_file *file = process->files[i];
-        if (file && shown_numbers_have(shown, file->inode->attr.st_ino) &&
-            (file->flags & (O_ACCMODE | O_APPEND)) == flags) {
+        if (vfs_file_matches(file, shown, flags)) {
             count += file->descriptors;
             has_position |= file->descriptors > 0 &&
                             (file->position == position || file->pwrite_end == position);
@@ -218,6 +223,17 @@ int vfs_fstat(struct vfs_file *file, struct stat *out)
 {
     vfs_begin_call(file->process, "fstat", false);
     return end_call(file, NULL, vfs_getattr(file->process, file->inode, NULL, out));
+}
+
+/* The link in /proc leads straight to the dentry, without a lookup. */
+int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd)
+{
+    vfs_begin_call(process, "stat", true);
+    const struct vfs_process *other = vfs_find_process(process->vfs, holder);
+    const struct vfs_file *file = other ? other->files[fd] : NULL;
+    int error =
+        file ? vfs_getattr(process, vfs_hold(process, file->dentry)->inode, NULL, NULL) : -ENOENT;
+    return vfs_end_call(process, error, "/proc/PID/fd/N", NULL);
 }
 
 /* One READDIRPLUS. Returns the number of entries. */
