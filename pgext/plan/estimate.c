@@ -3,7 +3,8 @@
  * Keys are spread over the partitions by a hash, so one partition's share of a key range is a fair
  * sample of the range. A few partitions are counted first. If they hold few keys, all partitions
  * are counted, which is then exact and cheap. If they hold many, one partition is counted further.
- * The counts are stale reads, so any replica can answer without a majority.
+ * The counts are stale reads, so any replica can answer without a majority. After the session's own
+ * writes they are linearizable, because a follower may not have applied those yet.
  *
  * An estimate is cached per range for 30 seconds, or until this session has written more than an
  * eighth as many rows. If the cluster does not reply within a short timeout, the planner continues
@@ -30,6 +31,7 @@
 
 enum {
     TIMEOUT_MS = 500,
+    FRESH_TIMEOUT_MS = 2000, /* a linearizable count waits for commits that are under way */
     CACHE_MS = 30 * 1000,
     FIRST_KEYS = 1024,    /* key limit of the first count */
     FIRST_PARTITIONS = 8, /* partitions in the first count */
@@ -69,7 +71,7 @@ static struct cairn_scan_options options_of(const struct key_range *range)
 /* Counts up to about `limit` keys in this many partitions (0 for all). With has_bytes, fetches each
  * entry to add up the sizes. Returns false if the cluster gives no count. */
 static bool tally(struct connection *connection, const struct key_range *range, uint32 partitions,
-                  uint64 limit, bool has_bytes, struct tally *out)
+                  uint64 limit, bool has_bytes, bool has_written, struct tally *out)
 {
     struct cairn_scan_options options = options_of(range);
     struct cairn_scan *volatile scan;
@@ -82,8 +84,8 @@ static bool tally(struct connection *connection, const struct key_range *range, 
     options.meta_only = true;
     options.shape = has_bytes ? NULL : "A";
     options.page_entries = Min(limit, 4096);
-    options.consistency = CAIRN_STALE;
-    options.timeout_ms = TIMEOUT_MS;
+    options.consistency = has_written ? CAIRN_LINEARIZABLE : CAIRN_STALE;
+    options.timeout_ms = has_written ? FRESH_TIMEOUT_MS : TIMEOUT_MS;
     *out = (struct tally){ 0 };
     scan = connection_scan_open(connection, &options);
     connection->scans++;
@@ -108,19 +110,20 @@ static bool tally(struct connection *connection, const struct key_range *range, 
     return status == 0 && out->partitions > 0;
 }
 
-static bool count_keys(struct connection *connection, const struct key_range *range, double *keys)
+static bool count_keys(struct connection *connection, const struct key_range *range,
+                       bool has_written, double *keys)
 {
     struct tally found;
 
-    if (!tally(connection, range, FIRST_PARTITIONS, FIRST_KEYS, false, &found)) {
+    if (!tally(connection, range, FIRST_PARTITIONS, FIRST_KEYS, false, has_written, &found)) {
         return false;
     }
     if (!found.is_whole) {
-        if (!tally(connection, range, 1, SAMPLE_KEYS, false, &found)) {
+        if (!tally(connection, range, 1, SAMPLE_KEYS, false, has_written, &found)) {
             return false;
         }
     } else if (found.keys < SAMPLE_KEYS_MIN && found.partitions < found.partitions_all &&
-               !tally(connection, range, 0, SAMPLE_KEYS, false, &found)) {
+               !tally(connection, range, 0, SAMPLE_KEYS, false, has_written, &found)) {
         return false;
     }
     *keys = (double)found.keys * found.partitions_all / found.partitions;
@@ -166,11 +169,13 @@ bool estimate_keys(Oid server_id, Oid user_id, const struct key_range *range, do
 
     cached = find_cached(connection, range, &is_found);
     if (!is_found || !is_fresh(cached, connection)) {
+        bool has_written = connection->writes != (is_found ? cached->writes : 0);
+
         cached->is_known = false;
         cached->keys = 0;
         cached->writes = connection->writes;
         cached->time = GetCurrentTimestamp();
-        is_known = count_keys(connection, range, &keys);
+        is_known = count_keys(connection, range, has_written, &keys);
         cached =
             find_cached(connection, range, &is_found); /* the scan may have changed the cache */
         cached->is_known = is_known;
@@ -277,8 +282,8 @@ static int acquire_rows(Relation relation, int elevel, HeapTuple *rows, int want
     double keys, part;
 
     key_set_make(sample.table, NULL, 0, &set);
-    if (!count_keys(connection, &set.ranges[0], &keys) ||
-        !tally(connection, &set.ranges[0], 1, 1, false, &all)) {
+    if (!count_keys(connection, &set.ranges[0], connection->writes != 0, &keys) ||
+        !tally(connection, &set.ranges[0], 1, 1, false, false, &all)) {
         ereport(ERROR, (errcode(ERRCODE_FDW_UNABLE_TO_CREATE_EXECUTION),
                         errmsg("could not analyze foreign table \"%s\"", sample.table->name),
                         errdetail("Server \"%s\" did not respond.", connection->server_name)));
@@ -308,8 +313,8 @@ static bool analyze(Relation relation, AcquireSampleRowsFunc *func, BlockNumber 
     double keys, bytes = 0;
 
     key_set_make(table, NULL, 0, &set);
-    if (count_keys(connection, &set.ranges[0], &keys) &&
-        tally(connection, &set.ranges[0], 0, FIRST_KEYS, true, &first) && first.keys > 0) {
+    if (count_keys(connection, &set.ranges[0], connection->writes != 0, &keys) &&
+        tally(connection, &set.ranges[0], 0, FIRST_KEYS, true, false, &first) && first.keys > 0) {
         bytes = keys * first.bytes / first.keys;
     } /* otherwise acquire_rows reports the error */
     *total_pages = (BlockNumber)Max(Min(bytes / BLCKSZ, MaxBlockNumber), 1);
