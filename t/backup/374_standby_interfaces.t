@@ -115,7 +115,8 @@ like(curl("$http/metrics"), qr/^cairn_standby_lag_limit_seconds\S* 300$/m, 'with
 $there->unmount;
 $source->destroy;
 must($standby, 'restore', $directory, '--promote');
-is(write_bytes($here->path('b'), 'live'), 1, 'the same mount writes');
+# The mount learns of the promotion from its next exchange with a node.
+ok(wait_until('the mount to notice', sub { write_bytes($here->path('b'), 'live') eq '1' }), 'the same mount writes');
 is(read_bytes($here->path('dir/a')), 'live', 'to all names of a file');
 ok(unlink($here->path('b')) && (stat $here->path('dir/a'))[3] == 1, 'whose link count is right');
 is(write_bytes($here->path('large'), '!', O_WRONLY | O_APPEND), 1, 'it appends to the large file');
