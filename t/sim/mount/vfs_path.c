@@ -54,7 +54,7 @@ static int walk_parent(struct vfs_process *process, const char *path, struct pla
         const char *slash = strchr(path, '/');
         if (!slash) {
             process->has_reached_parent = true;
-            *out = (struct place){ at, path };
+            *out = (struct place){ at, path[0] != '\0' ? path : "." };
             return 0;
         }
         char name[VFS_NAME_BYTES];
