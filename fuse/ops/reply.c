@@ -45,12 +45,20 @@ bool reply_has_new_rights(struct mount *mount, const struct knode *knode, struct
     return !has_same_rights(knode, &attributes);
 }
 
-/* A size that is not that of the pages' owner would cut its reads and mappings. An invalidation
- * just before the reply makes the kernel pass the attributes on without keeping them. The same
- * holds back a size that is not raised yet (file/pages.c, P6). */
+/* An append's position begins at the kernel's size. */
+static bool would_move_appends(const struct knode *knode, const struct data *data)
+{
+    const struct description *rival = pages_rival(knode, data, true);
+    return rival != NULL && rival->is_append;
+}
+
+/* A size that is not that of the pages' owner would cut its reads and mappings, or give its appends
+ * a wrong position. An invalidation just before the reply makes the kernel pass the attributes on
+ * without keeping them. The same holds back a size that is not raised yet (file/pages.c, P6). */
 static void show(struct mount *mount, struct knode *knode, struct data *data, struct stat *out)
 {
-    if (pages_rival(knode, data, false) != NULL) {
+    if (pages_rival(knode, data, false) != NULL ||
+        (would_move_appends(knode, data) && has_same_rights(knode, out))) {
         notifier_drop_attributes(mount->notifier, knode->number);
         return;
     }

@@ -5,6 +5,7 @@
 use strict;
 use warnings;
 use IO::Handle ();
+use IPC::Open2 qw(open2);
 use POSIX ();
 use Test::More;
 use Fcntl qw(:DEFAULT :flock :seek);
@@ -80,6 +81,34 @@ for my $case (
     is($bytes, 'shorter', 'and the append is at the end');
     close $appender;
     unlink "$m/log", "$m/next";
+}
+
+# The writer is the child, because a writer's children see its draft. The reader reaches the writer's
+# kernel inode only through a cached name.
+{
+    my $caching = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac');
+    mkdir $caching->path('drafts') or die "mkdir: $!";
+    for my $log (map { $caching->path("drafts/$_") } 1 .. 3) {
+        write_bytes($log, 'a long first line');
+        sleep 0.3;
+        stat $log;
+        my $writing = open2(my $from, my $to, 'timeout', 100, $^X, '-MFcntl=:DEFAULT,:flock', '-e', <<'P', $log);
+sysopen my $log, shift, O_WRONLY | O_TRUNC | O_APPEND or die;
+flock $log, LOCK_EX or die;
+syswrite STDOUT, "locked\n";
+<STDIN>;
+syswrite $log, 'new';
+print sysseek($log, 0, 1);
+P
+        is(scalar <$from>, "locked\n", 'an appender truncates a file and locks it');
+        is(read_bytes($log), 'a long first line', 'another process still reads the old version');
+        close $to;
+        is(scalar <$from>, 3, 'whose size does not move the append position');
+        waitpid $writing, 0;
+        unlink $log;
+    }
+    rmdir $caching->path('drafts');
+    $caching->unmount;
 }
 
 # --- fcntl
