@@ -598,6 +598,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_txn VERB_NAME_kv
 #define VERB_NAME_outcome VERB_NAME_kv
 #define VERB_NAME_journal VERB_NAME_none
+#define VERB_NAME_usage VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_validate VERB_NAME_none

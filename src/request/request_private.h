@@ -127,7 +127,10 @@ struct request {
     struct acquisition *acquisition;
     struct lookup *lookup;
     struct row_lock *row_lock;
-    struct fence_listing *fence_listing;
+    union { /* by handler */
+        struct fence_listing *fence_listing;
+        struct usage_reading *usage;
+    };
     struct ordering *ordering;
     union { /* by handler; verb_history_private.h */
         struct history_request *history;
@@ -156,6 +159,7 @@ struct request_peer {
     uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
+extern const struct request_verb verb_usage;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,

@@ -218,6 +218,10 @@ int store_chunk_get(struct store_replica *replica, struct span key, struct recor
 struct large_item;
 int store_upload_key(struct store_replica *replica, const struct large_item *upload, struct span *key, struct err *err);
 int store_note_chunks(struct store_replica *replica, const struct large_item *note, uint32_t from, uint8_t *keys, uint32_t most, struct err *err);
+/* The key of a note or an upload, borrowed, and an upper bound on the bytes of its chunks. The key
+ * is empty for a note that history has left, or that was made before LEVEL_0_3. */
+int store_large_usage(struct store_replica *replica, const struct large_item *item,
+                      struct span *key, uint64_t *bytes, struct err *err);
 /* Whether history may keep some of these chunks of a note, so that they must be offered before they
  * are dropped (store_history_chunks.c). Returns 1, 0 or an error. A wide note is offered to all
  * partitions, and any other only to its own. */

@@ -612,6 +612,7 @@ uint64_t store_large_replaced_bytes(const struct record *old, const struct recor
 /* Ranges of chunks, in the order in which they are added. */
 struct chunk_ranges {
     struct buf packed;
+    uint64_t bytes; /* an upper bound on the size of the chunks; history does not set it */
     struct mem_gate *gate;
     bool is_starved;
 };

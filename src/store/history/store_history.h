@@ -197,6 +197,12 @@ int store_history_survey_keys(struct store_replica *replica, struct history_plac
 int store_history_survey_linked(struct store_replica *replica, struct history_place *place,
                                 history_usage_fn *visit, void *ctx, struct err *err);
 
+/* Reports each change after the commit time *after with the bytes that it takes, and advances
+ * *after, which is 0 at first. It may leave out keys that lack the prefix. Over all keys the bytes
+ * add up to store_history_bytes. */
+int store_history_survey_changes(struct store_replica *replica, struct span prefix, uint64_t *after,
+                                 history_usage_fn *visit, void *ctx, struct err *err);
+
 struct history_reference {
     struct internal_id target;
     struct internal_id inode; /* the linked inode that refers to it, or INTERNAL_NONE for a name */

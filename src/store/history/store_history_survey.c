@@ -193,6 +193,50 @@ int store_history_survey_linked(struct store_replica *replica, struct history_pl
     return rc == 0 ? 1 : rc == ERR_NOT_FOUND ? 0 : rc;
 }
 
+/* --- In the order of time. A page ends between two commits, so that its place names no key. */
+
+static bool may_have_changes(const struct history_table *table, struct span prefix)
+{
+    struct span internal = span_of_string(INTERNAL_PREFIX);
+    bool may = span_has_prefix(internal, prefix) || span_has_prefix(prefix, internal) ||
+               table->sweep.at.size > 0 || table->sweep.next_after != UINT64_MAX;
+    for (size_t i = 0; i < table->scope_count && !may; i++) {
+        struct span scope = table->scopes[i].prefix;
+        may = span_has_prefix(scope, prefix) || span_has_prefix(prefix, scope);
+    }
+    return may;
+}
+
+int store_history_survey_changes(struct store_replica *replica, struct span prefix, uint64_t *after,
+                                 history_usage_fn *visit, void *ctx, struct err *err)
+{
+    struct state_seeker seeker;
+    struct history_position first;
+    struct history_found found;
+    if (!replica->history || !may_have_changes(replica->history, prefix)) {
+        return 0;
+    }
+    int rc = store_state_seeker_open(replica, false, &seeker, err);
+    if (rc != 0) {
+        return rc;
+    }
+    history_position_after(*after, &first);
+    struct span position = history_position_span(&first);
+    for (size_t entries = 0; (rc = history_journal_next(&seeker, position, false, &found, err)) == 0;
+         entries++) {
+        position = found.entry.change.position;
+        if (entries >= 2 * (size_t)PAGE_ENTRIES && history_position_time(position) != *after) {
+            break;
+        }
+        *after = history_position_time(position);
+        visit(ctx, &(struct history_usage){ .key = found.entry.change.key,
+                                            .bytes = history_entry_cost(&found.entry),
+                                            .changes = 1 });
+    }
+    store_state_seeker_close(&seeker);
+    return rc == 0 ? 1 : rc == ERR_NOT_FOUND ? 0 : rc;
+}
+
 /* --- References. A place is a phase, and then the next key or the last position.
  *
  * The journal comes last. A record that is replaced during the survey is then found in one of the

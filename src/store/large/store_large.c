@@ -31,6 +31,10 @@
  *   'W'   ended upload  id 16                         none
  *   255   chunk         upload 16, number 4           its bytes
  *
+ * From LEVEL_0_3 on, the ranges of a note end with one whose count is 0, unless history has left the
+ * note. Its first 8 bytes are the size of the chunks, and the user's key follows it. Only `cairn du`
+ * needs these.
+ *
  * store.c passes the commands for uploads and chunks to store_large_apply. For any write that may
  * replace a reference, it calls store_large_plan, which allocates the note and may fail, and then
  * store_large_install, which cannot fail. A refused command, such as a chunk of an ended upload,
@@ -140,6 +144,7 @@ static void add_replaced(struct chunk_ranges *ranges, const struct reference *ol
         struct reference_piece piece;
         reference_piece(old, i, &piece);
         if (!reference_piece_is_hole(&piece) && !is_same_piece(old, new, i)) {
+            ranges->bytes += piece.size;
             store_large_add_range(ranges, piece.key, get_u32(piece.key + REFERENCE_UPLOAD_BYTES), 1);
         }
     }
@@ -168,6 +173,7 @@ static void add_unnamed(struct chunk_ranges *ranges, const struct reference *new
 {
     for (uint32_t i = 0; i < new->used; i++) {
         if (!(named[i / 8] >> (i % 8) & 1)) {
+            ranges->bytes += new->chunk_bytes;
             store_large_add_range(ranges, new->upload, i, 1);
         }
     }
@@ -255,9 +261,21 @@ static struct chunk_ranges begin_ranges(const struct store_replica *replica)
     return (struct chunk_ranges){ .gate = env_gate(replica->store->config.env, MEM_STORE) };
 }
 
-/* Adds a note to the table, unless it is there. Returns false if out of memory. */
-static bool add_note(struct txn_table *table, struct span key, struct span ranges)
+/* Returns the ranges of a note, without what may follow them. */
+static struct span ranges_of(struct span note)
 {
+    size_t size = 0;
+    while (size + RANGE_BYTES <= note.size &&
+           get_u32(note.data + size + REFERENCE_UPLOAD_BYTES + 4) != 0) {
+        size += RANGE_BYTES;
+    }
+    return span_of(note.data, size);
+}
+
+/* Adds a note to the table, unless it is there. Returns false if out of memory. */
+static bool add_note(struct txn_table *table, struct span key, struct span value)
+{
+    struct span ranges = ranges_of(value);
     struct large_item *note = txn_table_add_item(table, &table->notes, key);
     if (!note) {
         return false;
@@ -316,6 +334,14 @@ static int plan_note(struct store_replica *replica, struct store_planned *planne
                      struct chunk_ranges *freed, struct err *err)
 {
     struct note_name name = name_note(planned);
+    if (planned->command.feature_level >= LEVEL_0_3 && freed->packed.size > 0) {
+        if (buf_try_reserve(&freed->packed, freed->gate, RANGE_BYTES + name.key.size)) {
+            put_u64(memset(buf_extend(&freed->packed, RANGE_BYTES), 0, RANGE_BYTES), freed->bytes);
+            buf_append_span(&freed->packed, name.key);
+        } else {
+            freed->is_starved = true;
+        }
+    }
     return store_large_plan_note(replica, &name, freed, &planned->note, err);
 }
 
@@ -385,14 +411,19 @@ static int give_up(struct store_replica *replica, uint64_t index, const struct c
                    const uint8_t *id, struct err *err)
 {
     struct item_key room;
-    struct store_planned planned = { .command = { .key = command->key }, .entry.index = index };
+    struct store_planned planned = {
+        .command = { .key = command->key, .feature_level = command->feature_level },
+        .entry.index = index,
+    };
     int rc = store_state_get(replica, upload_key(id, &room), &planned.upload, err);
     if (rc != 0) {
         return rc == ERR_NOT_FOUND ? 0 : rc; /* already published or aborted */
     }
     struct chunk_ranges freed = begin_ranges(replica);
     memcpy(planned.upload_id, id, sizeof planned.upload_id);
-    store_large_add_range(&freed, id, 0, planned.upload.size >= 4 ? get_u32(planned.upload.data) : 0);
+    uint32_t count = planned.upload.size >= 4 ? get_u32(planned.upload.data) : 0;
+    store_large_add_range(&freed, id, 0, count);
+    freed.bytes = (uint64_t)count * CHUNK_BYTES;
     rc = plan_note(replica, &planned, &freed, err);
     rc = rc == 0 && !store_plan_reserve(replica, &planned, 1, 0, 0) ? refuse_starved(err) : rc;
     if (rc == 0) {
@@ -591,6 +622,26 @@ int store_upload_key(struct store_replica *replica, const struct large_item *upl
     return rc;
 }
 
+int store_large_usage(struct store_replica *replica, const struct large_item *item,
+                      struct span *key, uint64_t *bytes, struct err *err)
+{
+    struct span value;
+    int rc = store_state_get(replica, span_of(item->key, sizeof item->key), &value, err);
+    if (rc != 0) {
+        return rc;
+    }
+    if (item->key[0] == KIND_UPLOAD) {
+        *key = span_of(value.data + 4, value.size - 4);
+        *bytes = (uint64_t)get_u32(value.data) * CHUNK_BYTES;
+        return 0;
+    }
+    size_t end = ranges_of(value).size, key_at = end + RANGE_BYTES;
+    bool has_key = key_at < value.size;
+    *key = has_key ? span_of(value.data + key_at, value.size - key_at) : span_of(NULL, 0);
+    *bytes = has_key ? get_u64(value.data + end) : item->chunks * CHUNK_BYTES;
+    return 0;
+}
+
 bool store_note_is_wide(const struct large_item *note)
 {
     return note->key[0] == KIND_WIDE_NOTE;
@@ -605,6 +656,7 @@ int store_note_chunks(struct store_replica *replica, const struct large_item *no
     if (rc != 0) {
         return rc;
     }
+    value = ranges_of(value);
     for (size_t i = 0; i + RANGE_BYTES <= value.size && count < most; i += RANGE_BYTES) {
         const uint8_t *range = value.data + i;
         uint32_t first = get_u32(range + REFERENCE_UPLOAD_BYTES);

@@ -234,6 +234,7 @@ int ctl_txn(struct ctl *ctl);
 int ctl_cas(struct ctl *ctl);
 int ctl_incr(struct ctl *ctl);
 int ctl_ls(struct ctl *ctl);
+int ctl_du(struct ctl *ctl);
 int ctl_scan(struct ctl *ctl);
 int ctl_watch(struct ctl *ctl);
 int ctl_sync(struct ctl *ctl);

@@ -224,6 +224,28 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn ls", "cairn ls -lR config/" },
     },
     {
+        .name = "du",
+        .group = group_keys,
+        .summary = "show the space that keys take, by directory",
+        .arguments = "[PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_du,
+        .options = {
+            { "depth", 'd', "N",
+              "show directories down to N levels below PREFIX; 0 shows only the total (default: 1)" },
+            { "all", 'a', NULL, "also show single keys" },
+            { "bytes", 'b', NULL, "print exact sizes in bytes" },
+        },
+        .details =
+            "Counts the keys that begin with PREFIX (default: all keys) and that you may read. "
+            "Each line includes the directories below it, and the largest comes last. VALUES is "
+            "the size of the present values; a file with hard links counts once. HISTORY is what "
+            "history rules and named snapshots keep. REPLACED is at most what replaced, deleted "
+            "and unfinished large values take until they are freed. All sizes are those of one "
+            "replica.",
+        .examples = { "cairn du", "cairn du --all --depth 2 config/" },
+    },
+    {
         .name = "ttl",
         .group = group_keys,
         .summary = "show or change a key's time to live (TTL)",
