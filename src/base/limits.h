@@ -60,6 +60,16 @@ enum {
     LIMIT_PARTITIONS_MAX = 4096,
     /* The name of a node or of a cluster: it stands in every line of a log and in tables. Longer: refused at the start. */
     LIMIT_NAME_BYTES = 63,
+    /* Settings that greetings distribute (request/settings.h). */
+    LIMIT_SETTINGS = 4,
+    /* Indexes in a cluster, how many of them only administrators may create, and those of one other
+     * user. Each one adds work to the writes under its prefix. More: ERR_LIMIT. */
+    LIMIT_INDEXES = 256,
+    LIMIT_INDEXES_RESERVED = 32,
+    LIMIT_INDEXES_PER_USER = 64,
+    LIMIT_INDEX_FIELDS = 4,
+    /* Their packed list, which travels in greetings. The same part of it is reserved. */
+    LIMIT_INDEX_LIST_BYTES = 128 << 10,
     /* A session's remembered results per group. A client may have that many writes unanswered. More: ERR_BUSY. */
     LIMIT_SESSION_RESULTS = 1024,
     /* Sessions per group. More: ERR_BUSY until the oldest is ten minutes old. */

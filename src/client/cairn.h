@@ -1067,6 +1067,7 @@ enum cairn_field_type {
     CAIRN_FIELD_TIME,       /* the same with a zone */
     CAIRN_FIELD_FLOAT,      /* this and the next are only for IS_NULL and COUNT */
     CAIRN_FIELD_JSON,       /* any value; null only if the member is absent */
+    CAIRN_FIELD_ANY,        /* only in an index: a member as a filter (`where`) compares it */
 };
 
 struct cairn_field {
@@ -1178,6 +1179,51 @@ struct cairn_query_counts {
 
 /* Returns the counts so far. They are zero for a scan without a query. */
 struct cairn_query_counts cairn_scan_query_counts(const struct cairn_scan *scan);
+
+/* --- Indexes
+ *
+ * An index orders the records with one prefix by some of their fields. The nodes keep it up to date,
+ * and use it for the queries that it suits; results never depend on it. Only SQL enforces a unique
+ * index. The calls block, and changes need Cairn 0.3.0 on all nodes. */
+
+enum { CAIRN_INDEX_FIELDS_MAX = 4 };
+
+struct cairn_index {
+    const char *name; /* 1 to 63 bytes of UTF-8; unique among the indexes of the prefix */
+    const void *prefix;
+    size_t prefix_size;
+    /* Members or parts of the key, but not CAIRN_FIELD_FLOAT or CAIRN_FIELD_JSON. Either all are
+     * CAIRN_FIELD_ANY, or none is. */
+    struct cairn_field fields[CAIRN_INDEX_FIELDS_MAX];
+    size_t field_count;
+    const char *shape; /* as in cairn_query, of what follows the prefix; NULL or "": any */
+    bool is_unique;
+    bool are_nulls_equal; /* of a unique index: NULLS NOT DISTINCT */
+    /* The rest is only reported. */
+    bool is_valid;     /* false for a unique index until cairn_index_validate */
+    const char *owner; /* "" if the cluster had no users */
+    uint64_t id;       /* the version of the list that first had it; never used again */
+};
+
+struct cairn_index_list {
+    uint64_t version; /* grows with each change; 0 before the first */
+    const struct cairn_index *items;
+    size_t count;
+};
+
+/* Returns the indexes that cover a key which the user may read or write, oldest first. A cluster
+ * that is too old for indexes has an empty list. */
+int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out);
+void cairn_index_list_free(struct cairn_index_list *list); /* NULL allowed */
+/* Defines an index, which the nodes then build in the background, and sets *id unless that is NULL.
+ * The user must be allowed to read and write the whole prefix. Returns CAIRN_EXISTS if the prefix has
+ * an index of that name, CAIRN_USAGE, CAIRN_LIMIT, CAIRN_DENIED or CAIRN_UNSUPPORTED. */
+int cairn_index_create(struct cairn *cairn, const struct cairn_index *index, uint64_t *id);
+/* The next two are for the index's owner and for administrators. This one records that the rows
+ * which are older than a unique index have been checked. Returns CAIRN_NOT_FOUND if it is gone. */
+int cairn_index_validate(struct cairn *cairn, uint64_t id);
+/* Also returns 0 if there is no such index. */
+int cairn_index_remove(struct cairn *cairn, uint64_t id);
 
 /* --- Range conditions
  *

@@ -128,7 +128,9 @@ static void on_lost(void *ctx, struct peer_link *link, bool was_open)
 {
     struct node *node = ctx;
     rollback_link_lost(node->recall, link);
-    link->sent_epoch = link->users_version = link->sent_users = 0;
+    link->sent_epoch = 0;
+    memset(link->setting_versions, 0, sizeof link->setting_versions);
+    memset(link->sent_settings, 0, sizeof link->sent_settings);
     if (was_open) {
         read_index_lost(&node->reads, link);
     }
@@ -582,8 +584,8 @@ static void node_tick(struct env_timer *timer)
         if (node->is_stopped) {
             return;
         }
-        if (node->ticks % NODE_USERS_TICKS == 0) {
-            node_check_users(node);
+        if (node->ticks % NODE_SETTINGS_TICKS == 0) {
+            node_check_settings(node);
             requests_add_ticket_secret(&node->requests);
         }
         data_watch_tick(node->data_watch);

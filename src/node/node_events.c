@@ -226,7 +226,7 @@ static void on_applied(void *ctx, struct replica *replica)
         if (store_get(replica_store(replica), span_of_string("topology"), &record, &err) == 0) {
             node_hear_topology(node, record.value);
         }
-        node_check_users(node);
+        node_check_settings(node);
     }
 }
 

@@ -159,6 +159,7 @@ int node_open_cluster(struct node *node, struct err *err)
         .segment_bytes = node_log_segment_bytes(node),
     };
     node->reserve = disk_reserve_open(&reserve);
+    node_load_settings(node);
     /* The store first: a wrong one is refused before the log is recovered, which writes. */
     int status = open_store(node, err);
     if (status == 0) {
@@ -175,7 +176,7 @@ int node_open_cluster(struct node *node, struct err *err)
     }
     rollback_sleep(node->recall);
     if (status == 0) {
-        node_check_users(node); /* before the first client is heard */
+        node_check_settings(node); /* before the first client is heard */
         node_follow_role(node);
         requests_admit(&node->requests, 0, NULL);
         lease_grace_begin(node, node->has_joined);

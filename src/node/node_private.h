@@ -15,6 +15,7 @@
 #include "node/repair/images.h"
 #include "node/membership/join.h"
 #include "node/node.h"
+#include "node/node_settings.h"
 #include "replica/replica.h"
 #include "node/membership/revocations.h"
 #include "node/repair/rollback.h"
@@ -37,7 +38,7 @@ enum {
     NODE_TICK_US = 10 * 1000,
     NODE_SWEEP_TICKS = 5,        /* deadlines and parked requests: every fifth tick */
     NODE_TELL_TICKS = 10,        /* whether others lack the newest topology, or the folder does: every tenth tick */
-    NODE_USERS_TICKS = 100,      /* whether there are newer users, or others lack them, should that have been missed: every second */
+    NODE_SETTINGS_TICKS = 100,   /* whether there are newer settings, or others lack them, should that have been missed: every second */
     NODE_HISTORY_TICKS = 25,     /* trimming and other care of history: four times a second */
     NODE_CUT_TICKS = 10,         /* logs of groups at rest, when there is little room: every tenth tick */
     NODE_PREFER_TICKS = 20,      /* preferred primaries: every twentieth tick */
@@ -92,6 +93,7 @@ struct node {
     struct peer_link_events link_events;
     struct read_index reads;
     struct requests requests;
+    struct node_settings settings;
 
     /* open once the cluster is formed */
     struct disk_reserve *reserve;
@@ -258,12 +260,10 @@ void node_count_standby(struct node *node, struct counters *out);
 
 /* node_users.c */
 
-/* Now and then, and when the control group has applied something: takes newer users from there, and tells them to nodes that have older ones. */
-void node_check_users(struct node *node);
-/* Takes them if they are newer. */
-void node_hear_users(struct node *node, struct span packed, uint64_t version);
-/* For a greeting. False: the other side has them. */
-bool node_tell_users(const struct node *node, struct peer_link *link, struct buf *out);
+/* For node_settings.c: installs a newer list. */
+int node_take_users(struct node *node, struct span packed, uint64_t version, struct err *err);
+/* Closes the node to clients if the topology says that there are users, until it has their list. */
+void node_follow_users(struct node *node);
 uint64_t node_users_version(const struct node *node); /* 0: none are known */
 
 /* node_follow.c */
@@ -389,6 +389,7 @@ enum {
     MAGIC_TOPOLOGY = 0x54524e43, /* "CNRT" */
     MAGIC_LEASE_GRACE = 0x57524e43, /* "CNRW": it is there, or not */
     MAGIC_SALVAGE = 0x56524e43, /* "CNRV" */
+    MAGIC_SETTING = 0x47524e43, /* "CNRG": see node_settings.c */
 };
 int files_save(struct env *env, const char *directory, const char *name, uint32_t magic, struct span content, struct err *err);
 /* ERR_NOT_FOUND, ERR_CORRUPT, ERR_FORMAT. */

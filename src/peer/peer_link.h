@@ -44,8 +44,9 @@ struct peer_link {
      * the newest epoch sent to it. */
     uint64_t heard_us, epoch, sent_epoch;
     uint64_t asked_us; /* when the first request since heard_us was forwarded to it */
-    struct round_trip round_trip;       /* of requests that are forwarded to it */
-    uint64_t users_version, sent_users; /* version of the user list: reported by it, sent to it */
+    struct round_trip round_trip; /* of requests that are forwarded to it */
+    /* The versions of the settings that it has reported, and those that were sent to it. */
+    uint64_t setting_versions[LIMIT_SETTINGS], sent_settings[LIMIT_SETTINGS];
     struct buf needs; /* nodes that its groups have as members, as of needs_epoch */
     uint64_t needs_epoch;
     uint32_t reading;       /* from its hello: whether read snapshots are in use there */

@@ -9,6 +9,7 @@
  * for reuse. */
 #include "base/check.h"
 #include "base/hlc.h"
+#include "query/index_definition.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
@@ -605,6 +606,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_pin VERB_NAME_none
 #define VERB_NAME_watch VERB_NAME_none
 #define VERB_NAME_users VERB_NAME_none
+#define VERB_NAME_indexes VERB_NAME_none
 #define VERB_NAME_history VERB_NAME_none
 #define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
@@ -694,4 +696,9 @@ void requests_fini(struct requests *requests)
     requests_trim(requests);
     request_free_peers(requests);
     access_fini(&requests->access);
+    for (size_t i = 0; i < SETTING_KINDS; i++) {
+        buf_fini(&requests->settings[i].packed);
+    }
+    index_list_unref(requests->indexes);
+    requests->indexes = NULL;
 }

@@ -22,6 +22,7 @@
 #include "proto/client.pb-c.h"
 #include "replica/groups.h"
 #include "request/access.h"
+#include "request/settings.h"
 #include "request/txn/reservations.h"
 
 /* The sender of requests. The owner of a connection embeds one. */
@@ -143,6 +144,9 @@ struct requests {
         uint64_t short_until_us;     /* until then, pages are short */
     } query_pace;
     struct access access;            /* set by the owner with access_take */
+    /* Set by the owner (node/node_settings.c), and freed by requests_fini. */
+    struct setting settings[SETTING_KINDS];
+    struct index_list *indexes; /* query/index_definition.h; NULL if none were ever defined */
     /* 0, or the error with which new requests are refused, and its message. The error is
      * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */
     int refusal;

@@ -158,6 +158,7 @@ struct request_peer {
 
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
+extern const struct request_verb verb_indexes;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
@@ -305,6 +306,11 @@ Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
 
 struct history_admin *history_admin_new(struct requests *requests);
 void history_admin_free(struct history_admin *admin); /* NULL allowed */
+
+/* --- index/verb_indexes.c */
+
+/* Adapts the result of that verb's get or put, before it is answered. */
+void indexes_finish(struct request *request, struct operation *operation);
 
 /* --- verb_users.c */
 

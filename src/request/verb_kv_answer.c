@@ -187,6 +187,9 @@ static void answer_get(struct request *request)
 static void answer_single(struct request *request)
 {
     struct operation *operation = &request->operations[0];
+    if (request->verb == VERB_INDEXES) {
+        indexes_finish(request, operation);
+    }
     int status = operation->status;
     if (request->verb == VERB_USERS && operation->has_record) {
         operation->record.value = users_without_secret(operation->record.value);

@@ -1,11 +1,11 @@
 /* The verb users: reads or replaces the list of users and their grants. The list is one key of the
  * control group. It is replaced as a whole, on the condition that it still has the version that the
- * client read, so two administrators cannot undo each other's changes. node/node_users.c
+ * client read, so two administrators cannot undo each other's changes. node/node_settings.c
  * brings it into effect on all nodes.
  *
  * The control group is Raft group 0, which holds the cluster's own settings. request.c calls
  * users_start for the calls in client/users.h. It validates the request and hands it to the
- * key-value verb (kv_start_control), which answers and frees it. Any user may read its own entry,
+ * key-value verb (settings.h), which answers and frees it. Any user may read its own entry,
  * and a backup user the list; everything else needs an administrator. A malformed list, or one that
  * has users but no administrator, is refused with ERR_BAD_REQUEST. */
 #include "base/check.h"
@@ -139,16 +139,6 @@ static bool add_secret(struct request *request, struct span *packed)
 
 /* --- Requests */
 
-static const char users_key[] = "users";
-
-static Operation operation_on_users(void)
-{
-    Operation operation = CAIRN__V1__OPERATION__INIT;
-    operation.is_control = true;
-    operation.key = (ProtobufCBinaryData){ sizeof users_key - 1, (uint8_t *)(uintptr_t)users_key };
-    return operation;
-}
-
 /* Replaces the list if it still has this version. Version 0 requires that no list exists. */
 static void replace_users(struct request *request, struct span users, uint64_t version)
 {
@@ -161,11 +151,7 @@ static void replace_users(struct request *request, struct span users, uint64_t v
         request_fail(request, err.code, err.text);
         return;
     }
-    Operation operation = operation_on_users();
-    operation.kind = CAIRN__V1__OPERATION__KIND__PUT;
-    operation.version = version;
-    operation.condition = version ? CAIRN__V1__CONDITION__VERSION : CAIRN__V1__CONDITION__ABSENT;
-    kv_start_control(request, &operation, users);
+    setting_replace(request, SETTING_USERS, users, version);
 }
 
 void requests_add_ticket_secret(struct requests *requests)
@@ -217,8 +203,7 @@ static void users_start(struct request *request, const struct frame *frame)
         replace_users(request, span_of(message->users.data, message->users.len), message->version);
         return;
     }
-    Operation operation = operation_on_users();
-    kv_start_control(request, &operation, span_of(NULL, 0));
+    setting_read(request, SETTING_USERS);
 }
 
 const struct request_verb verb_users = { .start = users_start };

@@ -129,15 +129,11 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
         hello.memory = (ProtobufCBinaryData){ told.memory.size, told.memory.data };
         hello.hears = (ProtobufCBinaryData){ told.hears.size, told.hears.data };
     }
-    struct buf users = { 0 };
-    if (link && node_tell_users(node, link, &users)) {
-        hello.tells_users = true;
-        hello.users = (ProtobufCBinaryData){ users.size, users.data };
-    }
+    struct settings_greeting settings;
+    node_tell_settings(node, link, &settings, &hello);
     uint8_t broken[8 * LIMIT_NODES];
     hello.cannot_reach =
         (ProtobufCBinaryData){ peer_links_list_broken(&node->links, broken), broken };
-    hello.users_version = node_users_version(node);
     struct moved_list moved;
     if (link) {
         report_moved(node, link, &moved, &hello);
@@ -147,7 +143,6 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     if (has_memory) {
         cairn__v1__hello__pack(&hello, buf_extend(message, size));
     }
-    buf_fini(&users);
     rollback_told_fini(&told);
     buf_fini(&needs);
     buf_fini(&sizes);
@@ -337,10 +332,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     balance_hear(link, hello);
     trust_note_greeting(node->trust, hello);
     receive_moved(node, hello);
-    link->users_version = hello->users_version;
-    if (hello->tells_users) {
-        node_hear_users(node, span_of(hello->users.data, hello->users.len), hello->users_version);
-    }
+    node_hear_settings(node, link, hello);
     if (node->log && hello->topology.len > 0) {
         node_hear_topology(node, span_of(hello->topology.data, hello->topology.len));
     }
@@ -362,6 +354,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
             }
         }
     }
+    node_spread_settings(node);
 }
 
 static void on_join(void *ctx, const Cairn__V1__Hello *hello, struct err *err)

@@ -1,0 +1,198 @@
+/* Distributes the settings to every node; see node_settings.h.
+ *
+ * The file of a saved setting has the name of its key. It holds the cluster's id (16 bytes), the
+ * key's version (8 bytes) and the value. */
+#include "node/node_settings.h"
+
+#include <inttypes.h>
+
+#include "node/node_private.h"
+#include "query/index_definition.h"
+
+enum { CLUSTER_ID_BYTES = 16 };
+
+_Static_assert((int)SETTING_KINDS <= (int)LIMIT_SETTINGS, "a link has room for each setting");
+
+static int take_indexes(struct node *node, struct span packed, uint64_t version, struct err *err)
+{
+    struct index_list *list;
+    int status = index_list_unpack(packed, &list, err);
+    if (status != 0) {
+        return status;
+    }
+    LOG_INFO(node->logger, "event=indexes count=%zu version=%" PRIu64, list->count, version);
+    index_list_unref(node->requests.indexes);
+    node->requests.indexes = list;
+    return 0;
+}
+
+static const struct {
+    uint32_t level; /* from which the key can exist */
+    bool is_saved;
+    /* Brings a value into effect. `packed` is valid only during the call. The node's store may not
+     * be open yet. */
+    int (*take)(struct node *node, struct span packed, uint64_t version, struct err *err);
+} kinds[SETTING_KINDS] = {
+    [SETTING_USERS] = { LEVEL_USERS, false, node_take_users },
+    [SETTING_INDEXES] = { LEVEL_0_3, true, take_indexes },
+};
+
+static void take(struct node *node, enum setting_kind kind, struct span packed, uint64_t version)
+{
+    struct setting *setting = &node->requests.settings[kind];
+    struct err err;
+    if (version <= setting->version) {
+        return;
+    }
+    if (kinds[kind].take(node, packed, version, &err) != 0) {
+        LOG_ERROR(node->logger, "event=%s_refused %s", setting_key(kind), err.text);
+        return;
+    }
+    setting->version = version;
+    buf_clear(&setting->packed);
+    buf_append_span(&setting->packed, packed);
+}
+
+/* --- The data directory */
+
+static void load(struct node *node, enum setting_kind kind)
+{
+    struct buf content = { 0 };
+    struct err err;
+    int status =
+        files_load(node->env, node->config.data, setting_key(kind), MAGIC_SETTING, &content, &err);
+    struct reader reader = reader_of(buf_span(&content));
+    struct span cluster_id = reader_span(&reader, CLUSTER_ID_BYTES);
+    uint64_t version = reader_u64(&reader);
+    /* A recovered cluster has a new id, and may have lost the value. */
+    if (status == 0 && !reader.bad &&
+        memcmp(cluster_id.data, node->genesis->cluster_id.data, CLUSTER_ID_BYTES) == 0) {
+        take(node, kind, reader_span(&reader, reader.left), version);
+        node->settings.saved_versions[kind] = node->requests.settings[kind].version;
+    } else if (status != 0 && status != ERR_NOT_FOUND) {
+        LOG_WARN(node->logger, "event=setting_unread %s; the node gets it from the cluster again",
+                 err.text);
+    }
+    buf_fini(&content);
+}
+
+void node_load_settings(struct node *node)
+{
+    for (enum setting_kind kind = 0; kind < SETTING_KINDS; kind++) {
+        if (kinds[kind].is_saved && node->requests.settings[kind].version == 0) {
+            load(node, kind);
+        }
+    }
+}
+
+/* Blocks, as S2 requires. After a failure, node_check_settings tries again. */
+static void save(struct node *node, enum setting_kind kind)
+{
+    const struct setting *setting = &node->requests.settings[kind];
+    if (!kinds[kind].is_saved || !node->genesis ||
+        setting->version <= node->settings.saved_versions[kind]) {
+        return;
+    }
+    struct buf content = { 0 };
+    struct err err;
+    buf_append(&content, node->genesis->cluster_id.data, CLUSTER_ID_BYTES);
+    put_u64(buf_extend(&content, 8), setting->version);
+    buf_append_span(&content, buf_span(&setting->packed));
+    if (files_save(node->env, node->config.data, setting_key(kind), MAGIC_SETTING,
+                   buf_span(&content), &err) == 0) {
+        node->settings.saved_versions[kind] = setting->version;
+    } else {
+        LOG_WARN(node->logger, "event=setting_unsaved %s", err.text);
+    }
+    buf_fini(&content);
+}
+
+/* --- The control group */
+
+void node_check_settings(struct node *node)
+{
+    struct replica *control = groups_find(&node->groups, 0);
+    for (enum setting_kind kind = 0; kind < SETTING_KINDS; kind++) {
+        struct record record;
+        struct err err;
+        if (node->groups.topology->feature_level >= kinds[kind].level && control &&
+            !replica_is_damaged(control) &&
+            store_get(replica_store(control), span_of_string(setting_key(kind)), &record, &err) ==
+                0) {
+            take(node, kind, record.value, record.version);
+        }
+        save(node, kind);
+    }
+    node_follow_users(node);
+    node_spread_settings(node);
+}
+
+/* --- Greetings */
+
+static bool lacks(const struct node *node, const struct peer_link *link, enum setting_kind kind)
+{
+    return link->setting_versions[kind] < node->requests.settings[kind].version;
+}
+
+void node_spread_settings(struct node *node)
+{
+    for (size_t i = 0; i < node->links.count; i++) {
+        struct peer_link *link = node->links.items[i];
+        for (enum setting_kind kind = 0; kind < SETTING_KINDS && link->peer.conn; kind++) {
+            if (lacks(node, link, kind) &&
+                link->sent_settings[kind] < node->requests.settings[kind].version) {
+                peer_link_greet(link);
+            }
+        }
+    }
+}
+
+void node_tell_settings(const struct node *node, struct peer_link *link,
+                        struct settings_greeting *room, Cairn__V1__Hello *hello)
+{
+    hello->settings = room->pointers;
+    for (enum setting_kind kind = 0; kind < SETTING_KINDS; kind++) {
+        const struct setting *setting = &node->requests.settings[kind];
+        Cairn__V1__Setting *item = &room->items[kind];
+        cairn__v1__setting__init(item);
+        item->kind = kind;
+        item->version = setting->version;
+        if (link && lacks(node, link, kind)) {
+            link->sent_settings[kind] = setting->version;
+            item->has_value = true;
+            item->value = (ProtobufCBinaryData){ setting->packed.size, setting->packed.data };
+        }
+        if (kind == SETTING_USERS) { /* in the fields that releases before 0.3.0 know */
+            hello->users_version = item->version;
+            hello->tells_users = item->has_value;
+            hello->users = item->value;
+        } else if (item->version > 0) {
+            room->pointers[hello->n_settings++] = item;
+        }
+    }
+}
+
+static void hear(struct node *node, struct peer_link *link, const Cairn__V1__Setting *item)
+{
+    if (item->kind >= SETTING_KINDS) { /* of a later release */
+        return;
+    }
+    link->setting_versions[item->kind] = item->version;
+    if (item->has_value) {
+        take(node, item->kind, span_of(item->value.data, item->value.len), item->version);
+        save(node, item->kind);
+    }
+}
+
+void node_hear_settings(struct node *node, struct peer_link *link, const Cairn__V1__Hello *hello)
+{
+    Cairn__V1__Setting users = CAIRN__V1__SETTING__INIT;
+    users.kind = SETTING_USERS;
+    users.version = hello->users_version;
+    users.has_value = hello->tells_users;
+    users.value = hello->users;
+    hear(node, link, &users);
+    for (size_t i = 0; i < hello->n_settings; i++) {
+        hear(node, link, hello->settings[i]);
+    }
+}
