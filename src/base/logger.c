@@ -62,21 +62,42 @@ static size_t logger_append(char *line, size_t size, const char *text)
     return size;
 }
 
-void logger_printf(struct logger *logger, enum logger_level level, const char *format, ...)
+__attribute__((format(printf, 3, 0))) static void
+logger_write(struct logger *logger, enum logger_level level, const char *format, va_list args)
 {
     char line[LOGGER_LINE_BYTES];
     char text[LOGGER_LINE_BYTES];
+    bool is_audit = level == LOGGER_AUDIT;
+
+    int head = snprintf(text, sizeof text, "%s %s%s%s%s",
+                        logger_level_name(is_audit ? LOGGER_INFO : level),
+                        logger->node[0] ? "node=" : "", logger->node, logger->node[0] ? " " : "",
+                        is_audit ? "event=audit " : "");
+    vsnprintf(text + head, sizeof text - (size_t)head, format, args);
+    line[logger_append(line, 0, text)] = '\0';
+    logger->write(logger->ctx, level, line);
+}
+
+void logger_printf(struct logger *logger, enum logger_level level, const char *format, ...)
+{
     va_list args;
 
     if (level > logger->level || !logger->write) {
         return;
     }
-    int head = logger->node[0] ? snprintf(text, sizeof text, "%s node=%s ",
-                                          logger_level_name(level), logger->node)
-                               : snprintf(text, sizeof text, "%s ", logger_level_name(level));
     va_start(args, format);
-    vsnprintf(text + head, sizeof text - (size_t)head, format, args);
+    logger_write(logger, level, format, args);
     va_end(args);
-    line[logger_append(line, 0, text)] = '\0';
-    logger->write(logger->ctx, level, line);
+}
+
+void logger_audit(struct logger *logger, const char *format, ...)
+{
+    va_list args;
+
+    if (!logger->write) {
+        return;
+    }
+    va_start(args, format);
+    logger_write(logger, LOGGER_AUDIT, format, args);
+    va_end(args);
 }

@@ -7,7 +7,8 @@
 
 #include "base/limits.h"
 
-enum logger_level { LOGGER_ERROR, LOGGER_WARN, LOGGER_INFO, LOGGER_DEBUG };
+/* LOGGER_AUDIT is no threshold: it only tells a sink that the line comes from logger_audit. */
+enum logger_level { LOGGER_ERROR, LOGGER_WARN, LOGGER_INFO, LOGGER_DEBUG, LOGGER_AUDIT };
 
 /* A sink and a threshold; each node has one. Not shared between loop threads. */
 struct logger {
@@ -23,6 +24,10 @@ void logger_set_node(struct logger *logger, const char *name);
 
 void logger_printf(struct logger *logger, enum logger_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Logs "event=audit" and the text as level info, whatever the threshold. For a client's request,
+ * use request_audit. */
+void logger_audit(struct logger *logger, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 /* "error" … "debug" to a level; false when it is none of them. */
 bool logger_parse_level(const char *text, enum logger_level *level);
 const char *logger_level_name(enum logger_level level);

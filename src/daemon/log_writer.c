@@ -28,7 +28,7 @@ enum {
 };
 
 struct batch {
-    char text[LOG_WRITER_QUEUE_BYTES]; /* complete lines */
+    char text[LOG_WRITER_QUEUE_BYTES + LOG_WRITER_AUDIT_BYTES]; /* complete lines */
     size_t size;
     uint64_t dropped; /* lines that did not fit */
 };
@@ -133,7 +133,9 @@ static void *writer_main(void *unused)
 
 static void enqueue(struct span text, enum logger_level level, uint64_t lines)
 {
-    size_t limit = LOG_WRITER_QUEUE_BYTES - (level > LOGGER_WARN ? LOG_WRITER_RESERVE_BYTES : 0);
+    size_t limit = level == LOGGER_AUDIT ? LOG_WRITER_QUEUE_BYTES + LOG_WRITER_AUDIT_BYTES
+                   : level > LOGGER_WARN ? LOG_WRITER_QUEUE_BYTES - LOG_WRITER_RESERVE_BYTES
+                                         : LOG_WRITER_QUEUE_BYTES;
 
     CHECK(text.size > 0 && text.data[text.size - 1] == '\n');
     pthread_mutex_lock(&writer.mutex);

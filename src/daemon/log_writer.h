@@ -16,6 +16,8 @@ enum {
     LOG_WRITER_QUEUE_BYTES = 2 << 20,
     /* The end of the queue is reserved for warnings and errors. */
     LOG_WRITER_RESERVE_BYTES = 256 << 10,
+    /* Room beyond the queue that only audit events may use. */
+    LOG_WRITER_AUDIT_BYTES = 1 << 20,
 };
 
 /* Starts the thread, and makes a crash wait briefly for the queued lines. Call it once. */

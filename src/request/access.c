@@ -78,6 +78,7 @@ static int find(const struct access *access, struct principal *principal)
     int status = find_by_credentials(access, principal);
     const struct rights_user *authenticated = principal->user;
     const char *wanted = principal->wanted;
+    principal->authenticated = authenticated;
     if (status == 0 && !access->rights && (!authenticated || wanted[0] != 0)) {
         return refuse(principal, ERR_UNAVAILABLE,
                       "this node has not received the list of users yet; retry shortly");

@@ -45,6 +45,7 @@ struct principal {
     /* The cached result of access_identify, valid while access->changes == seen. */
     uint64_t seen;
     const struct rights_user *user; /* NULL if identification failed */
+    const struct rights_user *authenticated; /* with `user`: the owner of the credentials */
     int status;                     /* why it failed */
     const char *text;
 };

@@ -9,6 +9,7 @@
  * for reuse. */
 #include "base/check.h"
 #include "base/hlc.h"
+#include "request/audit.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
@@ -126,6 +127,9 @@ static void request_free(struct request *request)
     struct requests *requests = request_owner(request);
     if (request->is_freed) {
         *request->is_freed = true;
+    }
+    if (request->audit) { /* it ends without an answer */
+        audit_finish(request, ERR_UNKNOWN_OUTCOME);
     }
     if (request->is_finished && request->verb != 0 && request->verb < LATENCY_VERBS) {
         measure(requests, request);
@@ -267,6 +271,9 @@ void request_answer_packed(struct request *request, int status, uint16_t flags, 
     CHECK(!request->is_finished);
     request->is_finished = true;
     count_failure(request->host, status);
+    if (request->audit) {
+        audit_finish(request, status);
+    }
     if (request->origin) {
         struct frame frame = answer_head(request);
         frame.flags = flags;

@@ -129,11 +129,13 @@ struct request {
     struct row_lock *row_lock;
     struct fence_listing *fence_listing;
     struct ordering *ordering;
+    Cairn__V1__UsersRequest *users_change;
     union { /* by handler; verb_history_private.h */
         struct history_request *history;
         struct step_work *history_step;
         struct broadcast *broadcast;
     };
+    struct audit_event *audit;  /* to be logged when it ends, newest first (audit.h) */
     struct shown *shown;        /* what its tickets prove (tickets.c); NULL: nothing */
     struct internal_id created; /* the internal record that it creates if it succeeds */
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
@@ -310,6 +312,11 @@ void history_admin_free(struct history_admin *admin); /* NULL allowed */
 
 /* A packed list of users without the secret that signs tickets. */
 struct span users_without_secret(struct span packed);
+
+/* --- audit_users.c */
+
+/* Adds the audit events for replacing the list of users of this version by `new`. */
+void audit_users(struct request *request, const struct rights *new, uint64_t version);
 
 /* --- request_route.c */
 

@@ -1,5 +1,8 @@
 /* Verbs about the cluster and this node: topology, status, and orders about nodes. */
+#include <stdlib.h>
+
 #include "base/version.h"
+#include "request/audit.h"
 #include "request/request_private.h"
 
 enum {
@@ -201,6 +204,42 @@ static void await_order(struct request *request, struct span text)
     request_park(request);
 }
 
+/* A standby alternates between loading and readable by itself, which is no administrative change.
+ * `wanted` is "ROLE TURN", or "". */
+static void audit_role(struct request *request, const char *wanted)
+{
+    const struct topology *topology = request->host->groups->topology;
+    char *end;
+    uint64_t role = strtoull(wanted, &end, 10), turn = strtoull(end, &end, 10);
+    if (role != topology->standby_role &&
+        (role == STANDBY_PROMOTED || topology->standby_role == STANDBY_NONE) &&
+        standby_may_change(topology->standby_role, topology->standby_turn, role, turn)) {
+        request_audit(request, role == STANDBY_PROMOTED ? "promote" : "standby_start", "%s", "");
+    }
+}
+
+static void audit_order(struct request *request, const Cairn__V1__NodeRequest *asked)
+{
+#define CHANGE(name) CAIRN__V1__NODE_CHANGE__##name
+    static const char *const actions[] = {
+        [CHANGE(NODE_DRAIN)] = "node_drain",         [CHANGE(NODE_FILL)] = "node_fill",
+        [CHANGE(NODE_REMOVE)] = "node_remove",       [CHANGE(TOPOLOGY_APPLY)] = "topology_apply",
+        [CHANGE(PARTITION_MOVE)] = "partition_move", [CHANGE(CERT_REVOKE)] = "cert_revoke",
+        [CHANGE(CERT_UNREVOKE)] = "cert_unrevoke",
+    };
+    size_t change = (size_t)asked->change;
+    if (change == CHANGE(STANDBY_ROLE)) {
+        audit_role(request, asked->node);
+    } else if (change == CHANGE(BALANCE_PAUSE) || change == CHANGE(BALANCE_RESUME)) {
+        request_audit(request, change == CHANGE(BALANCE_PAUSE) ? "balance_pause" : "balance_resume",
+                      "%s", "");
+    } else if (change < sizeof actions / sizeof *actions && actions[change]) {
+        request_audit(request, actions[change], "force=%s subject=%s",
+                      asked->is_forced ? "yes" : "no", AUDIT_TEXT(span_of_string(asked->node)));
+    }
+#undef CHANGE
+}
+
 static void start_node(struct request *request, const struct frame *frame)
 {
     const struct request_host *host = request->host;
@@ -224,6 +263,7 @@ static void start_node(struct request *request, const struct frame *frame)
                asked->change == CAIRN__V1__NODE_CHANGE__CERT_LIST) {
         answer_order(request, (const char *)text.data);
     } else {
+        audit_order(request, asked);
         await_order(request, buf_span(&text));
     }
     buf_fini(&text);

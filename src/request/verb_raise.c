@@ -11,6 +11,7 @@
  * ERR_UNAVAILABLE, and the client may repeat the request. */
 #include "base/level.h"
 #include "proto/client.pb-c.h"
+#include "request/audit.h"
 #include "request/txn/verb_txn_private.h"
 
 /* Versions must fit SQL's signed 64-bit integers, with room for the log indexes that are added to
@@ -72,6 +73,10 @@ static void raise_start(struct request *request, const struct frame *frame)
     if (!message || !txn_make(request, (uint32_t)topology->partition_count - 1)) {
         request_fail_unpack(request);
         return;
+    }
+    if (!request->origin->is_restorer) { /* a standby raises versions for its layers */
+        request_audit(request, "restore", "versions_above=%llu",
+                      (unsigned long long)message->above);
     }
     struct txn *txn = request->txn;
     txn->is_staged = true; /* limits the number of concurrent steps */

@@ -60,9 +60,12 @@ static void answer_self(struct request *request)
     request_answer(request, 0, 0, &response.base, &piece, 1);
 }
 
-/* Validates a new list. Returns 0 or an error. */
-static int judge_list(struct span packed, uint32_t level, struct err *err)
+/* Validates a list that is to replace this version, and notes its changes for the audit trail.
+ * Returns 0 or an error. */
+static int judge_list(struct request *request, struct span packed, uint64_t version,
+                      struct err *err)
 {
+    uint32_t level = request->host->groups->topology->feature_level;
     struct rights *rights;
     int status = rights_unpack(packed, 0, &rights, err);
     if (status != 0) {
@@ -75,6 +78,9 @@ static int judge_list(struct span packed, uint32_t level, struct err *err)
         if (rights->users[i].is_backup) {
             status = err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
         }
+    }
+    if (status == 0) {
+        audit_users(request, rights, version);
     }
     rights_free(rights);
     return status;
@@ -140,6 +146,7 @@ static bool add_secret(struct request *request, struct span *packed)
 /* --- Requests */
 
 static const char users_key[] = "users";
+static const char only_admin_text[] = "only an administrator may see or change users";
 
 static Operation operation_on_users(void)
 {
@@ -157,7 +164,7 @@ static void replace_users(struct request *request, struct span users, uint64_t v
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    if (judge_list(users, request->host->groups->topology->feature_level, &err)) {
+    if (judge_list(request, users, version, &err)) {
         request_fail(request, err.code, err.text);
         return;
     }
@@ -192,6 +199,29 @@ void requests_add_ticket_secret(struct requests *requests)
     replace_users(request, span_of(packed, size), rights->version);
 }
 
+/* The client may have read a list that has not reached this node yet. The audit trail compares the
+ * new list with that one, so the change waits briefly for it. */
+static void change_users(struct request *request)
+{
+    enum { PATIENCE_US = 500 * 1000 };
+    const Cairn__V1__UsersRequest *message = request->users_change;
+    const struct rights *known = request_owner(request)->access.rights;
+    uint64_t now_us = env_now_us(request->host->env);
+    const char *text = NULL;
+    int status = request->origin ? request_judge_asker(request, &text) : ERR_CANCELLED;
+    if (status != 0) {
+        request_fail(request, status, text);
+    } else if (!request_is_by_admin(request)) {
+        request_fail(request, ERR_DENIED, only_admin_text);
+    } else if ((known ? known->version : 0) < message->version &&
+               now_us - request->started_us < PATIENCE_US &&
+               now_us + PATIENCE_US < request->deadline_us) {
+        request_park(request);
+    } else {
+        replace_users(request, span_of(message->users.data, message->users.len), message->version);
+    }
+}
+
 static void users_start(struct request *request, const struct frame *frame)
 {
     Cairn__V1__UsersRequest *message =
@@ -209,16 +239,26 @@ static void users_start(struct request *request, const struct frame *frame)
                      "users require a newer version of Cairn; upgrade all nodes");
         return;
     }
-    if (message->is_change ? !request_is_by_admin(request) : !request_may_back_up(request)) {
-        request_fail(request, ERR_DENIED, "only an administrator may see or change users");
+    if (message->is_change) {
+        request->users_change = message;
+        change_users(request);
         return;
     }
-    if (message->is_change) {
-        replace_users(request, span_of(message->users.data, message->users.len), message->version);
+    if (!request_may_back_up(request)) {
+        request_fail(request, ERR_DENIED, only_admin_text);
         return;
     }
     Operation operation = operation_on_users();
     kv_start_control(request, &operation, span_of(NULL, 0));
 }
 
-const struct request_verb verb_users = { .start = users_start };
+static void users_expire(struct request *request)
+{
+    request_fail(request, ERR_UNAVAILABLE, "this node has not received the latest users yet");
+}
+
+const struct request_verb verb_users = {
+    .start = users_start,
+    .look_again = change_users,
+    .expire = users_expire,
+};

@@ -1,9 +1,11 @@
 /* The methods of the service History that manage rules and named snapshots, and purge keys. See
  * api.h. Each is one request of the client library, whose report becomes the response. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "door/api/api.h"
+#include "door/door_private.h"
 
 typedef void answer_fn(struct api_call *call, const struct cairn_history_report *report);
 
@@ -24,6 +26,25 @@ static void asked(void *arg, int status, struct cairn_history_report *report)
     free(report);
 }
 
+/* The nodes see only the gateway's address, so the claim tells their audit trail the client's. It is
+ * left out for snapshots, which would store it. */
+static int submit(struct api_call *call, const struct cairn_history_request *request,
+                  struct asking *asking)
+{
+    const struct exchange *exchange = call->exchange;
+    char claim[CAIRN_CLAIM_BYTES_MAX + 1] = "";
+
+    if (exchange->carrier &&
+        (request->verb == CAIRN_HISTORY_KEEP || request->verb == CAIRN_HISTORY_STOP ||
+         request->verb == CAIRN_HISTORY_PURGE)) {
+        snprintf(claim, sizeof claim, "http:%s", env_conn_peer(exchange->door->env, exchange->raw));
+    }
+    cairn_claim(call->cairn, claim);
+    int status = cairn_history_submit(call->cairn, request, asked, asking);
+    cairn_claim(call->cairn, NULL);
+    return status;
+}
+
 static void ask(struct api_call *call, enum cairn_history_verb verb,
                 struct cairn_history_request request, answer_fn *answer)
 {
@@ -32,7 +53,7 @@ static void ask(struct api_call *call, enum cairn_history_verb verb,
     *asking = (struct asking){ call, answer };
     request.verb = verb;
     request.timeout_ms = call->timeout_ms;
-    int status = cairn_history_submit(call->cairn, &request, asked, asking);
+    int status = submit(call, &request, asking);
     if (status) {
         api_fail_history(call, status);
     } else {

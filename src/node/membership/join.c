@@ -543,6 +543,11 @@ bool join_change(struct join *join, struct topology *changed)
         struct request *request = &join->join_requests[i];
         if (request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
             is_free(changed, request)) {
+            char address[ACCESS_TEXT_BYTES], name[ACCESS_TEXT_BYTES];
+            logger_audit(node->logger,
+                         "action=node_join user=(node) from=%s result=proposed subject=\"%s\"",
+                         access_escape(span_of_string(request->address), address),
+                         access_escape_quoted(span_of_string(request->name), name));
             add_node(join, changed, request);
             is_changed = true;
         }

@@ -5,10 +5,12 @@
  * coordinator with the user's name. The coordinator first confirms that it is still the primary of
  * the control group, so that its catalog is current. Every request is safe to repeat, so one that
  * meets any obstacle is parked and routed again. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/level.h"
 #include "base/point.h"
+#include "request/audit.h"
 #include "request/history/verb_history_private.h"
 
 enum {
@@ -634,6 +636,44 @@ static int judge_standby(struct request *request, const HistoryRequest *asked, s
     return status ? err_set(err, status, "%s", request->refused) : 0;
 }
 
+/* The claim comes first, because a long line is cut at its end. */
+static void audit(struct request *request, const HistoryRequest *asked)
+{
+    enum { S = 1000 * 1000 };
+    const char *claim = AUDIT_TEXT(span_of_string(asked->claim));
+    const char *name = AUDIT_TEXT(span_of_string(asked->name));
+    const char *prefix = AUDIT_TEXT(span_of_field(asked->prefix));
+    const char *force = asked->is_forced ? "yes" : "no";
+    switch (asked->action) {
+    case HISTORY_ACTION(KEEP):
+        request_audit(request, "history_keep",
+                      "claim=%s force=%s keep_s=%" PRIu64 " max_bytes=%" PRIu64
+                      " max_versions=%u prefix=%s exclusions=%s",
+                      claim, force, asked->keep_us / S, asked->max_bytes, asked->max_versions,
+                      prefix, AUDIT_TEXT(span_of_field(asked->exclusions)));
+        break;
+    case HISTORY_ACTION(STOP):
+        request_audit(request, "history_stop", "claim=%s prefix=%s", claim, prefix);
+        break;
+    case HISTORY_ACTION(PURGE):
+        request_audit(request, "history_purge", "claim=%s key=%s", claim, prefix);
+        break;
+    case HISTORY_ACTION(SCHEDULE_SET):
+        request_audit(request, "schedule_set",
+                      "claim=%s force=%s every_s=%" PRIu64 " keep=%u name=%s prefix=%s", claim,
+                      force, asked->every_us / S, asked->keep_count, name, prefix);
+        break;
+    case HISTORY_ACTION(SCHEDULE_REMOVE):
+        request_audit(request, "schedule_remove", "claim=%s force=%s name=%s", claim, force, name);
+        break;
+    case HISTORY_ACTION(BACKUP_FORGET):
+        request_audit(request, "backup_forget", "claim=%s force=%s name=%s", claim, force, name);
+        break;
+    default:
+        break;
+    }
+}
+
 static void history_start(struct request *request, const struct frame *frame)
 {
     struct err err;
@@ -655,6 +695,7 @@ static void history_start(struct request *request, const struct frame *frame)
         request_fail(request, err.code, err.text);
         return;
     }
+    audit(request, asked);
     if (request->host->groups->topology->feature_level < LEVEL_0_3) {
         asked->claim = (char *)(uintptr_t)protobuf_c_empty_string;
     }

@@ -149,6 +149,36 @@ static void an_inherited_nonblocking_pipe_loses_no_more(void **state)
     check_flood(flood_nonblocking, true);
 }
 
+static void flood_with_errors(void)
+{
+    char line[1000];
+
+    snprintf(line, sizeof line, "error %900s", "");
+    for (int i = 0; i < FLOOD_LINES; i++) {
+        log_writer_line(NULL, LOGGER_ERROR, line);
+    }
+    for (int i = 0; i < 100; i++) {
+        snprintf(line, sizeof line, "info event=audit %900s", "");
+        log_writer_line(NULL, LOGGER_AUDIT, line);
+    }
+    dprintf(STDOUT_FILENO, "dropped=%lu\n", log_writer_dropped());
+    log_writer_flush(PATIENCE_MS);
+}
+
+static void audit_events_outlast_errors(void **state)
+{
+    struct child child = start(flood_with_errors);
+    char line[2000];
+    int events = 0;
+
+    assert_true(read_fact(&child, "dropped=") > 0);
+    while (fgets(line, sizeof line, child.log)) {
+        events += strstr(line, "event=audit") != NULL;
+    }
+    assert_int_equal(events, 100);
+    assert_int_equal(finish(&child), 0);
+}
+
 static void fill_the_disk(void)
 {
     int log = dup(STDERR_FILENO);
@@ -246,6 +276,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_full_pipe_drops_lines_and_reports_them),
         cmocka_unit_test(an_inherited_nonblocking_pipe_loses_no_more),
+        cmocka_unit_test(audit_events_outlast_errors),
         cmocka_unit_test(lines_that_a_full_disk_refuses_are_reported),
         cmocka_unit_test(a_panic_report_follows_the_last_lines),
         cmocka_unit_test(a_fatal_signal_keeps_the_last_lines),
