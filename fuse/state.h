@@ -72,6 +72,7 @@ struct mount {
     struct outage outage;
     /* statfs.c */
     struct client_capacity capacity;
+    struct buf quotas; /* a copy of capacity.quotas */
     uint64_t capacity_until_us;
     bool is_fetching_capacity;
     struct op_queue capacity_waiters;

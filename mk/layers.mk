@@ -48,7 +48,7 @@ SIBLINGS_store/scan       :=
 SIBLINGS_store/snapshot   := txn
 SIBLINGS_store/txn        := files
 
-SIBLINGS_request/cache    :=
+SIBLINGS_request/cache    := usage/quota_list.h
 SIBLINGS_request/expiry   :=
 SIBLINGS_request/files    :=
 SIBLINGS_request/history  := files
@@ -57,7 +57,8 @@ SIBLINGS_request/large    := txn
 SIBLINGS_request/lock     :=
 SIBLINGS_request/scan     := history/past_read.h
 SIBLINGS_request/snapshot := files/tickets.h
-SIBLINGS_request/txn      := files lock
+SIBLINGS_request/txn      := files lock usage/quota_guard.h
+SIBLINGS_request/usage    :=
 
 SIBLINGS_node/membership  :=
 SIBLINGS_node/monitor     :=
@@ -93,6 +94,7 @@ SIBLINGS_tools/security   := cli
 SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/standby    := backup cli watch
 SIBLINGS_tools/transfer   := cli history watch
+SIBLINGS_tools/usage      := cli history
 SIBLINGS_tools/watch      := cli
 
 # In the wrapper, reading and writing depend on each other: a scan shows the transaction's own writes,

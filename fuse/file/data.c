@@ -23,6 +23,7 @@
 #include "background.h"
 #include "base/check.h"
 #include "base/mem.h"
+#include "base/quota.h"
 #include "client/file_access.h"
 #include "description.h"
 #include "fuse/inode/known.h"
@@ -651,6 +652,18 @@ static int prepare_change(struct data *data, uint64_t size)
     return 0;
 }
 
+/* The nodes would refuse the file at its close, but many programs check only their writes. */
+static bool outgrows_quota(const struct data *data, uint64_t size)
+{
+    const struct inode *inode = data->inode;
+    struct mapping_target target;
+    return size > data_size(data) && !data->is_local &&
+           (data->is_created || (inode->has_meta && size > inode->meta.size)) &&
+           inode_key(&data->mount->inodes, inode, &target) == 0 &&
+           (file_access_exceeded_quotas(data->mount->cairn, target.key, target.key_size) &
+            QUOTA_BYTES_EXCEEDED);
+}
+
 int data_write(struct data *data, struct data_write *write)
 {
     struct buffer *buffer = &data->buffer;
@@ -661,7 +674,9 @@ int data_write(struct data *data, struct data_write *write)
     }
     size_t size = write->size - write->done, done = 0;
     uint64_t offset = is_append ? buffer->size : write->offset + write->done;
-    int error = offset > UINT64_MAX - size ? EFBIG : prepare_change(data, offset + size);
+    int error = offset > UINT64_MAX - size           ? EFBIG
+                : outgrows_quota(data, offset + size) ? EDQUOT
+                                                      : prepare_change(data, offset + size);
     if (error == 0 && is_append && data->blocked_appends + data->append_holds > 0 &&
         !write->is_blocked) {
         return EAGAIN;

@@ -11,7 +11,8 @@
  *     not covered.
  * W4  After a loss, its user's renames, links, symlinks, removals and fsyncs fail with EIO, until an
  *     fsync of a directory above the file has reported it. One failure would not be enough: any
- *     other process could use it up, and `rm -r` goes on after an error.
+ *     other process could use it up, and `rm -r` goes on after an error. The error is EDQUOT instead
+ *     if a quota caused the loss.
  * W5  A directory above a lost file cannot be renamed or synced, until this mount has stored other
  *     contents under the file's name, or until its directory is removed. A removal that came first
  *     has caused the loss, and does not end it: the rest of the new tree still lacks the file.
@@ -55,6 +56,7 @@ struct loss {
     struct inode *holder;    /* a reference to the directory whose removal ends the loss */
     uint64_t serial;
     uid_t user;
+    int error; /* to report: EDQUOT or EIO */
     bool was_empty, is_reported, is_ended;
     char name[];
 };
@@ -102,6 +104,7 @@ static void note_loss(struct data *data, uid_t user, int error)
     loss->serial = ++data->mount->pool.last_serial;
     loss->was_empty = data_size(data) == 0;
     loss->user = user;
+    loss->error = error == EDQUOT ? EDQUOT : EIO;
     memcpy(loss->name, inode->name, size);
     list_append(&self->losses, &loss->link);
     self->loss_count++;
@@ -132,15 +135,16 @@ static void forget_settled(struct mount *mount)
     }
 }
 
-static bool has_unreported(const struct mount *mount, uid_t user)
+/* Returns the error of the user's first loss that has not been reported, or 0. */
+static int find_unreported(const struct mount *mount, uid_t user)
 {
     LIST_FOR(link, &mount->pool.writeback.losses)
     {
         if (!LOSS(link)->is_reported && LOSS(link)->user == user) {
-            return true;
+            return LOSS(link)->error;
         }
     }
-    return false;
+    return 0;
 }
 
 bool writeback_is_incomplete(struct mount *mount, const struct inode *directory)
@@ -162,7 +166,7 @@ int writeback_report(struct mount *mount, const struct inode *directory)
     {
         if (inode_is_within(LOSS(link)->directory, directory)) {
             LOSS(link)->is_reported = true;
-            error = EIO;
+            error = error == EIO ? EIO : LOSS(link)->error;
         }
     }
     forget_settled(mount);
@@ -238,7 +242,7 @@ void writeback_note_mkdir(struct mount *mount, struct inode *directory)
 /* After a loss, programs should see further errors themselves. */
 static bool may_risk(const struct mount *mount, uid_t user)
 {
-    return mount->pool.writeback.loss_count < LOSSES_MAX && !has_unreported(mount, user);
+    return mount->pool.writeback.loss_count < LOSSES_MAX && find_unreported(mount, user) == 0;
 }
 
 bool writeback_covers(const struct mount *mount, const struct inode *directory,
@@ -411,7 +415,8 @@ static void awaited(void *arg, int error)
 static void checked(void *arg, int error)
 {
     struct op *op = arg;
-    awaited(op, has_unreported(op->mount, op->uid) ? EIO : error);
+    int lost = find_unreported(op->mount, op->uid);
+    awaited(op, lost != 0 ? lost : error);
 }
 
 void op_await_writeback(struct op *op, op_step step)
@@ -428,7 +433,7 @@ void op_check_writeback(struct op *op, op_step step)
 {
     struct writeback *self = &op->mount->pool.writeback;
     if (self->store_count == 0) {
-        step(op, has_unreported(op->mount, op->uid) ? EIO : 0);
+        step(op, find_unreported(op->mount, op->uid));
     } else {
         op_wait(op, step, OP_UNTIL_KILLED, cancel, add_wait(self, checked, op));
     }

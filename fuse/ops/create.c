@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <string.h>
 
+#include "client/file_access.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
@@ -125,6 +126,12 @@ static void create_name(struct op *op, int error)
     struct inode *occupant = inode_child(table, name->directory, name->text);
     if (file_is_unstored(occupant)) {
         join_unstored(self, occupant);
+        return;
+    }
+    /* The nodes would refuse the file at its close, whose result a shell does not check. */
+    const struct mapping_target *target = &name->found.target;
+    if (file_access_exceeded_quotas(op->mount->cairn, target->key, target->key_size) != 0) {
+        op_fail(op, EDQUOT);
         return;
     }
     if (self->data == NULL) {

@@ -1,6 +1,7 @@
-/* STATFS: the space and the keys of the whole cluster, whatever prefix is mounted. The figures are
+/* STATFS: the space and the keys of the whole cluster, or those of the path's quota. The figures are
  * reused for a second. It never fails, because tools that walk all mounts would stop: if no node
  * answers in time, it repeats the last figures, or zeroes. */
+#include "base/quota.h"
 #include "client/capacity.h"
 #include "handlers.h"
 
@@ -11,17 +12,47 @@ enum {
     TIMEOUT_MS = 1000,
 };
 
+struct statfs_op {
+    struct op op;
+    bool has_key;
+    struct mapping_target target;
+};
+
+struct room {
+    uint64_t used, free;
+    uint64_t left; /* under the quota that `used` belongs to; QUOTA_NONE if there is none */
+};
+
+/* The quota with the least room is shown. The cluster may have still less. */
+static void limit(struct room *room, uint64_t used, uint64_t max)
+{
+    uint64_t left = max > used ? max - used : 0;
+    if (max != QUOTA_NONE && left <= room->left) {
+        *room = (struct room){ max - left, left < room->free ? left : room->free, left };
+    }
+}
+
 static void reply(struct op *op, int error)
 {
+    const struct statfs_op *self = OP_STATE(struct statfs_op, op);
     const struct client_capacity *capacity = &op->mount->capacity;
+    struct room bytes = { capacity->used_bytes, capacity->free_bytes, QUOTA_NONE };
+    struct room keys = { capacity->keys, capacity->free_bytes / KEY_BYTES, QUOTA_NONE };
+    struct reader quotas = reader_of(buf_span(&op->mount->quotas));
+    for (struct quota quota; self->has_key && quota_next(&quotas, &quota);) {
+        if (span_has_prefix(span_of(self->target.key, self->target.key_size), quota.prefix)) {
+            limit(&bytes, quota.used_bytes, quota.max_bytes);
+            limit(&keys, quota.used_keys, quota.max_keys);
+        }
+    }
     struct statvfs space = {
         .f_bsize = BLOCK_BYTES,
         .f_frsize = BLOCK_BYTES,
-        .f_blocks = (capacity->used_bytes + capacity->free_bytes) / BLOCK_BYTES,
-        .f_bfree = capacity->free_bytes / BLOCK_BYTES,
-        .f_bavail = capacity->free_bytes / BLOCK_BYTES,
-        .f_files = capacity->keys + capacity->free_bytes / KEY_BYTES,
-        .f_ffree = capacity->free_bytes / KEY_BYTES,
+        .f_blocks = (bytes.used + bytes.free) / BLOCK_BYTES,
+        .f_bfree = bytes.free / BLOCK_BYTES,
+        .f_bavail = bytes.free / BLOCK_BYTES,
+        .f_files = keys.used + keys.free,
+        .f_ffree = keys.free,
         .f_namemax = MAPPING_NAME_MAX,
     };
     fuse_reply_statfs(op->request, &space);
@@ -34,6 +65,10 @@ static void fetched(void *arg, const struct client_capacity *capacity)
     if (capacity != NULL) {
         mount->capacity = *capacity;
     }
+    if (capacity != NULL && !capacity->lacks_quotas) {
+        buf_clear(&mount->quotas);
+        buf_append_span(&mount->quotas, capacity->quotas);
+    }
     mount->capacity_until_us = clock_now_us() + REUSE_US;
     mount->is_fetching_capacity = false;
     op_queue_wake(&mount->capacity_waiters);
@@ -41,8 +76,11 @@ static void fetched(void *arg, const struct client_capacity *capacity)
 
 void ops_statfs(fuse_req_t request, fuse_ino_t number)
 {
-    struct op *op = op_start(request, sizeof *op, NULL);
+    struct statfs_op *self = OP_START(struct statfs_op, request, NULL);
+    struct op *op = &self->op;
     struct mount *mount = op->mount;
+    const struct knode *knode = knode_find(mount, number);
+    self->has_key = knode != NULL && inode_key(&mount->inodes, knode->inode, &self->target) == 0;
     if (!mount->is_fetching_capacity && clock_now_us() >= mount->capacity_until_us) {
         mount->is_fetching_capacity =
             client_capacity_fetch(mount->cairn, TIMEOUT_MS, fetched, mount) == 0;

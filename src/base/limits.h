@@ -62,6 +62,10 @@ enum {
     LIMIT_NAME_BYTES = 63,
     /* Settings that greetings distribute (request/settings.h). */
     LIMIT_SETTINGS = 4,
+    /* Quotas in a cluster, and their prefixes together. Their list travels in greetings, and so
+     * stays below 256 KiB. More: ERR_LIMIT. */
+    LIMIT_QUOTAS = 1000,
+    LIMIT_QUOTA_PREFIX_BYTES = 64 << 10,
     /* Indexes in a cluster, how many of them only administrators may create, and those of one other
      * user. Each one adds work to the writes under its prefix. More: ERR_LIMIT. */
     LIMIT_INDEXES = 256,

@@ -128,6 +128,7 @@ enum {
     CAIRN_READ_ONLY = -59, /* the cluster is a standby */
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
+    CAIRN_QUOTA = -63, /* the write would add to a prefix that is over its quota */
     CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */
     CAIRN_UNAUTHENTICATED = -90,
     CAIRN_DENIED = -91,

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "client/client_private.h"
+#include "client/quotas.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 
@@ -15,6 +16,8 @@ struct survey {
     size_t missing;
     double shares, used_bytes, keys; /* sums over the nodes that have answered */
     double free_bytes;
+    bool has_quotas;
+    uint32_t timeout_ms;
 };
 
 static double share_of(const struct topology *topology, uint64_t node_id)
@@ -45,6 +48,7 @@ static void add_node(struct survey *survey, const Cairn__V1__StatusResponse *sta
     double share = share_of(core_topology(survey->core), status->node_id);
     double limit = counter(status, "store_size_bytes"), disk = counter(status, "disk_free_bytes");
     double used = counter(status, "store_used_bytes") + counter(status, "store_overlay_bytes");
+    survey->has_quotas |= counter(status, "quotas") > 0;
     if (share == 0 || limit == 0) {
         return; /* it holds nothing, or is still starting */
     }
@@ -60,6 +64,24 @@ static void add_node(struct survey *survey, const Cairn__V1__StatusResponse *sta
     }
 }
 
+static void finish(struct survey *survey, const struct frame *quotas)
+{
+    struct client_capacity capacity = { .free_bytes = (uint64_t)survey->free_bytes,
+                                        .quotas = quotas ? quotas->payload : span_of(NULL, 0),
+                                        .lacks_quotas = survey->has_quotas && !quotas };
+    if (survey->shares > 0) {
+        capacity.used_bytes = (uint64_t)(survey->used_bytes / survey->shares);
+        capacity.keys = (uint64_t)(survey->keys / survey->shares);
+    }
+    survey->done(survey->arg, survey->shares > 0 ? &capacity : NULL);
+    mem_free(survey);
+}
+
+static void quotas_answered(void *arg, int code, const struct frame *frame)
+{
+    finish(*(struct survey **)arg, frame);
+}
+
 static void answered(void *arg, int code, const struct frame *frame)
 {
     struct survey *survey = arg;
@@ -73,13 +95,11 @@ static void answered(void *arg, int code, const struct frame *frame)
     if (--survey->missing > 0) {
         return;
     }
-    struct client_capacity capacity = { .free_bytes = (uint64_t)survey->free_bytes };
-    if (survey->shares > 0) {
-        capacity.used_bytes = (uint64_t)(survey->used_bytes / survey->shares);
-        capacity.keys = (uint64_t)(survey->keys / survey->shares);
+    if (!survey->has_quotas || code == ERR_CANCELLED || /* the handle is being closed */
+        quotas_ask(survey->core, survey->timeout_ms, quotas_answered,
+                                          span_of((const void *)&survey, sizeof(void *))) != 0) {
+        finish(survey, NULL);
     }
-    survey->done(survey->arg, survey->shares > 0 ? &capacity : NULL);
-    mem_free(survey);
 }
 
 int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capacity_done done,
@@ -90,7 +110,7 @@ int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capac
     if (!survey) {
         return topology ? ERR_NO_MEMORY : ERR_UNAVAILABLE;
     }
-    *survey = (struct survey){ .core = cairn->core, .done = done, .arg = arg };
+    *survey = (struct survey){ .core = cairn->core, .done = done, .arg = arg, .timeout_ms = timeout_ms };
     sockets_touch(cairn->sockets);
     for (size_t i = 0; i < topology->node_count; i++) {
         survey->missing += core_ask(cairn->core, topology->nodes[i].name, VERB_STATUS, answered,

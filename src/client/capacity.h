@@ -3,6 +3,7 @@
 #ifndef CLIENT_CAPACITY_H
 #define CLIENT_CAPACITY_H
 
+#include "base/bytes.h"
 #include "client/cairn.h"
 
 /* All figures count one copy of the data. */
@@ -10,6 +11,9 @@ struct client_capacity {
     uint64_t used_bytes;
     uint64_t free_bytes; /* until the first node is full, by its disk or by --map-bytes */
     uint64_t keys;
+    /* The packed quotas that the user may see (base/quota.h), borrowed for the callback. */
+    struct span quotas;
+    bool lacks_quotas; /* there are some, but they could not be read */
 };
 
 /* `capacity` is NULL if no node answered. */

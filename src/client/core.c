@@ -281,6 +281,7 @@ void core_close(struct core *core)
     slots_fini(&core->calls);
     arena_fini(&core->arena);
     buf_fini(&core->scratch);
+    buf_fini(&core->quota_marks);
     mem_free(core->timers);
     mem_free(core->program);
     mem_free(core->token);

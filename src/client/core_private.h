@@ -612,6 +612,8 @@ struct core {
     char *token, *user; /* shown with the hello; NULL: nothing is */
     bool is_restorer;   /* the same; see client/restorer.h */
     uint64_t heard_epoch; /* of the newest topology that a node has mentioned */
+    struct buf quota_marks; /* from the last renewal of a cache lease; see base/quota.h */
+    uint64_t quota_marks_until_us;
     uint32_t timeout_ms;
     char claim[AUTHOR_CLAIM_BYTES_MAX + 1]; /* of writes that have none of their own */
     char label[AUTHOR_LABEL_BYTES_MAX + 1], host[AUTHOR_HOST_BYTES_MAX + 1]; /* likewise */

@@ -54,6 +54,10 @@ void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, cons
 /* Returns whether the cluster is known to be a standby, which refuses writes. It does not block. */
 bool file_access_is_standby(const struct cairn *cairn);
 
+/* Returns the bits of QUOTA_EXCEEDED (base/quota.h) that apply to the key, as of the last renewal of
+ * a cache lease. It does not block, and returns 0 for a handle without leases. */
+unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size);
+
 /* Writes the id of the handle's cluster in hexadecimal, or "" if no node has answered yet. */
 enum { FILE_ACCESS_CLUSTER_BYTES = 33 };
 void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES]);

@@ -121,6 +121,7 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_validate VERB_none
 #define VERB_watch VERB_none
 #define VERB_users VERB_none
+#define VERB_indexes VERB_none
 #define VERB_raise VERB_none
 #define VERB_history VERB_none
 #define VERB_history_step VERB_none
@@ -130,6 +131,8 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_lookup VERB_none
 #define VERB_row_lock VERB_none
 #define VERB_journal VERB_none
+#define VERB_usage VERB_none
+#define VERB_meter VERB_none
 #define VERB_topology VERB_kv
 #define VERB_status VERB_kv
 #define VERB_node VERB_none

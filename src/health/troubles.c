@@ -270,6 +270,22 @@ static void add_late_schedules(json_t *troubles, const json_t *cluster)
     }
 }
 
+/* --- Quotas */
+
+static void add_quotas(json_t *troubles, const json_t *cluster, const char *counter,
+                       const char *state)
+{
+    long long count = greatest_counter(cluster, counter);
+    if (count > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld %s %s", count, count == 1 ? "quota is" : "quotas are",
+                 state);
+        troubles_add(troubles, NULL, text,
+                     "`cairn quota list` says which, and `cairn du PREFIX` what fills it; delete "
+                     "data, or raise the limit with `cairn quota set`");
+    }
+}
+
 /* --- Backups */
 
 long long troubles_backup_age_ms(const json_t *cluster)
@@ -569,6 +585,8 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     standby_lag_add_troubles(troubles, cluster);
     add_short_rules(troubles, cluster);
     add_late_schedules(troubles, cluster);
+    add_quotas(troubles, cluster, "quotas_exceeded", "exceeded: no new data there");
+    add_quotas(troubles, cluster, "quotas_nearly_full", "at least 90% full");
     add_silent_backups(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {
         add_node(troubles, cluster, member_name(cluster, i), now_s);

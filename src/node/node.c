@@ -598,6 +598,7 @@ static void node_tick(struct env_timer *timer)
         expire_keys(node);
         if (node->ticks % NODE_HISTORY_TICKS == 1) {
             tend_history(node);
+            requests_tend_quotas(&node->requests);
         }
         lease_grace_tick(node);
         rollback_tick(node->recall);

@@ -8,6 +8,7 @@
 
 #include "node/node_private.h"
 #include "query/index_definition.h"
+#include "request/usage/quota_list.h"
 
 enum { CLUSTER_ID_BYTES = 16 };
 
@@ -26,6 +27,27 @@ static int take_indexes(struct node *node, struct span packed, uint64_t version,
     return 0;
 }
 
+static int take_quotas(struct node *node, struct span packed, uint64_t version, struct err *err)
+{
+    struct quota_list *list;
+    int status = quota_list_unpack(packed, &list, err);
+    if (status != 0) {
+        return status;
+    }
+    struct counters *counters = &node->counters;
+    size_t count = list ? list->count : 0, exceeded = list ? list->exceeded_count : 0;
+    if (count != counters->quotas || exceeded != counters->quotas_exceeded) {
+        LOG_INFO(node->logger, "event=quotas count=%zu exceeded=%zu version=%" PRIu64, count,
+                 exceeded, version);
+    }
+    counters->quotas = count;
+    counters->quotas_exceeded = exceeded;
+    counters->quotas_nearly_full = list ? list->nearly_full_count : 0;
+    mem_free(node->requests.quotas);
+    node->requests.quotas = list;
+    return 0;
+}
+
 static const struct {
     uint32_t level; /* from which the key can exist */
     bool is_saved;
@@ -35,6 +57,7 @@ static const struct {
 } kinds[SETTING_KINDS] = {
     [SETTING_USERS] = { LEVEL_USERS, false, node_take_users },
     [SETTING_INDEXES] = { LEVEL_0_3, true, take_indexes },
+    [SETTING_QUOTAS] = { LEVEL_0_3, false, take_quotas },
 };
 
 static void take(struct node *node, enum setting_kind kind, struct span packed, uint64_t version)

@@ -14,6 +14,7 @@
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
+#include "request/usage/meter.h"
 #include "wire/gets_page.h"
 
 enum {
@@ -607,6 +608,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_outcome VERB_NAME_kv
 #define VERB_NAME_journal VERB_NAME_none
 #define VERB_NAME_usage VERB_NAME_none
+#define VERB_NAME_meter VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_validate VERB_NAME_none
@@ -693,6 +695,10 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    meter_free(requests->meter);
+    requests->meter = NULL;
+    mem_free(requests->quotas);
+    requests->quotas = NULL;
     row_locks_free(requests->row_locks);
     requests->row_locks = NULL;
     history_admin_free(requests->history);

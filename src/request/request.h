@@ -147,6 +147,8 @@ struct requests {
     /* Set by the owner (node/node_settings.c), and freed by requests_fini. */
     struct setting settings[SETTING_KINDS];
     struct index_list *indexes; /* query/index_definition.h; NULL if none were ever defined */
+    struct quota_list *quotas;  /* usage/quota_list.h; NULL if there are none */
+    struct meter *meter;        /* usage/meter.h; NULL unless this node measures them */
     /* 0, or the error with which new requests are refused, and its message. The error is
      * ERR_SHUTDOWN or ERR_UNAVAILABLE; with the latter, VERB_STATUS is still answered. */
     int refusal;
@@ -194,6 +196,8 @@ struct history_view {
 /* Trims history, and on the coordinator continues unfinished changes of rules and named snapshots.
  * Call a few times per second. Returns whether it may have read the store. */
 bool requests_tend_history(struct requests *requests, const struct history_view *view);
+/* Starts or stops measuring the usage under quotas (usage/meter.c). Call periodically. */
+void requests_tend_quotas(struct requests *requests);
 /* Pins the replicas for a read snapshot that is being taken. Call in each turn, after the replicas
  * have applied what they can. */
 void requests_pin(struct requests *requests);

@@ -161,7 +161,7 @@ struct request_peer {
     uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
-extern const struct request_verb verb_usage;
+extern const struct request_verb verb_usage, verb_meter;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
 extern const struct request_verb verb_indexes;

@@ -9,6 +9,7 @@ const char *setting_key(enum setting_kind kind)
     static const char *const keys[SETTING_KINDS] = {
         [SETTING_USERS] = "users",
         [SETTING_INDEXES] = "indexes",
+        [SETTING_QUOTAS] = "quotas",
     };
     CHECK(kind < SETTING_KINDS && keys[kind]);
     return keys[kind];

@@ -13,6 +13,7 @@
 enum setting_kind {
     SETTING_USERS,
     SETTING_INDEXES,
+    SETTING_QUOTAS,
     SETTING_KINDS,
 };
 

@@ -33,6 +33,7 @@
 #include "base/check.h"
 #include "request/files/xattr_guard.h"
 #include "request/history/past_read.h"
+#include "request/usage/quota_guard.h"
 #include "request/verb_kv_private.h"
 #include "store/txn/store_range.h"
 
@@ -244,6 +245,15 @@ static bool yields_to_rename(const struct operation *operation)
            request_yields(operation->request, session, operation->key);
 }
 
+static bool exceeds_quota(struct operation *operation, struct replica *replica)
+{
+    operation->text = operation->is_control
+                          ? NULL
+                          : quota_guard_key(operation->request, replica_store(replica),
+                                            operation->key, operation->command);
+    return operation->text != NULL;
+}
+
 /* Stays new when there is no memory, or a transaction, a rename or an overdue cache holds the key. */
 static void start_here(struct operation *operation, struct replica *replica)
 {
@@ -262,6 +272,12 @@ static void start_here(struct operation *operation, struct replica *replica)
     } else if (request_owner(operation->request)->reservations.count > 0 &&
                yields_to_rename(operation)) {
         operation->text = "a directory above the key is being renamed";
+    } else if (request_owner(operation->request)->quotas && exceeds_quota(operation, replica)) {
+        if (quota_guard_is_ready(replica)) {
+            kv_finish(operation, ERR_QUOTA);
+        } else {
+            operation->text = NULL;
+        }
     } else if (own_command(operation)) {
         struct blob *refusal =
             operation->guards_xattrs

@@ -3,6 +3,7 @@
 #include "base/name.h"
 #include "request/history/past_read.h"
 #include "request/files/tickets.h"
+#include "request/usage/quota_guard.h"
 #include "request/verb_kv_private.h"
 #include "store/history/store_history.h"
 
@@ -157,6 +158,11 @@ static void count_operation(struct counters *counters, const struct operation *o
     }
 }
 
+static int status_of(const struct operation *operation)
+{
+    return operation->status == ERR_QUOTA ? quota_error_for(operation->request) : operation->status;
+}
+
 /* What is known beyond the status, if that is of the kind that it explains. */
 static const char *text_of(const struct operation *operation)
 {
@@ -164,7 +170,7 @@ static const char *text_of(const struct operation *operation)
                 (operation->status == ERR_NOT_PRIMARY && operation->request->is_given_up) ||
                 operation->status == ERR_VALUE_TOO_LARGE || operation->status == ERR_UNSUPPORTED ||
                 operation->status == ERR_USAGE || operation->status == ERR_IO ||
-                operation->status == ERR_DENIED;
+                operation->status == ERR_DENIED || operation->status == ERR_QUOTA;
     return fits ? operation->text : NULL;
 }
 
@@ -190,7 +196,7 @@ static void answer_single(struct request *request)
     if (request->verb == VERB_INDEXES) {
         indexes_finish(request, operation);
     }
-    int status = operation->status;
+    int status = status_of(operation);
     if (request->verb == VERB_USERS && operation->has_record) {
         operation->record.value = users_without_secret(operation->record.value);
     }
@@ -201,6 +207,10 @@ static void answer_single(struct request *request)
     Cairn__V1__Hint hint;
     request_make_hint(request, operation->group, &hint);
     bool is_condition = status == ERR_EXISTS || status == ERR_CONDITION_FAILED;
+    if (is_condition && request->verb == VERB_USAGE) { /* see usage/quota_admin.c */
+        request_fail(request, ERR_BUSY, NULL);
+        return;
+    }
     if (status != 0 && !is_condition) {
         Cairn__V1__ErrorInfo info = CAIRN__V1__ERROR_INFO__INIT;
         info.hint = &hint;
@@ -254,7 +264,7 @@ static OperationResult *make_result(const struct operation *operation, struct mu
 {
     OperationResult *out = &room->result;
     cairn__v1__operation_result__init(out);
-    out->status = operation->status;
+    out->status = status_of(operation);
     out->version = operation->result.version;
     out->time = operation->result.time;
     out->existed = operation->result.existed;

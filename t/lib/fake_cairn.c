@@ -786,6 +786,11 @@ int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capac
     return CAIRN_UNSUPPORTED;
 }
 
+unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size)
+{
+    return 0; /* there are no quotas */
+}
+
 const char *client_trouble(struct cairn *cairn)
 {
     return ""; /* there are no connections */

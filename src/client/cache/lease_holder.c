@@ -403,6 +403,17 @@ static void take_groups(struct grantor *grantor, const Cairn__V1__PromiseRespons
     }
 }
 
+/* They are only hints, so they are dropped if there is no memory. */
+static void take_quota_marks(struct core *core, const Cairn__V1__PromiseResponse *response)
+{
+    struct span marks = span_of(response->quota_marks.data, response->quota_marks.len);
+    buf_clear(&core->quota_marks);
+    if (marks.size > 0 && buf_try_reserve(&core->quota_marks, core->gate, marks.size)) {
+        buf_append_span(&core->quota_marks, marks);
+        core->quota_marks_until_us = core->now_us + CACHE_LEASE_TRUSTED_US;
+    }
+}
+
 static int renewal_answered(struct core *core, struct question *question, const struct frame *frame)
 {
     struct grantor *grantor = container_of(question, struct grantor, renewal);
@@ -434,6 +445,7 @@ static int renewal_answered(struct core *core, struct question *question, const 
         note_round_trip(grantor);
     }
     take_groups(grantor, response);
+    take_quota_marks(core, response);
     count_needed(leases);
     if (response->ends || !take_recalls(grantor, response)) {
         hand_back(grantor);

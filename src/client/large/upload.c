@@ -2,8 +2,8 @@
  *
  *   find the partition ──▶ create the key ──▶ send the chunks ──▶ store and read the reference
  *
- * Creating the key first shows a denial before any chunk is sent, and yields the ticket for a
- * linked inode. */
+ * Creating the key first shows a denial or an exceeded quota before any chunk is sent, and yields
+ * the ticket for a linked inode. */
 #include "client/large/upload.h"
 
 #include <inttypes.h>
@@ -11,6 +11,7 @@
 
 #include "base/hash.h"
 #include "base/internal_key.h"
+#include "base/reference.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
 #include "client/large/content.h"
@@ -236,6 +237,17 @@ static void create_key(struct upload *upload)
     } while (topology_locate(topology, upload_key(upload)) != partition && ++tries < KEYS_TRIED);
     struct cairn_request put = request_of(upload, CAIRN_PUT);
     put.condition = CAIRN_IF_ABSENT;
+    struct span final = upload->options.key;
+    uint8_t announcement[8 + LIMIT_KEY_BYTES]; /* base/quota.h */
+    if (!upload->is_inode && final.size <= LIMIT_KEY_BYTES && !internal_key_is_inside(final)) {
+        struct span value = upload->options.value;
+        struct reference reference;
+        bool is_copy = upload->options.is_reference && reference_unpack(value, &reference);
+        put_u64(announcement, is_copy ? reference.size : value.size);
+        memcpy(announcement + 8, final.data, final.size);
+        put.value = announcement;
+        put.value_size = 8 + final.size;
+    }
     upload->may_exist = true;
     submit(upload, &put, on_created);
 }

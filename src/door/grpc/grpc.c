@@ -149,6 +149,7 @@ static enum grpc_status status_of(int code)
         return GRPC_CANCELLED;
     case ERR_DISK_FULL:
     case ERR_STORE_FULL:
+    case ERR_QUOTA:
         return GRPC_RESOURCE_EXHAUSTED;
     case ERR_CORRUPT:
         return GRPC_DATA_LOSS;

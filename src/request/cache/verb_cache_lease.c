@@ -20,6 +20,7 @@
 #include "base/level.h"
 #include "replica/cache_leases.h"
 #include "request/request_private.h"
+#include "request/usage/quota_list.h"
 
 struct renewal {
     struct holder_question question;
@@ -166,6 +167,11 @@ static void renew_answer(struct request *request)
     response.asked = holder->knows_end ? end_number : holder->sent;
     response.settled = holder_settled(cache_leases, holder, false);
     response.spare = count_spare(request);
+    const struct quota_list *quotas = request_owner(request)->quotas;
+    if (quotas) {
+        response.quota_marks =
+            (ProtobufCBinaryData){ quotas->marks.size, (uint8_t *)(uintptr_t)quotas->marks.data };
+    }
     uint8_t groups[CACHE_LEASE_GROUPS_BYTES];
     if (request->renewal->wants_groups && !holder->is_ending) {
         response.groups = list_groups(request, groups);

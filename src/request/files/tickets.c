@@ -36,6 +36,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "base/name.h"
+#include "base/quota.h"
 #include "request/files/lock_change.h"
 #include "wire/secret.h"
 
@@ -365,8 +366,9 @@ static bool is_plain_marker(const struct batch_item *write)
 bool tickets_allow_write(const struct request *request, const struct batch_item *write)
 {
     enum internal_kind kind = internal_key_parse(write->key).kind;
-    if (may_upload(request, write->key)) {
-        return true;
+    if (may_upload(request, write->key)) { /* a quota's refusal would reveal the final key's size */
+        struct span final = quota_announced_key(write);
+        return final.size == 0 || rights_allow(user_of(request), RIGHTS_WRITE, final);
     }
     if (kind == INTERNAL_NONE || !secret_of(request) ||
         (kind != INTERNAL_CONTENT && !is_plain_marker(write))) {

@@ -28,6 +28,9 @@
  * and waits for locks. All patient transactions use the same order, so they cannot deadlock, and
  * one of two conflicting transactions succeeds.
  *
+ * While a quota is exceeded, a transaction that may add to it is first *weighed*: its parts go to
+ * their primaries, which propose nothing and report what the part would add (usage/quota_guard.h).
+ *
  * If this node dies or is too slow, other nodes settle the transaction (verb_txn_settle.c).
  *
  * request.c calls the handlers in verb_txn, verb_stage and verb_outcome for clients
@@ -47,6 +50,7 @@
 #include "request/files/tickets.h"
 #include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"
+#include "request/usage/quota_guard.h"
 #include "store/txn/store_txn_result.h"
 
 enum { SETTLE_TIMEOUT_MS = 3000 };
@@ -738,6 +742,46 @@ static void begin(struct request *request)
     txn_go_on(request);
 }
 
+/* --- Weighing. A refusal is like a denial: the client knows if an earlier attempt is in doubt. */
+
+static void weighed(struct request *request)
+{
+    struct txn *txn = request->txn;
+    const char *text = NULL;
+    int status = 0;
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        status = status ? status : txn->steps[i].result.status;
+        blob_unref(txn->steps[i].command);
+        txn->steps[i].command = NULL;
+        txn->steps[i].state = STEP_IDLE;
+        txn->steps[i].is_applied = txn->steps[i].maybe_applied = txn->steps[i].is_blocked = false;
+    }
+    status = status ? status : quota_weights_judge(request, txn->weights, &text);
+    txn->weights = NULL;
+    if (status == 0) {
+        begin(request);
+        return;
+    }
+    txn_discard_if_full(request, status);
+    request_fail(request, status == ERR_QUOTA ? quota_error_for(request) : status, text);
+}
+
+static void weigh(struct request *request)
+{
+    struct txn *txn = request->txn;
+    txn->weights = quota_weights_new(request);
+    if (!txn->weights) {
+        request_fail(request, ERR_NO_MEMORY, NULL);
+        return;
+    }
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        struct blob *part = i == 0 && txn->is_staged ? txn->own : txn->prepares[i];
+        txn_step_begin(request, &txn->steps[i], blob_ref(part));
+    }
+    txn->next = weighed;
+    txn_go_on(request);
+}
+
 static void txn_start(struct request *request, const struct frame *frame)
 {
     if (!is_known_to_all(request)) {
@@ -774,7 +818,11 @@ static void txn_start(struct request *request, const struct frame *frame)
         return;
     }
     request->host->counters->txns++;
-    begin(request);
+    if (request_owner(request)->quotas && quota_guard_concerns(request, batch)) {
+        weigh(request);
+    } else {
+        begin(request);
+    }
 }
 
 /* Without a route to its home partition this node cannot decide the transaction. The client repeats

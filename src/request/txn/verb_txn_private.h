@@ -69,6 +69,8 @@ struct txn {
     struct blob *own;       /* staged transactions only: home's prepare, which is sent last */
     bool is_staged;         /* home is prepared and settled like the others */
     struct txn_id pieces; /* under which they are staged; number 0: there are none */
+    /* While this is set, steps are weighed and not proposed (usage/quota_guard.h). */
+    struct quota_weights *weights;
     /* The first failure, which is reported to the client. */
     int status;
     uint32_t failed, failed_group;

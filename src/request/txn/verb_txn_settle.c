@@ -72,7 +72,8 @@ static void ask_home(struct requests *requests, struct replica *replica,
 void txn_discard_if_full(struct request *request, int status)
 {
     const struct txn_id *pieces = &request->txn->pieces;
-    if (pieces->number == 0 || (status != ERR_STORE_FULL && status != ERR_DISK_FULL)) {
+    if (pieces->number == 0 ||
+        (status != ERR_STORE_FULL && status != ERR_DISK_FULL && status != ERR_QUOTA)) {
         return;
     }
     const struct topology *topology = request->host->groups->topology;

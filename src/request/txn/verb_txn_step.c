@@ -35,6 +35,7 @@
 #include "proto/peer.pb-c.h"
 #include "request/files/xattr_guard.h"
 #include "request/txn/verb_txn_private.h"
+#include "request/usage/quota_guard.h"
 #include "store/txn/store_range.h"
 #include "store/txn/txn_cost.h"
 
@@ -457,6 +458,7 @@ static bool forward(struct txn_step *step, struct peer_link *link)
     message.group = step->group;
     message.is_patient = step->is_patient;
     message.guards_xattrs = request->txn->guards_xattrs;
+    message.weighs_for = request->txn->weights ? request->txn->weights->version : 0;
     struct forward *made =
         request_forward(request, link, step->group, VERB_STEP, &message.base, &piece, 1);
     if (!made) {
@@ -468,12 +470,34 @@ static bool forward(struct txn_step *step, struct peer_link *link)
     return true;
 }
 
+static void weigh(struct txn_step *step, struct replica *replica)
+{
+    struct request *request = step->request;
+    if (!quota_guard_is_ready(replica)) {
+        request_park(request);
+        return;
+    }
+    struct command command = command_of(step);
+    int status =
+        quota_weights_add_part(request, request->txn->weights, replica_store(replica), &command);
+    step->is_blocked = status == ERR_LOCKED;
+    if (step->is_blocked) {
+        request_park(request);
+    } else {
+        finish(step, status == 0, &(struct store_result){ .status = status });
+    }
+}
+
 static void send(struct txn_step *step)
 {
     struct request *request = step->request;
     struct replica *replica = groups_find(request->host->groups, step->group);
     int status;
     bool is_primary = replica && replica_is_primary(replica);
+    if (is_primary && request->txn->weights) {
+        weigh(step, replica);
+        return;
+    }
     uint64_t cost = is_primary ? cost_of(step, replica) : 0;
     if ((is_primary && env_now_us(request->host->env) < step->retry_us) ||
         (cost > 0 && request_owner(request)->proposed_cost >= TXN_COST_TURN)) {
@@ -548,6 +572,10 @@ void txn_answered(struct forward *forward, const struct frame *frame)
     if (frame->status == 0 && !answer) { /* treat an unreadable answer as lost */
         txn_lost(forward);
         return;
+    }
+    if (answer && request->txn->weights) {
+        quota_weights_add_packed(request->txn->weights,
+                                 span_of(answer->weights.data, answer->weights.len));
     }
     if (answer) {
         txn_note_commit(request, span_of(answer->commit.data, answer->commit.len));
@@ -630,6 +658,13 @@ static void step_done(struct request *request)
     response.version = step->result.version;
     response.time = step->result.time;
     response.commit = (ProtobufCBinaryData){ request->txn->commit_size, request->txn->commit };
+    if (request->txn->weights) {
+        response.weights = quota_weights_pack(request, request->txn->weights);
+        if (!response.weights.data) {
+            request_fail(request, ERR_NO_MEMORY, NULL);
+            return;
+        }
+    }
     request_answer(request, 0, 0, &response.base, NULL, 0);
 }
 
@@ -650,6 +685,13 @@ static void step_start(struct request *request, const struct frame *frame)
     if (command_unpack(frame->payload, &command, &err) != 0 || command.type < COMMAND_TXN) {
         request_fail(request, ERR_BAD_REQUEST, "the payload is not a valid transaction command");
         return;
+    }
+    if (message->weighs_for != 0) {
+        request->txn->weights = quota_weights_new(request);
+        if (!request->txn->weights || request->txn->weights->version != message->weighs_for) {
+            request_fail(request, request->txn->weights ? ERR_BUSY : ERR_NO_MEMORY, NULL);
+            return;
+        }
     }
     struct blob *copy =
         blob_try_new(env_gate(request->host->env, MEM_REQUEST), frame->payload.size);

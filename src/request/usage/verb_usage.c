@@ -3,9 +3,13 @@
  * The partition's primary answers after a linearizable read, once the transactions that were
  * prepared before it have been settled. Other nodes forward the request with the user's name. The
  * pages are not part of a snapshot, and nodes keep nothing between them, so any primary can
- * continue. */
+ * continue.
+ *
+ * A request about quotas takes the same way to the primary of the control group, where
+ * quota_admin.c serves it. */
 #include "base/level.h"
 #include "request/usage/key_walk.h"
+#include "request/usage/quota_admin.h"
 #include "request/usage/usage_rows.h"
 
 struct usage_reading {
@@ -27,6 +31,10 @@ static void answer_page(struct request *request, struct store_replica *store)
         asked->user[0] && rights ? rights_find_name(rights, asked->user) : NULL;
     if (asked->user[0] && !user) { /* the two nodes have different lists */
         request_fail(request, ERR_BUSY, "this node does not know the user yet");
+        return;
+    }
+    if (asked->quota) {
+        quota_admin_serve(request, asked, user, store);
         return;
     }
     Cairn__V1__UsageResponse response = CAIRN__V1__USAGE_RESPONSE__INIT;
@@ -104,7 +112,7 @@ static int name_user(struct request *request, Cairn__V1__UsageRequest *asked)
     const struct rights_user *user =
         request_is_by_admin(request) ? NULL : request->origin->principal->user;
     struct span prefix = span_of(asked->prefix.data, asked->prefix.len);
-    if (user && !rights_list_some(user, prefix)) {
+    if (user && !asked->quota && !rights_list_some(user, prefix)) {
         return request_deny(request, "list", prefix);
     }
     size_t size = user ? strlen(user->name) : 0;
@@ -121,19 +129,24 @@ static void usage_start(struct request *request, const struct frame *frame)
     Cairn__V1__UsageRequest *asked =
         message_unpack(&cairn__v1__usage_request__descriptor, &request->allocator, frame->message);
     struct usage_reading *reading = request_try_alloc(request, sizeof *reading);
-    if (!asked || !reading || asked->partition == 0 ||
+    if (!asked || !reading || (asked->partition == 0) != (asked->quota != NULL) ||
         asked->partition >= topology->partition_count || asked->from.len > LIMIT_KEY_BYTES ||
         (unsigned)asked->phase >= CAIRN__V1__USAGE_REQUEST__PHASE__DONE) {
         request_fail_unpack(request);
         return;
     }
     if (topology->feature_level < LEVEL_0_3) {
-        request_fail(request, ERR_UNSUPPORTED, "`cairn du` needs Cairn 0.3.0 on all nodes");
+        request_fail(request, ERR_UNSUPPORTED, "usage and quotas need Cairn 0.3.0 on all nodes");
         return;
     }
     int status = asked->prefix.len > LIMIT_KEY_BYTES ? ERR_KEY_TOO_LONG : name_user(request, asked);
     if (status != 0) {
         request_fail(request, status, status == ERR_DENIED ? denied_text : NULL);
+        return;
+    }
+    struct err err;
+    if (asked->quota && quota_admin_admit(request, asked, &err) != 0) {
+        request_fail(request, err.code, err.text[0] ? err.text : NULL);
         return;
     }
     reading->request = request;

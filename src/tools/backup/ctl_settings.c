@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "client/history/schedules.h"
+#include "client/quotas.h"
 #include "tools/history/ctl_past.h"
 
 struct settings_kind {
@@ -153,12 +154,40 @@ static int create_schedule(struct cairn *cairn, const json_t *setting)
     return status;
 }
 
+/* --- Quotas. A limit of -1 is QUOTA_NONE. */
+
+static int list_quotas(struct cairn *cairn, json_t *settings)
+{
+    struct buf list = { 0 };
+    int status = quotas_read(cairn, &list);
+    struct reader reader = reader_of(buf_span(&list));
+    for (struct quota quota; quota_next(&reader, &quota);) {
+        json_array_append_new(settings, json_pack("{s:o, s:I, s:I}", "prefix",
+                                                  text_of(quota.prefix.data, quota.prefix.size),
+                                                  "max_bytes", (json_int_t)quota.max_bytes,
+                                                  "max_keys", (json_int_t)quota.max_keys));
+    }
+    buf_fini(&list);
+    return status;
+}
+
+static int create_quota(struct cairn *cairn, const json_t *setting)
+{
+    size_t size;
+    char *prefix = bytes_of(json_object_get(setting, "prefix"), &size);
+    uint64_t max_bytes = number_of(setting, "max_bytes"), max_keys = number_of(setting, "max_keys");
+    int status = quotas_set(cairn, span_of(prefix, size), &max_bytes, &max_keys);
+    mem_free(prefix);
+    return status;
+}
+
 /* --- All kinds */
 
 static const struct settings_kind kinds[] = {
     { "history_rules", "history rule", "prefix", SETTINGS_BEFORE_KEYS, list_rules, create_rule },
     { "snapshot_schedules", "snapshot schedule", "name", SETTINGS_AFTER_KEYS, list_schedules,
       create_schedule },
+    { "quotas", "quota", "prefix", SETTINGS_AFTER_KEYS, list_quotas, create_quota },
 };
 
 enum { KIND_COUNT = sizeof kinds / sizeof *kinds };

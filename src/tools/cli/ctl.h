@@ -290,6 +290,9 @@ int ctl_user_grant(struct ctl *ctl);
 int ctl_user_revoke(struct ctl *ctl);
 int ctl_user_token(struct ctl *ctl);
 int ctl_user_remove(struct ctl *ctl);
+int ctl_quota_set(struct ctl *ctl);
+int ctl_quota_list(struct ctl *ctl);
+int ctl_quota_remove(struct ctl *ctl);
 int ctl_help(struct ctl *ctl);
 int ctl_version(struct ctl *ctl);
 

@@ -1298,6 +1298,45 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn cert list" },
     },
     {
+        .name = "quota set",
+        .group = group_security,
+        .summary = "limit the bytes or keys under a prefix",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_quota_set,
+        .options = {
+            { "bytes", 0, "SIZE", "limit on the size of all values, or none (default: unchanged)" },
+            { "keys", 0, "N", "limit on the number of keys, or none (default: unchanged)" },
+        },
+        .details =
+            "Creates or changes a quota. While a limit is exceeded, writes that would add to the "
+            "prefix fail with ERR_QUOTA; reads, deletes and renames within the prefix work. The "
+            "nodes measure the usage about once a second, so a fast writer can overshoot. History "
+            "and replaced values do not count. Only an administrator may change quotas.",
+        .examples = { "cairn quota set home/ann/ --bytes 10GiB --keys 1000000",
+                      "cairn quota set home/ann/ --keys none" },
+    },
+    {
+        .name = "quota list",
+        .group = group_security,
+        .summary = "list the quotas and their usage",
+        .arguments = "",
+        .run = ctl_quota_list,
+        .details = "Users other than administrators see the quotas that apply to their keys.",
+        .examples = { "cairn quota list" },
+    },
+    {
+        .name = "quota remove",
+        .group = group_security,
+        .summary = "remove a quota",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_quota_remove,
+        .examples = { "cairn quota remove home/ann/" },
+    },
+    {
         .name = "user add",
         .group = group_security,
         .summary = "create a user and print the user's token",

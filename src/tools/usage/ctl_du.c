@@ -184,13 +184,12 @@ static void print_json(const struct ctl *ctl, struct directory *const *rows, siz
     for (size_t i = 0; i < count; i++) {
         json_t *object = json_object();
         ctl_json_bytes(object, "prefix", rows[i]->name, rows[i]->size);
-        json_object_update_new(object,
-                               json_pack("{s:I, s:I, s:I, s:I, s:I}", "keys",
-                                         (json_int_t)rows[i]->keys, "bytes",
-                                         (json_int_t)rows[i]->bytes, "history_bytes",
-                                         (json_int_t)rows[i]->history_bytes, "replaced_bytes",
-                                         (json_int_t)rows[i]->replaced_bytes, "total_bytes",
-                                         (json_int_t)total_of(rows[i])));
+        json_object_update_new(
+            object, json_pack("{s:I, s:I, s:I, s:I, s:I}", "keys", (json_int_t)rows[i]->keys,
+                              "bytes", (json_int_t)rows[i]->bytes, "history_bytes",
+                              (json_int_t)rows[i]->history_bytes, "replaced_bytes",
+                              (json_int_t)rows[i]->replaced_bytes, "total_bytes",
+                              (json_int_t)total_of(rows[i])));
         past_json_add(ctl, object, &printed);
     }
     past_json_end(ctl, printed);
@@ -228,7 +227,8 @@ int ctl_du(struct ctl *ctl)
         return CTL_USAGE_EXIT;
     }
     if (tally.prefix.size > CAIRN_KEY_BYTES_MAX) {
-        return ctl_fail(ERR_KEY_TOO_LONG, "the prefix is longer than %d bytes", CAIRN_KEY_BYTES_MAX);
+        return ctl_fail(ERR_KEY_TOO_LONG, "the prefix is longer than %d bytes",
+                        CAIRN_KEY_BYTES_MAX);
     }
     struct usage_options options = {
         .prefix = tally.prefix,

@@ -1,0 +1,136 @@
+/* Quotas: limits on the keys with one prefix (docs/internals/quotas.md). A packed list has its
+ * quotas in the order of their prefixes, each with this layout:
+ *
+ *   offset size field
+ *        0    8 limit on bytes; QUOTA_NONE if there is none
+ *        8    8 limit on keys; the same
+ *       16    8 bytes in use
+ *       24    8 keys in use
+ *       32    1 1 if all partitions have been measured, else 0
+ *       33    1 number of linked inodes
+ *       34    2 size of the prefix
+ *       36    … the inodes' numbers, 8 bytes each and ascending; the prefix
+ *
+ * Nothing here allocates, except that quota_pack extends the caller's buffer. */
+#ifndef BASE_QUOTA_H
+#define BASE_QUOTA_H
+
+#include "base/batch.h"
+#include "base/check.h"
+#include "base/hash.h"
+#include "base/internal_key.h"
+#include "base/limits.h"
+
+#define QUOTA_NONE UINT64_MAX
+
+enum { QUOTA_HEAD_BYTES = 36, QUOTA_INODES_MAX = 16 };
+
+struct quota {
+    struct span prefix;
+    uint64_t max_bytes, max_keys;
+    uint64_t used_bytes, used_keys; /* lower bounds, unless is_measured */
+    bool is_measured;
+    /* While the limit on bytes is exceeded: the linked inodes that have a name with the prefix and
+     * were changed last. They may not grow either. */
+    struct span inodes;
+};
+
+enum quota_state {
+    QUOTA_BYTES_EXCEEDED = 1,
+    QUOTA_KEYS_EXCEEDED = 2,
+    QUOTA_EXCEEDED = QUOTA_BYTES_EXCEEDED | QUOTA_KEYS_EXCEEDED,
+    QUOTA_NEARLY_FULL = 4, /* 90% of a limit are in use, and none is exceeded */
+};
+
+static inline bool quota_is_nearly_full(uint64_t used, uint64_t max)
+{
+    return max != QUOTA_NONE && used > 0 && used >= max - max / 10;
+}
+
+/* Returns bits of enum quota_state. */
+static inline unsigned quota_state(const struct quota *quota)
+{
+    unsigned state = (quota->used_bytes > quota->max_bytes ? QUOTA_BYTES_EXCEEDED : 0) |
+                     (quota->used_keys > quota->max_keys ? QUOTA_KEYS_EXCEEDED : 0);
+    bool is_near = quota_is_nearly_full(quota->used_bytes, quota->max_bytes) ||
+                   quota_is_nearly_full(quota->used_keys, quota->max_keys);
+    return state == 0 && is_near ? QUOTA_NEARLY_FULL : state;
+}
+
+/* Appends the quota. Returns false if out of memory. */
+static inline bool quota_pack(const struct quota *quota, struct mem_gate *gate, struct buf *out)
+{
+    CHECK(quota->prefix.size <= LIMIT_KEY_BYTES && quota->inodes.size / 8 <= QUOTA_INODES_MAX);
+    if (!buf_try_reserve(out, gate, QUOTA_HEAD_BYTES + quota->inodes.size + quota->prefix.size)) {
+        return false;
+    }
+    uint8_t *head = buf_extend(out, QUOTA_HEAD_BYTES);
+    put_u64(head, quota->max_bytes);
+    put_u64(head + 8, quota->max_keys);
+    put_u64(head + 16, quota->used_bytes);
+    put_u64(head + 24, quota->used_keys);
+    head[32] = quota->is_measured;
+    head[33] = (uint8_t)(quota->inodes.size / 8);
+    put_u16(head + 34, (uint16_t)quota->prefix.size);
+    buf_append_span(out, quota->inodes);
+    buf_append_span(out, quota->prefix);
+    return true;
+}
+
+/* Unpacks the next quota, which borrows from the list. Returns false at the end, and with
+ * list->bad if the list is malformed. */
+static inline bool quota_next(struct reader *list, struct quota *out)
+{
+    if (list->left == 0) {
+        return false;
+    }
+    out->max_bytes = reader_u64(list);
+    out->max_keys = reader_u64(list);
+    out->used_bytes = reader_u64(list);
+    out->used_keys = reader_u64(list);
+    out->is_measured = reader_u8(list) != 0;
+    size_t inode_count = reader_u8(list), prefix_size = reader_u16(list);
+    out->inodes = reader_span(list, 8 * inode_count);
+    out->prefix = reader_span(list, prefix_size);
+    list->bad = list->bad || inode_count > QUOTA_INODES_MAX || prefix_size > LIMIT_KEY_BYTES;
+    return !list->bad;
+}
+
+/* A large value for a transaction is first stored under a temporary key (client/large/upload.h).
+ * The put that creates this key may *announce* the value, so that a quota can refuse it before its
+ * chunks are sent: its own value is then the size (8 bytes) and the final key. Returns that key, or
+ * an empty span if the write announces nothing. */
+static inline struct span quota_announced_key(const struct batch_item *write)
+{
+    struct span value = write->value;
+    bool announces = write->condition == BATCH_IF_ABSENT && write->attributes.form == FORM_INLINE &&
+                     value.size > 8 && value.size <= 8 + LIMIT_KEY_BYTES &&
+                     span_has_prefix(write->key, span_of_string(INTERNAL_UPLOAD));
+    return announces ? span_of(value.data + 8, value.size - 8) : span_of(NULL, 0);
+}
+
+/* *Marks* tell a mount which quotas are exceeded, without naming other users' prefixes. Each has
+ * the bits of QUOTA_EXCEEDED (1 byte), and the prefix's size (2) and hash (8). */
+enum { QUOTA_MARK_BYTES = 11 };
+static inline void quota_pack_mark(const struct quota *quota, uint8_t out[QUOTA_MARK_BYTES])
+{
+    out[0] = quota_state(quota) & QUOTA_EXCEEDED;
+    put_u16(out + 1, (uint16_t)quota->prefix.size);
+    put_u64(out + 3, hash_key(0, quota->prefix));
+}
+
+/* Returns the bits of QUOTA_EXCEEDED that apply to the key. */
+static inline unsigned quota_marks_find(struct span marks, struct span key)
+{
+    unsigned state = 0;
+    for (size_t at = 0; at + QUOTA_MARK_BYTES <= marks.size; at += QUOTA_MARK_BYTES) {
+        size_t size = get_u16(marks.data + at + 1);
+        if (size <= key.size &&
+            get_u64(marks.data + at + 3) == hash_key(0, span_of(key.data, size))) {
+            state |= marks.data[at];
+        }
+    }
+    return state & QUOTA_EXCEEDED;
+}
+
+#endif

@@ -1,0 +1,16 @@
+/* The meter measures the usage under each quota, on the primary of the control group. When a quota
+ * changes its state, the meter stores the list with the new figures, and all nodes receive it.
+ * requests_tend_quotas (request.h) starts and stops it. */
+#ifndef REQUEST_METER_H
+#define REQUEST_METER_H
+
+#include "request/request.h"
+#include "request/usage/quota_list.h"
+
+/* Returns a quota of the node's list with the newest figures that this node has. The result borrows
+ * from the list and the meter for this turn. */
+struct quota meter_read(const struct requests *requests, size_t index);
+
+void meter_free(struct meter *meter); /* NULL allowed */
+
+#endif

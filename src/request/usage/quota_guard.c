@@ -1,0 +1,343 @@
+/* See quota_guard.h. Packed weights are one byte for is_doomed, and then for each quota that is
+ * changed its index (4 bytes), keys (8) and bytes (8). */
+#include "request/usage/quota_guard.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/units.h"
+#include "request/usage/quota_list.h"
+#include "store/txn/txn_table.h"
+
+enum { PACKED_WEIGHT_BYTES = 20, TEXT_BYTES = ACCESS_TEXT_BYTES + 160 };
+
+/* --- The quotas of a key */
+
+static bool has_inode(const struct quota_item *item, uint64_t number)
+{
+    for (size_t at = 0; at < item->quota.inodes.size; at += 8) {
+        if (get_u64(item->quota.inodes.data + at) == number) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_inode(struct span key)
+{
+    return key.size == sizeof INTERNAL_LINKS - 1 + 16 &&
+           internal_key_parse(key).kind == INTERNAL_CONTENT;
+}
+
+/* Returns the key's next quota, or its first if `last` is NULL; NULL at the end. */
+static const struct quota_item *next_quota(const struct quota_list *list, struct span key,
+                                           const struct quota_item *last)
+{
+    if (!is_inode(key)) {
+        return last ? last->parent : quota_list_find(list, key);
+    }
+    uint64_t number = internal_key_parse(key).number;
+    const struct quota_item *end = list->items + (list->exceeded_count > 0 ? list->count : 0);
+    for (const struct quota_item *item = last ? last + 1 : list->items; item < end; item++) {
+        if (has_inode(item, number)) {
+            return item;
+        }
+    }
+    return NULL;
+}
+
+static bool is_under_exceeded(const struct quota_list *list, struct span key)
+{
+    const struct quota_item *item = NULL;
+    do {
+        item = next_quota(list, key, item);
+    } while (item && !(item->state & QUOTA_EXCEEDED));
+    return item != NULL;
+}
+
+/* --- Weighing one write */
+
+static bool is_doomed(const struct batch_item *write, const struct record *old)
+{
+    uint64_t version = write->version & ~NAME_VERSION;
+    if (!old) {
+        return write->condition != BATCH_ALWAYS && write->condition != BATCH_IF_ABSENT;
+    }
+    if (attributes_are_name(&old->attributes) && !batch_addresses_link(write)) {
+        return true; /* the client repeats it on the linked inode */
+    }
+    bool names_version = write->condition == BATCH_IF_VERSION ||
+                         (write->condition == BATCH_IF_VALUE && version != 0);
+    return write->condition == BATCH_IF_ABSENT || (names_version && version != old->version);
+}
+
+/* Weighs a put or a delete. `size` is that of the new value, or of what is appended. Returns false
+ * if the write will fail. An unreadable record is reported when the write is applied. */
+static bool weigh(struct store_replica *store, const struct batch_item *write, uint64_t size,
+                  bool is_append, struct quota_weight *out)
+{
+    struct record old;
+    struct err err;
+    int status = store_get(store, write->key, &old, &err);
+    if ((status != 0 && status != ERR_NOT_FOUND) || is_doomed(write, status == 0 ? &old : NULL)) {
+        return false;
+    }
+    out->keys = is_inode(write->key) ? 0 : (write->kind == BATCH_PUT) - (status == 0);
+    out->bytes = (int64_t)(size - (status == 0 && !is_append ? record_size(&old) : 0));
+    return true;
+}
+
+static uint64_t size_of(const struct batch_item *write)
+{
+    return record_size(&(struct record){ .attributes = write->attributes, .value = write->value });
+}
+
+static bool is_marker(const struct batch_item *write)
+{
+    return write->kind == BATCH_PUT && write->value.size == 0 &&
+           (write->attributes.mask & ATTRIBUTE_FLAGS) &&
+           (write->attributes.flags & RECORD_DIRECTORY);
+}
+
+/* An empty key counts against the limit on bytes too, so that a mount refuses a new file when it is
+ * created, and so that such keys cannot fill the store. */
+static bool is_refused(const struct quota_item *item, struct quota_weight weight)
+{
+    return ((item->state & QUOTA_KEYS_EXCEEDED) && weight.keys > 0) ||
+           ((item->state & QUOTA_BYTES_EXCEEDED) &&
+            (weight.bytes > 0 || (weight.bytes == 0 && weight.keys > 0)));
+}
+
+/* Counts a refusal, and returns its text. */
+static const char *refuse(struct request *request, const struct quota_item *item)
+{
+    const struct quota *quota = &item->quota;
+    char *text = request_try_alloc(request, TEXT_BYTES);
+    char prefix[ACCESS_TEXT_BYTES], limit[32];
+    request->host->counters->quota_refusals++;
+    if (!text) {
+        return "see `cairn quota list`";
+    }
+    if ((item->state & QUOTA_EXCEEDED) == QUOTA_KEYS_EXCEEDED) {
+        snprintf(limit, sizeof limit, "%" PRIu64 " keys", quota->max_keys);
+    } else {
+        units_format_bytes(quota->max_bytes, limit);
+    }
+    snprintf(text, TEXT_BYTES, "the quota of \"%s\" is %s; delete data, or have the quota raised",
+             access_escape_quoted(quota->prefix, prefix), limit);
+    return text;
+}
+
+/* --- One key */
+
+/* A value that alone is larger than a quota is refused at once, without waiting for the meter. */
+static const char *judge_put(struct request *request, struct store_replica *store,
+                             const struct batch_item *write, uint64_t size, bool is_append)
+{
+    const struct quota_list *list = request_owner(request)->quotas;
+    for (const struct quota_item *item = NULL; (item = next_quota(list, write->key, item));) {
+        bool is_too_large = size > item->quota.max_bytes;
+        struct quota_weight weight;
+        if ((is_too_large || (item->state & QUOTA_EXCEEDED)) &&
+            weigh(store, write, size, is_append, &weight) &&
+            (is_refused(item, weight) || (is_too_large && weight.bytes > 0))) {
+            return refuse(request, item);
+        }
+    }
+    return NULL;
+}
+
+/* Unpacking verifies the checksum. This spares that for writes that no quota can refuse. */
+static bool may_refuse(const struct quota_list *list, struct span key, const struct blob *packed)
+{
+    uint8_t type = packed->data[0];
+    return (type == COMMAND_PUT || type == COMMAND_UPLOAD) &&
+           (next_quota(list, key, NULL) || span_has_prefix(key, span_of_string(INTERNAL_UPLOAD)));
+}
+
+const char *quota_guard_key(struct request *request, struct store_replica *store, struct span key,
+                            const struct blob *packed)
+{
+    struct command command;
+    struct err err;
+    if (!may_refuse(request_owner(request)->quotas, key, packed) ||
+        request_is_on_standby(request)) {
+        return NULL;
+    }
+    int status = command_unpack_blob(packed, &command, &err);
+    CHECK(status == 0);
+    bool is_append = command.condition == CONDITION_APPEND;
+    struct batch_item write = { .kind = BATCH_PUT,
+                                .condition = is_append ? BATCH_IF_VERSION : command.condition,
+                                .version = command.condition_version,
+                                .attributes = command.attributes,
+                                .key = command.key,
+                                .value = command.value };
+    if (command.type == COMMAND_UPLOAD) {
+        bool gives_up = get_u32(command.value.data + UPLOAD_BYTES - 4) == 0;
+        uint64_t size = get_u64(command.value.data + REFERENCE_UPLOAD_BYTES + 4);
+        return gives_up ? NULL : judge_put(request, store, &write, size, false);
+    }
+    struct batch_item final = { .kind = BATCH_PUT, .key = quota_announced_key(&write) };
+    if (final.key.size > 0) { /* the client has put both keys into one partition */
+        return judge_put(request, store, &final, get_u64(command.value.data), false);
+    }
+    bool is_free = is_marker(&write) && !(write.attributes.mask & ATTRIBUTE_MODE); /* Q2 */
+    return is_free ? NULL : judge_put(request, store, &write, size_of(&write), is_append);
+}
+
+/* --- Transactions */
+
+bool quota_guard_concerns(const struct request *request, struct span items)
+{
+    const struct quota_list *list = request_owner(request)->quotas;
+    struct batch_item item;
+    bool concerns = items.size == 0;
+    if (list->exceeded_count == 0 || request_is_on_standby(request)) {
+        return false;
+    }
+    while (!concerns && batch_next(&items, &item)) {
+        concerns = item.kind == BATCH_PUT && is_under_exceeded(list, item.key);
+    }
+    return concerns;
+}
+
+static uint64_t list_version(const struct request *request)
+{
+    return request_owner(request)->settings[SETTING_QUOTAS].version;
+}
+
+struct quota_weights *quota_weights_new(struct request *request)
+{
+    const struct quota_list *list = request_owner(request)->quotas;
+    size_t count = list ? list->count : 0;
+    struct quota_weights *weights =
+        request_try_alloc(request, sizeof *weights + count * sizeof *weights->items);
+    if (weights) {
+        weights->version = list_version(request);
+        weights->count = count;
+    }
+    return weights;
+}
+
+struct weighing {
+    const struct quota_list *list;
+    struct store_replica *store;
+    struct quota_weights *weights;
+};
+
+static bool is_weighed(const struct weighing *weighing, const struct batch_item *item)
+{
+    return (item->kind == BATCH_PUT || item->kind == BATCH_DELETE) &&
+           is_under_exceeded(weighing->list, item->key);
+}
+
+static bool is_locked(void *ctx, const struct batch_item *item)
+{
+    const struct weighing *weighing = ctx;
+    return is_weighed(weighing, item) &&
+           store_is_locked(weighing->store, item->key, false, UINT64_MAX);
+}
+
+/* The sums wrap around if a client names absurd sizes. */
+static void add_weight(struct quota_weight *sum, uint64_t keys, uint64_t bytes)
+{
+    sum->keys = (int64_t)((uint64_t)sum->keys + keys);
+    sum->bytes = (int64_t)((uint64_t)sum->bytes + bytes);
+}
+
+/* Returns true, which ends the walk, if the item is doomed. */
+static bool add_item(void *ctx, const struct batch_item *item)
+{
+    const struct weighing *weighing = ctx;
+    struct quota_weight weight;
+    if (!is_weighed(weighing, item)) {
+        return false;
+    }
+    if (!weigh(weighing->store, item, size_of(item), false, &weight)) {
+        return true;
+    }
+    weight.keys = is_marker(item) ? 0 : weight.keys; /* Q2 */
+    for (const struct quota_item *at = NULL; (at = next_quota(weighing->list, item->key, at));) {
+        add_weight(&weighing->weights->items[at - weighing->list->items], (uint64_t)weight.keys,
+                   (uint64_t)weight.bytes);
+    }
+    return false;
+}
+
+/* They are gone if the transaction has ended or is too late. Its sum would be wrong without them. */
+static bool lacks_pieces(struct store_replica *store, const struct command *command)
+{
+    struct txn_part part;
+    if (!txn_part_unpack(command->value, &part) || !part.is_staged || part.pieces == 0) {
+        return false;
+    }
+    const struct txn_staged *staged = txn_table_find_staged(
+        store_replica_txns(store), &(struct txn_id){ command->session, part.staged });
+    return !staged || staged->pieces < part.pieces;
+}
+
+int quota_weights_add_part(struct request *request, struct quota_weights *weights,
+                           struct store_replica *store, const struct command *part)
+{
+    struct weighing weighing = { request_owner(request)->quotas, store, weights };
+    if (weights->version != list_version(request) || !weighing.list) {
+        return ERR_BUSY;
+    }
+    CHECK(weights->count == weighing.list->count);
+    if (store_has_txns(store) && store_txn_find_item(store, part, is_locked, &weighing)) {
+        return ERR_LOCKED;
+    }
+    weights->is_doomed |=
+        lacks_pieces(store, part) || store_txn_find_item(store, part, add_item, &weighing);
+    return 0;
+}
+
+ProtobufCBinaryData quota_weights_pack(struct request *request, const struct quota_weights *weights)
+{
+    uint8_t *packed = request_try_alloc(request, 1 + weights->count * PACKED_WEIGHT_BYTES);
+    size_t size = 1;
+    if (!packed) {
+        return (ProtobufCBinaryData){ 0 };
+    }
+    packed[0] = weights->is_doomed;
+    for (size_t i = 0; i < weights->count; i++) {
+        if (weights->items[i].keys != 0 || weights->items[i].bytes != 0) {
+            put_u32(packed + size, (uint32_t)i);
+            put_u64(packed + size + 4, (uint64_t)weights->items[i].keys);
+            put_u64(packed + size + 12, (uint64_t)weights->items[i].bytes);
+            size += PACKED_WEIGHT_BYTES;
+        }
+    }
+    return (ProtobufCBinaryData){ size, packed };
+}
+
+void quota_weights_add_packed(struct quota_weights *weights, struct span packed)
+{
+    struct reader reader = reader_of(packed);
+    weights->is_doomed |= reader_u8(&reader) != 0;
+    while (!reader.bad && reader.left >= PACKED_WEIGHT_BYTES) {
+        uint32_t index = reader_u32(&reader);
+        uint64_t keys = reader_u64(&reader), bytes = reader_u64(&reader);
+        if (index < weights->count) {
+            add_weight(&weights->items[index], keys, bytes);
+        }
+    }
+}
+
+int quota_weights_judge(struct request *request, const struct quota_weights *weights,
+                        const char **text)
+{
+    const struct quota_list *list = request_owner(request)->quotas;
+    if (weights->version != list_version(request)) {
+        return ERR_BUSY;
+    }
+    for (size_t i = 0; i < weights->count && !weights->is_doomed; i++) {
+        if (is_refused(&list->items[i], weights->items[i])) {
+            *text = refuse(request, &list->items[i]);
+            return ERR_QUOTA;
+        }
+    }
+    return 0;
+}

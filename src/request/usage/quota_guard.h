@@ -1,0 +1,63 @@
+/* Refuses the writes that would add to an exceeded quota. Primaries do that before they propose, so
+ * applying an entry never depends on a quota.
+ *
+ * To *weigh* a write is to compare it with the record that it replaces. A write of one key is
+ * weighed and judged by its primary. A transaction's parts are weighed by their primaries, and its
+ * coordinator judges the sum, so a rename within a prefix weighs nothing.
+ *
+ *   Q1  A write whose condition does not hold is never refused, so the client gets the error that
+ *       it expects, and a repeated write gets its earlier result.
+ *   Q2  A directory marker weighs nothing if a removal or a rename may need it: in a transaction, or
+ *       without a mode. */
+#ifndef REQUEST_QUOTA_GUARD_H
+#define REQUEST_QUOTA_GUARD_H
+
+#include "request/request_private.h"
+
+/* Whether the primary has applied all writes of earlier terms. Until then, a write must wait instead
+ * of being refused. */
+static inline bool quota_guard_is_ready(const struct replica *primary)
+{
+    return replica_applied(primary) >= replica_raft(primary)->noop_index;
+}
+
+/* Returns NULL if the packed command for one key may be proposed, and otherwise the text for
+ * ERR_QUOTA. Call it only if the node has quotas. */
+const char *quota_guard_key(struct request *request, struct store_replica *store, struct span key,
+                            const struct blob *packed);
+
+/* What a transaction adds to each quota of one version of the list. It lives in its request. */
+struct quota_weights {
+    uint64_t version;
+    size_t count;
+    bool is_doomed; /* Q1 */
+    struct quota_weight {
+        int64_t keys, bytes;
+    } items[];
+};
+
+/* Whether a transaction with these items must be weighed. The items of a staged one are not known,
+ * so `items` is empty. Call it only if the node has quotas. */
+bool quota_guard_concerns(const struct request *request, struct span items);
+/* Returns zero weights for the node's list, or NULL if out of memory. */
+struct quota_weights *quota_weights_new(struct request *request);
+/* Adds the weights of a part. Returns 0; ERR_LOCKED, with nothing added, if the caller must wait for
+ * another transaction; or ERR_BUSY if the node has another list by now. */
+int quota_weights_add_part(struct request *request, struct quota_weights *weights,
+                           struct store_replica *store, const struct command *part);
+/* Packs the weights into the request's memory. The result is NULL if that fails. */
+ProtobufCBinaryData quota_weights_pack(struct request *request,
+                                       const struct quota_weights *weights);
+void quota_weights_add_packed(struct quota_weights *weights, struct span packed);
+/* Returns 0, ERR_BUSY as above, or ERR_QUOTA and its text. */
+int quota_weights_judge(struct request *request, const struct quota_weights *weights,
+                        const char **text);
+
+/* The error for the request's sender: clients before 0.3.0 do not know ERR_QUOTA. */
+static inline int quota_error_for(const struct request *request)
+{
+    const struct request_origin *origin = request->origin;
+    return !origin || origin->is_node || origin->level >= LEVEL_0_3 ? ERR_QUOTA : ERR_STORE_FULL;
+}
+
+#endif

@@ -1,0 +1,78 @@
+/* See quota_list.h. */
+#include "request/usage/quota_list.h"
+
+#include "base/hash.h"
+#include "base/internal_key.h"
+#include "base/mem.h"
+
+/* All prefixes of a string sort before it, and are prefixes of everything between. So they are
+ * among the last item that is not above it and that item's parents. */
+static const struct quota_item *climb(const struct quota_item *item, struct span key)
+{
+    while (item && !span_has_prefix(key, item->quota.prefix)) {
+        item = item->parent;
+    }
+    return item;
+}
+
+/* Returns false unless the list is well formed and strictly ascending. */
+static bool count_quotas(struct span packed, size_t *count)
+{
+    struct reader reader = reader_of(packed);
+    struct quota quota;
+    struct span last = { 0 };
+    for (*count = 0; quota_next(&reader, &quota); ++*count) {
+        if (*count > 0 && span_compare(last, quota.prefix) >= 0) {
+            return false;
+        }
+        last = quota.prefix;
+    }
+    return !reader.bad;
+}
+
+int quota_list_unpack(struct span packed, struct quota_list **out, struct err *err)
+{
+    size_t count;
+    if (!count_quotas(packed, &count)) {
+        return err_set(err, ERR_BAD_REQUEST, "the list of quotas is malformed");
+    }
+    if (count == 0) {
+        *out = NULL;
+        return 0;
+    }
+    struct quota_list *list = mem_try_zalloc(
+        NULL, sizeof *list + count * (sizeof *list->items + QUOTA_MARK_BYTES) + packed.size);
+    if (!list) {
+        return err_set(err, ERR_NO_MEMORY, "no memory for the list of quotas");
+    }
+    uint8_t *marks = (uint8_t *)(list->items + count), *copy = marks + count * QUOTA_MARK_BYTES;
+    struct reader reader = reader_of(span_of(memcpy(copy, packed.data, packed.size), packed.size));
+    for (struct quota quota; quota_next(&reader, &quota); list->count++) {
+        struct quota_item *item = &list->items[list->count];
+        *item = (struct quota_item){ .quota = quota,
+                                     .parent = list->count ? climb(item - 1, quota.prefix) : NULL,
+                                     .state = quota_state(&quota) };
+        list->prefixes_hash = hash_key(list->prefixes_hash + 1, quota.prefix);
+        list->nearly_full_count += item->state == QUOTA_NEARLY_FULL;
+        if (item->state & QUOTA_EXCEEDED) {
+            quota_pack_mark(&quota, marks + list->exceeded_count++ * QUOTA_MARK_BYTES);
+        }
+    }
+    list->marks = span_of(marks, list->exceeded_count * QUOTA_MARK_BYTES);
+    *out = list;
+    return 0;
+}
+
+const struct quota_item *quota_list_find(const struct quota_list *list, struct span key)
+{
+    size_t low = 0, high = list->count;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (span_compare(list->items[middle].quota.prefix, key) <= 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low > 0 && !internal_key_is_inside(key) ? climb(&list->items[low - 1], key) : NULL;
+}

@@ -1,0 +1,30 @@
+/* A node's copy of the setting "quotas" (request/settings.h), unpacked for searching. It is
+ * immutable, and replaced as a whole, so nothing may point into it beyond one turn. */
+#ifndef REQUEST_QUOTA_LIST_H
+#define REQUEST_QUOTA_LIST_H
+
+#include "base/err.h"
+#include "base/quota.h"
+
+struct quota_item {
+    struct quota quota;
+    const struct quota_item *parent; /* the longest other prefix of its prefix, or NULL */
+    unsigned state;                  /* quota_state */
+};
+
+struct quota_list {
+    uint64_t prefixes_hash; /* equal for lists with the same prefixes */
+    size_t count, exceeded_count, nearly_full_count;
+    struct span marks; /* of the exceeded quotas (base/quota.h) */
+    struct quota_item items[];
+};
+
+/* Copies the packed list. *out is NULL if it is empty; free it with mem_free. Returns 0,
+ * ERR_BAD_REQUEST or ERR_NO_MEMORY. */
+int quota_list_unpack(struct span packed, struct quota_list **out, struct err *err);
+
+/* Returns the quota with the longest prefix of the key, or NULL. Its parents apply too. No quota
+ * applies to internal keys. */
+const struct quota_item *quota_list_find(const struct quota_list *list, struct span key);
+
+#endif
