@@ -12,6 +12,7 @@
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/lookup_test.h"
 #include "sim/scenarios/memory_test.h"
+#include "sim/scenarios/quota_test.h"
 #include "sim/env/random.h"
 #include "sim/env/schedule.h"
 #include "sim/scenarios/self_test_private.h"
@@ -83,6 +84,7 @@ int self_test(void)
     self_test_disk(&tally);
     self_test_network(&tally);
     handover_test(tell, &tally);
+    quota_test(tell, &tally);
     self_test_linear(&tally);
     self_test_world(&tally);
     memory_test(tell, &tally);
