@@ -166,6 +166,24 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "less far back than promised"
 
+      - alert: CairnQuotaNearlyFull
+        expr: max by (job) (cairn_quotas_nearly_full) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} quotas are at least 90% full"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "at least 90% full"
+
+      - alert: CairnQuotaExceeded
+        expr: max by (job) (cairn_quotas_exceeded) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} quotas are exceeded, so their prefixes take no new data"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "exceeded: no new data there"
+
       # One node at a time reports the schedules and the backups.
       - alert: CairnSnapshotScheduleLate
         expr: max by (job) (cairn_snapshot_schedules_late) > 0

@@ -296,6 +296,32 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnHistoryRuleShort", instance="short"}', value: 1 }
 
+  - name: CairnQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_quotas_nearly_full{job="bad", instance="n1"}', values: 0 1x9 }
+      - { series: 'cairn_quotas_nearly_full{job="good", instance="n1"}', values: 0 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - { labels: '{alertname="CairnQuotaNearlyFull"}', value: 1 }
+
+  - name: CairnQuotaExceeded
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_quotas_exceeded{job="bad", instance="n1"}', values: 0 1x9 }
+      - { series: 'cairn_quotas_exceeded{job="good", instance="n1"}', values: 0 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CairnQuotaExceeded"}', value: 1 }
+
   - name: CairnSnapshotScheduleLate
     interval: 1m
     input_series:
