@@ -27,16 +27,16 @@ static bool index_inodes(const struct meter_cell *cell, struct mem_gate *gate, s
     return true;
 }
 
-/* Keeps `newest` in descending order of time. It has one place more than is reported. */
-static void note_newest(struct meter_total *total, const struct inode **newest,
-                        const struct inode *inode)
+/* Keeps `newest` in descending order of time, and returns its new count. It has one place more than
+ * is counted. */
+static size_t add_newest(const struct inode **newest, size_t count, const struct inode *inode)
 {
-    size_t at = total->inode_count;
+    size_t at = count;
     for (; at > 0 && newest[at - 1]->time < inode->time; at--) {
         newest[at] = newest[at - 1];
     }
     newest[at] = inode;
-    total->inode_count += total->inode_count < QUOTA_INODES_MAX;
+    return count + (count < QUOTA_INODES_MAX);
 }
 
 static int compare_numbers(const void *a, const void *b)
@@ -48,6 +48,7 @@ static void sum_quota(const struct meter_cell *cell, size_t partition_count, siz
                       const struct hashtab *inodes, struct meter_total *total)
 {
     const struct inode *newest[QUOTA_INODES_MAX + 1];
+    size_t count = 0;
     *total = (struct meter_total){ 0 };
     for (size_t i = 0; i < partition_count; i++) {
         const struct meter_cell *own = &cell[i * stride];
@@ -58,11 +59,12 @@ static void sum_quota(const struct meter_cell *cell, size_t partition_count, siz
             if (inode && inode->counted_in != total) {
                 inode->counted_in = total;
                 total->bytes += inode->size;
-                note_newest(total, newest, inode);
+                count = add_newest(newest, count, inode);
             }
         }
     }
-    for (size_t i = 0; i < total->inode_count; i++) {
+    total->inode_count = count;
+    for (size_t i = 0; i < count; i++) {
         total->inodes[i] = newest[i]->number;
     }
     qsort(total->inodes, total->inode_count, sizeof *total->inodes, compare_numbers);

@@ -160,7 +160,7 @@ int ctl_quota_set(struct ctl *ctl)
 
 int ctl_quota_remove(struct ctl *ctl)
 {
-    struct quota quota;
+    struct quota quota = { 0 };
     char text[PAST_KEY_TEXT_BYTES];
     int exit_code = find_quota(ctl, &quota);
     if (exit_code != 0) {
