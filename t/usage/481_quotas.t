@@ -23,7 +23,7 @@ $cluster->wait_ready;
 my $MiB    = 1 << 20;
 my $EDQUOT = 'Disk quota exceeded';
 
-sub said { my ($exit, $out, $err) = $cluster->cairn(@_); return "$exit $err" }
+sub said { my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s), @_); return "$exit $err" }
 sub refused { my $name = shift; like(said(@_), qr/^1 .*\(ERR_QUOTA\)/s, "refused: $name") }
 sub allowed { my $name = shift; like(said(@_), qr/^0 /, "allowed: $name") }
 sub txn { return ('txn', { input => join '', map {"$_\n"} @_ }) }
