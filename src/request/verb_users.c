@@ -1,11 +1,11 @@
 /* The verb users: reads or replaces the list of users and their grants. The list is one key of the
  * control group. It is replaced as a whole, on the condition that it still has the version that the
- * client read, so two administrators cannot undo each other's changes. node/node_users.c
+ * client read, so two administrators cannot undo each other's changes. node/node_settings.c
  * brings it into effect on all nodes.
  *
  * The control group is Raft group 0, which holds the cluster's own settings. request.c calls
  * users_start for the calls in client/users.h. It validates the request and hands it to the
- * key-value verb (kv_start_control), which answers and frees it. Any user may read its own entry,
+ * key-value verb (settings.h), which answers and frees it. Any user may read its own entry,
  * and a backup user the list; everything else needs an administrator. A malformed list, or one that
  * has users but no administrator, is refused with ERR_BAD_REQUEST. */
 #include "base/check.h"
@@ -60,9 +60,12 @@ static void answer_self(struct request *request)
     request_answer(request, 0, 0, &response.base, &piece, 1);
 }
 
-/* Validates a new list. Returns 0 or an error. */
-static int judge_list(struct span packed, uint32_t level, struct err *err)
+/* Validates a list that is to replace this version, and notes its changes for the audit trail.
+ * Returns 0 or an error. */
+static int judge_list(struct request *request, struct span packed, uint64_t version,
+                      struct err *err)
 {
+    uint32_t level = request->host->groups->topology->feature_level;
     struct rights *rights;
     int status = rights_unpack(packed, 0, &rights, err);
     if (status != 0) {
@@ -75,6 +78,9 @@ static int judge_list(struct span packed, uint32_t level, struct err *err)
         if (rights->users[i].is_backup) {
             status = err_set(err, ERR_UNSUPPORTED, "backup users need Cairn 0.3.0 on all nodes");
         }
+    }
+    if (status == 0) {
+        audit_users(request, rights, version);
     }
     rights_free(rights);
     return status;
@@ -139,15 +145,7 @@ static bool add_secret(struct request *request, struct span *packed)
 
 /* --- Requests */
 
-static const char users_key[] = "users";
-
-static Operation operation_on_users(void)
-{
-    Operation operation = CAIRN__V1__OPERATION__INIT;
-    operation.is_control = true;
-    operation.key = (ProtobufCBinaryData){ sizeof users_key - 1, (uint8_t *)(uintptr_t)users_key };
-    return operation;
-}
+static const char only_admin_text[] = "only an administrator may see or change users";
 
 /* Replaces the list if it still has this version. Version 0 requires that no list exists. */
 static void replace_users(struct request *request, struct span users, uint64_t version)
@@ -157,15 +155,11 @@ static void replace_users(struct request *request, struct span users, uint64_t v
         request_fail(request, ERR_NO_MEMORY, NULL);
         return;
     }
-    if (judge_list(users, request->host->groups->topology->feature_level, &err)) {
+    if (judge_list(request, users, version, &err)) {
         request_fail(request, err.code, err.text);
         return;
     }
-    Operation operation = operation_on_users();
-    operation.kind = CAIRN__V1__OPERATION__KIND__PUT;
-    operation.version = version;
-    operation.condition = version ? CAIRN__V1__CONDITION__VERSION : CAIRN__V1__CONDITION__ABSENT;
-    kv_start_control(request, &operation, users);
+    setting_replace(request, SETTING_USERS, users, version);
 }
 
 void requests_add_ticket_secret(struct requests *requests)
@@ -192,6 +186,29 @@ void requests_add_ticket_secret(struct requests *requests)
     replace_users(request, span_of(packed, size), rights->version);
 }
 
+/* The client may have read a list that has not reached this node yet. The audit trail compares the
+ * new list with that one, so the change waits briefly for it. */
+static void change_users(struct request *request)
+{
+    enum { PATIENCE_US = 500 * 1000 };
+    const Cairn__V1__UsersRequest *message = request->users_change;
+    const struct rights *known = request_owner(request)->access.rights;
+    uint64_t now_us = env_now_us(request->host->env);
+    const char *text = NULL;
+    int status = request->origin ? request_judge_asker(request, &text) : ERR_CANCELLED;
+    if (status != 0) {
+        request_fail(request, status, text);
+    } else if (!request_is_by_admin(request)) {
+        request_fail(request, ERR_DENIED, only_admin_text);
+    } else if ((known ? known->version : 0) < message->version &&
+               now_us - request->started_us < PATIENCE_US &&
+               now_us + PATIENCE_US < request->deadline_us) {
+        request_park(request);
+    } else {
+        replace_users(request, span_of(message->users.data, message->users.len), message->version);
+    }
+}
+
 static void users_start(struct request *request, const struct frame *frame)
 {
     Cairn__V1__UsersRequest *message =
@@ -209,16 +226,25 @@ static void users_start(struct request *request, const struct frame *frame)
                      "users require a newer version of Cairn; upgrade all nodes");
         return;
     }
-    if (message->is_change ? !request_is_by_admin(request) : !request_may_back_up(request)) {
-        request_fail(request, ERR_DENIED, "only an administrator may see or change users");
-        return;
-    }
     if (message->is_change) {
-        replace_users(request, span_of(message->users.data, message->users.len), message->version);
+        request->users_change = message;
+        change_users(request);
         return;
     }
-    Operation operation = operation_on_users();
-    kv_start_control(request, &operation, span_of(NULL, 0));
+    if (!request_may_back_up(request)) {
+        request_fail(request, ERR_DENIED, only_admin_text);
+        return;
+    }
+    setting_read(request, SETTING_USERS);
 }
 
-const struct request_verb verb_users = { .start = users_start };
+static void users_expire(struct request *request)
+{
+    request_fail(request, ERR_UNAVAILABLE, "this node has not received the latest users yet");
+}
+
+const struct request_verb verb_users = {
+    .start = users_start,
+    .look_again = change_users,
+    .expire = users_expire,
+};

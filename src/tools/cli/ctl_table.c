@@ -224,6 +224,28 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn ls", "cairn ls -lR config/" },
     },
     {
+        .name = "du",
+        .group = group_keys,
+        .summary = "show the space that keys take, by directory",
+        .arguments = "[PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_du,
+        .options = {
+            { "depth", 'd', "N",
+              "show directories down to N levels below PREFIX; 0 shows only the total (default: 1)" },
+            { "all", 'a', NULL, "also show single keys" },
+            { "bytes", 'b', NULL, "print exact sizes in bytes" },
+        },
+        .details =
+            "Counts the keys that begin with PREFIX (default: all keys) and that you may read. "
+            "Each line includes the directories below it, and the largest comes last. VALUES is "
+            "the size of the present values; a file with hard links counts once. HISTORY is what "
+            "history rules and named snapshots keep. REPLACED is at most what replaced, deleted "
+            "and unfinished large values take until they are freed. All sizes are those of one "
+            "replica.",
+        .examples = { "cairn du", "cairn du --all --depth 2 config/" },
+    },
+    {
         .name = "ttl",
         .group = group_keys,
         .summary = "show or change a key's time to live (TTL)",
@@ -1274,6 +1296,45 @@ const struct ctl_command ctl_commands[] = {
             "The state is member (in use by that node), revoked, or removed (revoked when that "
             "node was removed).",
         .examples = { "cairn cert list" },
+    },
+    {
+        .name = "quota set",
+        .group = group_security,
+        .summary = "limit the bytes or keys under a prefix",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_quota_set,
+        .options = {
+            { "bytes", 0, "SIZE", "limit on the size of all values, or none (default: unchanged)" },
+            { "keys", 0, "N", "limit on the number of keys, or none (default: unchanged)" },
+        },
+        .details =
+            "Creates or changes a quota. While a limit is exceeded, writes that would add to the "
+            "prefix fail with ERR_QUOTA; reads, deletes and renames within the prefix work. The "
+            "nodes measure the usage about once a second, so a fast writer can overshoot. History "
+            "and replaced values do not count. Only an administrator may change quotas.",
+        .examples = { "cairn quota set home/ann/ --bytes 10GiB --keys 1000000",
+                      "cairn quota set home/ann/ --keys none" },
+    },
+    {
+        .name = "quota list",
+        .group = group_security,
+        .summary = "list the quotas and their usage",
+        .arguments = "",
+        .run = ctl_quota_list,
+        .details = "Users other than administrators see the quotas that apply to their keys.",
+        .examples = { "cairn quota list" },
+    },
+    {
+        .name = "quota remove",
+        .group = group_security,
+        .summary = "remove a quota",
+        .arguments = "PREFIX",
+        .arguments_min = 1,
+        .arguments_max = 1,
+        .run = ctl_quota_remove,
+        .examples = { "cairn quota remove home/ann/" },
     },
     {
         .name = "user add",
