@@ -1179,6 +1179,8 @@ struct cairn_query_counts {
 
 /* Returns the counts so far. They are zero for a scan without a query. */
 struct cairn_query_counts cairn_scan_query_counts(const struct cairn_scan *scan);
+/* Returns the id of the index that a node has used last for the scan, or 0 if none has used one. */
+uint64_t cairn_scan_index(const struct cairn_scan *scan);
 
 /* --- Indexes
  *

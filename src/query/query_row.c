@@ -211,13 +211,15 @@ static bool convert_member(struct query_row *row, uint32_t index)
     return first == 'n' || field->type >= QUERY_TYPE_JSON;
 }
 
-/* `key` is the part that has the program's shape. */
+/* `key` is the part from the program's shape_from on. */
 static bool convert_segment(const struct query_field *field, struct span key,
                             struct query_value *value)
 {
     const uint8_t *slash = memchr(key.data, '/', key.size);
     for (uint32_t i = 0; i < field->segment; i++) {
-        CHECK(slash); /* the shape has so many segments */
+        if (!slash) {
+            return false;
+        }
         key = span_of(slash + 1, key.size - (size_t)(slash + 1 - key.data));
         slash = memchr(key.data, '/', key.size);
     }
@@ -226,6 +228,17 @@ static bool convert_segment(const struct query_field *field, struct span key,
         return convert_string(field, key, value);
     }
     return key.size > 0 && json_number_size(key) == key.size && convert_number(field, key, value);
+}
+
+bool query_row_convert(struct query_row *row, uint32_t field, struct span suffix)
+{
+    struct query_value *value = &row->values[field];
+    if (row->program->fields[field].source == QUERY_FROM_MEMBER) {
+        return convert_member(row, field);
+    }
+    /* Any other text may contain escapes, which only the caller can decode. */
+    return convert_segment(&row->program->fields[field], suffix, value) &&
+           (value->kind != QUERY_TEXT || key_has_shape(value->text, "t"));
 }
 
 static bool convert_fields(struct query_row *row, struct span key)

@@ -2,6 +2,7 @@
 #ifndef QUERY_QUERY_ROW_H
 #define QUERY_QUERY_ROW_H
 
+#include "base/name.h"
 #include "query/json_scan.h"
 #include "query/query_program.h"
 
@@ -28,6 +29,14 @@ struct query_row {
     bool is_too_deep;       /* why the last record was undecided */
 };
 
+/* Whether a record's value is what readers get. That is not so for a large value, a hard link or a
+ * directory, which are therefore undecided. */
+static inline bool query_can_read(const struct attributes *attributes)
+{
+    return attributes->form == FORM_INLINE && !attributes_are_name(attributes) &&
+           !(attributes->flags & RECORD_DIRECTORY);
+}
+
 /* The program must outlive the row. `gate` may be NULL. */
 void query_row_init(struct query_row *row, const struct query_program *program,
                     struct mem_gate *gate);
@@ -36,6 +45,11 @@ void query_row_fini(struct query_row *row);
 /* Judges a record. After QUERY_YES, row->values are valid for as long as key and value are, or until
  * the next call. An exact program is undecided only for row->is_too_deep, or without memory. */
 enum query_verdict query_row_judge(struct query_row *row, struct span key, struct span value);
+
+/* Converts a single field into row->values, for an index. row->members must be those of the record,
+ * and `suffix` its key from shape_from on, which may have any shape. Returns false if the field is
+ * undecided. */
+bool query_row_convert(struct query_row *row, uint32_t field, struct span suffix);
 
 /* After QUERY_YES: writes a JSON object with the members that the fields refer to, and returns its
  * size. That is at most the size of the value. */

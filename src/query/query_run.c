@@ -1,8 +1,6 @@
 /* Runs a program; see query_run.h. */
 #include "query/query_run.h"
 
-#include "base/name.h"
-
 void query_run_init(struct query_run *run, const struct query_program *program, struct span bound,
                     struct mem_gate *gate)
 {
@@ -22,11 +20,8 @@ enum query_verdict query_run_feed(struct query_run *run, const struct scan_page_
                                   uint32_t tag)
 {
     const struct query_program *program = run->row.program;
-    const struct attributes *attributes = &entry->attributes;
     run->displaced = QUERY_NO_TAG;
-    if (entry->flags & SCAN_PAGE_ATTRIBUTES &&
-        (attributes->form != FORM_INLINE || attributes_are_name(attributes) ||
-         attributes->flags & RECORD_DIRECTORY)) {
+    if (entry->flags & SCAN_PAGE_ATTRIBUTES && !query_can_read(&entry->attributes)) {
         return QUERY_UNDECIDED;
     }
     enum query_verdict verdict = query_row_judge(&run->row, entry->key, entry->value);

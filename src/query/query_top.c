@@ -53,6 +53,15 @@ static bool add_part(struct query_rank *rank, const struct query_order *order,
     return true;
 }
 
+static void add_key(struct query_rank *rank, const struct query_program *program, struct span key)
+{
+    if (!program->keeps_ties) {
+        size_t room = sizeof rank->bytes - rank->size, size = key.size < room ? key.size : room;
+        memcpy(rank->bytes + rank->size, key.data, size);
+        rank->size += (uint32_t)size;
+    }
+}
+
 static struct span rank_span(const struct query_rank *rank)
 {
     return span_of(rank->bytes, rank->size);
@@ -131,11 +140,7 @@ bool query_top_offer(struct query_top *top, struct span key, const struct query_
             return true;
         }
     }
-    if (!program->keeps_ties) {
-        size_t room = sizeof rank.bytes - rank.size, size = key.size < room ? key.size : room;
-        memcpy(rank.bytes + rank.size, key.data, size);
-        rank.size += (uint32_t)size;
-    }
+    add_key(&rank, program, key);
     struct span bound = query_top_bound(top);
     int order = bound.size > 0 ? span_compare(rank_span(&rank), bound) : -1;
     if (order < 0 && top->count < program->top) {
@@ -144,4 +149,24 @@ bool query_top_offer(struct query_top *top, struct span key, const struct query_
         *displaced = replace(top, &rank);
     }
     return order <= 0;
+}
+
+uint32_t query_top_excluding_column(const struct query_top *top, struct span key,
+                                    const struct query_value *values)
+{
+    const struct query_program *program = top->program;
+    struct span bound = query_top_bound(top);
+    struct query_rank rank;
+    rank.size = 0;
+    for (uint32_t i = 0; bound.size > 0 && i <= program->order_count; i++) {
+        if (i == program->order_count) {
+            add_key(&rank, program, key);
+        } else if (!add_part(&rank, &program->orders[i], &values[program->orders[i].field])) {
+            break;
+        }
+        if (span_compare(rank_span(&rank), bound) > 0) {
+            return i;
+        }
+    }
+    return UINT32_MAX;
 }

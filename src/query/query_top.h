@@ -38,6 +38,11 @@ void query_top_fini(struct query_top *top);
 bool query_top_offer(struct query_top *top, struct span key, const struct query_value *values,
                      uint32_t tag, uint32_t *displaced);
 
+/* Returns the column of the order that puts a record behind the bound. That is order_count if only
+ * its key does, and UINT32_MAX if it is not behind the bound. */
+uint32_t query_top_excluding_column(const struct query_top *top, struct span key,
+                                    const struct query_value *values);
+
 /* Returns the bound, which is valid until the next offer. It is empty if there is none yet. */
 struct span query_top_bound(const struct query_top *top);
 

@@ -417,6 +417,11 @@ struct cairn_query_counts cairn_scan_query_counts(const struct cairn_scan *scan)
     return counts;
 }
 
+uint64_t cairn_scan_index(const struct cairn_scan *scan)
+{
+    return scan->has_query ? core_scan_query(scan->scan)->index : 0;
+}
+
 uint64_t cairn_scan_staleness_ms(const struct cairn_scan *scan)
 {
     return core_scan_staleness_ms(scan->scan);

@@ -15,6 +15,7 @@ struct scan_query {
     struct query_program *program;
     struct query_run run;
     struct cairn_query_counts counts;
+    uint64_t index; /* see cairn_scan_index */
     struct buf partials;                /* packed groups that have arrived and are not merged yet */
     size_t partitions, partitions_done; /* the progress of an unordered scan */
 

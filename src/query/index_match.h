@@ -1,0 +1,63 @@
+/* Says whether and how a query's program can use an index. The nodes choose an index with this
+ * function, and SQL's planner predicts their choice with it.
+ *
+ * The result depends on the form of the program and on the number of its constants. Their values
+ * matter only if one is null, or has no place in an index (index_value_fits). */
+#ifndef QUERY_INDEX_MATCH_H
+#define QUERY_INDEX_MATCH_H
+
+#include "query/index_definition.h"
+#include "query/index_entry.h"
+
+/* A superset of the values that one field of the index can have in a matching record. */
+struct index_bounds {
+    bool has_null;
+    bool is_points;                         /* the other values are constants of `steps` */
+    uint32_t point_count;                   /* an upper bound, if is_points */
+    uint64_t steps[LIMIT_QUERY_STEPS / 64]; /* a bitmap */
+    const struct query_value *low, *high;   /* borrowed from the program; NULL: unbounded */
+    bool is_low_open, is_high_open;
+};
+
+/* How the program reads one field of the index. */
+struct index_use {
+    uint64_t fields;        /* a bitmap of the program's fields that have its value; 0: none */
+    enum index_class class; /* of the values that they convert; 0: all, as in a filter */
+    bool is_required;       /* they leave a record without the member undecided */
+    struct index_bounds bounds;
+};
+
+struct index_match {
+    uint32_t bound_count; /* the leading fields that =, IN or IS NULL fix */
+    bool has_range;       /* the next field has a lower or an upper bound */
+    /* The leading columns of the program's order by which the index is sorted. If that is not 0, a
+     * lookup stops after the first N. It reads all rows that tie in these columns, unless they are
+     * the whole order. */
+    uint32_t order_count;
+    bool is_descending;                        /* the direction in which it is then read */
+    uint8_t order_fields[LIMIT_QUERY_COLUMNS]; /* the index's field for each of those columns */
+    /* The program has no groups, and aggregates only the minimum or maximum of the field after the
+     * bound ones. A lookup then reads one matching row per partition for each. */
+    bool serves_min, serves_max;
+    struct index_use uses[LIMIT_INDEX_FIELDS];
+};
+
+/* Whether all keys of [from, to) have the index's prefix. An empty bound is an open end. */
+bool index_covers(const struct index_definition *index, struct span from, struct span to);
+
+/* Fills in *out, and returns whether the index can narrow the program's scan. The program must have
+ * been unpacked, and the index must cover the scan. */
+bool index_match(const struct index_definition *index, const struct query_program *program,
+                 struct index_match *out);
+
+/* Nodes try the index with the greatest score first, and among equals the oldest. They go on to
+ * the next, and at last to a scan, if a lookup finds too many candidates. */
+uint32_t index_match_score(const struct index_match *match);
+
+/* Whether a lookup omits matching records, because of an order or of a minimum or maximum. */
+static inline bool index_match_reduces(const struct index_match *match)
+{
+    return match->order_count > 0 || match->serves_min || match->serves_max;
+}
+
+#endif
