@@ -68,6 +68,8 @@ enum {
     LIMIT_INDEXES_RESERVED = 32,
     LIMIT_INDEXES_PER_USER = 64,
     LIMIT_INDEX_FIELDS = 4,
+    /* The keys that one lookup in an index collects. Beyond that, the node scans instead. */
+    LIMIT_INDEX_CANDIDATES = 8192,
     /* Their packed list, which travels in greetings. The same part of it is reserved. */
     LIMIT_INDEX_LIST_BYTES = 128 << 10,
     /* A session's remembered results per group. A client may have that many writes unanswered. More: ERR_BUSY. */

@@ -171,6 +171,16 @@ struct frame;
 typedef void (*core_asked)(void *arg, int status, const struct frame *frame);
 int core_ask(struct core *core, const char *node, uint16_t verb, core_asked done, void *arg,
              uint32_t timeout_ms, uint64_t now_us, uint64_t *id);
+/* A request for the primary of the control group. It must be safe to repeat. */
+struct ask_control {
+    uint16_t verb;
+    struct span message;
+    bool is_change; /* a timeout after it was sent is reported as ERR_UNKNOWN_OUTCOME */
+    uint32_t timeout_ms;
+    core_asked done;
+    struct span state; /* `done` gets a copy of these bytes as its argument */
+};
+int ask_control(struct core *core, const struct ask_control *asked, uint64_t now_us, uint64_t *id);
 /* Asks any node, with a packed message; other nodes may help it to answer. */
 int core_ask_any(struct core *core, uint16_t verb, struct span message, core_asked done, void *arg,
                  uint64_t now_us, uint64_t *id);

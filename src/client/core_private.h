@@ -521,16 +521,6 @@ size_t route_find_group(const struct core *core, uint32_t group);
 /* --- Questions to a node, see core_ask */
 
 struct ask;
-/* A request for the primary of the control group. It must be safe to repeat. */
-struct ask_control {
-    uint16_t verb;
-    struct span message;
-    bool is_change; /* a timeout after it was sent is reported as ERR_UNKNOWN_OUTCOME */
-    uint32_t timeout_ms;
-    core_asked done;
-    struct span state; /* `done` gets a copy of these bytes as its argument */
-};
-int ask_control(struct core *core, const struct ask_control *asked, uint64_t now_us, uint64_t *id);
 void ask_fini(struct core *core);
 void ask_excuse_all(struct core *core, uint64_t away_us); /* like call_excuse_all */
 void ask_cancel(struct core *core, uint64_t id, bool with_callback);

@@ -95,6 +95,13 @@ int status_node_json(struct span message, struct buf *out)
         json_node_ids(out, "behind", group->behind);
         buf_printf(out, "}");
     }
+    buf_printf(out, "],\"indexes\":[");
+    for (size_t i = 0; i < status->n_indexes; i++) {
+        const Cairn__V1__IndexStatus *index = status->indexes[i];
+        buf_printf(out, "%s{\"id\":%llu,\"replicas\":%u,\"ready\":%u,\"entries\":%llu,\"bytes\":%llu}",
+                   i ? "," : "", (unsigned long long)index->id, index->replicas, index->ready,
+                   (unsigned long long)index->entries, (unsigned long long)index->bytes);
+    }
     buf_printf(out, "]");
     json_node_ids(out, "cannot_reach", status->cannot_reach);
     buf_append(out, "}", 2);

@@ -371,6 +371,9 @@ static void add_flags(json_t *troubles, const char *name, const json_t *counters
         { "history_trimmed_early", "trimmed history for space",
           "give it more space, or lower the rules' limits; `cairn history list` shows what is "
           "left" },
+        { "index_builds_stalled", "cannot build indexes",
+          "give it more space, or remove an index; its log has the reason, and queries scan until "
+          "then" },
         { "flush_awaited", "waits for a flush", "if this lasts, check its disk" },
         { "disk_slow", "slow log", "check its disk; other nodes lead its partitions" },
         { "flush_slow", "slow flushes", "check its disk; other nodes lead its partitions" },

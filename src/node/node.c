@@ -609,6 +609,7 @@ static void node_tick(struct env_timer *timer)
         scrub_tick(node->scrub);
         node_flush_tick(node);
         store_directories_step(node->store);
+        store_indexes_step(node->store);
         if (node->held_us != 0) {
             node_wake(node);
         }

@@ -69,6 +69,17 @@ static void count_history(const struct store_replica *store, struct counters *ou
     }
 }
 
+static void count_indexes(const struct store *store, struct counters *out)
+{
+    for (size_t i = 0; i < store_indexes_count(store); i++) {
+        struct index_progress progress = store_index_progress(store, i);
+        out->index_replicas_building += progress.replicas - progress.ready;
+        out->index_bytes += progress.bytes;
+    }
+    out->index_builds_stalled = out->index_replicas_building > 0 && store_indexes_trouble(store) != 0;
+    out->index_damages = store_indexes_damages(store);
+}
+
 void node_measure(struct node *node, struct counters *counters, struct latencies *latencies)
 {
     node_count(node, counters);
@@ -142,6 +153,7 @@ void node_count(void *ctx, struct counters *out)
     }
     node_count_refusals(node, out);
     node_count_standby(node, out);
+    count_indexes(node->store, out);
     const struct log_stats *log = log_stats(node->log);
     out->log_batches = log->batches;
     out->log_entries = log->entries;

@@ -123,6 +123,7 @@ static bool is_flush_due(struct node *node)
     return store_active_operations(node->store) > 0 &&
            (store_active_bytes(node->store) >= node->config.flush_bytes || is_idle ||
             node->flush_is_wanted || mark_wants_flush(node) || log_wants_flush(node) ||
+            store_indexes_want_flush(node->store) ||
             has_chunks_for(node, CHUNKS_FLUSH_PART) || disk_reserve_wants_flush(node->reserve));
 }
 

@@ -115,6 +115,10 @@ static int open_store(struct node *node, struct err *err)
         node->groups.topology->partitions[0].replica_count > 1) {
         status = begin_store_anew(node, &config, err);
     }
+    if (status == 0) {
+        store_indexes_define(node->store, node->requests.indexes);
+        node->requests.host.store = node->store;
+    }
     mem_free(directory);
     return status;
 }

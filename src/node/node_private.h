@@ -31,6 +31,7 @@
 #include "peer/peer_link.h"
 #include "peer/read_index.h"
 #include "request/request.h"
+#include "store/index/store_index.h"
 #include "store/store.h"
 #include "wire/conn.h"
 

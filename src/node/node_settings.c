@@ -23,6 +23,9 @@ static int take_indexes(struct node *node, struct span packed, uint64_t version,
     LOG_INFO(node->logger, "event=indexes count=%zu version=%" PRIu64, list->count, version);
     index_list_unref(node->requests.indexes);
     node->requests.indexes = list;
+    if (node->store) {
+        store_indexes_define(node->store, list);
+    }
     return 0;
 }
 

@@ -23,7 +23,8 @@ enum {
     INDEX_TEXT_BYTES = 120,
     INDEX_PART_BYTES = INDEX_TEXT_BYTES + 2,
     INDEX_ENTRY_BYTES = LIMIT_INDEX_FIELDS * INDEX_PART_BYTES,
-    INDEX_AFTER = 0xff, /* appended to some parts, it sorts after all entries that begin with them */
+    INDEX_AFTER =
+        0xff, /* appended to some parts, it sorts after all entries that begin with them */
 };
 
 enum index_class {

@@ -55,10 +55,9 @@ static bool is_wider(const struct query_field *field, const struct query_field *
     case QUERY_TYPE_INTEGER:
         return is_untyped || (is_same && field->size >= indexed->size);
     case QUERY_TYPE_DECIMAL:
-        return field->size == 0
-                   ? is_same || is_untyped || indexed->type == QUERY_TYPE_INTEGER
-                   : is_same && indexed->size > 0 && field->size >= indexed->size &&
-                         field->scale == indexed->scale;
+        return field->size == 0 ? is_same || is_untyped || indexed->type == QUERY_TYPE_INTEGER
+                                : is_same && indexed->size > 0 && field->size >= indexed->size &&
+                                      field->scale == indexed->scale;
     case QUERY_TYPE_TEXT:
         return field->size == 0 ? is_same || is_untyped || indexed->type == QUERY_TYPE_UUID
                                 : is_same && indexed->size > 0 && field->size >= indexed->size;

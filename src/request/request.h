@@ -73,6 +73,7 @@ struct request_host {
     struct env *env;
     struct logger *logger;
     struct groups *groups;
+    struct store *store; /* NULL until the cluster is formed */
     struct peer_links *links;
     struct read_index *reads;
     struct counters *counters;
@@ -107,6 +108,8 @@ uint64_t request_time(const struct request_host *host);
 bool request_has_majority(const struct request_host *host, uint32_t group);
 
 struct request_verb;
+
+enum { DECLINED_INDEXES = 64 };
 
 struct requests {
     struct request_host host;
@@ -143,6 +146,9 @@ struct requests {
         uint64_t operations;         /* the node's gets and writes, as of the last page */
         uint64_t short_until_us;     /* until then, pages are short */
     } query_pace;
+    struct declined_index {          /* index_page.c: lookups that found too many keys */
+        uint64_t hash, until_us;
+    } declined_indexes[DECLINED_INDEXES];
     struct access access;            /* set by the owner with access_take */
     /* Set by the owner (node/node_settings.c), and freed by requests_fini. */
     struct setting settings[SETTING_KINDS];

@@ -1,6 +1,7 @@
 /* Verbs about the cluster and this node: topology, status, and orders about nodes. */
 #include "base/version.h"
 #include "request/request_private.h"
+#include "store/index/store_index.h"
 
 enum {
     COUNTERS = sizeof(struct counters) / sizeof(uint64_t),
@@ -120,6 +121,24 @@ static void add_group(struct request *request, Cairn__V1__StatusResponse *respon
     response->groups[response->n_groups++] = group;
 }
 
+static void add_indexes(struct request *request, Cairn__V1__StatusResponse *response, size_t count)
+{
+    Cairn__V1__IndexStatus *items = request_take(request, count * sizeof *items);
+    response->indexes = request_take(request, count * sizeof *response->indexes);
+    for (; response->n_indexes < count; response->n_indexes++) {
+        struct index_progress progress =
+            store_index_progress(request->host->store, response->n_indexes);
+        Cairn__V1__IndexStatus *item = &items[response->n_indexes];
+        cairn__v1__index_status__init(item);
+        item->id = progress.id;
+        item->replicas = progress.replicas;
+        item->ready = progress.ready;
+        item->entries = progress.entries;
+        item->bytes = progress.bytes;
+        response->indexes[response->n_indexes] = item;
+    }
+}
+
 static void start_status(struct request *request, const struct frame *frame)
 {
     const struct request_host *host = request->host;
@@ -128,8 +147,10 @@ static void start_status(struct request *request, const struct frame *frame)
     size_t bytes = COUNTERS * (sizeof *response.counters + sizeof **response.counters) +
                    groups->count * (sizeof *response.groups + sizeof **response.groups +
                                     (size_t)2 * NODE_IDS_BYTES);
+    size_t index_count = host->store ? store_indexes_count(host->store) : 0;
+    bytes += index_count * (sizeof *response.indexes + sizeof **response.indexes);
     request_set_kind(request, MEM_ANSWER);
-    if (!request_reserve(request, bytes, 2 + COUNTERS + 2 * groups->count)) {
+    if (!request_reserve(request, bytes, 4 + COUNTERS + 2 * groups->count)) {
         request_starve(request);
         return;
     }
@@ -147,6 +168,9 @@ static void start_status(struct request *request, const struct frame *frame)
     response.cannot_reach =
         (ProtobufCBinaryData){ peer_links_list_broken(host->links, broken), broken };
     add_counters(request, &response);
+    if (index_count > 0) {
+        add_indexes(request, &response, index_count);
+    }
     if (groups->count > 0) {
         response.groups = request_take(request, groups->count * sizeof *response.groups);
         for (size_t i = 0; i < groups->count; i++) {

@@ -470,7 +470,7 @@ size_t overlay_room_for_many(const struct overlay *overlay, size_t count, size_t
 struct overlay_node *overlay_insert(struct overlay *overlay, const struct overlay_place *where,
                                     struct span key, size_t value_size)
 {
-    CHECK(where->node == NULL && key.size > 0 && key.size <= LIMIT_KEY_BYTES);
+    CHECK(where->node == NULL && key.size > 0 && key.size <= OVERLAY_KEY_MAX);
     struct overlay_place place = *where;
     size_t room = room_for(value_size);
     struct overlay_node *node =

@@ -16,6 +16,9 @@
  * as long as the generation: memory that is still in the processor's cache when it is used again, and no allocation a key. */
 enum { OVERLAY_VALUE_MAX = BLOB_SUM_MIN - 1 };
 
+/* The keys of an index's overlay are longer than those of records. */
+enum { OVERLAY_KEY_MAX = 1024 };
+
 /* What a key became in this generation. */
 struct overlay_entry {
     struct blob *blob; /* holds the value; NULL: the node does, or it is empty or deleted */

@@ -461,6 +461,9 @@ static void set_entry(struct store_replica *replica, const struct overlay_place 
     set.is_past_mark = place->node && leave_mark(replica, node);
     store_retire(replica->store, overlay_set(replica->active, node, &set, attributes));
     replica->has_attributes |= attributes->mask != 0;
+    if (replica->indexes) {
+        store_indexes_note(replica, command->key, node);
+    }
 }
 
 static void apply_put(struct store_replica *replica, uint64_t index, const struct command *command,
@@ -1080,7 +1083,7 @@ uint64_t store_total_bytes(const struct store *store)
 static bool may_commit(const struct store *store)
 {
     return store->flush || store->is_installing || !list_is_empty(&store->stages) ||
-           !list_is_empty(&store->removals);
+           !list_is_empty(&store->removals) || store_indexes_are_writing(store);
 }
 
 /* While nothing is to be written the read transaction may stay: it pins nothing as long as nobody
@@ -1222,6 +1225,7 @@ void store_close(struct store *store)
     while (!list_is_empty(&store->replicas)) {
         store_replica_free(container_of(store->replicas.next, struct store_replica, link));
     }
+    store_indexes_close(store);
     store_snapshots_fini(store);
     changes_free(store->changes);
     generation_free(store->active);

@@ -24,6 +24,7 @@ struct flush_item {
     struct store_name name;
     const struct overlay *overlay; /* NULL: no keys changed */
     const struct overlay *state;   /* NULL: none did */
+    struct index_flush *indexes;   /* NULL: it has none */
     struct span sessions;          /* packed changes */
     uint64_t digest;               /* before */
     struct store_mark mark;
@@ -48,6 +49,7 @@ struct flush {
     bool is_whole;     /* all that is left in one job: see flush_queue */
     bool is_repeated;  /* there was no room */
     bool is_complete;  /* all is written */
+    bool skips_indexes; /* their pages are damaged */
     bool is_paused;    /* no job is under way: the pace doesn't allow the next transaction yet, */
     uint64_t paused_at_us; /* since then */
     uint64_t bytes;        /* what it has to write, about */
@@ -62,7 +64,7 @@ struct flush {
     uint64_t used_bytes, pinned_bytes, duration_us;
 };
 
-/* Takes the record that goes away out of the digests. One that is too short to be a record was
+/* Takes the record that goes away out of the digests and indexes. One that is too short to be a record was
  * damaged after it had been counted. */
 static int uncount(struct flush_item *item, const struct overlay_entry *entry, MDB_val key,
                    MDB_val old)
@@ -75,7 +77,9 @@ static int uncount(struct flush_item *item, const struct overlay_entry *entry, M
     if (entry->index <= item->mark.index || entry->is_past_mark) {
         item->mark_digest -= digest; /* it had gone at the mark already */
     }
-    return 0;
+    return item->indexes ? index_flush_replace(item->indexes, span_of_val(key), span_of_val(old),
+                                               entry->index)
+                         : 0;
 }
 
 static int write_deletion(MDB_cursor *cursor, const struct overlay_node *node,
@@ -171,7 +175,12 @@ static int write_item(struct flush *flush, MDB_txn *txn, struct flush_item *item
     MDB_stat stat;
     item->meta.digest = item->digest;
     item->mark_digest = item->digest + item->mark.replaced;
-    int rc = item->overlay ? write_overlay(flush, txn, item) : 0;
+    int rc = item->indexes ? index_flush_begin(item->indexes, txn) : 0;
+    rc = rc == 0 && item->overlay ? write_overlay(flush, txn, item) : rc;
+    if (rc == 0 && item->indexes) {
+        rc = index_flush_end(item->indexes, txn, item->meta.applied, flush->page_bytes,
+                             &flush->dirtied);
+    }
     rc = rc == 0 ? mdb_stat(txn, item->dbi, &stat) : rc;
     if (rc != 0) {
         item->is_at_a_loss = true;
@@ -320,6 +329,9 @@ static void flush_work(struct store_job *job)
 
 static void free_flush(struct flush *flush)
 {
+    for (size_t i = 0; i < flush->count; i++) {
+        index_flush_free(flush->items[i].indexes);
+    }
     mem_free(flush->gaps);
     mem_free(flush->items);
     mem_free(flush);
@@ -384,6 +396,7 @@ static void settle(struct store *store)
         }
         seen += item->owner->frozen_blind;
         new += settle_replica(item);
+        index_flush_settle(item->indexes, item->owner);
     }
     if (seen > 0) {
         store->blind_seen = seen;
@@ -402,6 +415,7 @@ void store_flush_drop(struct store *store)
         replica->frozen = replica->frozen_state = NULL;
         buf_fini(&replica->frozen_sessions);
     }
+    store_indexes_drop_frozen(store);
     release_generation(store, store->frozen);
     store->frozen = NULL;
     store->is_committed = false;
@@ -609,6 +623,7 @@ bool store_freeze(struct store *store)
     store->active = fresh;
     store->flush_pace = UINT64_MAX;
     store->is_flush_preferred = false; /* I8 */
+    store_indexes_freeze(store);
     LIST_FOR(link, &store->replicas)
     {
         struct store_replica *replica = container_of(link, struct store_replica, link);
@@ -687,7 +702,8 @@ bool store_flush_start(struct store *store)
     {
         struct store_replica *replica = container_of(link, struct store_replica, link);
         if (replica->frozen_applied > replica->flushed && !replica->is_stopped) {
-            make_item(replica, &flush->items[flush->count++]);
+            make_item(replica, &flush->items[flush->count]);
+            flush->items[flush->count++].indexes = index_flush_new(replica, &flush->skips_indexes);
         }
     }
     store->flush = flush;

@@ -65,6 +65,7 @@ static int open_databases(struct store *store, struct err *err)
     rc = mdb_dbi_open(txn, "meta", MDB_CREATE, &store->meta);
     rc = rc == 0 ? mdb_dbi_open(txn, "sessions", MDB_CREATE, &store->sessions) : rc;
     rc = rc == 0 ? mdb_dbi_open(txn, "state", MDB_CREATE, &store->state) : rc;
+    rc = rc == 0 ? store_indexes_open(store, txn) : rc;
     if (rc != 0) {
         mdb_txn_abort(txn);
         return store_lmdb_error(err, rc, "opening the store's databases");
@@ -447,6 +448,7 @@ void store_replica_free(struct store_replica *replica)
 {
     store_directories_forget(replica);
     store_snapshots_forget(replica);
+    store_indexes_detach(replica);
     list_remove(&replica->link);
     session_table_fini(replica->sessions);
     mem_free(replica->sessions);
@@ -493,6 +495,7 @@ int store_replica_open(struct store *store, uint32_t group, uint64_t id, uint64_
     list_append(&store->replicas, &replica->link);
     changes_begin(store->changes, group, replica->applied);
     store_expiry_begin(replica);
+    store_indexes_attach(replica);
     store_remove_next(store);
     *out = replica;
     return 0;

@@ -20,6 +20,7 @@
  *   store_history*.c  old versions of keys (store_history_private.h)
  *   store_expiry.c    keys that end, and fences
  *   store_directories.c   which replicas may have keys below which folder
+ *   index/            indexes (index/index_private.h)
  *   store_scrub.c     verifying what LMDB holds of a replica, by store_walk.c
  *   store_meta.c      a replica's meta record, names and prefixes
  *   changes.c         what changed last, for watchers
@@ -81,6 +82,7 @@
  *                session id 16
  *   state        group 4, replica 8, generation 4,  store_state.c; from format 3 on
  *                kind 1, the rest
+ *   index        and more keys of meta              index/index_private.h
  *   r%u.%016llx.%u  the user's key                  record.c (group, replica id, generation)
  *
  * What it does not do: decide when to flush (the node does), know what is durable in the log (the
@@ -188,6 +190,7 @@ struct store_replica {
     bool has_attributes;                  /* a record with attributes was ever made */
     bool has_locks;                       /* txns->lock_count is not 0: at hand for every write */
     struct history_table *history;        /* NULL: it never had a policy */
+    struct replica_index *indexes;        /* NULL: it has none */
     uint64_t frozen_applied, frozen_time, frozen_blind;
     int64_t frozen_keys;
     bool frozen_has_attributes;
@@ -301,6 +304,7 @@ struct store {
     struct env_timer moment_timer;
     struct changes *changes;
     struct store_directories folders;
+    struct store_indexes *indexes;
     uint64_t settled; /* see store_settled */
     size_t txn_count; /* what stands in all replicas' txns */
     /* By all expiries. */
@@ -327,6 +331,46 @@ static inline struct span span_of_val(MDB_val val)
 void store_directories_forget(struct store_replica *replica);
 /* Call it after store_jobs_detach. */
 void store_directories_close(struct store *store);
+
+/* --- index/ */
+
+/* Part of opening the store. Returns LMDB's code. */
+int store_indexes_open(struct store *store, MDB_txn *txn);
+/* Call it after all replicas are freed. */
+void store_indexes_close(struct store *store);
+/* The replica has its first content, or another one. */
+void store_indexes_attach(struct store_replica *replica);
+void store_indexes_detach(struct store_replica *replica);
+/* A record's node in the active overlay has changed. Only for a replica that has indexes. */
+void store_indexes_note(struct store_replica *replica, struct span key,
+                        const struct overlay_node *node);
+void store_indexes_freeze(struct store *store);
+void store_indexes_drop_frozen(struct store *store);
+/* Whether a step of a build or a removal may have committed, or may commit soon. */
+bool store_indexes_are_writing(const struct store *store);
+
+/* What a flush does to one replica's indexes. Returns NULL if it has none. *is_abandoned is shared by
+ * all replicas of the flush, and false at first. */
+struct index_flush *index_flush_new(struct store_replica *replica, bool *is_abandoned);
+void index_flush_free(struct index_flush *flush); /* NULL allowed */
+/* The next three are for the flush thread, and return LMDB's code. Each attempt begins again. */
+int index_flush_begin(struct index_flush *flush, MDB_txn *txn);
+/* The write of `log_index` is about to replace or delete the packed record `old`. */
+int index_flush_replace(struct index_flush *flush, struct span key, struct span old,
+                        uint64_t log_index);
+/* Adds the bytes of the pages that the indexes may have dirtied to *dirtied. */
+int index_flush_end(struct index_flush *flush, MDB_txn *txn, uint64_t applied, size_t page_bytes,
+                    uint64_t *dirtied);
+/* The replica is flushed. `flush` may be NULL. */
+void index_flush_settle(const struct index_flush *flush, struct store_replica *replica);
+
+/* What a scrub does with a replica's indexes. Returns NULL if it has none. */
+struct index_scrub *index_scrub_new(struct store_replica *replica);
+void index_scrub_free(struct index_scrub *scrub); /* NULL allowed */
+/* Reads about bytes_max bytes, always in the same transaction. Returns whether more is left. */
+bool index_scrub_step(struct index_scrub *scrub, MDB_txn *txn, uint64_t applied, size_t bytes_max);
+/* Rebuilds the indexes that were found damaged. `scrub` may be NULL. */
+void index_scrub_settle(const struct index_scrub *scrub, struct store_replica *replica);
 
 /* --- store.c */
 
@@ -537,6 +581,11 @@ void store_expiry_begin(struct store_replica *replica);
 void store_snapshot_keep(struct store_replica *replica, const struct overlay_node *active, struct span key);
 /* The replica goes, or its content is replaced. */
 void store_snapshots_forget(struct store_replica *replica);
+/* Lists the overlays with the old records that a read snapshot sees, the first of which says most.
+ * Returns 0 or ERR_SNAPSHOT_LOST. */
+enum { STORE_SNAPSHOT_LAYERS = 2 * LIMIT_SNAPSHOTS };
+int store_snapshot_layers(struct store_snapshot *snapshot, const struct store_replica *replica,
+                          const struct overlay **layers, unsigned *count, struct err *err);
 void store_snapshots_tidy(struct env_timer *timer);
 void store_snapshots_fini(struct store *store);
 

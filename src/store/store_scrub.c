@@ -19,6 +19,8 @@ struct store_scrub {
     struct store_walk walk;
     bool has_records; /* all of them were walked, and are right; then what stands beside them */
     struct store_state_walk state;
+    bool has_state;              /* that is right too; the indexes come last */
+    struct index_scrub *indexes; /* NULL: there are none */
     size_t bytes_max;
     bool is_closed, is_complete;
     store_stage_done *done;
@@ -29,6 +31,7 @@ struct store_scrub {
 
 static void free_scrub(struct store_scrub *scrub)
 {
+    index_scrub_free(scrub->indexes);
     mdb_txn_abort(scrub->txn);
     store_walk_fini(&scrub->walk);
     mem_free(scrub);
@@ -48,6 +51,7 @@ void store_scrub_detach(struct store *store)
     if (scrub && scrub->job.store) {
         free_scrub(scrub);
     } else if (scrub) { /* a step is queued: it finds nothing to do, and frees it */
+        index_scrub_free(scrub->indexes);
         mdb_txn_abort(scrub->txn);
     }
     store->scrub = NULL;
@@ -89,6 +93,7 @@ int store_scrub_open(struct store_replica *replica, struct store_scrub **out, st
     scrub->sessions = store->sessions;
     scrub->state = (struct store_state_walk){ .dbi = store->state, .reads_chunks = true };
     scrub->meta = meta;
+    scrub->indexes = index_scrub_new(replica);
     scrub->walk.map = &store->map;
     scrub->walk.dbi = replica->dbi;
     scrub->walk.is_for_records = true;
@@ -176,9 +181,13 @@ static void scrub_work(struct store_job *job)
         scrub->has_records = rc == 0;
         rc = rc == 0 ? check_totals(scrub) : rc;
         rc = rc == 0 ? 1 : rc;
-    } else {
+    } else if (!scrub->has_state) {
         rc = store_state_walk_step(&scrub->state, scrub->txn, &scrub->name, &scrub->meta.states,
                                    scrub->bytes_max, &scrub->err);
+        scrub->has_state = rc == 0;
+        rc = rc == 0 && scrub->indexes ? 1 : rc;
+    } else {
+        rc = index_scrub_step(scrub->indexes, scrub->txn, scrub->meta.applied, scrub->bytes_max);
     }
     scrub->is_complete = rc == 0;
     scrub->status = rc < 0 ? rc : 0;
@@ -189,6 +198,7 @@ static void scrub_done(struct store_job *job)
     struct store_scrub *scrub = container_of(job, struct store_scrub, job);
     if (scrub->replica->generation == scrub->name.generation) {
         store_judge(scrub->replica, scrub->status, false, scrub->err.text);
+        index_scrub_settle(scrub->indexes, scrub->replica);
     }
     if (scrub->is_closed) {
         store_scrub_close(scrub);

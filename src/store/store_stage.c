@@ -699,7 +699,9 @@ void store_install_end(struct store *store)
     store_reader_reset(store); /* S3 */
     struct store_name old = store_replica_name(replica);
     store_snapshots_forget(replica);
+    store_indexes_detach(replica);
     take_over(replica, stage);
+    store_indexes_attach(replica);
     store->is_swapped = store->is_installing = false;
     list_remove(&stage->install_link);
     list_remove(&stage->link);

@@ -15,6 +15,7 @@ enum {
     RECORD_WORK = 128,
     STEP_WORK = 8,
     CURSOR_WORK = 512,
+    INDEX_STEP_WORK = 128,
     /* A merged page opens all its cursors first. It is made long enough to be worth that. */
     MERGED_CURSOR_WORK = 12 * CURSOR_WORK,
     SHORT_PAGES_US = 10 * 1000, /* after a page before which the node served other operations */
@@ -78,11 +79,30 @@ struct query_page *query_page_begin(struct request *request, const Cairn__V1__Sc
     return page;
 }
 
+bool query_page_has_room(const struct query_page *page)
+{
+    return page->entries < page->entries_max &&
+           page->bytes + page->run.groups.bytes / 4 < page->bytes_max;
+}
+
 bool query_page_is_full(const struct query_page *page)
 {
-    return page->work + page->run.row.scanned_bytes >= page->work_max ||
-           page->entries >= page->entries_max ||
-           page->bytes + page->run.groups.bytes / 4 >= page->bytes_max;
+    return page->work + page->run.row.scanned_bytes >= page->work_max || !query_page_has_room(page);
+}
+
+struct span query_page_top_bound(const struct query_page *page)
+{
+    return query_top_bound(&page->run.top);
+}
+
+/* A page from an index is never a short one, because a lookup should take one round trip. */
+void query_page_note_lookup(struct query_page *page, size_t steps, size_t dropped, bool has_served)
+{
+    page->work += steps * INDEX_STEP_WORK;
+    page->examined += dropped;
+    if (has_served && page->work_max < LIMIT_QUERY_PAGE_WORK) {
+        page->work_max = LIMIT_QUERY_PAGE_WORK;
+    }
 }
 
 void query_page_note_cursor(struct query_page *page)

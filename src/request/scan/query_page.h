@@ -18,9 +18,15 @@ struct query_page *query_page_begin(struct request *request, const Cairn__V1__Sc
                                     const struct query_program *program, size_t cursor_count,
                                     struct buf *payload);
 bool query_page_is_full(const struct query_page *page);
+/* Whether another entry would fit, however much work was done. */
+bool query_page_has_room(const struct query_page *page);
+/* See query_top_bound. */
+struct span query_page_top_bound(const struct query_page *page);
+/* Counts the work of a lookup in an index, and the records that it has read and dropped. */
+void query_page_note_lookup(struct query_page *page, size_t steps, size_t dropped, bool has_served);
 /* Counts the work of opening one more cursor. */
 void query_page_note_cursor(struct query_page *page);
-/* Passes over a key that did not exist at the time of a scan of the past. */
+/* Passes over a key that does not exist in the state that is read. */
 void query_page_skip(struct query_page *page, struct span key);
 /* Examines an entry that has its value. Its bytes must stay valid until query_page_end. Returns 0
  * or ERR_NO_MEMORY. */

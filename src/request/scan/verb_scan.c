@@ -23,7 +23,8 @@
  * Its cost therefore depends on the number of subdirectories, and not on what they contain.
  *
  * A query (query_page.h) runs on the merged entries, so it is never forwarded. If the client needs
- * no order and all parts are here, they are read one after another instead.
+ * no order and all parts are here, they are read one after another instead. If all parts are here,
+ * an index may supply the entries (index_page.h).
  *
  * A scan of the past takes the linearizable way, but waits only as past_read.h says. Its cursors and
  * forwarded pages also have the keys that were absent at its time, with version 0. They count toward
@@ -34,6 +35,7 @@
 #include "base/name.h"
 #include "request/scan/count_page.h"
 #include "request/history/past_read.h"
+#include "request/scan/index_page.h"
 #include "request/scan/query_page.h"
 #include "request/scan/scan_origins.h"
 #include "request/replica_terms.h"
@@ -83,6 +85,7 @@ struct scan {
     uint64_t staleness_ms; /* of the parts read here */
     struct span next;      /* where the next keys begin that the asker may read; size 0: nowhere */
     struct query_program *program; /* NULL without a query */
+    struct index_page *index;      /* of the page that is being made; NULL: no index suits it */
     struct span last_absent;       /* the last key that this page of the past has passed over */
 };
 
@@ -986,12 +989,31 @@ static int query_head(const struct scan *scan, struct query_page *query, struct 
     return status < 0 ? status : advance(source, err);
 }
 
+/* Examines the candidates of `count` parts, if an index has them. Returns as index_page_feed does. */
+static int query_indexed(struct request *request, size_t first, size_t count, struct span from,
+                         struct err *err)
+{
+    struct scan *scan = request->scan;
+    struct store_replica **replicas =
+        scan->index && count > 0 ? request_try_alloc(request, count * sizeof *replicas) : NULL;
+    for (size_t i = 0; replicas && i < count; i++) {
+        replicas[i] = replica_store(find_here(request, scan->parts[first + i].group));
+    }
+    return replicas ? index_page_feed(scan->index, replicas, count, from, err) : ERR_NOT_FOUND;
+}
+
 /* Examines the merged entries. Returns 1 if more are left, 0 if not, or an error. */
 static int query_merged(struct request *request, struct merging *merging, struct query_page *query,
                         struct err *err)
 {
-    int status = open_sources(request, merging, err);
+    const struct scan *scan = request->scan;
+    struct span from = span_of(scan->asked->from.data, scan->asked->from.len);
+    int status = query_indexed(request, 0, scan->part_count, from, err);
     uint32_t at;
+    if (status != ERR_NOT_FOUND) {
+        return status;
+    }
+    status = open_sources(request, merging, err);
     while (status == 0 && (at = merge_first(&merging->merge)) != MERGE_NONE) {
         struct scan_source *first = merging->sources[at];
         status = query_head(request->scan, query, first, err);
@@ -1007,6 +1029,27 @@ static int query_merged(struct request *request, struct merging *merging, struct
     return status;
 }
 
+/* Examines one part from `begin` on. Returns 1 if it stopped within it, 0 if not, or an error. */
+static int query_part(struct request *request, struct merging *merging, struct query_page *query,
+                      size_t part, struct span begin, struct err *err)
+{
+    struct scan *scan = request->scan;
+    size_t at = merging->count;
+    int status = query_indexed(request, part, 1, begin, err);
+    if (status != ERR_NOT_FOUND) {
+        return status;
+    }
+    struct replica *replica = find_here(request, scan->parts[part].group);
+    status = open_cursor(request, merging, replica_store(replica), begin, err);
+    query_page_note_cursor(query);
+    if (status == 0 && merging->count > at) {
+        do {
+            status = query_head(scan, query, merging->sources[at], err);
+        } while (status == 1 && !query_page_is_full(query));
+    }
+    return status;
+}
+
 /* Examines one part after another, and counts the complete ones in *done. Returns 1 if it stopped
  * within a part, 0 if not, or an error. */
 static int query_unordered(struct request *request, struct merging *merging,
@@ -1018,20 +1061,22 @@ static int query_unordered(struct request *request, struct merging *merging,
     /* `from` is within the user's rights, so no part may begin before it. */
     struct span begin = span_compare(first, from) > 0 ? first : from;
     for (; *done < scan->part_count && !query_page_is_full(query); ++*done, begin = from) {
-        struct replica *replica = find_here(request, scan->parts[*done].group);
-        size_t at = merging->count;
-        int status = open_cursor(request, merging, replica_store(replica), begin, err);
-        query_page_note_cursor(query);
-        if (status == 0 && merging->count > at) {
-            do {
-                status = query_head(scan, query, merging->sources[at], err);
-            } while (status == 1 && !query_page_is_full(query));
-        }
+        int status = query_part(request, merging, query, *done, begin, err);
         if (status != 0) {
             return status;
         }
     }
     return 0;
+}
+
+static struct index_page *begin_index(struct request *request, struct query_page *query)
+{
+    const struct scan *scan = request->scan;
+    struct store_snapshot *snapshot =
+        is_of_snapshot(scan) ? snapshot_local(request, scan->asked->max_staleness_ms) : NULL;
+    return scan->page_count > 0 || is_of_past(scan) || (is_of_snapshot(scan) && !snapshot)
+               ? NULL
+               : index_page_begin(request, scan->asked, scan->program, snapshot, query);
 }
 
 /* The page of a scan with a query. Returns as merge_page does. */
@@ -1046,9 +1091,11 @@ static int query_parts(struct request *request, struct buf *page, Cairn__V1__Sca
     if (!merging || !query) {
         return err_set(err, ERR_NO_MEMORY, "no memory for a scan");
     }
+    scan->index = begin_index(request, query);
     int status = is_unordered
                      ? query_unordered(request, merging, query, &response->groups_done, err)
                      : query_merged(request, merging, query, err);
+    index_page_end(scan->index, response);
     status = query_page_end(query, status, response, err);
     close_sources(merging);
     response->is_unordered = is_unordered;

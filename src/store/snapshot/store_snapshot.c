@@ -535,21 +535,37 @@ bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot,
     return store_snapshot_is_locked(snapshot, replica, key, span_of(next, key.size + 1));
 }
 
+_Static_assert((int)SNAPSHOTS_MAX <= (int)STORE_SNAPSHOT_LAYERS, "a layer for each snapshot");
+
+static unsigned list_layers(struct snapshot_part *part, const struct overlay **layers)
+{
+    unsigned count = 0;
+    for (struct list *at = &part->link; at != &part->replica->moments; at = at->next) {
+        if (part_of(at)->saved) {
+            layers[count++] = part_of(at)->saved;
+        }
+    }
+    return count;
+}
+
+int store_snapshot_layers(struct store_snapshot *snapshot, const struct store_replica *replica,
+                          const struct overlay **layers, unsigned *count, struct err *err)
+{
+    struct snapshot_part *part = find_part(snapshot, replica, err);
+    *count = part ? list_layers(part, layers) : 0;
+    return part ? 0 : ERR_SNAPSHOT_LOST;
+}
+
 int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica *replica,
                           struct span from, struct span to, bool reverse, struct store_cursor **out,
                           struct err *err)
 {
     const struct overlay *layers[SNAPSHOTS_MAX];
-    unsigned count = 0;
     struct snapshot_part *part = find_part(snapshot, replica, err);
     if (!part) {
         return ERR_SNAPSHOT_LOST;
     }
-    for (struct list *at = &part->link; at != &replica->moments; at = at->next) {
-        if (part_of(at)->saved) {
-            layers[count++] = part_of(at)->saved;
-        }
-    }
+    unsigned count = list_layers(part, layers);
     int rc = store_cursor_open_below(replica, layers, count, from, to, reverse, out, err);
     if (rc == 0) {
         store_cursor_hide(*out, &part->expired);

@@ -1,0 +1,149 @@
+/* Walks one layer of an index; see struct index_cursor. */
+#include "store/index/index_private.h"
+
+#include "base/check.h"
+
+/* --- Single moves. They set `found` and `has_found`, and return 1, 0 at the end, or ERR_CORRUPT. */
+
+static int take_node(struct index_cursor *cursor, const struct overlay_node *node)
+{
+    cursor->node = node;
+    cursor->has_found = node != NULL;
+    if (node) {
+        cursor->found = index_node_split(node);
+    }
+    return cursor->has_found;
+}
+
+static int take_pair(struct index_cursor *cursor, int rc, MDB_val key, MDB_val value)
+{
+    struct err err;
+    cursor->has_found = rc == 0 && index_key_is_of(key, cursor->build->number);
+    if (!cursor->has_found) {
+        return rc == 0 || rc == MDB_NOTFOUND ? 0 : ERR_CORRUPT;
+    }
+    return store_leaf_check(&cursor->leaf, &cursor->replica->store->map, key, value, &err) == 0 &&
+                   index_pair_split(key, value, &cursor->found)
+               ? 1
+               : ERR_CORRUPT;
+}
+
+static int step(struct index_cursor *cursor)
+{
+    MDB_val key = { 0 }, value = { 0 };
+    if (cursor->layer != INDEX_LAYER_LMDB) {
+        return take_node(cursor, overlay_next(cursor->node));
+    }
+    int rc = mdb_cursor_get(cursor->lmdb, &key, &value, MDB_NEXT);
+    return take_pair(cursor, rc, key, value);
+}
+
+/* Finds the first item at or after `at`, or the last one before it. LMDB cuts `at` to its limit. */
+static int jump(struct index_cursor *cursor, struct span at, bool is_before)
+{
+    if (cursor->layer != INDEX_LAYER_LMDB) {
+        const struct overlay *overlay =
+            cursor->layer == INDEX_LAYER_ACTIVE ? cursor->build->active : cursor->build->frozen;
+        return take_node(cursor, is_before ? overlay_before(overlay, at)
+                                           : overlay_at_or_after(overlay, at));
+    }
+    struct index_key room;
+    MDB_val key = index_key_of(&room, cursor->build->number, at), value = { 0 };
+    int rc = mdb_cursor_get(cursor->lmdb, &key, &value, MDB_SET_RANGE);
+    if (is_before && (rc == 0 || rc == MDB_NOTFOUND)) {
+        rc = mdb_cursor_get(cursor->lmdb, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
+    }
+    return take_pair(cursor, rc, key, value);
+}
+
+/* --- Runs */
+
+/* Returns what all items of the found one's run begin with. */
+static struct span run_of_found(const struct index_cursor *cursor)
+{
+    const struct index_item *item = &cursor->found;
+    return item->bytes.data[item->entry.size] == INDEX_LONG_KEY
+               ? item->bytes
+               : span_of(item->bytes.data, item->entry.size + 1);
+}
+
+static bool is_in_run(const struct index_cursor *cursor)
+{
+    return cursor->has_found && span_has_prefix(cursor->found.bytes, cursor->run);
+}
+
+/* Passes on the result of a move to the beginning of a run. */
+static int enter_run(struct index_cursor *cursor, int status)
+{
+    if (status == 1) {
+        cursor->run = run_of_found(cursor);
+        cursor->entry = cursor->found.entry;
+        cursor->key = cursor->found.key;
+    }
+    return status;
+}
+
+/* Passes on the result of a move that may have left the run. */
+static int stay_in_run(struct index_cursor *cursor, int status)
+{
+    if (status != 1 || !is_in_run(cursor)) {
+        return status < 0 ? status : 0;
+    }
+    cursor->key = cursor->found.key;
+    return 1;
+}
+
+int index_cursor_seek(struct index_cursor *cursor, struct span at, bool is_reverse)
+{
+    int status = jump(cursor, at, is_reverse);
+    return enter_run(cursor, status == 1 && is_reverse ? jump(cursor, run_of_found(cursor), false)
+                                                       : status);
+}
+
+int index_cursor_next_run(struct index_cursor *cursor, bool is_reverse)
+{
+    uint8_t after[INDEX_ENTRY_BYTES + 1];
+    if (is_reverse) {
+        return index_cursor_seek(cursor, cursor->run, true);
+    }
+    int status = is_in_run(cursor) ? step(cursor) : cursor->has_found;
+    if (status == 1 && is_in_run(cursor)) {
+        memcpy(after, cursor->entry.data, cursor->entry.size);
+        after[cursor->entry.size] = INDEX_LONG_KEY;
+        status = jump(cursor, span_of(after, cursor->entry.size + 1), false);
+    }
+    return enter_run(cursor, status);
+}
+
+int index_cursor_seek_key(struct index_cursor *cursor, struct span from)
+{
+    uint8_t bytes[INDEX_NODE_BYTES + 1];
+    int status = 1;
+    CHECK(from.size <= LIMIT_KEY_BYTES + 1);
+    if (span_compare(cursor->key, from) < 0 && cursor->run.size == cursor->entry.size + 1) {
+        memcpy(bytes, cursor->entry.data, cursor->entry.size);
+        size_t size = index_node_key(bytes, cursor->entry.size, from);
+        status = stay_in_run(cursor, jump(cursor, span_of(bytes, size), false));
+    }
+    return status == 1 && span_compare(cursor->key, from) < 0 ? index_cursor_next_key(cursor)
+                                                              : status;
+}
+
+int index_cursor_next_key(struct index_cursor *cursor)
+{
+    return stay_in_run(cursor, step(cursor));
+}
+
+bool index_cursor_is_current(const struct index_cursor *cursor)
+{
+    const struct store_replica *replica = cursor->replica;
+    if (cursor->layer == INDEX_LAYER_ACTIVE) {
+        return index_node_is_current(cursor->node, replica->active);
+    }
+    if (overlay_find(replica->active, cursor->key)) {
+        return false;
+    }
+    return cursor->layer == INDEX_LAYER_FROZEN
+               ? index_node_is_current(cursor->node, replica->frozen)
+               : !overlay_find(replica->frozen, cursor->key);
+}

@@ -1,0 +1,180 @@
+/* Keeps one replica's stored indexes in step with a flush, in the same transaction (X1).
+ *
+ * The flush reports each record that it replaces or deletes, and that record's entry is removed. At
+ * the end, the current entries of the frozen overlay are written in their own order. An entry that
+ * the new record shares with the old one stays, so most updates dirty no page of the index. */
+#include "store/index/index_private.h"
+
+struct flush_part {
+    struct store_index *index;
+    uint32_t number;
+    const struct overlay *entries; /* NULL: none */
+    /* As of the last attempt to write the replica. */
+    enum { PART_NOT_STORED, PART_KEPT, PART_BROKEN } outcome;
+    struct index_state state;
+};
+
+struct index_flush {
+    MDB_dbi meta, dbi;
+    uint64_t flushed; /* before this flush */
+    const struct overlay *records;
+    bool *is_abandoned;
+    MDB_cursor *cursor; /* LMDB closes it with the transaction, if the attempt fails */
+    uint64_t changes;
+    size_t count;
+    struct flush_part parts[];
+};
+
+struct index_flush *index_flush_new(struct store_replica *replica, bool *is_abandoned)
+{
+    struct store *store = replica->store;
+    const struct store_indexes *indexes = store->indexes;
+    if (!replica->indexes) {
+        return NULL;
+    }
+    struct index_flush *flush =
+        mem_try_zalloc(env_gate(store->config.env, MEM_STORE),
+                       sizeof *flush + indexes->count * sizeof *flush->parts);
+    if (!flush) {
+        for (size_t i = 0; i < indexes->count; i++) {
+            store_index_rebuild(replica, i, NULL);
+        }
+        return NULL;
+    }
+    flush->meta = store->meta;
+    flush->dbi = indexes->dbi;
+    flush->flushed = replica->flushed;
+    flush->records = replica->frozen;
+    flush->is_abandoned = is_abandoned;
+    for (size_t i = 0; i < indexes->count; i++) {
+        const struct replica_index *build = &replica->indexes[i];
+        if (build->covered_after <= replica->flushed) { /* X2 */
+            struct flush_part *part = &flush->parts[flush->count++];
+            part->index = store_index_ref(indexes->slots[i].index);
+            part->number = build->number;
+            part->entries = build->frozen;
+        }
+    }
+    return flush;
+}
+
+void index_flush_free(struct index_flush *flush)
+{
+    for (size_t i = 0; flush && i < flush->count; i++) {
+        store_index_unref(flush->parts[i].index);
+    }
+    mem_free(flush);
+}
+
+/* Damaged pages of the indexes end the transaction. The next attempt leaves all indexes out. */
+static int judge(struct index_flush *flush, int rc)
+{
+    struct err err;
+    *flush->is_abandoned |= rc != 0 && store_lmdb_error(&err, rc, "indexing") == ERR_CORRUPT;
+    return rc;
+}
+
+int index_flush_begin(struct index_flush *flush, MDB_txn *txn)
+{
+    flush->changes = 0;
+    flush->cursor = NULL;
+    for (size_t i = 0; i < flush->count; i++) {
+        struct flush_part *part = &flush->parts[i];
+        int rc = index_state_read(txn, flush->meta, part->number, &part->state);
+        bool is_valid = rc == 0 && part->state.applied == flush->flushed && !*flush->is_abandoned;
+        part->outcome = is_valid ? PART_KEPT : rc == MDB_NOTFOUND ? PART_NOT_STORED : PART_BROKEN;
+    }
+    return *flush->is_abandoned ? 0
+                                : judge(flush, mdb_cursor_open(txn, flush->dbi, &flush->cursor));
+}
+
+static int remove_entry(struct index_flush *flush, struct flush_part *part, struct span key,
+                        struct span old, uint64_t log_index)
+{
+    uint8_t bytes[INDEX_NODE_BYTES];
+    struct record record;
+    struct err err;
+    if (record_unpack_checked(key, old, &record, NULL, &err) != 0) {
+        return MDB_NOTFOUND;
+    }
+    struct index_item item = index_item_of(&part->index->flush_encoder, key, &record, bytes);
+    const struct overlay_node *same = overlay_find(part->entries, item.bytes);
+    if (same && overlay_entry(same)->index == log_index) {
+        return 0;
+    }
+    flush->changes++;
+    return index_item_remove(flush->cursor, part->number, &item, &part->state.size);
+}
+
+int index_flush_replace(struct index_flush *flush, struct span key, struct span old,
+                        uint64_t log_index)
+{
+    for (size_t i = 0; i < flush->count; i++) {
+        struct flush_part *part = &flush->parts[i];
+        if (part->outcome != PART_KEPT || !span_has_prefix(key, part->index->definition.prefix) ||
+            !index_state_reaches(&part->state, key)) {
+            continue;
+        }
+        int rc = remove_entry(flush, part, key, old, log_index);
+        if (rc == MDB_NOTFOUND) {
+            part->outcome = PART_BROKEN;
+        } else if (rc != 0) {
+            return judge(flush, rc);
+        }
+    }
+    return 0;
+}
+
+static int add_entries(struct index_flush *flush, struct flush_part *part)
+{
+    uint64_t before = part->state.size.entries;
+    int rc = 0;
+    for (const struct overlay_node *node = overlay_first(part->entries); node && rc == 0;
+         node = overlay_next(node)) {
+        struct index_item item = index_node_split(node);
+        if (index_state_reaches(&part->state, item.key) &&
+            index_node_is_current(node, flush->records)) {
+            rc = index_item_add(flush->cursor, part->number, &item, &part->state.size);
+        }
+    }
+    flush->changes += part->state.size.entries - before;
+    return rc;
+}
+
+int index_flush_end(struct index_flush *flush, MDB_txn *txn, uint64_t applied, size_t page_bytes,
+                    uint64_t *dirtied)
+{
+    uint64_t all_bytes = 0;
+    int rc = 0;
+    for (size_t i = 0; i < flush->count && rc == 0; i++) {
+        struct flush_part *part = &flush->parts[i];
+        if (part->outcome == PART_KEPT) {
+            rc = add_entries(flush, part);
+            part->state.applied = applied;
+            rc = rc == 0 ? index_state_write(txn, flush->meta, part->number, &part->state) : rc;
+            all_bytes += 2 * part->state.size.bytes; /* pages are at least half full */
+        }
+    }
+    if (flush->cursor) {
+        mdb_cursor_close(flush->cursor);
+    }
+    *dirtied += flush->changes * page_bytes < all_bytes ? flush->changes * page_bytes : all_bytes;
+    return judge(flush, rc);
+}
+
+void index_flush_settle(const struct index_flush *flush, struct store_replica *replica)
+{
+    for (size_t i = 0; flush && i < flush->count; i++) {
+        const struct flush_part *part = &flush->parts[i];
+        size_t position = store_index_find_build(replica, part->number);
+        if (position == SIZE_MAX) {
+            continue;
+        }
+        struct replica_index *build = &replica->indexes[position];
+        if (part->outcome == PART_BROKEN) {
+            store_index_rebuild(replica, position, "a flush could not update it");
+        } else if (part->outcome == PART_KEPT && part->state.is_complete) {
+            build->size = part->state.size;
+        }
+    }
+}

@@ -1,0 +1,144 @@
+/* The items of the database `index`. An item is one record's entry:
+ *
+ *   key                                                  value
+ *   number 4, entry, INDEX_SHORT_KEY, the record's key   the entry's size 2
+ *   number 4, entry, INDEX_LONG_KEY, hash 8, serial 4    the entry's size 2, the record's key
+ *
+ * The second form is for keys that do not fit LMDB's limit together with their entry. Its serial
+ * number tells keys with equal hashes apart. */
+#include "store/index/index_private.h"
+
+#include "base/hash.h"
+
+enum { SIZE_BYTES = 2, HASH_BYTES = 8, SERIAL_BYTES = 4, LMDB_NODE_BYTES = 10 };
+
+_Static_assert(INDEX_NUMBER_BYTES + INDEX_ENTRY_BYTES + 1 + HASH_BYTES + SERIAL_BYTES <=
+                   LIMIT_KEY_BYTES,
+               "LMDB's limit");
+
+MDB_val index_key_of(struct index_key *room, uint32_t number, struct span bytes)
+{
+    size_t most = sizeof room->bytes - INDEX_NUMBER_BYTES;
+    size_t size = bytes.size < most ? bytes.size : most;
+    put_u32(room->bytes, __builtin_bswap32(number));
+    if (size > 0) {
+        memcpy(room->bytes + INDEX_NUMBER_BYTES, bytes.data, size);
+    }
+    return (MDB_val){ INDEX_NUMBER_BYTES + size, room->bytes };
+}
+
+bool index_key_is_of(MDB_val key, uint32_t number)
+{
+    return key.mv_size >= INDEX_NUMBER_BYTES && get_u32(key.mv_data) == __builtin_bswap32(number);
+}
+
+bool index_pair_split(MDB_val key, MDB_val value, struct index_item *out)
+{
+    struct span bytes = span_of((const uint8_t *)key.mv_data + INDEX_NUMBER_BYTES,
+                                key.mv_size - INDEX_NUMBER_BYTES);
+    size_t size = value.mv_size >= SIZE_BYTES ? get_u16(value.mv_data) : SIZE_MAX;
+    if (size > INDEX_ENTRY_BYTES || size + 1 >= bytes.size || bytes.data[size] > INDEX_LONG_KEY) {
+        return false;
+    }
+    out->bytes = bytes;
+    out->entry = span_of(bytes.data, size);
+    out->key =
+        bytes.data[size] == INDEX_SHORT_KEY
+            ? span_of(bytes.data + size + 1, bytes.size - size - 1)
+            : span_of((const uint8_t *)value.mv_data + SIZE_BYTES, value.mv_size - SIZE_BYTES);
+    return out->key.size > 0 && out->key.size <= LIMIT_KEY_BYTES;
+}
+
+static bool is_long(const struct index_item *item)
+{
+    return INDEX_NUMBER_BYTES + item->bytes.size > LIMIT_KEY_BYTES;
+}
+
+static uint64_t stored_bytes(const struct index_item *item)
+{
+    return LMDB_NODE_BYTES + INDEX_NUMBER_BYTES + item->bytes.size + SIZE_BYTES +
+           (is_long(item) ? HASH_BYTES + SERIAL_BYTES : 0);
+}
+
+/* Moves the cursor to a long item. After MDB_NOTFOUND, *unused is a key that it can get. */
+static int find_long(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
+                     struct index_key *room, MDB_val *unused)
+{
+    struct span head = span_of(room->bytes, index_key_of(room, number, item->entry).mv_size);
+    room->bytes[head.size] = INDEX_LONG_KEY;
+    put_u64(room->bytes + head.size + 1, hash_key(0, item->key));
+    head.size += 1 + HASH_BYTES;
+    MDB_val key = val_of(head), value;
+    uint32_t serial = 0;
+    int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
+    while (rc == 0 && key.mv_size == head.size + SERIAL_BYTES &&
+           span_has_prefix(span_of_val(key), head)) {
+        struct index_item stored;
+        if (index_pair_split(key, value, &stored) && span_equal(stored.key, item->key)) {
+            return 0;
+        }
+        serial = __builtin_bswap32(get_u32((const uint8_t *)key.mv_data + head.size)) + 1;
+        rc = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+    }
+    put_u32(room->bytes + head.size, __builtin_bswap32(serial));
+    *unused = (MDB_val){ head.size + SERIAL_BYTES, room->bytes };
+    return rc == 0 ? MDB_NOTFOUND : rc;
+}
+
+int index_item_find(MDB_cursor *cursor, uint32_t number, const struct index_item *item)
+{
+    struct index_key room;
+    MDB_val key = index_key_of(&room, number, item->bytes), value;
+    return is_long(item) ? find_long(cursor, number, item, &room, &key)
+                         : mdb_cursor_get(cursor, &key, &value, MDB_SET);
+}
+
+int index_item_add(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
+                   struct index_size *size)
+{
+    struct index_key room;
+    uint8_t bytes[SIZE_BYTES + LIMIT_KEY_BYTES];
+    MDB_val key = index_key_of(&room, number, item->bytes), value = { SIZE_BYTES, bytes };
+    put_u16(bytes, (uint16_t)item->entry.size);
+    if (is_long(item)) {
+        int rc = find_long(cursor, number, item, &room, &key);
+        if (rc != MDB_NOTFOUND) {
+            return rc;
+        }
+        memcpy(bytes + SIZE_BYTES, item->key.data, item->key.size);
+        value.mv_size += item->key.size;
+    }
+    int rc = mdb_cursor_put(cursor, &key, &value, MDB_NOOVERWRITE);
+    if (rc == 0) {
+        size->entries++;
+        size->bytes += stored_bytes(item);
+    }
+    return rc == MDB_KEYEXIST ? 0 : rc;
+}
+
+int index_item_remove(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
+                      struct index_size *size)
+{
+    int rc = index_item_find(cursor, number, item);
+    rc = rc == 0 ? mdb_cursor_del(cursor, 0) : rc;
+    if (rc == 0) {
+        size->entries--;
+        size->bytes -= stored_bytes(item);
+    }
+    return rc;
+}
+
+size_t index_node_key(uint8_t *out, size_t entry_size, struct span key)
+{
+    out[entry_size] = INDEX_SHORT_KEY;
+    memcpy(out + entry_size + 1, key.data, key.size);
+    return entry_size + 1 + key.size;
+}
+
+struct index_item index_item_of(struct index_encoder *encoder, struct span key,
+                                const struct record *record, uint8_t *room)
+{
+    size_t size = index_encode(encoder, key, record->value, &record->attributes, room);
+    return (struct index_item){ span_of(room, index_node_key(room, size, key)), span_of(room, size),
+                                key };
+}

@@ -1,0 +1,185 @@
+/* Compares a replica's complete indexes with its records, as the last phase of a scrub.
+ *
+ * For each index, it computes the entries of the records and sums their hashes. Then it walks the
+ * stored entries, and subtracts theirs. Anything but zero makes the node rebuild the index. The
+ * replica itself is not damaged by that. */
+#include "store/index/index_private.h"
+
+#include "base/hash.h"
+
+struct scrub_part {
+    struct store_index *index;
+    uint32_t number;
+    bool is_damaged;
+};
+
+struct index_scrub {
+    MDB_dbi meta, records, entries;
+    const struct store_map *map;
+    size_t count, at;
+    /* Of parts[at]. */
+    enum { PHASE_BEGIN, PHASE_RECORDS, PHASE_ENTRIES } phase;
+    MDB_cursor *cursor;
+    MDB_val key, value;
+    int rc; /* of the cursor's last move */
+    uint64_t sum;
+    struct index_encoder encoder; /* initialized unless the phase is PHASE_BEGIN */
+    struct scrub_part parts[];
+};
+
+struct index_scrub *index_scrub_new(struct store_replica *replica)
+{
+    const struct store_indexes *indexes = replica->store->indexes;
+    if (!replica->indexes) {
+        return NULL;
+    }
+    struct index_scrub *scrub = mem_zalloc(sizeof *scrub + indexes->count * sizeof *scrub->parts);
+    scrub->meta = replica->store->meta;
+    scrub->records = replica->dbi;
+    scrub->entries = indexes->dbi;
+    scrub->map = &replica->store->map;
+    for (size_t i = 0; i < indexes->count; i++) {
+        if (replica->indexes[i].is_ready) {
+            scrub->parts[scrub->count++] =
+                (struct scrub_part){ .index = store_index_ref(indexes->slots[i].index),
+                                     .number = replica->indexes[i].number };
+        }
+    }
+    return scrub;
+}
+
+static void close_cursor(struct index_scrub *scrub)
+{
+    if (scrub->cursor) {
+        mdb_cursor_close(scrub->cursor);
+        scrub->cursor = NULL;
+    }
+}
+
+static void end_part(struct index_scrub *scrub)
+{
+    close_cursor(scrub);
+    if (scrub->phase != PHASE_BEGIN) {
+        index_encoder_fini(&scrub->encoder);
+    }
+    scrub->phase = PHASE_BEGIN;
+}
+
+void index_scrub_free(struct index_scrub *scrub)
+{
+    if (!scrub) {
+        return;
+    }
+    end_part(scrub);
+    for (size_t i = 0; i < scrub->count; i++) {
+        store_index_unref(scrub->parts[i].index);
+    }
+    mem_free(scrub);
+}
+
+/* --- On the read thread */
+
+static uint64_t entry_hash(struct span entry, struct span key)
+{
+    return hash_key(hash_key(0, entry), key);
+}
+
+static void open_cursor(struct index_scrub *scrub, MDB_txn *txn, MDB_dbi dbi, MDB_val from)
+{
+    close_cursor(scrub);
+    scrub->key = from;
+    scrub->rc = mdb_cursor_open(txn, dbi, &scrub->cursor);
+    if (scrub->rc == 0) {
+        scrub->rc = mdb_cursor_get(scrub->cursor, &scrub->key, &scrub->value,
+                                   from.mv_size > 0 ? MDB_SET_RANGE : MDB_FIRST);
+    }
+}
+
+static void begin_part(struct index_scrub *scrub, struct scrub_part *part, MDB_txn *txn,
+                       uint64_t applied)
+{
+    struct index_state state;
+    part->is_damaged = index_state_read(txn, scrub->meta, part->number, &state) != 0 ||
+                       !state.is_complete || state.applied != applied;
+    index_encoder_init(&scrub->encoder, &part->index->definition);
+    scrub->phase = PHASE_RECORDS;
+    scrub->sum = 0;
+    open_cursor(scrub, txn, scrub->records, val_of(part->index->definition.prefix));
+}
+
+/* Both add the cursor's pair to the sum, and return false if it is beyond the index. */
+
+static bool add_record(struct index_scrub *scrub, struct scrub_part *part)
+{
+    struct span key = span_of_val(scrub->key);
+    uint8_t entry[INDEX_ENTRY_BYTES];
+    struct record record;
+    struct err err;
+    if (!span_has_prefix(key, part->index->definition.prefix) ||
+        record_unpack(key, span_of_val(scrub->value), &record, &err) != 0) {
+        return false;
+    }
+    size_t size = index_encode(&scrub->encoder, key, record.value, &record.attributes, entry);
+    scrub->sum += entry_hash(span_of(entry, size), key);
+    return true;
+}
+
+static bool subtract_entry(struct index_scrub *scrub, struct scrub_part *part)
+{
+    struct index_item item;
+    struct err err;
+    part->is_damaged |= store_map_check(scrub->map, scrub->key, &err) != 0 ||
+                        store_map_check(scrub->map, scrub->value, &err) != 0;
+    if (part->is_damaged || !index_key_is_of(scrub->key, part->number)) {
+        return false;
+    }
+    part->is_damaged = !index_pair_split(scrub->key, scrub->value, &item);
+    scrub->sum -= part->is_damaged ? 0 : entry_hash(item.entry, item.key);
+    return true;
+}
+
+static void end_phase(struct index_scrub *scrub, struct scrub_part *part, MDB_txn *txn)
+{
+    part->is_damaged |= scrub->rc != 0 && scrub->rc != MDB_NOTFOUND;
+    if (scrub->phase == PHASE_RECORDS) {
+        struct index_key room;
+        scrub->phase = PHASE_ENTRIES;
+        open_cursor(scrub, txn, scrub->entries,
+                    index_key_of(&room, part->number, span_of(NULL, 0)));
+        return;
+    }
+    part->is_damaged |= scrub->sum != 0;
+    end_part(scrub);
+    scrub->at++;
+}
+
+bool index_scrub_step(struct index_scrub *scrub, MDB_txn *txn, uint64_t applied, size_t bytes_max)
+{
+    for (size_t bytes = 0; scrub->at < scrub->count && bytes < bytes_max;) {
+        struct scrub_part *part = &scrub->parts[scrub->at];
+        if (scrub->phase == PHASE_BEGIN) {
+            begin_part(scrub, part, txn, applied);
+        }
+        if (scrub->rc == 0 &&
+            (scrub->phase == PHASE_RECORDS ? add_record : subtract_entry)(scrub, part)) {
+            bytes += scrub->key.mv_size + scrub->value.mv_size;
+            scrub->rc = mdb_cursor_get(scrub->cursor, &scrub->key, &scrub->value, MDB_NEXT);
+        } else {
+            end_phase(scrub, part, txn);
+        }
+    }
+    return scrub->at < scrub->count;
+}
+
+/* --- On the loop */
+
+void index_scrub_settle(const struct index_scrub *scrub, struct store_replica *replica)
+{
+    for (size_t i = 0; scrub && i < scrub->at; i++) {
+        size_t position = store_index_find_build(replica, scrub->parts[i].number);
+        if (scrub->parts[i].is_damaged && position != SIZE_MAX) {
+            store_index_rebuild(replica, position,
+                                "a scrub found that it differs from the records");
+        }
+    }
+}

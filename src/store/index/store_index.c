@@ -1,0 +1,440 @@
+/* The definitions, each replica's builds, and the overlays; see index_private.h. */
+#include "store/index/index_private.h"
+
+#include <inttypes.h>
+
+#include "base/check.h"
+#include "base/hash.h"
+
+/* Passing over so many entries takes about as long as the rest of a lookup. */
+enum { STALE_ENTRIES_MAX = 1024 };
+
+/* --- Definitions */
+
+static uint64_t fingerprint(const struct index_definition *definition)
+{
+    uint64_t hash = hash_key(hash_u64(definition->id) + INDEX_ENTRY_FORMAT, definition->prefix);
+    for (uint32_t i = 0; i < definition->field_count; i++) {
+        const struct query_field *field = &definition->fields[i];
+        const uint32_t numbers[] = { field->source, field->type, field->segment, field->size,
+                                     field->scale };
+        hash = hash_key(hash_key(hash, span_of(numbers, sizeof numbers)), field->path);
+    }
+    return hash;
+}
+
+static struct span copy_span(struct buf *room, struct span span)
+{
+    buf_append_span(room, span);
+    return span_of(room->data + room->size - span.size, span.size);
+}
+
+static struct store_index *store_index_new(const struct index_definition *definition)
+{
+    size_t size = definition->prefix.size;
+    for (uint32_t i = 0; i < definition->field_count; i++) {
+        size += definition->fields[i].path.size;
+    }
+    struct store_index *index = mem_zalloc(sizeof *index + size);
+    struct buf room = { index->bytes, 0, size };
+    index->refs = 1;
+    index->fingerprint = fingerprint(definition);
+    index->definition = *definition;
+    index->definition.prefix = copy_span(&room, definition->prefix);
+    for (uint32_t i = 0; i < definition->field_count; i++) {
+        index->definition.fields[i].path = copy_span(&room, definition->fields[i].path);
+    }
+    index_encoder_init(&index->loop_encoder, &index->definition);
+    index_encoder_init(&index->flush_encoder, &index->definition);
+    return index;
+}
+
+struct store_index *store_index_ref(struct store_index *index)
+{
+    index->refs++;
+    return index;
+}
+
+void store_index_unref(struct store_index *index)
+{
+    if (index && --index->refs == 0) {
+        index_encoder_fini(&index->loop_encoder);
+        index_encoder_fini(&index->flush_encoder);
+        mem_free(index);
+    }
+}
+
+static uint64_t head_of(struct span key)
+{
+    uint64_t head = 0;
+    if (key.size >= sizeof head) {
+        return get_u64(key.data);
+    }
+    for (size_t i = 0; i < key.size; i++) {
+        head |= (uint64_t)key.data[i] << (8 * i);
+    }
+    return head;
+}
+
+static struct index_slot slot_of(struct store_index *index)
+{
+    struct span prefix = index->definition.prefix;
+    uint64_t mask = prefix.size >= 8 ? UINT64_MAX : ((uint64_t)1 << (8 * prefix.size)) - 1;
+    return (struct index_slot){ head_of(prefix), mask, index };
+}
+
+/* --- Builds */
+
+static void give_up(struct store_indexes *indexes, uint32_t number)
+{
+    if (indexes->garbage_count == indexes->garbage_capacity) {
+        indexes->garbage_capacity = 2 * indexes->garbage_capacity + 16;
+        indexes->garbage =
+            mem_realloc(indexes->garbage, indexes->garbage_capacity * sizeof *indexes->garbage);
+    }
+    indexes->garbage[indexes->garbage_count++] = number;
+}
+
+static struct replica_index begin_build(struct store_replica *replica,
+                                        const struct store_index *index)
+{
+    struct store_indexes *indexes = replica->store->indexes;
+    struct span prefix = index->definition.prefix;
+    const struct overlay_node *first = prefix.size > 0
+                                           ? overlay_at_or_after(replica->active, prefix)
+                                           : overlay_first(replica->active);
+    struct replica_index build = { .number = ++indexes->last_number };
+    /* X2. A flush that is under way does not know the build, even if it has no key for it. */
+    build.covered_after = first && span_has_prefix(overlay_key(first), prefix)
+                              ? replica->applied
+                              : replica->frozen_applied;
+    indexes->has_builds = true;
+    return build;
+}
+
+/* X1 */
+static struct replica_index claim_build(struct store_replica *replica,
+                                        const struct store_index *index)
+{
+    struct store_indexes *indexes = replica->store->indexes;
+    struct store_name name = store_replica_name(replica);
+    for (size_t i = indexes->found_count; i-- > 0;) {
+        struct index_found *found = &indexes->found[i];
+        if (found->fingerprint == index->fingerprint && !found->is_claimed &&
+            store_name_equal(&found->name, &name) && found->applied == replica->flushed) {
+            found->is_claimed = true;
+            indexes->has_builds |= !found->is_complete;
+            return (struct replica_index){ .number = found->number,
+                                           .is_ready = found->is_complete,
+                                           .size = found->size };
+        }
+    }
+    return begin_build(replica, index);
+}
+
+void store_indexes_drop_unclaimed(struct store_indexes *indexes)
+{
+    for (size_t i = 0; i < indexes->found_count; i++) {
+        if (!indexes->found[i].is_claimed) {
+            give_up(indexes, indexes->found[i].number);
+        }
+    }
+    mem_free(indexes->found);
+    indexes->found = NULL;
+    indexes->found_count = 0;
+}
+
+void store_indexes_attach(struct store_replica *replica)
+{
+    const struct store_indexes *indexes = replica->store->indexes;
+    CHECK(!replica->indexes && !replica->active && !replica->frozen);
+    if (replica->group == 0 || indexes->count == 0) {
+        return;
+    }
+    replica->indexes = mem_alloc(indexes->count * sizeof *replica->indexes);
+    for (size_t i = 0; i < indexes->count; i++) {
+        replica->indexes[i] = claim_build(replica, indexes->slots[i].index);
+    }
+}
+
+void store_indexes_detach(struct store_replica *replica)
+{
+    struct store_indexes *indexes = replica->store->indexes;
+    for (size_t i = 0; replica->indexes && i < indexes->count; i++) {
+        give_up(indexes, replica->indexes[i].number);
+    }
+    mem_free(replica->indexes);
+    replica->indexes = NULL;
+}
+
+size_t store_index_find_build(const struct store_replica *replica, uint32_t number)
+{
+    for (size_t i = 0; replica->indexes && i < replica->store->indexes->count; i++) {
+        if (replica->indexes[i].number == number) {
+            return i;
+        }
+    }
+    return SIZE_MAX;
+}
+
+void store_index_rebuild(struct store_replica *replica, size_t position, const char *damage)
+{
+    struct store_indexes *indexes = replica->store->indexes;
+    const struct store_index *index = indexes->slots[position].index;
+    if (damage) {
+        indexes->damages++;
+        LOG_WARN(replica->store->logger,
+                 "event=index_damaged part=%u index=%" PRIu64 " %s; the node rebuilds the index",
+                 replica->group, index->definition.id, damage);
+    }
+    give_up(indexes, replica->indexes[position].number);
+    replica->indexes[position] = begin_build(replica, index);
+}
+
+/* --- Changing the definitions. `origins` has the old position of each new slot, or SIZE_MAX. */
+
+static void redefine_replica(struct store_replica *replica, const struct index_slot *slots,
+                             const size_t *origins, size_t count)
+{
+    struct store_indexes *indexes = replica->store->indexes;
+    struct replica_index *builds = count > 0 ? mem_alloc(count * sizeof *builds) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (origins[i] == SIZE_MAX) {
+            builds[i] = begin_build(replica, slots[i].index);
+        } else {
+            builds[i] = replica->indexes[origins[i]];
+            replica->indexes[origins[i]].number = 0;
+        }
+    }
+    for (size_t i = 0; i < indexes->count; i++) {
+        if (replica->indexes[i].number != 0) {
+            give_up(indexes, replica->indexes[i].number);
+        }
+    }
+    mem_free(replica->indexes);
+    replica->indexes = builds;
+}
+
+static size_t find_slot(const struct store_indexes *indexes, uint64_t wanted)
+{
+    for (size_t i = 0; i < indexes->count; i++) {
+        if (indexes->slots[i].index->fingerprint == wanted) {
+            return i;
+        }
+    }
+    return SIZE_MAX;
+}
+
+static void free_slots(struct store_indexes *indexes)
+{
+    for (size_t i = 0; i < indexes->count; i++) {
+        store_index_unref(indexes->slots[i].index);
+    }
+    mem_free(indexes->slots);
+}
+
+void store_indexes_define(struct store *store, const struct index_list *list)
+{
+    struct store_indexes *indexes = store->indexes;
+    size_t count = list ? list->count : 0;
+    struct index_slot *slots = mem_alloc((count + 1) * sizeof *slots);
+    size_t *origins = mem_alloc((count + 1) * sizeof *origins);
+    for (size_t i = 0; i < count; i++) {
+        origins[i] = find_slot(indexes, fingerprint(&list->items[i]));
+        slots[i] =
+            slot_of(origins[i] == SIZE_MAX ? store_index_new(&list->items[i])
+                                           : store_index_ref(indexes->slots[origins[i]].index));
+    }
+    LIST_FOR(link, &store->replicas)
+    {
+        struct store_replica *replica = container_of(link, struct store_replica, link);
+        if (replica->group != 0) {
+            redefine_replica(replica, slots, origins, count);
+        }
+    }
+    mem_free(origins);
+    free_slots(indexes);
+    indexes->slots = slots;
+    indexes->count = count;
+}
+
+/* --- Opening and closing */
+
+int store_indexes_open(struct store *store, MDB_txn *txn)
+{
+    store->indexes = MEM_NEW(struct store_indexes);
+    int rc = mdb_dbi_open(txn, "index", MDB_CREATE, &store->indexes->dbi);
+    return rc == 0 ? index_states_load(txn, store->meta, store->indexes) : rc;
+}
+
+void store_indexes_close(struct store *store)
+{
+    struct store_indexes *indexes = store->indexes;
+    if (!indexes) {
+        return;
+    }
+    free_slots(indexes);
+    generation_free(indexes->active);
+    generation_free(indexes->frozen);
+    mem_free(indexes->found);
+    mem_free(indexes->garbage);
+    mem_free(indexes);
+}
+
+/* --- The overlays. A node's `version` is the size of its entry, and its `index` that of the log entry
+ * which wrote the record. */
+
+struct index_item index_node_split(const struct overlay_node *node)
+{
+    struct span bytes = overlay_key(node);
+    size_t size = overlay_entry(node)->version;
+    return (struct index_item){ bytes, span_of(bytes.data, size),
+                                span_of(bytes.data + size + 1, bytes.size - size - 1) };
+}
+
+bool index_node_is_current(const struct overlay_node *node, const struct overlay *records)
+{
+    const struct overlay_node *record = overlay_find(records, index_node_split(node).key);
+    CHECK(record);
+    return overlay_entry(record)->index == overlay_entry(node)->index;
+}
+
+/* Returns false if out of memory. */
+static bool add_node(struct store_indexes *indexes, struct replica_index *build, struct span key,
+                     const struct overlay_entry *entry)
+{
+    static const struct attributes none;
+    struct overlay_place place;
+    build->active = build->active ? build->active : overlay_new(indexes->active);
+    if (!build->active) {
+        return false;
+    }
+    overlay_seek(build->active, key, &place);
+    if (!place.node && !overlay_reserve(build->active, &place, key, 0)) {
+        return false;
+    }
+    overlay_set(build->active,
+                place.node ? place.node : overlay_insert(build->active, &place, key, 0), entry,
+                &none);
+    return true;
+}
+
+/* The overlays have their own arena, because applying has reserved the room in that of the records.
+ * Their size counts toward flushes and admission all the same. Not inlined, so that a write outside
+ * all prefixes does not set up its frame. */
+__attribute__((noinline)) static void add_record(struct store_replica *replica, size_t position,
+                                                 const struct overlay_node *node)
+{
+    struct store *store = replica->store;
+    struct store_indexes *indexes = store->indexes;
+    struct store_index *index = indexes->slots[position].index;
+    struct span key = overlay_key(node);
+    struct record record;
+    uint8_t bytes[INDEX_NODE_BYTES];
+    if (overlay_entry(node)->is_deleted || !span_has_prefix(key, index->definition.prefix)) {
+        return;
+    }
+    overlay_record(node, &record);
+    struct index_item item = index_item_of(&index->loop_encoder, key, &record, bytes);
+    struct overlay_entry entry = { .version = item.entry.size,
+                                   .index = overlay_entry(node)->index };
+    if (!indexes->active) {
+        indexes->active = generation_new(env_gate(store->config.env, MEM_STORE));
+    }
+    uint64_t before = indexes->active ? indexes->active->bytes : 0;
+    if (!indexes->active || !add_node(indexes, &replica->indexes[position], item.bytes, &entry)) {
+        store_index_rebuild(replica, position, NULL);
+        replica->indexes[position].covered_after = entry.index; /* `applied` is not that far yet */
+        return;
+    }
+    store->active->bytes += indexes->active->bytes - before;
+}
+
+void store_indexes_note(struct store_replica *replica, struct span key,
+                        const struct overlay_node *node)
+{
+    const struct store_indexes *indexes = replica->store->indexes;
+    uint64_t head = head_of(key);
+    for (size_t i = 0; i < indexes->count; i++) {
+        if ((head & indexes->slots[i].head_mask) == indexes->slots[i].head) {
+            add_record(replica, i, node);
+        }
+    }
+}
+
+/* Makes the active overlays the frozen ones, or else drops the frozen ones. */
+static void pass_overlays(struct store *store, bool is_freezing)
+{
+    LIST_FOR(link, &store->replicas)
+    {
+        struct store_replica *replica = container_of(link, struct store_replica, link);
+        for (size_t i = 0; replica->indexes && i < store->indexes->count; i++) {
+            struct replica_index *build = &replica->indexes[i];
+            build->frozen = is_freezing ? build->active : NULL;
+            build->active = is_freezing ? NULL : build->active;
+        }
+    }
+}
+
+void store_indexes_freeze(struct store *store)
+{
+    struct store_indexes *indexes = store->indexes;
+    CHECK(!indexes->frozen);
+    pass_overlays(store, true);
+    indexes->frozen = indexes->active;
+    indexes->active = NULL;
+}
+
+void store_indexes_drop_frozen(struct store *store)
+{
+    struct store_indexes *indexes = store->indexes;
+    pass_overlays(store, false);
+    generation_free(indexes->frozen);
+    indexes->frozen = NULL;
+    indexes->wants_flush = false;
+}
+
+void store_indexes_note_stale(struct store *store, size_t count)
+{
+    store->indexes->wants_flush |= count > STALE_ENTRIES_MAX;
+}
+
+bool store_indexes_want_flush(const struct store *store)
+{
+    return store->indexes->wants_flush;
+}
+
+/* --- Reports */
+
+size_t store_indexes_count(const struct store *store)
+{
+    return store->indexes->count;
+}
+
+struct index_progress store_index_progress(const struct store *store, size_t position)
+{
+    CHECK(position < store->indexes->count);
+    struct index_progress progress = { .id = store->indexes->slots[position].index->definition.id };
+    LIST_FOR(link, &store->replicas)
+    {
+        const struct store_replica *replica = container_of(link, struct store_replica, link);
+        if (replica->indexes) {
+            const struct replica_index *build = &replica->indexes[position];
+            progress.replicas++;
+            progress.ready += build->is_ready;
+            progress.entries += build->size.entries;
+            progress.bytes += build->size.bytes;
+        }
+    }
+    return progress;
+}
+
+int store_indexes_trouble(const struct store *store)
+{
+    return store->indexes->trouble;
+}
+
+uint64_t store_indexes_damages(const struct store *store)
+{
+    return store->indexes->damages;
+}
