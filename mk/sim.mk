@@ -80,3 +80,7 @@ SANITIZED_SEEDS = $(if $(SEEDS),$(SEEDS),20)
 sim-sanitized: $(SIM_BINARY) ## run the simulator under ASan and UBSan and compare its traces with the normal build's (SEEDS=20)
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED) $(SANITIZED)/t/sim
 	@t/sim/compare.pl --seeds $(SANITIZED_SEEDS) $(if $(FIRST),--first $(FIRST)) $(SIM_FLAGS) $(SIM_BINARY) $(SANITIZED)/t/sim
+
+# The store's test of indexes shares the simulator's model of a table.
+$(BUILD)/obj/t/unit/store/test_store_index.o: ALL_CPPFLAGS += -It
+$(BUILD)/t/store/test_store_index: $(BUILD)/obj/t/sim/checkers/index_model.o

@@ -58,6 +58,8 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->flushes_hung += run->flushes_hung;
     report->validated += run->validated;
     report->invalidated += run->invalidated;
+    report->queries += run->queries;
+    report->indexed_queries += run->indexed_queries;
     report->slow_networks += run->slow_networks;
     report->boots += run->boots;
     report->jobs_cut += run->jobs_cut;
@@ -215,6 +217,10 @@ void report_print(const struct report *report)
     if (!world_program.live) {
         printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
                report->slow_networks, report->validated, report->invalidated);
+    }
+    if (report->queries > 0) {
+        printf("indexes: %lu queries were compared with scans, %lu of them used an index\n",
+               report->queries, report->indexed_queries);
     }
     printf("clients: %lu operations (%.0f per simulated second): %lu ok, %lu refused by condition, "
            "%lu unknown, %lu not applied; "

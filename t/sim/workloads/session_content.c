@@ -31,7 +31,7 @@ bool content_may_put(const struct session *session)
     /* The other workloads read values by scans, which would return the reference. */
     const uint32_t kinds = 1u << WORKLOAD_REGISTER | 1u << WORKLOAD_RECREATE |
                            1u << WORKLOAD_COUNTER | 1u << WORKLOAD_APPEND | 1u << WORKLOAD_EXPIRY |
-                           1u << WORKLOAD_MOVES | 1u << WORKLOAD_HISTORY;
+                           1u << WORKLOAD_MOVES | 1u << WORKLOAD_HISTORY | 1u << WORKLOAD_INDEXES;
     return session->part->workload->config.chunk_bytes > 0 && kinds >> session->part->kind & 1;
 }
 

@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "client/scan/scan_query.h"
 #include "cluster/topology.h"
 #include "sim/workloads/session_content.h"
 #include "sim/workloads/workload_module.h"
@@ -55,6 +56,7 @@ static const struct workload_module *const modules[WORKLOAD_COUNT] = {
     [WORKLOAD_RENAMES] = &workload_renames,
     [WORKLOAD_HISTORY] = &workload_history,
     [WORKLOAD_ROW_LOCKS] = &workload_row_locks,
+    [WORKLOAD_INDEXES] = &workload_indexes,
 };
 
 const char *workload_name(enum workload_kind kind)
@@ -178,7 +180,7 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
     enum workload_kind kind = session->part->kind;
     bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES ||
                          kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY ||
-                         kind == WORKLOAD_ROW_LOCKS;
+                         kind == WORKLOAD_ROW_LOCKS || kind == WORKLOAD_INDEXES;
     return bound_us >= LOCKS_US ||
            (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
 }
@@ -634,6 +636,7 @@ static void check_entry(struct session *session, const struct cairn_entry *entry
 static void end_scan(struct session *session, int status)
 {
     struct workload *workload = session->part->workload;
+    session->scan_index = core_scan_query(session->scan) ? core_scan_query(session->scan)->index : 0;
     core_scan_close(session->scan);
     session->scan = NULL;
     end_call(session, "a scan", CALM_US);
@@ -651,7 +654,9 @@ static void read_on(struct session *session)
     int status;
     while ((status = core_scan_try(session->scan, &entry)) == 1) {
         session->part->workload->stats.entries++;
-        check_entry(session, &entry);
+        if (entry.key && !session->scan_is_unordered) {
+            check_entry(session, &entry);
+        }
         session->scanned(session, &entry);
     }
     if (status != ERR_BUSY) {
@@ -672,8 +677,8 @@ static void on_page(void *arg, int status)
     }
 }
 
+/* Opens a scan, which fetch_first starts. */
 static void begin_scan(struct session *session, const struct cairn_scan_options *options,
-                       bool is_folded,
                        void (*scanned)(struct session *session, const struct cairn_entry *entry),
                        void (*ended)(struct session *session, int status))
 {
@@ -684,17 +689,19 @@ static void begin_scan(struct session *session, const struct cairn_scan_options 
     session->ended = ended;
     session->scan_left = options->limit ? options->limit : UINT64_MAX;
     session->scan_is_reverse = options->reverse;
+    session->scan_is_unordered = false;
     buf_clear(&session->scan_last);
     workload->stats.calls++;
     workload->stats.scans++;
     int status = core_scan_open(session->caller->core, options, caller_now_us(session->caller),
                                 &session->scan);
     CHECK(status == 0);
-    if (is_folded) {
-        core_scan_fold(session->scan, options->prefix_size);
-    }
-    status = cursor_fetch(core_scan_cursor(session->scan), on_page, session,
-                          caller_now_us(session->caller));
+}
+
+static void fetch_first(struct session *session)
+{
+    int status = cursor_fetch(core_scan_cursor(session->scan), on_page, session,
+                              caller_now_us(session->caller));
     CHECK(status == 0);
     submitted(session);
 }
@@ -703,14 +710,29 @@ void session_scan(struct session *session, const struct cairn_scan_options *opti
                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
                   void (*ended)(struct session *session, int status))
 {
-    begin_scan(session, options, false, scanned, ended);
+    begin_scan(session, options, scanned, ended);
+    fetch_first(session);
+}
+
+void session_query(struct session *session, const struct cairn_scan_options *options,
+                   struct span packed, enum cairn_query_order order,
+                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                   void (*ended)(struct session *session, int status))
+{
+    begin_scan(session, options, scanned, ended);
+    session->scan_is_unordered = order == CAIRN_UNORDERED;
+    int status = core_scan_set_query(session->scan, packed, order);
+    CHECK(status == 0);
+    fetch_first(session);
 }
 
 void session_list(struct session *session, const struct cairn_scan_options *options,
                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
                   void (*ended)(struct session *session, int status))
 {
-    begin_scan(session, options, true, scanned, ended);
+    begin_scan(session, options, scanned, ended);
+    core_scan_fold(session->scan, options->prefix_size);
+    fetch_first(session);
 }
 
 /* --- Looks */
@@ -1056,7 +1078,8 @@ void workload_lull(struct workload *workload, uint64_t from_us, uint64_t until_u
     bool has_drawn = workload->config.mix & ((1u << WORKLOAD_DRAWN) - 1);
     /* Later workloads are left out where possible, so that recorded seeds keep their traces. */
     uint32_t bound = has_drawn                             ? WORKLOAD_DRAWN
-                     : workload->parts[WORKLOAD_ROW_LOCKS] ? WORKLOAD_COUNT
+                     : workload->parts[WORKLOAD_INDEXES]   ? WORKLOAD_COUNT
+                     : workload->parts[WORKLOAD_ROW_LOCKS] ? WORKLOAD_INDEXES
                      : workload->parts[WORKLOAD_HISTORY]   ? WORKLOAD_ROW_LOCKS
                      : workload->parts[WORKLOAD_RANGES]    ? WORKLOAD_HISTORY
                                                            : WORKLOAD_RANGES;

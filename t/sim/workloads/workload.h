@@ -35,6 +35,7 @@ enum workload_kind {
     WORKLOAD_RENAMES, /* creates amid renames of their directories; runs beside WORKLOAD_RANGES */
     WORKLOAD_HISTORY, /* reads of the past, named snapshots and undo */
     WORKLOAD_ROW_LOCKS, /* transactions under row locks */
+    WORKLOAD_INDEXES,   /* queries that use indexes, compared with scans */
     WORKLOAD_COUNT
 };
 const char *workload_name(enum workload_kind kind);
@@ -91,6 +92,7 @@ struct workload_stats {
     uint64_t history[CHECKED_KINDS];
     uint64_t calls, ok, refused, absent, unknown, nothing, scans, entries;
     uint64_t validated, invalidated; /* tentative snapshots */
+    uint64_t queries, indexed_queries; /* that WORKLOAD_INDEXES has compared */
     uint64_t longest_us;
 };
 

@@ -55,7 +55,8 @@ struct session {
     struct core_scan *scan;
     struct buf scan_last;
     uint64_t scan_left;
-    bool scan_is_reverse;
+    bool scan_is_reverse, scan_is_unordered;
+    uint64_t scan_index; /* of the scan that has ended last; see cairn_scan_index */
     void (*scanned)(struct session *session, const struct cairn_entry *entry);
     void (*ended)(struct session *session, int status);
     void (*looked)(struct session *session, int status, const struct cairn_look *found);
@@ -91,6 +92,11 @@ void session_close_snapshot(struct session *session);
 void session_scan(struct session *session, const struct cairn_scan_options *options,
                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
                   void (*ended)(struct session *session, int status));
+/* The same with a packed program. An entry without a key is a partial aggregate. */
+void session_query(struct session *session, const struct cairn_scan_options *options,
+                   struct span packed, enum cairn_query_order order,
+                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
+                   void (*ended)(struct session *session, int status));
 /* The same for one directory, as cairn_scan_directory lists it. */
 void session_list(struct session *session, const struct cairn_scan_options *options,
                   void (*scanned)(struct session *session, const struct cairn_entry *entry),
@@ -145,6 +151,6 @@ extern const struct workload_module workload_register, workload_recreate, worklo
     workload_large, workload_set, workload_counter, workload_append, workload_scan,
     workload_consistency, workload_txn, workload_bank, workload_expiry, workload_moves,
     workload_locks, workload_kept, workload_look, workload_ranges, workload_renames,
-    workload_history, workload_row_locks;
+    workload_history, workload_row_locks, workload_indexes;
 
 #endif

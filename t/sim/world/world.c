@@ -120,7 +120,7 @@ const char *world_bias_name(enum world_bias bias)
         "none",    "reigns", "leaders",   "images",   "scans",     "disks",  "cutoff",
         "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks", "kept",
         "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",  "pins",
-        "rejoins", "ranges", "history",   "distance", "rowlocks"
+        "rejoins", "ranges", "history",   "distance", "rowlocks", "indexes"
     };
     return names[bias];
 }
@@ -259,6 +259,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_PINS && node->server) {
                 world_watch_pins(world, node);
+            }
+            if (world->bias == BIAS_INDEXES) {
+                world_watch_indexes(world, node);
             }
             if (world->bias == BIAS_REJOINS && node->server) {
                 world_watch_removal(world, node);
@@ -887,6 +890,9 @@ static void live(struct world *world)
         world_judge_chunks(world);
     }
     expect_watches(world);
+    if (world->bias == BIAS_INDEXES && world->report->violations == 0) {
+        world_judge_indexes(world);
+    }
     for (uint32_t i = 0; i < world->node_count && world->report->violations == 0; i++) {
         checker_state_end(&world->checker, i);
     }
@@ -920,6 +926,8 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->calls = world->workload.stats.calls;
     report->validated = world->workload.stats.validated;
     report->invalidated = world->workload.stats.invalidated;
+    report->queries = world->workload.stats.queries;
+    report->indexed_queries = world->workload.stats.indexed_queries;
     report->ok = world->workload.stats.ok;
     report->refused = world->workload.stats.refused;
     report->unknown = world->workload.stats.unknown;

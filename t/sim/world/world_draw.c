@@ -25,6 +25,7 @@ enum {
     RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
     HISTORY_PERCENT = 15,  /* ... WORKLOAD_HISTORY, from RANGES_SEED on */
     ROW_LOCKS_RATE = 300,  /* with BIAS_ROW_LOCKS, whose runs are to be cheap */
+    INDEXES_RATE = 400,    /* likewise */
     HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
     HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
@@ -110,6 +111,21 @@ static void bend_distance(struct world *world, struct random *draw)
     world->fault_interval_us = (uint32_t)random_between(draw, SECOND_US / 2, 4ULL * SECOND_US);
     if (!world->options->fault_seconds) {
         world->trouble_us = random_between(draw, 15, 30) * SECOND_US;
+    }
+}
+
+/* A short run with the faults of any other, frequent flushes, and often a short log. */
+static void bend_indexes(struct world *world, struct random *draw)
+{
+    world->mix = 1U << WORKLOAD_INDEXES;
+    world->may_strike[FAULT_CRASH] = true;
+    world->flush_bytes = (16 << 10) << random_below(draw, 4);
+    world->scrub_interval_ms = (uint32_t)random_between(draw, 2000, 10000);
+    world->segment_bytes = 1 << 16;
+    world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
+    world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2ULL * SECOND_US);
+    if (!world->options->fault_seconds) {
+        world->trouble_us = random_between(draw, 4, 8) * SECOND_US;
     }
 }
 
@@ -327,6 +343,9 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_DISTANCE:
         bend_distance(world, draw);
         return;
+    case BIAS_INDEXES:
+        bend_indexes(world, draw);
+        return;
     case BIAS_HISTORY:
         bend_history(world, draw);
         return;
@@ -443,6 +462,9 @@ static uint32_t draw_rate(struct world *world)
     if (world->bias == BIAS_DISTANCE) {
         return (uint32_t)(rate * DISTANCE_RATE / RATE_MOST) + RATE_LEAST / 2;
     }
+    if (world->bias == BIAS_INDEXES) {
+        return INDEXES_RATE;
+    }
     if (world->bias == BIAS_ROW_LOCKS) {
         return ROW_LOCKS_RATE;
     }
@@ -525,6 +547,7 @@ static void init_workload(struct world *world)
     bool is_chunked =
         is_known && (world->bias == BIAS_CHUNKS ||
                      (world->bias == BIAS_HISTORY && random_percent(&rare, 50)) ||
+                     (world->bias == BIAS_INDEXES && random_percent(&rare, 20)) ||
                      (world->bias == BIAS_NONE && random_percent(&rare, CHUNKS_PERCENT)));
     world->chunk_bytes = is_chunked ? (uint32_t)random_between(&rare, 100, 500) : 0;
     world->mix |= is_chunked && world->bias == BIAS_NONE ? 1u << WORKLOAD_MOVES : 0;
@@ -545,6 +568,7 @@ static void init_workload(struct world *world)
         world->mix |= 1U << WORKLOAD_HISTORY;
         may_stop = false;
     }
+    bool is_slowed = is_chunked && world->bias != BIAS_HISTORY && world->bias != BIAS_INDEXES;
     struct random *draw = &world->draw;
     struct workload_config config = {
         .seed = world->options->seed,
@@ -552,7 +576,7 @@ static void init_workload(struct world *world)
         .mix = world->mix,
         .clients = (uint32_t)random_between(draw, 2, 5),
         .sessions = (uint32_t)random_between(draw, 10, 30),
-        .rate = draw_rate(world) / (is_chunked && world->bias != BIAS_HISTORY ? CHUNKS_FACTOR : 1),
+        .rate = draw_rate(world) / (is_slowed ? CHUNKS_FACTOR : 1),
         .grain_us = world->grain_us,
         .burst_us = random_percent(draw, 30) ? 0 : (uint32_t)random_between(draw, 2000, 30000),
         .timeout_ms = (uint32_t)random_between(draw, 1000, 6000),

@@ -540,6 +540,9 @@ void world_run_strike(struct schedule_event *event)
         if (world->bias == BIAS_DISTANCE) {
             world_strike_distance(world);
         }
+        if (world->bias == BIAS_INDEXES) {
+            world_strike_index(world);
+        }
     }
     /* draws that hit nothing cost no time, so that the rate does not hang on how many faults there
      * are */

@@ -126,6 +126,7 @@ struct world {
     uint64_t trouble_us;
     /* world_history.c: when it last read the clocks, and the number of starts by then. */
     uint64_t clocks_noted_us, boots_noted;
+    bool is_index_damaged; /* on the victim; see world_indexes.c */
     uint32_t wrong_clocks; /* a bit for each node whose wall clock has been wrong */
     struct schedule_event strike, heal_links;
     struct {
@@ -337,6 +338,15 @@ void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
 void world_excuse_trimming(struct world *world);
 /* No replica has old versions or journal entries left. */
 bool world_is_history_freed(struct world *world);
+
+/* --- world_indexes.c: with BIAS_INDEXES */
+
+/* Now and then damages the state of an index. */
+void world_strike_index(struct world *world);
+/* After a step of a node. */
+void world_watch_indexes(struct world *world, struct world_node *node);
+/* After the replicas have converged. It lets time pass. */
+void world_judge_indexes(struct world *world);
 
 /* --- world_chunks.c */
 

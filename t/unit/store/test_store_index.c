@@ -1,0 +1,514 @@
+/* Tests a replica's indexes: random lookups against scans while records change, flushes and builds
+ * interleave, and the store restarts; then the cost of lookups, and what happens to damaged ones. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "sim/checkers/index_model.h"
+#include "store/index/index_private.h"
+
+#include "store_fixture.h"
+
+enum { IDS = 150, STEPS = 8000, SNAPSHOTS = 3, QUEUE_INDEX = 1 };
+
+struct story {
+    struct fixture fixture;
+    struct random random;
+    struct index_definition definitions[MODEL_INDEXES]; /* the id is 0 if one is not defined */
+    uint64_t last_id;
+    struct store_snapshot *snapshots[SNAPSHOTS];
+    unsigned served, paged, reduced;
+};
+
+static void define(struct story *story)
+{
+    struct index_definition items[MODEL_INDEXES];
+    struct index_list list = { .items = items };
+    for (size_t i = 0; i < MODEL_INDEXES; i++) {
+        if (story->definitions[i].id != 0) {
+            items[list.count++] = story->definitions[i];
+        }
+    }
+    store_indexes_define(story->fixture.store, &list);
+}
+
+static void toggle(struct story *story, uint32_t number)
+{
+    story->definitions[number].id = story->definitions[number].id ? 0 : ++story->last_id;
+    define(story);
+}
+
+/* As a node does, which knows the definitions before it opens its replicas. */
+static void reopen(struct story *story)
+{
+    struct fixture *fixture = &story->fixture;
+    for (size_t i = 0; i < SNAPSHOTS; i++) {
+        store_snapshot_close(story->snapshots[i]);
+        story->snapshots[i] = NULL;
+    }
+    fixture_close(fixture);
+    assert_int_equal(store_open(&fixture->config, &fixture->store, NULL), 0);
+    define(story);
+    assert_int_equal(store_replica_open(fixture->store, 1, 0xabc, 0, 0, 0, &fixture->replica, NULL),
+                     0);
+}
+
+static int begin_story(void **state)
+{
+    struct story *story = MEM_NEW(struct story);
+    fixture_init(&story->fixture);
+    story->fixture.logger.level = LOGGER_ERROR;
+    story->random = random_stream(getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : 1, 0);
+    for (uint32_t i = 0; i < MODEL_INDEXES; i++) {
+        model_index(i, &story->definitions[i]);
+    }
+    fixture_open(&story->fixture);
+    *state = story;
+    return 0;
+}
+
+static int end_story(void **state)
+{
+    struct story *story = *state;
+    for (size_t i = 0; i < SNAPSHOTS; i++) {
+        store_snapshot_close(story->snapshots[i]);
+    }
+    fixture_fini(&story->fixture);
+    mem_free(story);
+    return 0;
+}
+
+static void build(struct story *story)
+{
+    store_turn_end(story->fixture.store);
+    store_indexes_step(story->fixture.store);
+    fake_env_settle(&story->fixture.env);
+}
+
+static struct index_progress progress(struct story *story)
+{
+    return store_index_progress(story->fixture.store, 0);
+}
+
+static size_t stored_entries(struct story *story)
+{
+    MDB_txn *txn;
+    MDB_stat stat;
+    assert_int_equal(mdb_txn_begin(story->fixture.store->env, NULL, MDB_RDONLY, &txn), 0);
+    assert_int_equal(mdb_stat(txn, story->fixture.store->indexes->dbi, &stat), 0);
+    mdb_txn_abort(txn);
+    return stat.ms_entries;
+}
+
+/* --- Against scans */
+
+static void add_scan(struct story *story, const struct index_lookup *asked,
+                     struct model_result *result)
+{
+    struct store_replica *replica = story->fixture.replica;
+    struct store_cursor *cursor;
+    struct record record;
+    struct span key;
+    assert_int_equal(asked->snapshot
+                         ? store_snapshot_cursor(asked->snapshot, replica, asked->from, asked->to,
+                                                 false, &cursor, NULL)
+                         : store_cursor_open(replica, asked->from, asked->to, false, &cursor, NULL),
+                     0);
+    while (store_cursor_next(cursor, &key, &record, NULL) == 1) {
+        model_result_add(result, key, record.version, record.value,
+                         query_can_read(&record.attributes));
+    }
+    store_cursor_close(cursor);
+}
+
+/* Reads page after page. Returns false if the replica lacks the index. */
+static bool add_lookups(struct story *story, struct index_lookup asked, struct model_result *result)
+{
+    uint8_t resume[MODEL_KEY_BYTES];
+    for (bool has_more = true; has_more;) {
+        struct index_lookup lookup = asked;
+        struct err err;
+        int status = index_lookup_run(&lookup, &story->fixture.replica, 1, &err);
+        assert_true(status == 0 || status == ERR_NOT_FOUND);
+        for (size_t i = 0; i < lookup.count; i++) {
+            struct span key = lookup.candidates[i].key;
+            struct record record;
+            assert_int_equal(index_lookup_read(&lookup, &lookup.candidates[i], &record, &err), 0);
+            model_result_add(result, key, record.version, record.value,
+                             query_can_read(&record.attributes));
+            memcpy(resume, key.data, key.size);
+            resume[key.size] = 0;
+            asked.from = span_of(resume, key.size + 1);
+        }
+        has_more = lookup.has_more;
+        story->paged += has_more;
+        index_lookup_fini(&lookup);
+        if (status != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void expect_same(struct model_result *expected, struct model_result *found)
+{
+    struct buf texts[2] = { 0 };
+    model_result_print(expected, &texts[0]);
+    model_result_print(found, &texts[1]);
+    buf_append(&texts[0], "", 1);
+    buf_append(&texts[1], "", 1);
+    assert_string_equal(texts[0].data, texts[1].data);
+    buf_fini(&texts[0]);
+    buf_fini(&texts[1]);
+}
+
+static void compare(struct story *story)
+{
+    struct random *random = &story->random;
+    uint32_t number = (uint32_t)random_below(random, MODEL_INDEXES);
+    struct arena arena = { 0 };
+    struct span packed = model_draw_query(random, number, IDS, &arena);
+    struct model_result expected, found;
+    struct index_match match;
+    struct index_ranges ranges;
+    model_result_init(&expected, packed);
+    model_result_init(&found, packed);
+    if (index_match(&story->definitions[number], found.program, &match)) {
+        assert_int_equal(index_ranges_build(found.program, &match, &arena, &ranges), 0);
+        struct index_lookup lookup = {
+            .id = story->definitions[number].id,
+            .program = found.program,
+            .match = &match,
+            .ranges = &ranges,
+            .from = span_of_string(random_percent(random, 20) ? MODEL_PREFIX "12" : MODEL_PREFIX),
+            .to = span_of_string(random_percent(random, 20) ? MODEL_PREFIX "7" : MODEL_END),
+            .snapshot = random_percent(random, 40)
+                            ? story->snapshots[random_below(random, SNAPSHOTS)]
+                            : NULL,
+            .keys_max = LIMIT_INDEX_CANDIDATES,
+            .run_max = index_match_reduces(&match) ? 0 : random_below(random, 10),
+        };
+        if (add_lookups(story, lookup, &found)) {
+            add_scan(story, &lookup, &expected);
+            expect_same(&expected, &found);
+            story->served++;
+            story->reduced += index_match_reduces(&match);
+        }
+    }
+    model_result_fini(&expected);
+    model_result_fini(&found);
+    arena_fini(&arena);
+    store_turn_end(story->fixture.store);
+}
+
+static void change(struct story *story)
+{
+    struct random *random = &story->random;
+    char name[MODEL_KEY_BYTES];
+    struct buf value = { 0 };
+    struct command command = { .type = COMMAND_PUT,
+                               .key = model_key((uint32_t)random_below(random, IDS), name) };
+    if (random_percent(random, 15)) {
+        command.type = COMMAND_DELETE;
+    } else if (random_percent(random, 10)) {
+        command.type = COMMAND_SETATTR;
+        command.attributes =
+            (struct attributes){ .mask = ATTRIBUTE_FLAGS,
+                                 .flags = random_percent(random, 20) ? RECORD_DIRECTORY : 0 };
+    } else {
+        model_draw_row(random, 10, &value);
+        command.value = buf_span(&value);
+    }
+    fixture_apply(&story->fixture, command);
+    buf_fini(&value);
+}
+
+/* One small step of a flush, a build or a snapshot. */
+static void disturb(struct story *story)
+{
+    struct fixture *fixture = &story->fixture;
+    struct store *store = fixture->store;
+    uint64_t choice = random_below(&story->random, 1000);
+    if (choice < 25 && !store_is_flushing(store)) {
+        assert_true(store_freeze(store));
+    } else if (choice < 150 && store->frozen && !store->flush) {
+        assert_true(store_flush_start(store));
+    } else if (choice < 550) {
+        fake_env_work(&fixture->env);
+    } else if (choice < 900) {
+        fake_env_finish(&fixture->env);
+    } else if (choice < 960) {
+        store_indexes_step(store);
+    } else if (choice < 990) {
+        struct store_snapshot **snapshot = &story->snapshots[choice % SNAPSHOTS];
+        store_snapshot_close(*snapshot);
+        *snapshot = store_snapshot_open(&fixture->replica, 1);
+        assert_true(store_snapshot_begin(*snapshot, NULL, 0));
+    } else if (choice < 998) {
+        uint32_t number = (uint32_t)random_below(&story->random, MODEL_INDEXES);
+        for (int i = story->definitions[number].id ? 2 : 1; i > 0; i--) {
+            toggle(story, number);
+        }
+    } else {
+        reopen(story);
+    }
+}
+
+static void lookups_give_what_scans_do(void **state)
+{
+    struct story *story = *state;
+    story->fixture.config.flush_transaction_bytes = 160 << 10; /* a build takes several steps */
+    for (uint32_t i = 0; i < MODEL_INDEXES; i++) {
+        toggle(story, i);
+    }
+    reopen(story);
+    for (int i = 0; i < STEPS; i++) {
+        change(story);
+        disturb(story);
+        compare(story);
+        assert_int_equal(store_indexes_damages(story->fixture.store), 0);
+    }
+    assert_true(story->served > STEPS / 3 && story->reduced > STEPS / 10 &&
+                story->paged > STEPS / 10);
+    reopen(story);
+    build(story);
+    assert_int_equal(fixture_scrub(&story->fixture, 1000), 0);
+    assert_int_equal(store_indexes_damages(story->fixture.store), 0);
+    assert_int_equal(stored_entries(story), MODEL_INDEXES * progress(story).entries);
+}
+
+/* --- A queue: the index is (a, id), and `a` is 1 for an open row */
+
+static void put_row(struct story *story, unsigned id, int a)
+{
+    char key[16], value[16];
+    snprintf(key, sizeof key, MODEL_PREFIX "%u", id);
+    snprintf(value, sizeof value, "{\"a\":%d}", a);
+    fixture_put(&story->fixture, key, value);
+}
+
+static void make_queue(struct story *story, unsigned rows)
+{
+    for (unsigned id = 1; id <= rows; id++) {
+        put_row(story, id, 1);
+    }
+    fixture_flush(&story->fixture);
+    toggle(story, QUEUE_INDEX);
+    build(story);
+}
+
+/* Looks up WHERE a = 1 ORDER BY id LIMIT `top`, or without an order if that is 0. */
+static int find_open(struct story *story, uint32_t top, struct index_lookup *out)
+{
+    const struct index_definition *index = &story->definitions[QUEUE_INDEX];
+    struct query_value one = { .kind = QUERY_NUMBER, .number = 1 };
+    struct query_program program;
+    struct arena arena = { 0 };
+    struct index_match match;
+    struct index_ranges ranges;
+    struct err err;
+    index_definition_program(index, &program);
+    program.steps[program.step_count++] = (struct query_step){ QUERY_EQ, 0, &one, 1 };
+    program.orders[0].field = 1;
+    program.order_count = top > 0;
+    program.top = top;
+    assert_true(index_match(index, &program, &match));
+    assert_int_equal(index_ranges_build(&program, &match, &arena, &ranges), 0);
+    *out = (struct index_lookup){ .id = index->id,
+                                  .program = &program,
+                                  .match = &match,
+                                  .ranges = &ranges,
+                                  .from = span_of_string(MODEL_PREFIX),
+                                  .to = span_of_string(MODEL_END),
+                                  .keys_max = LIMIT_INDEX_CANDIDATES };
+    int status = index_lookup_run(out, &story->fixture.replica, 1, &err);
+    arena_fini(&arena);
+    return status;
+}
+
+/* Returns the lookup's counts. */
+static struct index_lookup expect_first_open(struct story *story, const char *key)
+{
+    struct index_lookup lookup;
+    assert_int_equal(find_open(story, 1, &lookup), 0);
+    assert_int_equal(lookup.count, 1);
+    assert_true(span_equal(lookup.candidates[0].key, span_of_string(key)));
+    index_lookup_fini(&lookup);
+    store_turn_end(story->fixture.store);
+    return lookup;
+}
+
+static void expect_lookup_fails(struct story *story, uint32_t top, int status)
+{
+    struct index_lookup lookup;
+    assert_int_equal(find_open(story, top, &lookup), status);
+    index_lookup_fini(&lookup);
+    store_turn_end(story->fixture.store);
+}
+
+static void a_claim_costs_the_same_in_a_long_queue(void **state)
+{
+    struct story *story = *state;
+    struct store *store = story->fixture.store;
+    make_queue(story, LIMIT_INDEX_CANDIDATES + 100);
+    struct index_lookup first = expect_first_open(story, "t/1");
+    assert_in_range(first.steps, 1, 16);
+    assert_int_equal(first.dropped, 1);
+    expect_lookup_fails(story, 0, ERR_LIMIT);
+
+    /* The entries of claimed rows stay until a flush, which the lookups therefore ask for. */
+    for (unsigned id = 1; id < 2000; id++) {
+        put_row(story, id, 2);
+    }
+    struct index_lookup later = expect_first_open(story, "t/2000");
+    assert_int_equal(later.dropped, 1);
+    assert_false(store_indexes_want_flush(store));
+    store_indexes_note_stale(store, later.stale);
+    assert_true(store_indexes_want_flush(store));
+    fixture_flush(&story->fixture);
+    assert_false(store_indexes_want_flush(store));
+    assert_int_equal(expect_first_open(story, "t/2000").steps, first.steps);
+}
+
+static void a_build_waits_for_a_flush_and_continues_after_a_restart(void **state)
+{
+    struct story *story = *state;
+    story->fixture.config.flush_transaction_bytes = 40 << 10;
+    reopen(story);
+    for (unsigned id = 1; id <= 100; id++) {
+        put_row(story, id, 1);
+    }
+    toggle(story, QUEUE_INDEX);
+    build(story);
+    assert_true(store_indexes_want_flush(story->fixture.store));
+    assert_int_equal(stored_entries(story), 0);
+    fixture_flush(&story->fixture);
+    store_indexes_step(story->fixture.store);
+    assert_true(fake_env_work(&story->fixture.env) && fake_env_finish(&story->fixture.env));
+    uint64_t built = progress(story).entries;
+    assert_in_range(built, 1, 20);
+    expect_lookup_fails(story, 1, ERR_NOT_FOUND);
+
+    reopen(story); /* with the next step queued */
+    assert_int_equal(progress(story).entries, built);
+    build(story);
+    assert_int_equal(progress(story).entries, 100);
+    reopen(story);
+    assert_int_equal(progress(story).ready, 1);
+    expect_first_open(story, "t/1");
+}
+
+/* As after a release without indexes has run. */
+static void an_index_that_missed_a_flush_is_rebuilt(void **state)
+{
+    struct story *story = *state;
+    make_queue(story, 10);
+    fixture_reopen(&story->fixture);
+    put_row(story, 0, 1);
+    fixture_flush(&story->fixture);
+    reopen(story);
+    assert_int_equal(stored_entries(story), 10);
+    expect_lookup_fails(story, 1, ERR_NOT_FOUND);
+    build(story);
+    expect_first_open(story, "t/0");
+    assert_int_equal(stored_entries(story), 11);
+}
+
+static void lose_first_entry(struct story *story)
+{
+    MDB_txn *txn;
+    MDB_cursor *cursor;
+    MDB_val key, value;
+    assert_int_equal(mdb_txn_begin(story->fixture.store->env, NULL, 0, &txn), 0);
+    assert_int_equal(mdb_cursor_open(txn, story->fixture.store->indexes->dbi, &cursor), 0);
+    assert_int_equal(mdb_cursor_get(cursor, &key, &value, MDB_FIRST), 0);
+    assert_int_equal(mdb_cursor_del(cursor, 0), 0);
+    assert_int_equal(mdb_txn_commit(txn), 0);
+}
+
+static void expect_rebuilt(struct story *story, uint64_t damages)
+{
+    assert_int_equal(store_indexes_damages(story->fixture.store), damages);
+    assert_false(store_replica_is_damaged(story->fixture.replica));
+    expect_lookup_fails(story, 1, ERR_NOT_FOUND);
+    build(story);
+    expect_first_open(story, "t/1");
+    assert_int_equal(stored_entries(story), 10);
+}
+
+static void a_scrub_or_a_flush_finds_a_lost_entry(void **state)
+{
+    struct story *story = *state;
+    make_queue(story, 10);
+    assert_int_equal(fixture_scrub(&story->fixture, 10), 0);
+    assert_int_equal(store_indexes_damages(story->fixture.store), 0);
+    lose_first_entry(story);
+    assert_int_equal(fixture_scrub(&story->fixture, 10), 0);
+    expect_rebuilt(story, 1);
+
+    lose_first_entry(story);
+    fixture_delete(&story->fixture, "t/1");
+    fixture_flush(&story->fixture);
+    put_row(story, 1, 1);
+    fixture_flush(&story->fixture);
+    expect_rebuilt(story, 2);
+}
+
+static void a_write_without_memory_for_its_entry_is_applied(void **state)
+{
+    struct story *story = *state;
+    struct mem_gates gates = { 0 };
+    make_queue(story, 10);
+    story->fixture.env.env.gates = &gates;
+    reopen(story);
+    fixture_put(&story->fixture, "u/1", "{}"); /* the records' overlay has room now */
+    uint64_t before = gates.of[MEM_STORE].attempts;
+    fixture_put(&story->fixture, "u/2", "{}");
+    gates.of[MEM_STORE].refuse_in = gates.of[MEM_STORE].attempts - before + 1;
+    put_row(story, 0, 1);
+    assert_int_equal(gates.of[MEM_STORE].refused, 1);
+    build(story);
+    expect_lookup_fails(story, 1, ERR_NOT_FOUND);
+    fixture_flush(&story->fixture);
+    build(story);
+    expect_first_open(story, "t/0");
+    story->fixture.env.env.gates = NULL;
+    reopen(story);
+}
+
+static void an_index_takes_space_and_returns_it(void **state)
+{
+    struct story *story = *state;
+    make_queue(story, 5000);
+    uint64_t used = store_used_bytes(story->fixture.store), bytes = progress(story).bytes;
+    toggle(story, QUEUE_INDEX);
+    build(story);
+    assert_int_equal(stored_entries(story), 0);
+    assert_in_range(used - store_used_bytes(story->fixture.store), bytes, 3 * bytes);
+
+    story->fixture.config.quota_bytes = bytes / 2;
+    reopen(story);
+    toggle(story, QUEUE_INDEX);
+    build(story);
+    assert_int_equal(store_indexes_trouble(story->fixture.store), ERR_STORE_FULL);
+    assert_int_equal(stored_entries(story), 0);
+}
+
+#define STORY(test) cmocka_unit_test_setup_teardown(test, begin_story, end_story)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        STORY(lookups_give_what_scans_do),
+        STORY(a_claim_costs_the_same_in_a_long_queue),
+        STORY(a_build_waits_for_a_flush_and_continues_after_a_restart),
+        STORY(an_index_that_missed_a_flush_is_rebuilt),
+        STORY(a_scrub_or_a_flush_finds_a_lost_entry),
+        STORY(a_write_without_memory_for_its_entry_is_applied),
+        STORY(an_index_takes_space_and_returns_it),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
