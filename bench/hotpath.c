@@ -8,7 +8,9 @@
  * Not counted: the kernel, env_uv*.c and the client's sockets, which the simulator replaces, and LMDB's waiting for the disk.
  *
  * --train: the same, then what is not counted but is to be quick as well (scans, medium and large values pipelined, deletes). `make release`
- * learns from it where the time goes: one thread and virtual time, so the same sources give the same profile. */
+ * learns from it where the time goes: one thread and virtual time, so the same sources give the same profile.
+ *
+ * --indexes: only puts of JSON records and their flushes, without and with indexes. */
 #include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,6 +24,8 @@
 #include "base/mem.h"
 #include "client/core.h"
 #include "node/node.h"
+#include "proto/client.pb-c.h"
+#include "query/index_definition.h"
 #include "server/server.h"
 #include "sim/env/caller.h"
 #include "sim/env/env_sim.h"
@@ -94,6 +98,7 @@ struct cluster {
     struct schedule_event rule_event;
     const char *rule_prefix;
     bool has_rule;
+    bool writes_json, changes_email;
     int collect;
     uint8_t value[VALUE_BYTES_MAX];
 };
@@ -298,6 +303,19 @@ static bool is_wanted(struct cluster *cluster, const char *key, size_t size)
 
 static void on_done(void *arg, struct cairn_result *result);
 
+/* Makes the value a record of six members, with one of them in the indexes. */
+static void write_json(struct cluster *cluster, uint64_t number, uint32_t size)
+{
+    uint64_t user = cluster->changes_email ? random_below(&cluster->random, 1000000) : number;
+    int used = snprintf((char *)cluster->value, size,
+                        "{\"name\":\"Ada Lovelace\",\"email\":\"user%06lu@example.com\","
+                        "\"status\":\"open\",\"age\":36,\"created\":\"2026-11-20T22:44:41Z\","
+                        "\"note\":\"",
+                        user);
+    memset(cluster->value + used, 'x', size - (size_t)used);
+    memcpy(cluster->value + size - 2, "\"}", 2);
+}
+
 static void submit(struct slot *slot)
 {
     struct caller *caller = &slot->client->caller;
@@ -305,16 +323,20 @@ static void submit(struct slot *slot)
     const struct phase *phase = cluster->phase;
     char key[32];
     int size;
+    uint64_t number;
     do {
-        uint64_t number = phase->verb == CAIRN_PUT && phase->operations == KEYS
-                              ? cluster->begun
-                              : random_below(&cluster->random, KEYS);
+        number = phase->verb == CAIRN_PUT && phase->operations == KEYS
+                     ? cluster->begun
+                     : random_below(&cluster->random, KEYS);
         size = snprintf(key, sizeof key, "bench/%012lu", number);
     } while (!is_wanted(cluster, key, (size_t)size));
     cluster->begun++;
     struct cairn_request request = {
         .verb = phase->verb, .key = key, .key_size = (size_t)size, .consistency = phase->consistency
     };
+    if (cluster->writes_json) {
+        write_json(cluster, number, phase->value_bytes);
+    }
     if (phase->verb == CAIRN_PUT) {
         request.value = cluster->value;
         request.value_size = phase->value_bytes;
@@ -434,12 +456,23 @@ static void run_nodes(struct cluster *cluster, const char *name, uint64_t for_us
     dump(name, operations);
 }
 
-static void run_all(struct cluster *cluster)
+static void run_preload(struct cluster *cluster)
 {
     static const struct phase preload = {
         "preload", CAIRN_PUT, 0, KEYS, PIPELINE_MAX, 256, -1, NONE
     };
     static const struct phase warm = { "warm", CAIRN_PUT, 0, 500, 1, 256, -1, NONE };
+    if (!run_until(cluster, FORM_MAX_US, is_formed)) {
+        fail("the cluster did not become ready");
+    }
+    run_phase(cluster, &preload);
+    run_until(cluster, 5 * SECOND_US, NULL); /* flushed; each node leads what it is to lead */
+    CALLGRIND_START_INSTRUMENTATION;
+    run_phase(cluster, &warm);
+}
+
+static void run_all(struct cluster *cluster)
+{
     static const struct phase phases[] = {
         { "put", CAIRN_PUT, 0, 1000, 1, 256, -1, ALL },
         { "put-pipelined", CAIRN_PUT, 0, 2000, PIPELINE_MAX, 256, -1, ALL },
@@ -448,13 +481,6 @@ static void run_all(struct cluster *cluster)
         { "get-lease", CAIRN_GET, CAIRN_LEASE, 1500, 1, 0, -1, ALL },
         { "follow", CAIRN_PUT, 0, 1000, 1, 256, 0, 1 },
     };
-    if (!run_until(cluster, FORM_MAX_US, is_formed)) {
-        fail("the cluster did not become ready");
-    }
-    run_phase(cluster, &preload);
-    run_until(cluster, 5 * SECOND_US, NULL); /* flushed; each node leads what it is to lead */
-    CALLGRIND_START_INSTRUMENTATION;
-    run_phase(cluster, &warm);
     for (size_t i = 0; i < sizeof phases / sizeof *phases; i++) {
         run_phase(cluster, &phases[i]);
         dump(phases[i].name, phases[i].operations);
@@ -517,6 +543,70 @@ static void run_with_rule(struct cluster *cluster, const char *prefix, const cha
     run_nodes(cluster, flush, 3 * SECOND_US, 2000);
 }
 
+/* --- Indexes */
+
+static void on_index(void *arg, int status, const struct frame *frame)
+{
+    if (status != 0) {
+        fail(err_info(status)->name);
+    }
+}
+
+static void submit_index(struct schedule_event *event)
+{
+    struct cluster *cluster = container_of(event, struct cluster, rule_event);
+    struct caller *caller = &cluster->clients[0].caller;
+    struct index_definition index = {
+        .name = "email",
+        .prefix = span_of_string(cluster->rule_prefix),
+        .field_count = 1,
+        .fields = { { .type = QUERY_TYPE_TEXT, .path = span_of_string("email") } },
+    };
+    struct buf packed = { 0 };
+    uint8_t message[256];
+    uint64_t id;
+    CHECK(index_definition_pack(&index, &packed) == 0);
+    Cairn__V1__IndexesRequest request = CAIRN__V1__INDEXES_REQUEST__INIT;
+    request.action = CAIRN__V1__INDEXES_REQUEST__ACTION__CREATE;
+    request.definition = (ProtobufCBinaryData){ packed.size, packed.data };
+    struct ask_control asked = {
+        .verb = VERB_INDEXES,
+        .message = span_of(message, cairn__v1__indexes_request__pack(&request, message)),
+        .done = on_index,
+        .state = span_of(&id, sizeof id),
+    };
+    CHECK(ask_control(caller->core, &asked, caller_now_us(caller), &id) == 0);
+    caller_wake(caller);
+    buf_fini(&packed);
+}
+
+/* Adds an index unless `prefix` is NULL, and counts puts and their flush. */
+static void run_with_index(struct cluster *cluster, const char *prefix, const char *name)
+{
+    enum { PUTS = 6000 };
+    char flush[48];
+    if (prefix) {
+        cluster->rule_prefix = prefix;
+        cluster->rule_event =
+            (struct schedule_event){ .run = submit_index, .owner = cluster->clients[0].caller.env };
+        schedule_add(&cluster->schedule, &cluster->rule_event, cluster->schedule.now_us);
+    }
+    run_until(cluster, 5 * SECOND_US, NULL); /* all is flushed and built */
+    run_phase(cluster, &(struct phase){ name, CAIRN_PUT, 0, PUTS, 1, 256, -1, ALL });
+    dump(name, PUTS);
+    snprintf(flush, sizeof flush, "flush-%s", name);
+    run_nodes(cluster, flush, 3 * SECOND_US, PUTS);
+}
+
+static void run_indexes(struct cluster *cluster)
+{
+    run_with_index(cluster, NULL, "json");
+    run_with_index(cluster, "backup/", "elsewhere");
+    run_with_index(cluster, "bench/", "same-entry");
+    cluster->changes_email = true;
+    run_with_index(cluster, NULL, "new-entry");
+}
+
 /* Less of each than of what is counted, so that puts and gets keep their weight. */
 static void run_more(struct cluster *cluster)
 {
@@ -540,8 +630,9 @@ static void run_more(struct cluster *cluster)
 int main(int argc, char **argv)
 {
     bool trains = argc == 2 && strcmp(argv[1], "--train") == 0;
-    if (argc > 1 && !trains) {
-        fail("usage: hotpath [--train]");
+    bool has_indexes = argc == 2 && strcmp(argv[1], "--indexes") == 0;
+    if (argc > 1 && !trains && !has_indexes) {
+        fail("usage: hotpath [--train | --indexes]");
     }
     struct cluster *cluster = MEM_NEW(struct cluster);
     const char *base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
@@ -550,10 +641,15 @@ int main(int argc, char **argv)
         fail("cannot create a directory for the stores");
     }
     init_cluster(cluster);
-    run_all(cluster);
-    if (trains) {
+    cluster->writes_json = has_indexes;
+    run_preload(cluster);
+    if (has_indexes) {
+        run_indexes(cluster);
+    } else if (trains) {
+        run_all(cluster);
         run_more(cluster);
     } else {
+        run_all(cluster);
         run_with_rule(cluster, "backup/", "put-unkept", "flush-unkept");
         run_with_rule(cluster, "bench/", "put-kept", "flush-kept");
     }
