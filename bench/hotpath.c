@@ -29,6 +29,7 @@
 #include "server/server.h"
 #include "sim/env/caller.h"
 #include "sim/env/env_sim.h"
+#include "wire/frame.h"
 
 enum {
     NODES = 3,

@@ -14,7 +14,7 @@ my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)]);
 my $folder  = $cluster->folder;
 
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 30s), @_); die "@_: exit $exit: $err" if $exit ne '0'; return $out }
-sub counter { my ($name) = @_; return sum map { cairn('status', "n$_", qw(-o json)) =~ /"$name": *(\d+)/ } $cluster->nodes }
+sub counter { my ($name) = @_; return sum map { decode_json(cairn("status", "n$_", qw(-o json)))->{counters}{$name} // die "no $name" } $cluster->nodes }
 sub row { my ($status, @more) = @_; return encode_json({ status => $status, @more }) }
 sub open_keys { return [ split /\n/, cairn(qw(scan t/ --keys-only --where), "status = 'open'") ] }
 

@@ -721,7 +721,8 @@ static void recover(struct world *world)
     if (world->report->faults[FAULT_DISK_FULL] > 0 && world->report->violations == 0) {
         world_run_until(world, schedule->now_us + LOOKED_US, NULL);
     }
-    if (may_hang_a_flush(world) && random_percent(&world->nemesis, HANG_PERCENT)) {
+    bool is_brief = world->bias == BIAS_INDEXES; /* it leaves the long checks to other runs */
+    if (!is_brief && may_hang_a_flush(world) && random_percent(&world->nemesis, HANG_PERCENT)) {
         live_on_a_hung_flush(world);
     }
     expect(world,
@@ -730,14 +731,17 @@ static void recover(struct world *world)
     /* A majority that includes a damaged store ends when that node's log is full. */
     world_run_until(world, schedule->now_us + world_images_max_us(world), has_lasting_majorities);
     workload_expect_calm(&world->workload);
-    if (world->node_count >= 3 && world->report->violations == 0 &&
+    if (!is_brief && world->node_count >= 3 && world->report->violations == 0 &&
         random_percent(&world->nemesis, SLOW_PERCENT)) {
         live_on_a_slow_disk(world);
     }
-    uint64_t end_us = schedule->now_us + random_between(&world->nemesis, 0, CALM_MAX_US);
+    uint64_t end_us = schedule->now_us +
+                      (is_brief ? 0 : random_between(&world->nemesis, 0, CALM_MAX_US));
     uint64_t least_us = BEGIN_US + (uint64_t)world->options->least_seconds * SECOND_US;
     world_run_until(world, end_us > least_us ? end_us : least_us, NULL);
-    expect_compared(world);
+    if (!is_brief) {
+        expect_compared(world);
+    }
 }
 
 /* Of the groups and their nodes in the newest topology that a running node has. */
@@ -901,6 +905,7 @@ static void live(struct world *world)
     }
     bool has_numbers = world->partitions == LIMIT_PARTITIONS_MIN; /* of groups, for the checker */
     if (world->guest.node && world->report->violations == 0 && has_numbers &&
+        world->bias != BIAS_INDEXES &&
         random_percent(&world->nemesis, REPLACE_PERCENT)) {
         live_with_new_groups(world);
     }

@@ -25,7 +25,7 @@ enum {
     RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
     HISTORY_PERCENT = 15,  /* ... WORKLOAD_HISTORY, from RANGES_SEED on */
     ROW_LOCKS_RATE = 300,  /* with BIAS_ROW_LOCKS, whose runs are to be cheap */
-    INDEXES_RATE = 400,    /* likewise */
+    INDEXES_RATE = 300,    /* likewise */
     HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
     HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
     CHUNKS_PERCENT = 10,   /* ... and puts that go as large values */
@@ -118,6 +118,7 @@ static void bend_distance(struct world *world, struct random *draw)
 static void bend_indexes(struct world *world, struct random *draw)
 {
     world->mix = 1U << WORKLOAD_INDEXES;
+    world->partitions = LIMIT_PARTITIONS_MIN;
     world->may_strike[FAULT_CRASH] = true;
     world->flush_bytes = (16 << 10) << random_below(draw, 4);
     world->scrub_interval_ms = (uint32_t)random_between(draw, 2000, 10000);
@@ -125,7 +126,7 @@ static void bend_indexes(struct world *world, struct random *draw)
     world->log_bytes = 4 * world->segment_bytes * (world->partitions / LIMIT_PARTITIONS_MIN);
     world->fault_interval_us = (uint32_t)random_between(draw, 300000, 2ULL * SECOND_US);
     if (!world->options->fault_seconds) {
-        world->trouble_us = random_between(draw, 4, 8) * SECOND_US;
+        world->trouble_us = random_between(draw, 3, 7) * SECOND_US;
     }
 }
 
