@@ -584,7 +584,7 @@ static void submit_index(struct schedule_event *event)
 /* Adds an index unless `prefix` is NULL, and counts puts and their flush. */
 static void run_with_index(struct cluster *cluster, const char *prefix, const char *name)
 {
-    enum { PUTS = 6000 };
+    enum { PUTS = 2000 };
     char flush[48];
     if (prefix) {
         cluster->rule_prefix = prefix;
@@ -592,7 +592,7 @@ static void run_with_index(struct cluster *cluster, const char *prefix, const ch
             (struct schedule_event){ .run = submit_index, .owner = cluster->clients[0].caller.env };
         schedule_add(&cluster->schedule, &cluster->rule_event, cluster->schedule.now_us);
     }
-    run_until(cluster, 5 * SECOND_US, NULL); /* all is flushed and built */
+    run_until(cluster, 2ULL * SECOND_US, NULL); /* all is flushed and built */
     run_phase(cluster, &(struct phase){ name, CAIRN_PUT, 0, PUTS, 1, 256, -1, ALL });
     dump(name, PUTS);
     snprintf(flush, sizeof flush, "flush-%s", name);

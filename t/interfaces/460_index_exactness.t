@@ -42,7 +42,7 @@ is($first, 't/100 t/200 t/300 t/400', 'which are these');
 cairn(qw(snapshot create before t/));
 cairn('backup', "$folder/backup");
 
-cairn('txn', { input => "delete t/100\nput t/101 '@{[ row('open') ]}'\nput t/200 '@{[ row('done') ]}'\n" });
+cairn('txn', { input => "delete t/100\nput t/101 @{[ row('open') ]}\nput t/200 @{[ row('done') ]}\n" });
 is(is_exact('a transaction'), 't/101 t/300 t/400', 'has changed them');
 
 SKIP: {
