@@ -4,7 +4,7 @@
 # compared with the records that a plain scan returns, and the nodes must have used the index.
 use strict;
 use warnings;
-use JSON::PP qw(decode_json encode_json);
+use JSON::PP qw(encode_json);
 use List::Util qw(sum);
 use Test::More;
 use Cairn::Cluster qw(wait_until);
@@ -14,15 +14,14 @@ my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)]);
 my $folder  = $cluster->folder;
 
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 30s), @_); die "@_: exit $exit: $err" if $exit ne '0'; return $out }
-sub counter { my ($name) = @_; return sum map { decode_json(cairn("status", "n$_", qw(-o json)))->{counters}{$name} // die "no $name" } $cluster->nodes }
-sub row { my ($status, @more) = @_; return encode_json({ status => $status, @more }) }
+sub counter { my ($name) = @_; return sum map { (cairn('status', "n$_", qw(-o json)) =~ /"$name": *(\d+)/)[0] // die "no $name" } $cluster->nodes }
+sub row { return qq({"status":"$_[0]"}) }
 sub open_keys { return [ split /\n/, cairn(qw(scan t/ --keys-only --where), "status = 'open'") ] }
 
 # Returns the keys. A node scans instead while it forwards, as it does when primaries move.
 sub is_exact {
     my ($name) = @_;
-    my @expected = map { $_->{key} } grep { $_->{value} =~ /"status":"open"/ }
-        map { decode_json($_) } split /\n/, cairn(qw(scan t/ -o jsonl));
+    my @expected = cairn(qw(scan t/)) =~ /^(\S+)\t.*"status":"open"/mg;
     my $found;
     wait_until('the nodes use the index', sub {
         my $indexed = counter('index_scans');
@@ -49,7 +48,7 @@ SKIP: {
     skip 'no /dev/fuse', 2 unless -w '/dev/fuse';
     my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/t');
     write_bytes($mount->path('saved'), row('open'));
-    write_bytes($mount->path('large'), row('open', pad => 'x' x (9 << 20)));
+    write_bytes($mount->path('large'), '{"status":"open","pad":"' . 'x' x (9 << 20) . '"}');
     write_bytes($mount->path('notes'), 'no JSON');
     write_bytes($mount->path('linked'), row('done'));
     link $mount->path('linked'), $mount->path('link') or die "link: $!";
