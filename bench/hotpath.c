@@ -601,6 +601,7 @@ static void run_with_index(struct cluster *cluster, const char *prefix, const ch
 
 static void run_indexes(struct cluster *cluster)
 {
+    run_with_index(cluster, NULL, "warm"); /* the first flush after the preload costs more */
     run_with_index(cluster, NULL, "json");
     run_with_index(cluster, "backup/", "elsewhere");
     run_with_index(cluster, "bench/", "same-entry");

@@ -88,6 +88,13 @@ int index_flush_begin(struct index_flush *flush, MDB_txn *txn)
                                 : judge(flush, mdb_cursor_open(txn, flush->dbi, &flush->cursor));
 }
 
+/* Whether LMDB is known to have the node's item already. Only the flush thread touches this byte,
+ * and what it says stays true if the transaction is repeated. */
+static uint8_t *stored_flag(const struct overlay_node *node)
+{
+    return (uint8_t *)overlay_entry(node)->value.data;
+}
+
 static int remove_entry(struct index_flush *flush, struct flush_part *part, struct span key,
                         struct span old, uint64_t log_index)
 {
@@ -100,6 +107,7 @@ static int remove_entry(struct index_flush *flush, struct flush_part *part, stru
     struct index_item item = index_item_of(&part->index->flush_encoder, key, &record, bytes);
     const struct overlay_node *same = overlay_find(part->entries, item.bytes);
     if (same && overlay_entry(same)->index == log_index) {
+        *stored_flag(same) = true;
         return 0;
     }
     flush->changes++;
@@ -132,7 +140,7 @@ static int add_entries(struct index_flush *flush, struct flush_part *part)
     for (const struct overlay_node *node = overlay_first(part->entries); node && rc == 0;
          node = overlay_next(node)) {
         struct index_item item = index_node_split(node);
-        if (index_state_reaches(&part->state, item.key) &&
+        if (!*stored_flag(node) && index_state_reaches(&part->state, item.key) &&
             index_node_is_current(node, flush->records)) {
             rc = index_item_add(flush->cursor, part->number, &item, &part->state.size);
         }

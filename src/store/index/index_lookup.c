@@ -151,8 +151,8 @@ static int consider(struct search *search, struct span key, struct span entry, s
     if (status != 0 || !search->reduces) {
         return status != 0 ? status : add_candidate(search, key, 0);
     }
-    status = index_lookup_read(lookup, &(struct index_candidate){ key, search->replica, 0 }, &record,
-                               search->err);
+    status = index_lookup_read(lookup, &(struct index_candidate){ key, search->replica, 0 },
+                               &record, search->err);
     if (status != 0) {
         return status == ERR_NOT_FOUND ? 0 : status;
     }

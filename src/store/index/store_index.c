@@ -281,8 +281,8 @@ void store_indexes_close(struct store *store)
     mem_free(indexes);
 }
 
-/* --- The overlays. A node's `version` is the size of its entry, and its `index` that of the log entry
- * which wrote the record. */
+/* --- The overlays. A node's `version` is the size of its entry, and its `index` that of the log
+ * entry which wrote the record. Its value is one byte for index_flush.c, which is 0 at first. */
 
 struct index_item index_node_split(const struct overlay_node *node)
 {
@@ -310,11 +310,11 @@ static bool add_node(struct store_indexes *indexes, struct replica_index *build,
         return false;
     }
     overlay_seek(build->active, key, &place);
-    if (!place.node && !overlay_reserve(build->active, &place, key, 0)) {
+    if (!place.node && !overlay_reserve(build->active, &place, key, 1)) {
         return false;
     }
     overlay_set(build->active,
-                place.node ? place.node : overlay_insert(build->active, &place, key, 0), entry,
+                place.node ? place.node : overlay_insert(build->active, &place, key, 1), entry,
                 &none);
     return true;
 }
@@ -336,7 +336,8 @@ __attribute__((noinline)) static void add_record(struct store_replica *replica, 
     }
     overlay_record(node, &record);
     struct index_item item = index_item_of(&index->loop_encoder, key, &record, bytes);
-    struct overlay_entry entry = { .version = item.entry.size,
+    struct overlay_entry entry = { .value = span_of("", 1),
+                                   .version = item.entry.size,
                                    .index = overlay_entry(node)->index };
     if (!indexes->active) {
         indexes->active = generation_new(env_gate(store->config.env, MEM_STORE));
