@@ -1,16 +1,16 @@
 /* The entries of an index: a record's fields as bytes that sort as their values do.
  *
- * An entry has one *part* for each field of the index. A part is a class byte, and for three classes
- * a value. No part is a prefix of another one, so entries sort by their first field, then by their
- * second, and so on. Within a field they sort as query_value_compare does.
+ * An entry has one *part* for each field of the index. A part is a class byte, and for three
+ * classes a value. No part is a prefix of another one, so entries sort by their first field, then
+ * by their second, and so on. Within a field they sort as query_value_compare does.
  *
  *   boolean, number  the floor as 8 bytes, big-endian with the sign bit inverted; then 0, or 1 and
  *                    the fraction in units of 10^-18 as 8 bytes, big-endian
  *   text             its bytes and 0; or, if it is *truncated*, its first INDEX_TEXT_BYTES and 1
  *
- * Entries are derived data, and never leave their node. Raise INDEX_ENTRY_FORMAT whenever any record
- * gets another entry, also through a change of json_scan.c or query_row.c. Nodes then rebuild their
- * indexes. */
+ * Entries are derived data, and never leave their node. Raise INDEX_ENTRY_FORMAT whenever any
+ * record gets another entry, also through a change of json_scan.c or query_row.c. Nodes then
+ * rebuild their indexes. */
 #ifndef QUERY_INDEX_ENTRY_H
 #define QUERY_INDEX_ENTRY_H
 

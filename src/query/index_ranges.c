@@ -1,8 +1,8 @@
 /* Lists ranges of entries; see index_ranges.h.
  *
- * The list is built field by field. For each combination of values of the fields so far, it gets the
- * next field's *foreign* classes: those for which the index does not know the value that the query's
- * caller reads. After the last bound field come the ordered ranges. */
+ * The list is built field by field. For each combination of values of the fields so far, it gets
+ * the next field's *foreign* classes: those for which the index does not know the value that the
+ * query's caller reads. After the last bound field come the ordered ranges. */
 #include "query/index_ranges.h"
 
 #include <stdlib.h>
@@ -139,8 +139,8 @@ static void add_foreign(struct builder *builder, size_t size, const struct index
     }
 }
 
-/* Returns the place before or after all entries with this value. A truncated value shares its entries
- * with smaller and greater ones, so they always belong to the range. */
+/* Returns the place before or after all entries with this value. A truncated value shares its
+ * entries with smaller and greater ones, so they always belong to the range. */
 static struct part place_of(const struct query_value *value, bool is_high, bool is_open)
 {
     struct part part;
@@ -175,8 +175,8 @@ static void add_nulls(struct builder *builder, size_t size, const struct index_u
     }
 }
 
-/* Adds the ranges of the field after the bound ones. Those that the order wants first come first, so
- * that the others are soon found to be behind the first N. */
+/* Adds the ranges of the field after the bound ones. Those that the order wants first come first,
+ * so that the others are soon found to be behind the first N. */
 static void add_last_field(struct builder *builder, size_t size)
 {
     const struct index_match *match = builder->match;

@@ -7,8 +7,8 @@
 
 struct index_range {
     struct span low, high; /* `high` is not included */
-    /* Its entries are in the order that the match serves. Otherwise the program cannot convert their
-     * records, which must all be read. */
+    /* Its entries are in the order that the match serves. Otherwise the program cannot convert
+     * their records, which must all be read. */
     bool is_ordered;
 };
 

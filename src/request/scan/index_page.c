@@ -1,8 +1,8 @@
 /* Feeds a page from an index; see index_page.h.
  *
- * A node has no statistics. If several indexes suit a query, it first gives each a small budget, and
- * takes one that finishes within it. An index that exceeds even the full budget is not tried again
- * for that query for a while, so that the pages of the ensuing scan do not each pay for it.
+ * A node has no statistics. If several indexes suit a query, it first gives each a small budget,
+ * and takes one that finishes within it. An index that exceeds even the full budget is not tried
+ * again for that query for a while, so that the pages of the ensuing scan do not each pay for it.
  *
  * I1: A lookup that reduces omits a record because of better ones. Unless all pages read the same
  *     state, the page must have those too: a later page might no longer find them. */

@@ -1,8 +1,8 @@
 /* Feeds a query's page from an index instead of a scan (docs/internals/indexes.md).
  *
  * It chooses among the indexes that suit the query, asks the store for their candidates, and passes
- * the records to query_page_add in key order. So the page is one that a scan could have given, except
- * for records that cannot match. It lives in the request's arena. */
+ * the records to query_page_add in key order. So the page is one that a scan could have given,
+ * except for records that cannot match. It lives in the request's arena. */
 #ifndef REQUEST_INDEX_PAGE_H
 #define REQUEST_INDEX_PAGE_H
 
@@ -16,9 +16,9 @@ struct store_snapshot;
 struct index_page *index_page_begin(struct request *request, const Cairn__V1__ScanRequest *asked,
                                     const struct query_program *program,
                                     struct store_snapshot *snapshot, struct query_page *query);
-/* Examines the candidates of these replicas from the key `from` on. Returns 1 if the page ends before
- * the last of them, 0 if it does not, or an error. After ERR_NOT_FOUND nothing was examined, and the
- * caller must scan the replicas. */
+/* Examines the candidates of these replicas from the key `from` on. Returns 1 if the page ends
+ * before the last of them, 0 if it does not, or an error. After ERR_NOT_FOUND nothing was examined,
+ * and the caller must scan the replicas. */
 int index_page_feed(struct index_page *page, struct store_replica *const *replicas, size_t count,
                     struct span from, struct err *err);
 /* Completes the response. `page` may be NULL. */

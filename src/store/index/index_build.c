@@ -1,8 +1,8 @@
 /* Builds indexes and removes those that were given up, in steps on the flush thread.
  *
  * A step is one LMDB transaction of bounded size, which may serve several small replicas. Steps and
- * flushes take turns on their thread, and both read the build's position from the stored state. So a
- * build pins no pages, holds nothing in memory between steps, and continues after a restart.
+ * flushes take turns on their thread, and both read the build's position from the stored state. So
+ * a build pins no pages, holds nothing in memory between steps, and continues after a restart.
  *
  * Removals go first, because they make room. */
 #include "store/index/index_private.h"
@@ -203,8 +203,8 @@ static void step_free(struct store_job *store_job)
     mem_free(job);
 }
 
-/* The job's tasks are the first of the garbage. What damage keeps from being removed stays until the
- * next start. */
+/* The job's tasks are the first of the garbage. What damage keeps from being removed stays until
+ * the next start. */
 static void settle_removals(struct store_indexes *indexes, const struct index_job *job)
 {
     size_t done = job->status == ERR_CORRUPT ? job->count : 0;

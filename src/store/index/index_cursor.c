@@ -3,7 +3,8 @@
 
 #include "base/check.h"
 
-/* --- Single moves. They set `found` and `has_found`, and return 1, 0 at the end, or ERR_CORRUPT. */
+/* --- Single moves. They set `found` and `has_found`, and return 1, 0 at the end, or
+ * ERR_CORRUPT. */
 
 static int take_node(struct index_cursor *cursor, const struct overlay_node *node)
 {

@@ -1,11 +1,11 @@
 /* Finds a query's candidates; see store_index.h.
  *
- * Each range is walked in each layer by itself, because only the union of their keys matters. A read
- * snapshot adds the keys whose old records it has saved, and their entries are ignored.
+ * Each range is walked in each layer by itself, because only the union of their keys matters. A
+ * read snapshot adds the keys whose old records it has saved, and their entries are ignored.
  *
- * A lookup that reduces reads and judges the records as it goes. One table of the first N serves all
- * layers and replicas. A record behind its bound lets the walk skip the entries that sort after it,
- * so most partitions cost one record. */
+ * A lookup that reduces reads and judges the records as it goes. One table of the first N serves
+ * all layers and replicas. A record behind its bound lets the walk skip the entries that sort after
+ * it, so most partitions cost one record. */
 #include "store/index/index_private.h"
 
 #include <stdlib.h>
@@ -92,8 +92,8 @@ static int add_candidate(struct search *search, struct span key, size_t value_si
     return 0;
 }
 
-/* `column` of the order has put the record behind the bound. That says something about other records
- * only if the entry has the exact values of the columns up to that one. */
+/* `column` of the order has put the record behind the bound. That says something about other
+ * records only if the entry has the exact values of the columns up to that one. */
 static struct skip skip_behind(const struct index_lookup *lookup, struct span entry,
                                uint32_t column)
 {
@@ -298,7 +298,8 @@ static int walk_layer(struct search *search, struct index_cursor *cursor)
     return status;
 }
 
-/* X1, for the state that the reader sees. The frozen generation hides whether its flush is in it. */
+/* X1, for the state that the reader sees. The frozen generation hides whether its flush is in
+ * it. */
 static bool is_stored(const struct store_replica *replica, const struct replica_index *build)
 {
     struct index_state state;

@@ -10,8 +10,8 @@
  *   index_lookup.c  finding a query's candidates
  *
  * An index has three layers, as records do. Applying a write adds its entry to the active overlay,
- * and removes nothing. A flush removes the entries of the records that it replaces, and writes those
- * of the frozen overlay.
+ * and removes nothing. A flush removes the entries of the records that it replaces, and writes
+ * those of the frozen overlay.
  *
  * Each *build* (one index of one replica, from its start until it is given up) has a number that no
  * other has in this store. In LMDB, with the number big-endian:
@@ -28,8 +28,8 @@
  *       stored, and flushes ignore the index, until the replica is flushed that far.
  *   X3  An entry is *current* if it belongs to the newest record of its key. Each record has one
  *       current entry in the three layers together. Lookups ignore all others.
- *   X4  A build that fails in any way is given up, and replaced by one with a new number. That never
- *       makes applying or a flush fail. */
+ *   X4  A build that fails in any way is given up, and replaced by one with a new number. That
+ *       never makes applying or a flush fail. */
 #ifndef STORE_INDEX_PRIVATE_H
 #define STORE_INDEX_PRIVATE_H
 
@@ -158,8 +158,8 @@ bool index_key_is_of(MDB_val key, uint32_t number);
 /* After index_key_is_of. Returns false if the pair is malformed. */
 bool index_pair_split(MDB_val key, MDB_val value, struct index_item *out);
 
-/* These take an item as an overlay has it, and return LMDB's code. Adding an item that exists changes
- * nothing. Removing one that does not gives MDB_NOTFOUND. */
+/* These take an item as an overlay has it, and return LMDB's code. Adding an item that exists
+ * changes nothing. Removing one that does not gives MDB_NOTFOUND. */
 int index_item_find(MDB_cursor *cursor, uint32_t number, const struct index_item *item);
 int index_item_add(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
                    struct index_size *size);
@@ -171,8 +171,8 @@ int index_item_remove(MDB_cursor *cursor, uint32_t number, const struct index_it
 enum index_layer { INDEX_LAYER_ACTIVE, INDEX_LAYER_FROZEN, INDEX_LAYER_LMDB, INDEX_LAYERS };
 
 /* Walks the runs of one layer in either direction, and the keys of each in ascending order. A *run*
- * is the items with one entry, except that each stored item with a long key is a run of its own. The
- * caller sets the first four members. */
+ * is the items with one entry, except that each stored item with a long key is a run of its own.
+ * The caller sets the first four members. */
 struct index_cursor {
     struct store_replica *replica;
     const struct replica_index *build;
@@ -187,8 +187,8 @@ struct index_cursor {
     struct store_leaf leaf;
 };
 
-/* All four return 1, 0 at the end, or ERR_CORRUPT. This one moves to the first run at or after `at`,
- * or in reverse to the last one before it. */
+/* All four return 1, 0 at the end, or ERR_CORRUPT. This one moves to the first run at or after
+ * `at`, or in reverse to the last one before it. */
 int index_cursor_seek(struct index_cursor *cursor, struct span at, bool is_reverse);
 int index_cursor_next_run(struct index_cursor *cursor, bool is_reverse);
 /* These two stay within the run. */

@@ -14,7 +14,8 @@ void store_indexes_define(struct store *store, const struct index_list *list);
 /* Starts the next step of building or removing indexes, if one is due. Call it at every tick. The
  * first call gives up the stored indexes of replicas that have not been opened. */
 void store_indexes_step(struct store *store);
-/* Whether a build waits for a flush, or lookups pass over many entries that a flush would remove. */
+/* Whether a build waits for a flush, or lookups pass over many entries that a flush would
+ * remove. */
 bool store_indexes_want_flush(const struct store *store);
 
 /* The state of one index on this node. Entries and bytes are as of the last flush or step. */
@@ -67,8 +68,8 @@ struct index_lookup {
 /* Finds the keys of all records that the program would not drop. If the match reduces, it omits
  * those that cannot be among the first N, or the minimum or maximum.
  *
- * Returns 0, ERR_NOT_FOUND if a replica lacks the index, ERR_LIMIT if there are too many keys, or the
- * error of a read. Call index_lookup_fini in any case. */
+ * Returns 0, ERR_NOT_FOUND if a replica lacks the index, ERR_LIMIT if there are too many keys, or
+ * the error of a read. Call index_lookup_fini in any case. */
 int index_lookup_run(struct index_lookup *lookup, struct store_replica *const *replicas,
                      size_t count, struct err *err);
 /* Like store_get. A candidate may turn out not to exist. */

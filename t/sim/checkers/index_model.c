@@ -325,7 +325,9 @@ void model_result_add(struct model_result *result, struct span key, uint64_t ver
                  (int)(version % 3) - 1);
         value = span_of_string(hidden);
     }
-    struct model_match match = { .program = result->program, .key = keep(result, key), .version = version };
+    struct model_match match = { .program = result->program,
+                                 .key = keep(result, key),
+                                 .version = version };
     value = keep(result, result->program->is_exact ? value : plain_form(value));
     enum query_verdict verdict = query_row_judge(&result->row, match.key, value);
     /* Only an invalid key leaves a plain row undecided, and the caller skips that. */

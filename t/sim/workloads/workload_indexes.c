@@ -1,9 +1,9 @@
-/* The workload for indexes. Sessions change the table of checkers/index_model.h in every way, create
- * and remove its indexes, and compare queries with plain scans of the same state.
+/* The workload for indexes. Sessions change the table of checkers/index_model.h in every way,
+ * create and remove its indexes, and compare queries with plain scans of the same state.
  *
- * A *comparison* scans the table, and then runs some queries. It reads a read snapshot, which its own
- * writes may have outdated, or a tentative one, which counts only if it is validated. At the end it
- * reads the present, and counts only if a second scan shows that nothing has changed.
+ * A *comparison* scans the table, and then runs some queries. It reads a read snapshot, which its
+ * own writes may have outdated, or a tentative one, which counts only if it is validated. At the
+ * end it reads the present, and counts only if a second scan shows that nothing has changed.
  *
  *   X1  A query has the result that its caller computes from the scan.
  *

@@ -1,5 +1,5 @@
-/* Tests that the entries of an index sort as queries compare, that records get the right classes, and
- * which programs match which indexes. */
+/* Tests that the entries of an index sort as queries compare, that records get the right classes,
+ * and which programs match which indexes. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

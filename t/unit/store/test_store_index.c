@@ -1,5 +1,6 @@
 /* Tests a replica's indexes: random lookups against scans while records change, flushes and builds
- * interleave, and the store restarts; then the cost of lookups, and what happens to damaged ones. */
+ * interleave, and the store restarts; then the cost of lookups, and what happens to damaged
+ * ones. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
