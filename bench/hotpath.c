@@ -100,6 +100,7 @@ struct cluster {
     const char *rule_prefix;
     bool has_rule;
     bool writes_json, changes_email;
+    uint32_t partitions; /* 0: the default */
     int collect;
     uint8_t value[VALUE_BYTES_MAX];
 };
@@ -132,6 +133,7 @@ static void run_start(struct schedule_event *event)
         .listen = node->address,
         .bootstrap = cluster->bootstrap,
         .cluster_name = "hotpath",
+        .partitions = cluster->partitions,
         .flush_idle_ms = FLUSH_IDLE_MS,
         .log_segment_bytes = SEGMENT_BYTES,
         .map_bytes = MAP_BYTES,
@@ -642,6 +644,8 @@ int main(int argc, char **argv)
     if (!mkdtemp(cluster->scratch)) {
         fail("cannot create a directory for the stores");
     }
+    /* With more partitions, so few puts would mostly count the fixed cost of flushing a replica. */
+    cluster->partitions = has_indexes ? LIMIT_PARTITIONS_MIN : 0;
     init_cluster(cluster);
     cluster->writes_json = has_indexes;
     run_preload(cluster);
