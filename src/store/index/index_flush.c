@@ -9,6 +9,7 @@ struct flush_part {
     struct store_index *index;
     uint32_t number;
     const struct overlay *entries; /* NULL: none */
+    bool has_keys;                 /* the flush changes a key with its prefix */
     /* As of the last attempt to write the replica. */
     enum { PART_NOT_STORED, PART_KEPT, PART_BROKEN } outcome;
     struct index_state state;
@@ -53,6 +54,7 @@ struct index_flush *index_flush_new(struct store_replica *replica, bool *is_aban
             part->index = store_index_ref(indexes->slots[i].index);
             part->number = build->number;
             part->entries = build->frozen;
+            part->has_keys = store_index_meets(part->index, replica->frozen);
         }
     }
     return flush;
@@ -119,7 +121,8 @@ int index_flush_replace(struct index_flush *flush, struct span key, struct span 
 {
     for (size_t i = 0; i < flush->count; i++) {
         struct flush_part *part = &flush->parts[i];
-        if (part->outcome != PART_KEPT || !span_has_prefix(key, part->index->definition.prefix) ||
+        if (!part->has_keys || part->outcome != PART_KEPT ||
+            !span_has_prefix(key, part->index->definition.prefix) ||
             !index_state_reaches(&part->state, key)) {
             continue;
         }

@@ -118,6 +118,8 @@ struct store_indexes {
 
 struct store_index *store_index_ref(struct store_index *index);
 void store_index_unref(struct store_index *index); /* NULL allowed */
+/* Whether the overlay, which may be NULL, has a key with the index's prefix. */
+bool store_index_meets(const struct store_index *index, const struct overlay *records);
 /* Returns the position of the replica's build with this number, or SIZE_MAX if it was given up. */
 size_t store_index_find_build(const struct store_replica *replica, uint32_t number);
 /* X4. If `damage` is not NULL, it is logged and counted. */

@@ -83,6 +83,14 @@ static struct index_slot slot_of(struct store_index *index)
     return (struct index_slot){ head_of(prefix), mask, index };
 }
 
+bool store_index_meets(const struct store_index *index, const struct overlay *records)
+{
+    struct span prefix = index->definition.prefix;
+    const struct overlay_node *first =
+        prefix.size > 0 ? overlay_at_or_after(records, prefix) : overlay_first(records);
+    return first && span_has_prefix(overlay_key(first), prefix);
+}
+
 /* --- Builds */
 
 static void give_up(struct store_indexes *indexes, uint32_t number)
@@ -99,15 +107,10 @@ static struct replica_index begin_build(struct store_replica *replica,
                                         const struct store_index *index)
 {
     struct store_indexes *indexes = replica->store->indexes;
-    struct span prefix = index->definition.prefix;
-    const struct overlay_node *first = prefix.size > 0
-                                           ? overlay_at_or_after(replica->active, prefix)
-                                           : overlay_first(replica->active);
     struct replica_index build = { .number = ++indexes->last_number };
     /* X2. A flush that is under way does not know the build, even if it has no key for it. */
-    build.covered_after = first && span_has_prefix(overlay_key(first), prefix)
-                              ? replica->applied
-                              : replica->frozen_applied;
+    build.covered_after =
+        store_index_meets(index, replica->active) ? replica->applied : replica->frozen_applied;
     indexes->has_builds = true;
     return build;
 }

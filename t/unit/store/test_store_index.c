@@ -60,9 +60,10 @@ static void reopen(struct story *story)
 static int begin_story(void **state)
 {
     struct story *story = MEM_NEW(struct story);
+    const char *seed = getenv("SEED");
     fixture_init(&story->fixture);
     story->fixture.logger.level = LOGGER_ERROR;
-    story->random = random_stream(getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : 1, 0);
+    story->random = random_stream(seed ? strtoull(seed, NULL, 10) : 1, 0);
     for (uint32_t i = 0; i < MODEL_INDEXES; i++) {
         model_index(i, &story->definitions[i]);
     }
