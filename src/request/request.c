@@ -10,9 +10,11 @@
 #include "base/check.h"
 #include "base/hlc.h"
 #include "query/index_definition.h"
+#include "request/audit.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
+#include "request/usage/meter.h"
 #include "wire/gets_page.h"
 
 enum {
@@ -127,6 +129,9 @@ static void request_free(struct request *request)
     struct requests *requests = request_owner(request);
     if (request->is_freed) {
         *request->is_freed = true;
+    }
+    if (request->audit) { /* it ends without an answer */
+        audit_finish(request, ERR_UNKNOWN_OUTCOME);
     }
     if (request->is_finished && request->verb != 0 && request->verb < LATENCY_VERBS) {
         measure(requests, request);
@@ -268,6 +273,9 @@ void request_answer_packed(struct request *request, int status, uint16_t flags, 
     CHECK(!request->is_finished);
     request->is_finished = true;
     count_failure(request->host, status);
+    if (request->audit) {
+        audit_finish(request, status);
+    }
     if (request->origin) {
         struct frame frame = answer_head(request);
         frame.flags = flags;
@@ -599,6 +607,8 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_txn VERB_NAME_kv
 #define VERB_NAME_outcome VERB_NAME_kv
 #define VERB_NAME_journal VERB_NAME_none
+#define VERB_NAME_usage VERB_NAME_none
+#define VERB_NAME_meter VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_validate VERB_NAME_none
@@ -685,6 +695,10 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    meter_free(requests->meter);
+    requests->meter = NULL;
+    mem_free(requests->quotas);
+    requests->quotas = NULL;
     row_locks_free(requests->row_locks);
     requests->row_locks = NULL;
     history_admin_free(requests->history);
