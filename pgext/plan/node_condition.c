@@ -3,7 +3,8 @@
  * I1: If a node converts a field, member.c converts it to the same value, without an error or a
  *     warning. src/query/query_row.c is the other half of this agreement.
  * I2: Every column that the scan decodes is a field, so a row that would raise an error or a warning
- *     is always sent. */
+ *     is sent. The exception is an *unchecked* column, whose type the nodes do not know. They drop a
+ *     row that fails the condition, whatever that member holds. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/scan/key_filter.h"
@@ -134,6 +135,16 @@ static bool describe_column(const struct table *table, const struct column *colu
     }
 }
 
+/* Describes the member of a column that describe_column has refused, so that the nodes keep it when
+ * they trim a row. Returns false if they cannot tell whether it is valid (I2). */
+static bool describe_carried(const struct column *column, struct cairn_field *field)
+{
+    *field = (struct cairn_field){ .path = column->field, .type = CAIRN_FIELD_JSON };
+    return (column->declared == TIMESTAMPOID || column->declared == TIMESTAMPTZOID) &&
+           column->is_path == (strchr(column->field, '.') != NULL) &&
+           describe_type(column->declared, -1, field); /* rounding cannot fail */
+}
+
 struct translation *translation_new(const struct table *table, Index varno, List *wanted,
                                     PlanState *parent)
 {
@@ -148,31 +159,38 @@ struct translation *translation_new(const struct table *table, Index varno, List
     translation->parent = parent;
     translation->field_count = translation->step_count = translation->constant_count = 0;
     translation->text_bytes = 0;
-    translation->handles_absent = false;
+    translation->handles_absent = translation->lacks_members = translation->reads_values = false;
+    translation->may_skip = table->excluded != NIL;
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
         bool is_decoded = list_member_int(wanted, i + 1) ||
                           (table->skips_values &&
                            (column->role == ROLE_VALUE || member_errors_are_caught(table, column)));
         struct cairn_field field;
+        bool is_checked;
 
-        /* A key's shape does not show whether it fits a domain or a length. */
-        if (column->role == ROLE_KEY && (column->declared != column->type || column->typmod >= 0)) {
-            return NULL;
-        }
         if (!is_decoded || !column_is_of_value(column)) {
             continue;
         }
-        if (!describe_column(table, column, &field)) {
+        translation->reads_values = true;
+        is_checked = describe_column(table, column, &field);
+        if (!is_checked && column->role != ROLE_FIELD) {
             return NULL;
         }
+        is_checked = is_checked || describe_carried(column, &field);
         /* The nodes can decide on a row without this member, unless translate_field uses it too. */
         field.required &= column->missing == NULL;
         if (add_field(translation, &field) < 0) {
-            return NULL;
+            translation->lacks_members = true;
+            is_checked = false;
         }
+        translation->may_skip |= !is_checked && table->skips_values;
     }
-    return translation->field_count > 0 ? translation : NULL;
+    if (translation->lacks_members) { /* leave room for the conditions */
+        translation->field_count =
+            Min(translation->field_count, CAIRN_QUERY_FIELDS_MAX - CAIRN_QUERY_COLUMNS_MAX);
+    }
+    return translation;
 }
 
 /* Removes COLLATE, and the conversions between text and varchar. */

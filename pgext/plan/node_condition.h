@@ -19,11 +19,13 @@ struct translation {
     int field_count, step_count, constant_count;
     Size text_bytes;
     bool handles_absent; /* the current test has steps of its own for rows that lack its member */
+    bool reads_values;   /* the scan decodes a column from the value */
+    bool lacks_members;  /* some decoded column has no field, so rows must not be trimmed */
+    bool may_skip;       /* a record that the nodes accept may still be no row */
 };
 
 /* Begins a translation with a field for each column that the scan decodes, given the attnums of the
- * wanted ones. Returns NULL if the nodes could not tell whether such a column is valid, or if no
- * column comes from the value. */
+ * wanted ones. Returns NULL if the nodes can do nothing for such a scan. */
 extern struct translation *translation_new(const struct table *table, Index varno, List *wanted,
                                            PlanState *parent);
 

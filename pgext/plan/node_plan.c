@@ -189,7 +189,7 @@ static int count_unwanted(const struct translation *translation, List *wanted)
             return 0;
         }
     }
-    return table->skips_values ? 0 : unwanted;
+    return table->skips_values || translation->lacks_members ? 0 : unwanted;
 }
 
 List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *table,
@@ -202,13 +202,13 @@ List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *tab
     struct choice choice = { .varno = rel->relid };
     int unwanted, members;
 
-    if (translation == NULL) {
+    if (translation == NULL || !translation->reads_values) {
         return NIL;
     }
     members = translation->field_count;
     unwanted = needs_handle ? 0 : count_unwanted(translation, wanted);
     choice.clauses = choose_clauses(root, translation, clauses);
-    if (list_length(choice.clauses) == list_length(clauses) && table->excluded == NIL &&
+    if (list_length(choice.clauses) == list_length(clauses) && !translation->may_skip &&
         is_below_limit(root, rel, path)) {
         choice.sorts = choose_sorts(root, translation, &choice.checked);
     }
@@ -287,7 +287,7 @@ bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *outp
     struct node_columns columns;
     List *outputs;
 
-    if (!node_pushdown_is_on || root->parse->groupingSets != NIL || table->excluded != NIL ||
+    if (!node_pushdown_is_on || root->parse->groupingSets != NIL ||
         root->hasPseudoConstantQuals || root->hasNonPartialAggs || root->hasNonSerialAggs ||
         needs_one_row(output) || (out->target = partial_target(root, output, having)) == NULL) {
         return false;
@@ -295,7 +295,8 @@ bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *outp
     outputs = out->target->exprs;
     out->wanted = used_columns(table, input->relid, list_concat_copy(outputs, clauses));
     translation = translation_new(table, input->relid, out->wanted, NULL);
-    if (translation == NULL || outputs == NIL ||
+    if (translation == NULL || !translation->reads_values || translation->may_skip ||
+        outputs == NIL ||
         !node_columns_translate(translation, outputs, &columns) ||
         list_length(choose_clauses(root, translation, clauses)) < list_length(clauses)) {
         return false;
