@@ -30,6 +30,12 @@
  *   rescan_cache.c      scans that run for each row of another table read once
  *   fdw_changes.c       cairn_changes
  *
+ * index/, tested by t/sql/662_indexes.t and t/sql/663_random_indexes.t
+ *   index_ddl.c         takes CREATE INDEX and DROP INDEX; index_create.c executes the first
+ *   index_cache.c       the cluster's definitions, and the columns that they stand for
+ *   index_tables.c      the tables to which an index belongs
+ *   index_view.c        cairn_indexes
+ *
  * lock/, tested by t/sql/630_isolation.t and t/sql/631_row_locks.t
  *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
  *   cluster_lock.c      the same locks in the cluster, which exclude other servers

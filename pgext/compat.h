@@ -12,6 +12,8 @@
 #error "cairn_fdw needs PostgreSQL 15 or newer: set PG_CONFIG to the pg_config of such a version"
 #endif
 
+#include "access/stratnum.h"
+#include "catalog/pg_class.h"
 #include "commands/explain.h"
 #include "common/jsonapi.h"
 #include "executor/executor.h"
@@ -97,6 +99,15 @@ static inline AclResult compat_server_aclcheck(Oid server_id, Oid user_id, AclMo
 #endif
 }
 
+static inline bool compat_owns_table(Oid relid, Oid user_id)
+{
+#if PG_VERSION_NUM >= 160000
+    return object_ownercheck(RelationRelationId, relid, user_id);
+#else
+    return pg_class_ownercheck(relid, user_id);
+#endif
+}
+
 /* The check of a view that applies to the existing row in ON CONFLICT DO UPDATE. Minor releases
  * added it, so the Makefile looks for it in the headers. Without it, the view's CHECK OPTION stands
  * in. */
@@ -177,6 +188,15 @@ static inline List *compat_expression_pathkey(PlannerInfo *root, Expr *expressio
     return build_expression_pathkey(root, expression, operator_id, relids, false);
 #else
     return build_expression_pathkey(root, expression, NULL, operator_id, relids, false);
+#endif
+}
+
+static inline bool compat_pathkey_is_descending(const PathKey *key)
+{
+#if PG_VERSION_NUM >= 180000
+    return key->pk_cmptype == COMPARE_GT;
+#else
+    return key->pk_strategy == BTGreaterStrategyNumber;
 #endif
 }
 

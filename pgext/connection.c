@@ -887,6 +887,47 @@ int connection_history(struct connection *connection, const struct cairn_history
     return status;
 }
 
+static TimestampTz deadline_after(int timeout_ms)
+{
+    return timeout_ms > 0 ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms) : 0;
+}
+
+int connection_index_list(struct connection *connection, int timeout_ms,
+                          struct cairn_index_list **out)
+{
+    int status;
+
+    library_enter(connection);
+    connection->wait_until = deadline_after(timeout_ms);
+    status = cairn_index_list(connection->handle, out);
+    connection->wait_until = 0;
+    library_leave(connection);
+    return status;
+}
+
+int connection_index_create(struct connection *connection, const struct cairn_index *index,
+                            uint64_t *id)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_index_create(connection->handle, index, id);
+    library_leave(connection);
+    return status;
+}
+
+int connection_index_remove(struct connection *connection, uint64 id, int timeout_ms)
+{
+    int status;
+
+    library_enter(connection);
+    connection->wait_until = deadline_after(timeout_ms);
+    status = cairn_index_remove(connection->handle, id);
+    connection->wait_until = 0;
+    library_leave(connection);
+    return status;
+}
+
 void connection_check_selection(struct connection *connection,
                                 const struct cairn_selection *selection)
 {

@@ -161,6 +161,12 @@ extern int connection_history(struct connection *connection,
                               const struct cairn_history_report **out);
 extern int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
                            const struct cairn_undo_report **out);
+/* These three return the status and never raise an error. A timeout of 0 is the server's. */
+extern int connection_index_list(struct connection *connection, int timeout_ms,
+                                 struct cairn_index_list **out);
+extern int connection_index_create(struct connection *connection, const struct cairn_index *index,
+                                   uint64_t *id);
+extern int connection_index_remove(struct connection *connection, uint64 id, int timeout_ms);
 /* Raises a WARNING if the selection matches nothing by mistake; see cairn_selection_warning. */
 extern void connection_check_selection(struct connection *connection,
                                        const struct cairn_selection *selection);

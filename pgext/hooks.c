@@ -15,6 +15,8 @@
  *            ExecutorFinish
  *   end      ExecutorEnd              EndForeignScan
  *   utility  ProcessUtility           COPY, TRUNCATE, IMPORT; for EXECUTE, all phases above
+ *                                     (index/index_ddl.c takes CREATE INDEX and DROP INDEX first)
+ *              ddl_command_start      (an event trigger, for those two if the hook was missed)
  *              ddl_command_end        (an event trigger: schema/alter.c)
  *   commit   transaction callbacks
  *
@@ -34,6 +36,8 @@
 #include "pgext/hooks.h"
 #include "pgext/connection.h"
 #include "pgext/files/file_table.h"
+#include "pgext/index/index_cache.h"
+#include "pgext/index/index_ddl.h"
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/plan/column_sample.h"
@@ -72,6 +76,7 @@ static struct {
 } next;
 
 static bool is_commit_first_registered;
+static int utility_depth;
 
 static void register_commit_first(void);
 
@@ -165,6 +170,23 @@ static void on_executor_end(QueryDesc *query)
     register_commit_first();
 }
 
+bool hooks_are_in_utility(void)
+{
+    return utility_depth > 0;
+}
+
+/* Returns what is left of the statement for PostgreSQL, or NULL. */
+static PlannedStmt *take_index_ddl(PlannedStmt *plan, const char *text)
+{
+    Node *rest = index_ddl_take(plan->utilityStmt, text);
+
+    if (rest != plan->utilityStmt && rest != NULL) {
+        plan = copyObject(plan);
+        plan->utilityStmt = rest;
+    }
+    return rest != NULL ? plan : NULL;
+}
+
 static void on_utility(PlannedStmt *original, const char *text, bool is_read_only_tree,
                        ProcessUtilityContext context, ParamListInfo params,
                        QueryEnvironment *environment, DestReceiver *destination,
@@ -173,16 +195,23 @@ static void on_utility(PlannedStmt *original, const char *text, bool is_read_onl
     PlannedStmt *plan = copy_freeze_remove(original);
     Portal outer = repeat_utility_begin(plan, context == PROCESS_UTILITY_TOPLEVEL);
 
+    utility_depth++;
     PG_TRY();
     {
+        PlannedStmt *rest;
+
         if (!IsA(plan->utilityStmt, TransactionStmt)) { /* ROLLBACK must not wait or fail */
             cluster_lock_renew();
         }
-        next.utility(plan, text, is_read_only_tree && plan == original, context, params,
-                     environment, destination, completion);
+        rest = take_index_ddl(plan, text);
+        if (rest != NULL) {
+            next.utility(rest, text, is_read_only_tree && rest == original, context, params,
+                         environment, destination, completion);
+        }
     }
     PG_FINALLY();
     {
+        utility_depth--;
         repeat_utility_end(outer);
     }
     PG_END_TRY();
@@ -264,11 +293,16 @@ static void on_transaction(XactEvent event, void *arg)
     }
 }
 
-/* --- At any time: a server or a user mapping has changed */
+/* --- At any time: a server, a user mapping or a table has changed */
 
 static void on_catalog_change(Datum arg, int cache_id, uint32 hash_value)
 {
     connection_invalidate(cache_id, hash_value);
+}
+
+static void on_relation_change(Datum arg, Oid relid)
+{
+    index_cache_invalidate(relid);
 }
 
 void hooks_install(void)
@@ -298,4 +332,5 @@ void hooks_install(void)
     RegisterXactCallback(on_transaction, NULL);
     CacheRegisterSyscacheCallback(FOREIGNSERVEROID, on_catalog_change, (Datum)0);
     CacheRegisterSyscacheCallback(USERMAPPINGOID, on_catalog_change, (Datum)0);
+    CacheRegisterRelcacheCallback(on_relation_change, (Datum)0);
 }

@@ -56,3 +56,16 @@ CREATE EVENT TRIGGER cairn_fdw_ddl_end ON ddl_command_end
     WHEN TAG IN ('CREATE FOREIGN TABLE', 'ALTER FOREIGN TABLE', 'ALTER TABLE')
     EXECUTE FUNCTION cairn_fdw_ddl_end();
 ALTER EVENT TRIGGER cairn_fdw_ddl_end ENABLE ALWAYS;
+
+-- Takes CREATE INDEX and DROP INDEX in a session that has not loaded the library yet.
+CREATE FUNCTION cairn_fdw_ddl_start() RETURNS event_trigger LANGUAGE C AS 'MODULE_PATHNAME';
+CREATE EVENT TRIGGER cairn_fdw_ddl_start ON ddl_command_start
+    WHEN TAG IN ('CREATE INDEX', 'DROP INDEX') EXECUTE FUNCTION cairn_fdw_ddl_start();
+ALTER EVENT TRIGGER cairn_fdw_ddl_start ENABLE ALWAYS;
+
+CREATE FUNCTION cairn_fdw_indexes(OUT relation regclass, OUT name text, OUT columns text[],
+    OUT is_unique boolean, OUT is_valid boolean, OUT server text, OUT prefix text, OUT owner text)
+    RETURNS SETOF record LANGUAGE C VOLATILE AS 'MODULE_PATHNAME';
+CREATE VIEW cairn_indexes AS SELECT * FROM cairn_fdw_indexes();
+COMMENT ON VIEW cairn_indexes IS 'the indexes in the clusters, and their tables';
+GRANT SELECT ON cairn_indexes TO PUBLIC;

@@ -12,6 +12,7 @@
 #include "pgext/row/member.h"
 #include "pgext/row/segment.h"
 
+#include "access/stratnum.h"
 #include "access/transam.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
@@ -69,6 +70,12 @@ static bool describe_type(Oid type, int32 typmod, struct cairn_field *field)
     return typmod < 0 || typmod == MAX_TIMESTAMP_PRECISION; /* less would round a timestamp */
 }
 
+bool translate_fields_are_alike(const struct cairn_field *a, const struct cairn_field *b)
+{
+    return a->source == b->source && a->type == b->type && strcmp(a->path, b->path) == 0 &&
+           a->segment == b->segment && a->size == b->size && a->scale == b->scale;
+}
+
 static int add_field(struct translation *translation, const struct cairn_field *field)
 {
     int names = 1;
@@ -76,10 +83,7 @@ static int add_field(struct translation *translation, const struct cairn_field *
     for (int i = 0; i < translation->field_count; i++) {
         const struct cairn_field *other = &translation->fields[i];
 
-        if (other->source == field->source && other->type == field->type &&
-            strcmp(other->path, field->path) == 0 && other->segment == field->segment &&
-            other->size == field->size && other->scale == field->scale &&
-            other->required == field->required) {
+        if (translate_fields_are_alike(other, field) && other->required == field->required) {
             return i;
         }
     }
@@ -108,8 +112,8 @@ static bool shares_member(const struct table *table, const struct column *column
     return false;
 }
 
-static bool describe_column(const struct table *table, const struct column *column,
-                            struct cairn_field *field)
+bool translate_column(const struct table *table, const struct column *column,
+                      struct cairn_field *field)
 {
     *field = (struct cairn_field){ .path = "" };
     switch (column->role) {
@@ -135,7 +139,7 @@ static bool describe_column(const struct table *table, const struct column *colu
     }
 }
 
-/* Describes the member of a column that describe_column has refused, so that the nodes keep it when
+/* Describes the member of a column that translate_column has refused, so that the nodes keep it when
  * they trim a row. Returns false if they cannot tell whether it is valid (I2). */
 static bool describe_carried(const struct column *column, struct cairn_field *field)
 {
@@ -160,6 +164,7 @@ struct translation *translation_new(const struct table *table, Index varno, List
     translation->field_count = translation->step_count = translation->constant_count = 0;
     translation->text_bytes = 0;
     translation->handles_absent = translation->lacks_members = translation->reads_values = false;
+    translation->takes_parameters = false;
     translation->may_skip = table->excluded != NIL;
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
@@ -173,7 +178,7 @@ struct translation *translation_new(const struct table *table, Index varno, List
             continue;
         }
         translation->reads_values = true;
-        is_checked = describe_column(table, column, &field);
+        is_checked = translate_column(table, column, &field);
         if (!is_checked && column->role != ROLE_FIELD) {
             return NULL;
         }
@@ -242,7 +247,7 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
     const struct column *column = match_column(translation, node);
     struct cairn_field field;
 
-    if (column != NULL ? !describe_column(translation->table, column, &field)
+    if (column != NULL ? !translate_column(translation->table, column, &field)
                        : !describe_extraction(translation, node, &field)) {
         return -1;
     }
@@ -266,10 +271,21 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
 
 /* --- Values */
 
-bool expression_is_fixed(Node *expression)
+static bool is_fixed_in_run(Node *expression)
 {
     return !contain_var_clause(expression) && !contain_volatile_functions(expression) &&
-           !contain_subplans(expression) && !depends_on_plan(expression);
+           !contain_subplans(expression);
+}
+
+bool expression_is_fixed(Node *expression)
+{
+    return is_fixed_in_run(expression) && !depends_on_plan(expression);
+}
+
+static bool is_argument(const struct translation *translation, Node *expression)
+{
+    return translation->takes_parameters ? is_fixed_in_run(expression)
+                                         : expression_is_fixed(expression);
 }
 
 Datum expression_evaluate(Node *expression, PlanState *parent, bool *isnull)
@@ -512,7 +528,7 @@ static bool translate_comparison(struct translation *translation, const OpExpr *
     argument = list_nth(expression->args, !is_flipped);
     if (!match_operator(is_flipped ? get_commutator(expression->opno) : expression->opno, &op,
                         &type) ||
-        !expression_is_fixed(argument) ||
+        !is_argument(translation, argument) ||
         !add_step(translation, op,
                   translate_field(translation, operand,
                                   op <= CAIRN_STEP_NE ? USE_EQUALITY : USE_ORDER,
@@ -553,7 +569,7 @@ static bool translate_list(struct translation *translation, const ScalarArrayOpE
 
     return match_operator(expression->opno, &op, &type) &&
            op == (expression->useOr ? CAIRN_STEP_EQ : CAIRN_STEP_NE) &&
-           expression_is_fixed(argument) &&
+           is_argument(translation, argument) &&
            add_step(translation, CAIRN_STEP_IN,
                     translate_field(translation, linitial(expression->args), USE_EQUALITY,
                                     expression->inputcollid)) &&
@@ -703,6 +719,39 @@ static bool translate_with_missing(struct translation *translation, Node *test, 
            add_step(translation, holds ? CAIRN_STEP_OR : CAIRN_STEP_AND, 0);
 }
 
+/* Returns the comparison of one pair of a row comparison, with another operator of its family. */
+static Expr *compare_pair(const RowCompareExpr *row, int at, int strategy)
+{
+    Oid left, right;
+    OpExpr *test;
+
+    op_input_types(list_nth_oid(row->opnos, at), &left, &right);
+    test = (OpExpr *)make_opclause(
+        get_opfamily_member(list_nth_oid(row->opfamilies, at), left, right, (int16)strategy),
+        BOOLOID, false, list_nth(row->largs, at), list_nth(row->rargs, at), InvalidOid,
+        list_nth_oid(row->inputcollids, at));
+    test->opfuncid = get_opcode(test->opno);
+    return (Expr *)test;
+}
+
+/* `(a, b) < (1, 2)` is `a <= 1 AND (a < 1 OR b < 2)`, in which an index on `a` finds its bound. */
+static bool translate_rows(struct translation *translation, const RowCompareExpr *row)
+{
+    int at = list_length(row->opnos) - 1;
+    int strategy = get_op_opfamily_strategy(llast_oid(row->opnos), llast_oid(row->opfamilies));
+    bool is_less = strategy < BTEqualStrategyNumber;
+    Expr *test = compare_pair(row, at, strategy);
+
+    while (at-- > 0) {
+        Expr *strict = compare_pair(row, at, is_less ? BTLessStrategyNumber : BTGreaterStrategyNumber);
+        Expr *bound =
+            compare_pair(row, at, is_less ? BTLessEqualStrategyNumber : BTGreaterEqualStrategyNumber);
+
+        test = make_andclause(list_make2(bound, make_orclause(list_make2(strict, test))));
+    }
+    return translate_node(translation, (Node *)test);
+}
+
 static bool translate_node(struct translation *translation, Node *node)
 {
     const struct column *column;
@@ -711,6 +760,9 @@ static bool translate_node(struct translation *translation, Node *node)
     check_stack_depth();
     if (IsA(node, BoolExpr)) {
         return translate_logic(translation, (BoolExpr *)node);
+    }
+    if (IsA(node, RowCompareExpr)) {
+        return translate_rows(translation, (RowCompareExpr *)node);
     }
     vars = pull_vars_of_level(node, 0);
     column = list_length(vars) == 1 ? match_column(translation, linitial(vars)) : NULL;

@@ -19,6 +19,8 @@ struct translation {
     int field_count, step_count, constant_count;
     Size text_bytes;
     bool handles_absent; /* the current test has steps of its own for rows that lack its member */
+    /* Arguments may use values from the rest of the plan, which can differ in each run. */
+    bool takes_parameters;
     bool reads_values;   /* the scan decodes a column from the value */
     bool lacks_members;  /* some decoded column has no field, so rows must not be trimmed */
     bool may_skip;       /* a record that the nodes accept may still be no row */
@@ -28,6 +30,12 @@ struct translation {
  * wanted ones. Returns NULL if the nodes can do nothing for such a scan. */
 extern struct translation *translation_new(const struct table *table, Index varno, List *wanted,
                                            PlanState *parent);
+
+/* Describes a column. Returns false if the nodes cannot convert it. */
+extern bool translate_column(const struct table *table, const struct column *column,
+                             struct cairn_field *field);
+/* Returns true if two fields differ at most in `required`. */
+extern bool translate_fields_are_alike(const struct cairn_field *a, const struct cairn_field *b);
 
 /* What the nodes must be able to do with an expression. */
 enum field_use {

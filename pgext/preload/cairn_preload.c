@@ -58,3 +58,11 @@ Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
 {
     PG_RETURN_VOID();
 }
+
+PG_FUNCTION_INFO_V1(cairn_fdw_ddl_start);
+
+/* The same for CREATE INDEX and DROP INDEX. */
+Datum cairn_fdw_ddl_start(PG_FUNCTION_ARGS)
+{
+    PG_RETURN_VOID();
+}

@@ -44,19 +44,6 @@
 
 PG_FUNCTION_INFO_V1(cairn_fdw_ddl_end);
 
-/* Unlike modify_is_ours, this neither loads another wrapper nor needs it to have a handler. */
-static bool is_cairn_table(Oid relid)
-{
-    Oid handler;
-
-    if (get_rel_relkind(relid) != RELKIND_FOREIGN_TABLE) {
-        return false;
-    }
-    handler = GetForeignDataWrapper(GetForeignServer(GetForeignTable(relid)->serverid)->fdwid)
-                  ->fdwhandler;
-    return OidIsValid(handler) && strcmp(get_func_name(handler), "cairn_fdw_handler") == 0;
-}
-
 /* Returns the Cairn tables among a table and its descendants. */
 static List *find_tables(Oid root)
 {
@@ -64,7 +51,7 @@ static List *find_tables(Oid root)
     ListCell *cell;
 
     foreach (cell, find_all_inheritors(root, NoLock, NULL)) {
-        if (is_cairn_table(lfirst_oid(cell))) {
+        if (catalog_is_cairn_table(lfirst_oid(cell))) {
             tables = lappend_oid(tables, lfirst_oid(cell));
         }
     }

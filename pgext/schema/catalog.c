@@ -6,6 +6,19 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
+bool catalog_is_cairn_server(Oid server_id)
+{
+    Oid handler = GetForeignDataWrapper(GetForeignServer(server_id)->fdwid)->fdwhandler;
+
+    return OidIsValid(handler) && strcmp(get_func_name(handler), "cairn_fdw_handler") == 0;
+}
+
+bool catalog_is_cairn_table(Oid relid)
+{
+    return get_rel_relkind(relid) == RELKIND_FOREIGN_TABLE &&
+           catalog_is_cairn_server(GetForeignTable(relid)->serverid);
+}
+
 DefElem *catalog_find_option(const List *options, const char *name)
 {
     ListCell *cell;

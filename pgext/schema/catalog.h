@@ -7,6 +7,9 @@
 
 #include "pgext/cairn_fdw.h"
 
+/* Unlike modify_is_ours, these neither load another wrapper nor need it to have a handler. */
+extern bool catalog_is_cairn_server(Oid server_id);
+extern bool catalog_is_cairn_table(Oid relid);
 /* Returns the option with this name, or NULL. */
 extern DefElem *catalog_find_option(const List *options, const char *name);
 /* Returns the table's name with its schema, quoted for SQL. */

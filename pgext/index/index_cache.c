@@ -1,0 +1,168 @@
+/* index_cache.c: one list of definitions for each connection; see index_cache.h.
+ *
+ * CREATE INDEX and DROP INDEX invalidate the table's relcache entry, which PostgreSQL reports to the
+ * server's other sessions. Only tables that this session has used are watched, so the first use of a
+ * table reads the list too, unless the same statement already has. */
+#include "pgext/index/index_cache.h"
+#include "pgext/plan/node_condition.h"
+#include "pgext/row/segment.h"
+
+#include "access/xact.h"
+#include "utils/hsearch.h"
+#include "utils/plancache.h"
+#include "utils/timestamp.h"
+
+enum { REFRESH_MS = 10 * 1000, TIMEOUT_MS = 2000 };
+
+struct cache {
+    struct cache *next;
+    const struct connection *connection;
+    uint64 endpoints_hash;         /* of the cluster that the list is from */
+    struct cairn_index_list *list; /* NULL until it has been read */
+    TimestampTz time;              /* of the last attempt; 0 if the list is known to be outdated */
+};
+
+static struct cache *caches;
+static HTAB *watched; /* Oid */
+
+static struct cache *cache_of(const struct connection *connection)
+{
+    struct cache *cache = caches;
+
+    while (cache != NULL && cache->connection != connection) {
+        cache = cache->next;
+    }
+    if (cache == NULL) {
+        cache = MemoryContextAllocZero(TopMemoryContext, sizeof *cache);
+        cache->connection = connection;
+        cache->next = caches;
+        caches = cache;
+    }
+    if (cache->endpoints_hash != connection->endpoints_hash) {
+        cairn_index_list_free(cache->list);
+        cache->list = NULL;
+        cache->time = 0;
+        cache->endpoints_hash = connection->endpoints_hash;
+    }
+    return cache;
+}
+
+const struct cairn_index_list *index_cache_peek(const struct connection *connection)
+{
+    static const struct cairn_index_list empty;
+    const struct cache *cache = cache_of(connection);
+
+    return cache->list != NULL ? cache->list : &empty;
+}
+
+static int read_list(struct connection *connection, int timeout_ms)
+{
+    struct cache *cache = cache_of(connection);
+    struct cairn_index_list *list = NULL;
+    bool is_first = cache->list == NULL && cache->time == 0;
+    int status = connection_index_list(connection, timeout_ms, &list);
+
+    cache->time = GetCurrentTimestamp();
+    if (status == 0) {
+        if (!is_first && list->version != index_cache_peek(connection)->version) {
+            ResetPlanCache();
+        }
+        cairn_index_list_free(cache->list);
+        cache->list = list;
+    }
+    connection_rethrow(connection, NULL);
+    return status;
+}
+
+int index_cache_refresh(struct connection *connection)
+{
+    return read_list(connection, 0);
+}
+
+/* Returns true if the table was watched already. */
+static bool watch(Oid relid)
+{
+    bool is_found;
+
+    if (watched == NULL) {
+        HASHCTL control = { .keysize = sizeof relid, .entrysize = sizeof relid };
+
+        watched = hash_create("cairn_fdw indexed tables", 16, &control, HASH_ELEM | HASH_BLOBS);
+    }
+    hash_search(watched, &relid, HASH_ENTER, &is_found);
+    return is_found;
+}
+
+void index_cache_invalidate(Oid relid)
+{
+    if (!OidIsValid(relid) ||
+        (watched != NULL && hash_search(watched, &relid, HASH_FIND, NULL) != NULL)) {
+        for (struct cache *cache = caches; cache != NULL; cache = cache->next) {
+            cache->time = 0;
+        }
+    }
+}
+
+void index_cache_check(struct connection *connection, const struct table *table)
+{
+    TimestampTz time = cache_of(connection)->time, now = GetCurrentStatementStartTimestamp();
+
+    if ((!watch(table->relid) && time < now) || TimestampDifferenceExceeds(time, now, REFRESH_MS)) {
+        (void)read_list(connection, TIMEOUT_MS);
+    }
+}
+
+static bool shows_field(const struct table *table, const struct column *column,
+                        const struct cairn_field *field)
+{
+    struct cairn_field own;
+
+    return translate_column(table, column, &own) && translate_fields_are_alike(&own, field);
+}
+
+struct table_index *index_cache_map(const struct table *table, const struct cairn_index *definition)
+{
+    struct table_index *index = palloc0(sizeof *index);
+    struct cairn_index *copy = &index->definition;
+    char shape[KEY_SHAPE_SIZE];
+    bool has_same_keys;
+
+    *copy = *definition;
+    copy->name = pstrdup(definition->name);
+    copy->owner = pstrdup(definition->owner);
+    copy->shape = pstrdup(definition->shape);
+    copy->prefix = memcpy(palloc0(copy->prefix_size + 1), definition->prefix, copy->prefix_size);
+    index->is_own = copy->prefix_size == (size_t)table->prefix_size;
+    has_same_keys =
+        index->is_own && table_key_shape(table, shape) && strcmp(shape, copy->shape) == 0;
+    for (size_t i = 0; i < copy->field_count; i++) {
+        struct cairn_field *field = &copy->fields[i];
+
+        field->path = pstrdup(field->path);
+        for (int at = 0; at < table->column_count; at++) {
+            if ((has_same_keys || field->source == CAIRN_FROM_MEMBER) &&
+                shows_field(table, &table->columns[at], field)) {
+                index->attnums[i] = (AttrNumber)(at + 1);
+            }
+        }
+    }
+    return index;
+}
+
+List *index_cache_get(struct connection *connection, const struct table *table)
+{
+    const struct cairn_index_list *list;
+    List *indexes = NIL;
+
+    index_cache_check(connection, table);
+    list = index_cache_peek(connection);
+    for (size_t i = 0; i < list->count; i++) {
+        const struct cairn_index *index = &list->items[i];
+
+        if (index->prefix_size <= (size_t)table->prefix_size &&
+            memcmp(index->prefix, table->prefix, index->prefix_size) == 0) {
+            indexes = lappend(indexes, index_cache_map(table, index));
+        }
+    }
+    return indexes;
+}

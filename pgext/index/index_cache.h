@@ -1,0 +1,38 @@
+/* index_cache.h: the cluster's definitions of indexes, and the columns that they stand for.
+ *
+ * A session reads the list again after REFRESH_MS, and when a session of its own server has created
+ * or dropped an index. So the list can be outdated, which may cost a query time but never changes
+ * its result. Whoever needs the current list calls index_cache_refresh first. */
+#ifndef PGEXT_INDEX_CACHE_H
+#define PGEXT_INDEX_CACHE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/connection.h"
+
+/* An index that covers all rows of a table. */
+struct table_index {
+    struct cairn_index definition;
+    bool is_own; /* it has the table's prefix, and not a shorter one */
+    /* For each field, the column that shows it with the same type, or 0 if there is none. */
+    AttrNumber attnums[CAIRN_INDEX_FIELDS_MAX];
+};
+
+/* Returns the table's indexes as struct table_index, oldest first, copied to the current memory
+ * context. If the cluster does not answer soon, the result comes from the previous list. */
+extern List *index_cache_get(struct connection *connection, const struct table *table);
+/* Reads the list again if it is due, and then has cached plans made again if it has changed. */
+extern void index_cache_check(struct connection *connection, const struct table *table);
+
+/* Reads the list now. Returns the status, and raises only the errors of interrupts. */
+extern int index_cache_refresh(struct connection *connection);
+/* Returns the list as it was last read; at first an empty one of version 0. It is valid until the
+ * next call of one of the three functions above. */
+extern const struct cairn_index_list *index_cache_peek(const struct connection *connection);
+/* Returns a copy of one definition, with the table's columns. */
+extern struct table_index *index_cache_map(const struct table *table,
+                                           const struct cairn_index *definition);
+
+/* Call when a relation's definition has changed; with InvalidOid, when all may have. */
+extern void index_cache_invalidate(Oid relid);
+
+#endif

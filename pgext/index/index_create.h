@@ -1,0 +1,12 @@
+/* index_create.h: CREATE INDEX on a Cairn table. */
+#ifndef PGEXT_INDEX_CREATE_H
+#define PGEXT_INDEX_CREATE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/option.h"
+
+/* Defines the index, and waits until the nodes have built it. The caller has locked the table, and
+ * checked that the user may change it. Returns false if there was nothing to do. */
+extern bool index_create(const struct table *table, const IndexStmt *statement);
+
+#endif
