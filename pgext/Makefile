@@ -59,10 +59,10 @@ $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
 # The client library's own symbols must not meet PostgreSQL's (both have lists, hashes, logs): what our objects ask for is linked into one
-# object first, and every symbol in it but the public cairn_ ones is made local.
+# object first, and every symbol in it is made local, except the public cairn_ ones and those that index/index_fit.c calls.
 $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
-	@$(LD) -r -o $@.all $$($(NM) -u $(OBJECTS) | awk '$$2 ~ /^cairn_/ { print "-u", $$2 }' | sort -u) $(CAIRN_LIB)
-	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $@.all $@
+	@$(LD) -r -o $@.all $$($(NM) -u $(OBJECTS) | awk '$$2 ~ /^(cairn_|index_match)/ { print "-u", $$2 }' | sort -u) $(CAIRN_LIB)
+	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' --keep-global-symbol='index_match*' $@.all $@
 	@rm -f $@.all
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map

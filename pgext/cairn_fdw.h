@@ -14,6 +14,7 @@
  *   pushdown.c          which clauses become keys or ranges
  *   node_plan.c         what the nodes filter, aggregate or rank
  *   node_condition.c    expressions -> the fields and steps of such a query
+ *   index_plan.c        which index the nodes will use; orders and joins for it
  *   estimate.c          how many rows there are; ANALYZE
  *   column_sample.c     statistics for the columns of a table that was never analyzed
  *   effects.c           what a statement's functions may do
@@ -25,6 +26,7 @@
  *   key_set.c           the keys or ranges to read; key_filter.c tests keys before decoding
  *   node_query.c        the query that the nodes get
  *   node_aggregate.c    the nodes' partial aggregates -> PostgreSQL's transition states
+ *   ordered_scan.c      rows in the order of an index, in growing batches
  *   lookups.c           batches of single-key reads
  *   lookahead.c         joins that look keys up by hundreds
  *   rescan_cache.c      scans that run for each row of another table read once
@@ -33,6 +35,8 @@
  * index/, tested by t/sql/662_indexes.t and t/sql/663_random_indexes.t
  *   index_ddl.c         takes CREATE INDEX and DROP INDEX; index_create.c executes the first
  *   index_cache.c       the cluster's definitions, and the columns that they stand for
+ *   index_fit.c         asks src/query whether an index suits a query
+ *   index_alter.c       warns when ALTER TABLE detaches a column from an index
  *   index_tables.c      the tables to which an index belongs
  *   index_view.c        cairn_indexes
  *

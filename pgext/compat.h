@@ -132,6 +132,13 @@ static inline bool compat_owns_table(Oid relid, Oid user_id)
 #define COMPAT_PATH_NO_OUTER NULL
 #endif
 
+/* The cost of cost_sort's input, which follows its number of disabled nodes from 18 on. */
+#if PG_VERSION_NUM >= 180000
+#define COMPAT_SORT_INPUT(cost) 0, cost
+#else
+#define COMPAT_SORT_INPUT(cost) cost
+#endif
+
 static inline Path *compat_scan_path(PlannerInfo *root, RelOptInfo *rel, double rows, Cost startup,
                                      Cost total, List *pathkeys, Relids required_outer,
                                      List *fdw_private)

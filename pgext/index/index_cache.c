@@ -103,11 +103,11 @@ void index_cache_invalidate(Oid relid)
     }
 }
 
-void index_cache_check(struct connection *connection, const struct table *table)
+void index_cache_check(struct connection *connection, Oid relid)
 {
     TimestampTz time = cache_of(connection)->time, now = GetCurrentStatementStartTimestamp();
 
-    if ((!watch(table->relid) && time < now) || TimestampDifferenceExceeds(time, now, REFRESH_MS)) {
+    if ((!watch(relid) && time < now) || TimestampDifferenceExceeds(time, now, REFRESH_MS)) {
         (void)read_list(connection, TIMEOUT_MS);
     }
 }
@@ -154,7 +154,7 @@ List *index_cache_get(struct connection *connection, const struct table *table)
     const struct cairn_index_list *list;
     List *indexes = NIL;
 
-    index_cache_check(connection, table);
+    index_cache_check(connection, table->relid);
     list = index_cache_peek(connection);
     for (size_t i = 0; i < list->count; i++) {
         const struct cairn_index *index = &list->items[i];

@@ -21,7 +21,7 @@ struct table_index {
  * context. If the cluster does not answer soon, the result comes from the previous list. */
 extern List *index_cache_get(struct connection *connection, const struct table *table);
 /* Reads the list again if it is due, and then has cached plans made again if it has changed. */
-extern void index_cache_check(struct connection *connection, const struct table *table);
+extern void index_cache_check(struct connection *connection, Oid relid);
 
 /* Reads the list now. Returns the status, and raises only the errors of interrupts. */
 extern int index_cache_refresh(struct connection *connection);

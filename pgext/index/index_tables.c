@@ -19,7 +19,7 @@ static const char *to_cluster(const char *text)
     return pnstrdup(text, size);
 }
 
-static struct table_place *place_of(Oid relid)
+struct table_place *index_tables_place(Oid relid)
 {
     const ForeignTable *foreign = GetForeignTable(relid);
     DefElem *prefix = catalog_find_option(foreign->options, "prefix");
@@ -45,7 +45,7 @@ List *index_tables_list(void)
         if (catalog_is_cairn_table(relid) &&
             (compat_owns_table(relid, GetUserId()) ||
              pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK)) {
-            tables = lappend(tables, place_of(relid));
+            tables = lappend(tables, index_tables_place(relid));
         }
     }
     systable_endscan(scan);

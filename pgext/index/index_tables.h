@@ -11,6 +11,7 @@ struct table_place {
     const char *prefix; /* UTF-8 */
 };
 
+extern struct table_place *index_tables_place(Oid relid);
 /* Returns a struct table_place for each Cairn table that the user owns or may read. */
 extern List *index_tables_list(void);
 extern bool index_tables_match(const struct table_place *table, const struct cairn_index *index);

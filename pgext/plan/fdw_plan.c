@@ -3,7 +3,10 @@
  * Costs count round trips first: one costs as much as REQUEST_COST, about that many sequential
  * pages; an entry that comes with it is cheap. Rows come in key order whatever the strategy, so paths
  * carry pathkeys where that is the order of the key columns and the query can use it; ORDER BY key, LIMIT,
- * min(key) and merge joins then need nothing more. */
+ * min(key) and merge joins then need nothing more.
+ *
+ * An index makes a path cheaper, and allows two more kinds: an *ordered* path in the query's order,
+ * and a parameterized path for a join on an indexed column. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/fdw_plan.h"
 #include "pgext/plan/estimate.h"
@@ -40,6 +43,10 @@
 #define COUNTED_SHARE 0.1
 /* The same for an entry that a node aggregates. */
 #define AGGREGATED_SHARE 0.3
+/* A lookup in an index visits every partition, so it costs more than a round trip. */
+#define INDEX_COST (2 * REQUEST_COST)
+/* An ordered scan that is read to its end repeats its first rows, and sorts all. */
+#define ORDERED_FACTOR 1.25
 #define TUPLES_DEFAULT 100000.0
 /* So few keys are looked up whatever else the table has: its rows need no counting. */
 #define FEW_KEYS 100.0
@@ -50,11 +57,18 @@
 /* Each takes a round trip of the planner's. */
 enum { RANGES_COUNTED = 4 };
 
+/* The first item of a path's fdw_private. */
+enum row_order { ORDER_BY_KEY, ORDER_BY_KEY_REVERSE, ORDER_BY_INDEX };
+
 static List *count_calls(List *expressions);
+static List *in_evaluation_order(PlannerInfo *root, List *rinfos);
+static List *wanted_columns(PlannerInfo *root, RelOptInfo *rel, Oid relid, List *local_quals,
+                            bool *has_ctid);
 
 struct plan_info {
     struct table *table;
     struct access access;
+    List *indexes;       /* struct table_index *; NIL if the access looks up single keys */
     double entries;      /* keys that the access reads, negative: not counted */
     RelOptInfo *counted; /* the plan aggregates over this table; else NULL */
     List *totals;        /* enum total, of its columns */
@@ -205,6 +219,90 @@ static void unify_whole_rows(PlannerInfo *root, RelOptInfo *rel, Oid relid)
     }
 }
 
+/* --- Indexes */
+
+/* What a scan with an index reads. */
+struct index_use {
+    struct index_choice choice;
+    double entries;
+    bool has_join; /* a join clause narrows the lookup */
+};
+
+static struct node_scan node_scan_of(PlannerInfo *root, RelOptInfo *rel, const struct access *access)
+{
+    const struct plan_info *info = rel->fdw_private;
+
+    return (struct node_scan){ .root = root,
+                               .rel = rel,
+                               .table = info->table,
+                               .indexes = info->indexes,
+                               .implied = extract_actual_clauses(access->exact, false) };
+}
+
+/* Returns how many rows a lookup with an equality on each column of a unique index finds. */
+static double count_values(List *bounds)
+{
+    double count = 1;
+    ListCell *cell;
+
+    foreach (cell, bounds) {
+        Node *clause = lfirst(cell);
+
+        count *= IsA(clause, ScalarArrayOpExpr)
+                     ? compat_array_length(lsecond(((ScalarArrayOpExpr *)clause)->args))
+                 : is_orclause(clause) ? list_length(((BoolExpr *)clause)->args)
+                                       : 1;
+    }
+    return clamp_row_est(count);
+}
+
+/* `joins` are a parameterized path's clauses, and `order` is an ordered path's NODE_SORTS. */
+static struct index_use use_index(PlannerInfo *root, RelOptInfo *rel, const struct access *access,
+                                  List *joins, List *order)
+{
+    struct node_scan scan = node_scan_of(root, rel, access);
+    List *rinfos = list_concat_copy(rel->baserestrictinfo, joins), *originals, *bound, *used = NIL;
+    struct index_use use = { .entries = Max(rel->tuples, 1) };
+    ListCell *cell;
+
+    if (scan.indexes == NIL || access->strategy <= STRATEGY_MULTI) {
+        return use;
+    }
+    originals = in_evaluation_order(root, list_difference_ptr(rinfos, access->exact));
+    scan.clauses = (List *)index_plan_bind(NULL, rel, (Node *)originals);
+    scan.wanted = wanted_columns(root, rel, scan.table->relid, originals, &scan.needs_handle);
+    originals = list_concat_copy(originals, scan.implied);
+    scan.implied = (List *)index_plan_bind(NULL, rel, (Node *)scan.implied);
+    bound = list_concat_copy(scan.clauses, scan.implied);
+    scan.order = order;
+    scan.has_pathkeys = true; /* an ordered path stands for ORDER BY with LIMIT */
+    use.choice = node_plan_index(&scan);
+    foreach (cell, bound) {
+        if (list_member_ptr(use.choice.bounds, lfirst(cell))) {
+            used = lappend(used, list_nth(originals, foreach_current_index(cell)));
+        }
+    }
+    foreach (cell, joins) {
+        use.has_join |= list_member_ptr(used, lfirst_node(RestrictInfo, cell)->clause);
+    }
+    use.entries = clamp_row_est(use.entries * selectivity(root, rel, used));
+    use.entries = use.choice.is_single ? Min(use.entries, count_values(used)) : use.entries;
+    return use;
+}
+
+/* The nodes use the index in any case, so it never makes a path dearer. */
+static struct path_cost with_index(const RelOptInfo *rel, struct path_cost cost,
+                                   const struct index_use *use)
+{
+    double total = cost.startup + INDEX_COST - REQUEST_COST + rel->baserestrictcost.startup +
+                   use->entries * (ENTRY_COST + cpu_tuple_cost + rel->baserestrictcost.per_tuple);
+
+    cost.total = use->choice.index != NULL ? Min(cost.total, total) : cost.total;
+    return cost;
+}
+
+/* --- Sizes and costs */
+
 static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 {
     const struct table *table = plan_table(rel, relid);
@@ -223,6 +321,7 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
         rel->tuples = table->rows >= 0 ? table->rows : TUPLES_DEFAULT;
     }
     set_baserel_size_estimates(root, rel);
+    info->indexes = access->strategy > STRATEGY_MULTI ? index_plan_list(table, user_of(rel)) : NIL;
     info->entries = access->strategy > STRATEGY_MULTI && access->strategy != STRATEGY_FULL
                         ? count_entries(root, rel, table, access)
                         : -1;
@@ -232,6 +331,9 @@ static void get_size(PlannerInfo *root, RelOptInfo *rel, Oid relid)
         List *others = list_difference_ptr(rel->baserestrictinfo, access->narrowing);
 
         rel->rows = clamp_row_est(info->entries * selectivity(root, rel, others));
+    }
+    if (info->indexes != NIL) {
+        rel->rows = Min(rel->rows, use_index(root, rel, access, NIL, NIL).entries);
     }
     if (bms_membership(root->all_baserels) == BMS_MULTIPLE) {
         double least = JOINED_ROWS_MIN;
@@ -318,12 +420,10 @@ static List *key_pathkeys(PlannerInfo *root, RelOptInfo *rel, const struct table
 }
 
 static void add_paths(PlannerInfo *root, RelOptInfo *rel, const struct plan_info *info,
-                      const struct access *access, double entries, Relids outer, double rows)
+                      struct path_cost cost, Relids outer)
 {
-    struct path_cost cost = cost_of(root, rel, access, entries, rows);
-
     add_path(rel, compat_scan_path(root, rel, cost.rows, cost.startup, cost.total, NIL, outer,
-                                   list_make1(makeInteger(0))));
+                                   list_make1(makeInteger(ORDER_BY_KEY))));
     for (int reverse = 0; reverse <= 1; reverse++) {
         List *pathkeys = key_pathkeys(root, rel, info->table, reverse);
 
@@ -334,6 +434,61 @@ static void add_paths(PlannerInfo *root, RelOptInfo *rel, const struct plan_info
     }
 }
 
+/* The first batch costs what the nodes examine for it. If the index has only the conditions and not
+ * the order, that is everything that it finds. */
+static void add_ordered_path(PlannerInfo *root, RelOptInfo *rel, const struct plan_info *info,
+                             struct path_cost all)
+{
+    List *order = index_plan_sorts(info->table, rel, root->query_pathkeys);
+    struct index_use use;
+    Path sorted;
+
+    if (order == NIL) {
+        return;
+    }
+    use = use_index(root, rel, &info->access, NIL, order);
+    if (use.choice.index == NULL) {
+        return;
+    }
+    cost_sort(&sorted, root, NIL, COMPAT_SORT_INPUT(all.total), all.rows, rel->reltarget->width, 0,
+              work_mem, -1);
+    if (!use.choice.is_ordered) {
+        all.startup += (all.total - all.startup) * AGGREGATED_SHARE;
+    }
+    add_path(rel, compat_scan_path(
+                      root, rel, all.rows, all.startup,
+                      all.startup + (sorted.total_cost - all.startup) * ORDERED_FACTOR,
+                      list_truncate(list_copy(root->query_pathkeys), list_length(order)),
+                      rel->lateral_relids, list_make1(makeInteger(ORDER_BY_INDEX))));
+}
+
+static bool member_is_column(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *ec,
+                             EquivalenceMember *em, void *attnum)
+{
+    const Var *var = (const Var *)strip_implicit_coercions((Node *)em->em_expr);
+
+    return IsA(var, Var) && var->varno == (int)rel->relid &&
+           var->varattno == *(AttrNumber *)attnum;
+}
+
+/* Returns the join clauses that equivalence classes imply for the indexed columns. */
+static List *indexed_equalities(PlannerInfo *root, RelOptInfo *rel, List *indexes)
+{
+    List *clauses = NIL;
+    ListCell *cell;
+
+    foreach (cell, indexes) {
+        struct table_index *index = lfirst(cell);
+
+        for (size_t i = 0; i < index->definition.field_count; i++) {
+            clauses = list_concat(clauses, generate_implied_equalities_for_column(
+                                               root, rel, member_is_column, &index->attnums[i],
+                                               rel->lateral_referencers));
+        }
+    }
+    return clauses;
+}
+
 static bool member_is_key(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *ec,
                           EquivalenceMember *em, void *arg)
 {
@@ -342,9 +497,10 @@ static bool member_is_key(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *
     return pushdown_match_key(arg, rel->relid, (Node *)em->em_expr, &key_number);
 }
 
-/* The sets of other tables whose columns could be compared with the key. */
-static List *interesting_outers(PlannerInfo *root, RelOptInfo *rel, struct table *table)
+/* The sets of other tables whose columns could be compared with the key or an index. */
+static List *interesting_outers(PlannerInfo *root, RelOptInfo *rel, const struct plan_info *info)
 {
+    struct table *table = info->table;
     List *clauses = list_copy(rel->joininfo), *outers = NIL;
     ListCell *cell, *seen;
 
@@ -352,6 +508,7 @@ static List *interesting_outers(PlannerInfo *root, RelOptInfo *rel, struct table
         clauses =
             list_concat(clauses, generate_implied_equalities_for_column(
                                      root, rel, member_is_key, table, rel->lateral_referencers));
+        clauses = list_concat(clauses, indexed_equalities(root, rel, info->indexes));
     }
     foreach (cell, clauses) {
         RestrictInfo *rinfo = lfirst_node(RestrictInfo, cell);
@@ -375,26 +532,47 @@ static List *interesting_outers(PlannerInfo *root, RelOptInfo *rel, struct table
     return outers;
 }
 
+static void add_parameterized_paths(PlannerInfo *root, RelOptInfo *rel,
+                                    const struct plan_info *info, Relids outer)
+{
+    ParamPathInfo *param = get_baserel_parampathinfo(root, rel, outer);
+    struct path_cost cost;
+    struct index_use use;
+    struct access access;
+    bool is_narrower;
+
+    pushdown_choose(root, rel, info->table,
+                    list_concat_copy(rel->baserestrictinfo, param->ppi_clauses), &access);
+    is_narrower = pushdown_is_narrower(&access, &info->access);
+    use = use_index(root, rel, &access, param->ppi_clauses, NIL);
+    if (!is_narrower && !use.has_join) {
+        return; /* the other table's columns narrow neither the keys nor a lookup */
+    }
+    if (access.strategy <= STRATEGY_MULTI || use.has_join) {
+        param->ppi_rows =
+            clamp_row_est(Min(param->ppi_rows, use.has_join ? use.entries : access.requests));
+    }
+    cost = with_index(rel, cost_of(root, rel, &access, -1, param->ppi_rows), &use);
+    if (!is_narrower) { /* even for a small table, which a hash join reads only once */
+        cost.total = Max(cost.total, INDEX_COST);
+    }
+    add_paths(root, rel, info, cost, outer);
+}
+
 static void get_paths(PlannerInfo *root, RelOptInfo *rel, Oid relid)
 {
     struct plan_info *info = rel->fdw_private;
+    struct index_use use = use_index(root, rel, &info->access, NIL, NIL);
+    struct path_cost cost =
+        with_index(rel, cost_of(root, rel, &info->access, info->entries, rel->rows), &use);
     ListCell *cell;
 
-    add_paths(root, rel, info, &info->access, info->entries, rel->lateral_relids, rel->rows);
-    foreach (cell, interesting_outers(root, rel, info->table)) {
-        ParamPathInfo *param = get_baserel_parampathinfo(root, rel, lfirst(cell));
-        struct access access;
-        double rows;
-
-        pushdown_choose(root, rel, info->table,
-                        list_concat_copy(rel->baserestrictinfo, param->ppi_clauses), &access);
-        if (!pushdown_is_narrower(&access, &info->access)) {
-            continue; /* the other table's columns don't narrow the keys */
-        }
-        rows = access.strategy <= STRATEGY_MULTI ? Min(param->ppi_rows, access.requests)
-                                                 : param->ppi_rows;
-        param->ppi_rows = clamp_row_est(rows);
-        add_paths(root, rel, info, &access, -1, lfirst(cell), param->ppi_rows);
+    add_paths(root, rel, info, cost, rel->lateral_relids);
+    if (info->indexes != NIL) {
+        add_ordered_path(root, rel, info, cost);
+    }
+    foreach (cell, interesting_outers(root, rel, info)) {
+        add_parameterized_paths(root, rel, info, lfirst(cell));
     }
 }
 
@@ -519,6 +697,36 @@ static LockClauseStrength lock_strength(PlannerInfo *root, RelOptInfo *rel)
     return mark != NULL ? mark->strength : LCS_NONE;
 }
 
+static bool collect_parameters(Node *node, void *parameters)
+{
+    if (node != NULL && IsA(node, Param) && ((Param *)node)->paramkind == PARAM_EXEC) {
+        *(List **)parameters = lappend(*(List **)parameters, copyObject(node));
+    }
+    return node != NULL && expression_tree_walker(node, collect_parameters, parameters);
+}
+
+static List *plan_node_rows(PlannerInfo *root, RelOptInfo *rel, const ForeignPath *path,
+                            const struct access *access, List *wanted, List *clauses,
+                            bool needs_handle)
+{
+    struct node_scan scan = node_scan_of(root, rel, access);
+
+    scan.wanted = wanted;
+    scan.clauses = clauses;
+    scan.has_pathkeys = path->path.pathkeys != NIL;
+    scan.is_parameterized = path->path.param_info != NULL;
+    scan.needs_handle = needs_handle;
+    if (scan.is_parameterized && scan.indexes != NIL) {
+        scan.clauses = (List *)index_plan_bind(root, rel, (Node *)scan.clauses);
+        scan.implied = (List *)index_plan_bind(root, rel, (Node *)scan.implied);
+    }
+    if (intVal(linitial(path->fdw_private)) == ORDER_BY_INDEX) {
+        scan.order = index_plan_sorts(scan.table, rel, path->path.pathkeys);
+        CHECK(list_length(scan.order) == list_length(path->path.pathkeys));
+    }
+    return node_plan_rows(&scan);
+}
+
 static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, ForeignPath *path,
                              List *tlist, List *scan_clauses, Plan *outer_plan)
 {
@@ -528,7 +736,8 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
     List *local, *private, *wanted, *node_query = NIL;
     struct access_lists lists;
     struct access access;
-    bool has_ctid;
+    enum row_order order = intVal(linitial(path->fdw_private));
+    bool has_ctid, has_index;
     int handle;
 
     if (counted != NULL) {
@@ -549,15 +758,21 @@ static ForeignScan *get_plan(PlannerInfo *root, RelOptInfo *rel, Oid relid, Fore
         wanted = info->aggregation.wanted;
         counts = info->aggregation.target->exprs;
         local = NIL; /* the scan evaluates them, before it aggregates */
-    } else if (counted == NULL && access.strategy > STRATEGY_MULTI) {
-        node_query = node_plan_rows(root, rel, info->table, &path->path, wanted, local, has_ctid);
+        /* PostgreSQL must still see their parameters, or it would not run the scan again. */
+        collect_parameters(list_nth(node_query, NODE_CLAUSES), &lists.expressions);
+    } else if (counted == NULL && (access.strategy > STRATEGY_MULTI || order == ORDER_BY_INDEX)) {
+        node_query = plan_node_rows(root, rel, path, &access, wanted, local, has_ctid);
     }
+    /* Without statistics, the estimate of a lookup grows with the table. It must not rule out a
+     * validated read. */
+    has_index = node_query != NIL && list_nth(node_query, NODE_INDEX) != NULL;
     private = list_make5(makeInteger(access.strategy), lists.kinds, lists.key_numbers,
                          lists.branches, wanted);
-    private = lappend(private, linitial(path->fdw_private));
-    private = lappend(private, makeInteger(page_hint(root, &path->path)));
+    private = lappend(private, makeInteger(order == ORDER_BY_KEY_REVERSE));
+    private =
+        lappend(private, makeInteger(order == ORDER_BY_INDEX ? 0 : page_hint(root, &path->path)));
     private = lappend(private, makeInteger(handle));
-    private = lappend(private, makeInteger(expected_entries(root, rel, info)));
+    private = lappend(private, makeInteger(has_index ? 0 : expected_entries(root, rel, info)));
     private = lappend(private, list_length(path->fdw_private) > 1 ? lsecond(path->fdw_private)
                                                                   : makeInteger(0));
     private = lappend(private, counted != NULL ? info->totals : NIL);
@@ -674,7 +889,8 @@ static void get_upper_paths(PlannerInfo *root, UpperRelationKind stage, RelOptIn
     struct node_aggregation *aggregation;
     struct plan_info *counting;
     struct path_cost cost;
-    List *clauses;
+    struct node_scan source;
+    struct index_use use;
     Node *having;
     Path *scan;
 
@@ -686,7 +902,8 @@ static void get_upper_paths(PlannerInfo *root, UpperRelationKind stage, RelOptIn
     *counting = *info;
     counting->counted = input;
     counting->totals = choose_totals(root, input, output);
-    cost = cost_of(root, input, &info->access, info->entries, 1);
+    use = use_index(root, input, &info->access, NIL, NIL);
+    cost = with_index(input, cost_of(root, input, &info->access, info->entries, 1), &use);
     cost.total = cost.startup + (cost.total - cost.startup) *
                                     (counting->totals != NIL ? COUNTED_SHARE : AGGREGATED_SHARE);
     if (counting->totals != NIL) {
@@ -697,10 +914,11 @@ static void get_upper_paths(PlannerInfo *root, UpperRelationKind stage, RelOptIn
     }
     aggregation = &counting->aggregation;
     having = ((GroupPathExtraData *)extra)->havingQual;
-    clauses =
+    source = node_scan_of(root, input, &info->access);
+    source.clauses =
         in_evaluation_order(root, list_difference_ptr(input->baserestrictinfo, info->access.exact));
     if (info->access.strategy > STRATEGY_MULTI &&
-        node_plan_aggregates(root, input, output, info->table, clauses, having, aggregation)) {
+        node_plan_aggregates(&source, output, having, aggregation)) {
         output->fdw_private = counting;
         scan = compat_upper_path(root, output, aggregation->groups, cost.total, cost.total,
                                  list_make1(makeInteger(0)));

@@ -269,6 +269,23 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
     return add_field(translation, &field);
 }
 
+bool translate_sorts(struct translation *translation, List *sorts, struct cairn_sort *out)
+{
+    ListCell *cell;
+
+    foreach (cell, sorts) {
+        List *sort = lfirst(cell);
+        int field =
+            translate_field(translation, linitial(sort), USE_ORDER, exprCollation(linitial(sort)));
+
+        if (field < 0) {
+            return false;
+        }
+        *out++ = (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
+    }
+    return true;
+}
+
 /* --- Values */
 
 static bool is_fixed_in_run(Node *expression)

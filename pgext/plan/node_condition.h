@@ -50,6 +50,8 @@ enum field_use {
 /* Returns the number of the expression's field, or -1. */
 extern int translate_field(struct translation *translation, Node *expression, enum field_use use,
                            Oid collation);
+/* Fills in one element of `out` for each of `sorts`, which is as in NODE_SORTS. */
+extern bool translate_sorts(struct translation *translation, List *sorts, struct cairn_sort *out);
 /* Adds the clause, with AND if there are steps already. */
 extern bool translate_clause(struct translation *translation, Node *clause);
 

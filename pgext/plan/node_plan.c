@@ -2,7 +2,8 @@
  *
  * I1: A row that the nodes drop would have had no effect in the executor, not even an error. So a
  *     clause is pushed only if all clauses before it are pushed or harmless, and the first N rows
- *     only if the target list is harmless.
+ *     only if the target list is harmless. A scan that uses an index is exempt from the first
+ *     rule, as it is on a local table.
  * I2: Under row security, a clause that is not leakproof never overtakes a clause that stays in the
  *     executor. The number of rows sent, which EXPLAIN shows, would tell which hidden rows match. */
 #include "pgext/cairn_fdw.h"
@@ -56,41 +57,73 @@ static bool is_harmless(Node *node)
     return is_plain_like(node) || (!contain_leaked_vars(node) && !contain_volatile_functions(node));
 }
 
-static List *choose_clauses(const PlannerInfo *root, struct translation *translation, List *clauses)
-{
-    List *chosen = NIL;
-    ListCell *cell;
-
-    foreach (cell, clauses) {
-        bool overtakes = list_length(chosen) < foreach_current_index(cell);
-
-        if (overtakes && root->qual_security_level > 0 && contain_leaked_vars(lfirst(cell))) {
-            break; /* I2 */
-        }
-        if (translate_clause(translation, lfirst(cell))) {
-            chosen = lappend(chosen, lfirst(cell));
-        } else if (!is_harmless(lfirst(cell))) {
-            break;
-        }
-    }
-    return chosen;
-}
-
 /* The items of enum node_private. */
 struct choice {
     Index varno;
     List *clauses, *sorts, *limits, *checked, *outputs;
-    bool projects, gathers, has_ties;
+    bool projects, gathers, has_ties, is_ordered;
+    struct index_choice index;
+    List *first_steps; /* for each of `clauses` */
+    bool has_all;      /* the nodes evaluate all clauses of the scan */
 };
+
+static bool add_clause(struct translation *translation, Node *clause, struct choice *choice)
+{
+    int first = translation->step_count;
+
+    if (!translate_clause(translation, clause)) {
+        return false;
+    }
+    choice->clauses = lappend(choice->clauses, clause);
+    choice->first_steps = lappend_int(choice->first_steps, first);
+    return true;
+}
+
+static void choose_clauses(const struct node_scan *scan, struct translation *translation,
+                           bool is_for_index, struct choice *choice)
+{
+    ListCell *cell;
+
+    *choice = (struct choice){ .varno = scan->rel->relid, .has_all = true };
+    translation->takes_parameters = is_for_index;
+    foreach (cell, is_for_index ? scan->implied : NIL) {
+        add_clause(translation, lfirst(cell), choice);
+    }
+    foreach (cell, scan->clauses) {
+        if (!choice->has_all && scan->root->qual_security_level > 0 &&
+            contain_leaked_vars(lfirst(cell))) {
+            break; /* I2 */
+        }
+        if (!add_clause(translation, lfirst(cell), choice)) {
+            choice->has_all = false;
+            if (!is_for_index && !is_harmless(lfirst(cell))) {
+                break;
+            }
+        }
+    }
+}
+
+/* Returns false if no index does more than the scan's ranges. */
+static bool choose_index(const struct node_scan *scan, struct translation *translation,
+                         struct choice *choice)
+{
+    choice->index = index_plan_choose(scan->indexes, translation, choice->clauses,
+                                      choice->first_steps, choice->sorts);
+    return choice->index.is_ordered ||
+           list_difference_ptr(choice->index.bounds, scan->implied) != NIL;
+}
 
 static List *make_private(const struct choice *choice)
 {
+    const struct table_index *index = choice->index.index;
     List *private =
         list_concat(list_make4(makeInteger((int)choice->varno), choice->clauses,
                                makeInteger(choice->projects), makeInteger(choice->gathers)),
                     list_make5(choice->sorts, choice->limits, makeInteger(choice->has_ties),
                                choice->checked, choice->outputs));
 
+    private = lappend(private, index != NULL ? makeString(pstrdup(index->definition.name)) : NULL);
+    private = lappend(private, makeInteger(choice->is_ordered));
     private = copyObject(private);
     fix_opfuncids(list_nth(private, NODE_CLAUSES));
     fix_opfuncids(list_nth(private, NODE_LIMITS));
@@ -127,18 +160,24 @@ static bool tests_value(const struct table *table, Index varno, List *clauses)
     return false;
 }
 
-/* Returns true if the scan's rows go straight into a Sort and a Limit. */
-static bool is_below_limit(PlannerInfo *root, const RelOptInfo *rel, const Path *path)
+static bool has_fixed_limit(const Query *query)
 {
+    return query->limitCount != NULL && expression_is_fixed(query->limitCount) &&
+           expression_is_fixed(query->limitOffset);
+}
+
+/* Returns true if the scan's rows go straight into a Sort and a Limit. */
+static bool is_below_limit(const struct node_scan *scan)
+{
+    const PlannerInfo *root = scan->root;
     const Query *query = root->parse;
 
-    return query->commandType == CMD_SELECT && query->limitCount != NULL &&
-           root->sort_pathkeys != NIL && path->pathkeys == NIL && root->rowMarks == NIL &&
-           rel->reloptkind == RELOPT_BASEREL &&
+    return query->commandType == CMD_SELECT && has_fixed_limit(query) &&
+           root->sort_pathkeys != NIL && !scan->has_pathkeys && root->rowMarks == NIL &&
+           scan->rel->reloptkind == RELOPT_BASEREL &&
            bms_membership(root->all_baserels) == BMS_SINGLETON && !query->hasAggs &&
            query->groupClause == NIL && query->groupingSets == NIL && !root->hasHavingQual &&
-           query->distinctClause == NIL && !query->hasWindowFuncs && !query->hasTargetSRFs &&
-           expression_is_fixed(query->limitCount) && expression_is_fixed(query->limitOffset);
+           query->distinctClause == NIL && !query->hasWindowFuncs && !query->hasTargetSRFs;
 }
 
 /* Returns the leading columns of ORDER BY that the nodes can sort by, as in NODE_SORTS. Sets
@@ -192,41 +231,77 @@ static int count_unwanted(const struct translation *translation, List *wanted)
     return table->skips_values || translation->lacks_members ? 0 : unwanted;
 }
 
-List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *table,
-                     const Path *path, List *wanted, List *clauses, bool needs_handle)
+static void choose_order(const struct node_scan *scan, struct translation *translation,
+                         struct choice *choice)
 {
-    const Query *query = root->parse;
+    const Query *query = scan->root->parse;
+
+    if (scan->order != NIL) {
+        choice->sorts = scan->order;
+        choice->is_ordered = true;
+    } else if (choice->has_all && !translation->may_skip && is_below_limit(scan)) {
+        choice->sorts = choose_sorts(scan->root, translation, &choice->checked);
+        choice->has_ties =
+            choice->sorts != NIL && (list_length(choice->sorts) < list_length(query->sortClause) ||
+                                     query->limitOption == LIMIT_OPTION_WITH_TIES);
+    }
+    if (choice->sorts != NIL && has_fixed_limit(query)) {
+        choice->limits = query->limitOffset != NULL
+                             ? list_make2(query->limitCount, query->limitOffset)
+                             : list_make1(query->limitCount);
+    }
+}
+
+/* Returns false if the scan is to get no such query. */
+static bool choose_rows(const struct node_scan *scan, bool is_for_index, struct choice *choice)
+{
     struct translation *translation =
-        node_pushdown_is_on ? translation_new(table, rel->relid, wanted, NULL) : NULL;
-    bool reads_all = root->tuple_fraction <= 0 && path->param_info == NULL;
-    struct choice choice = { .varno = rel->relid };
+        translation_new(scan->table, scan->rel->relid, scan->wanted, NULL);
+    bool reads_all = scan->root->tuple_fraction <= 0 && !scan->is_parameterized;
     int unwanted, members;
 
-    if (translation == NULL || !translation->reads_values) {
-        return NIL;
+    if (translation == NULL || (!is_for_index && !translation->reads_values)) {
+        return false;
     }
     members = translation->field_count;
-    unwanted = needs_handle ? 0 : count_unwanted(translation, wanted);
-    choice.clauses = choose_clauses(root, translation, clauses);
-    if (list_length(choice.clauses) == list_length(clauses) && !translation->may_skip &&
-        is_below_limit(root, rel, path)) {
-        choice.sorts = choose_sorts(root, translation, &choice.checked);
+    unwanted = scan->needs_handle ? 0 : count_unwanted(translation, scan->wanted);
+    choose_clauses(scan, translation, is_for_index, choice);
+    choose_order(scan, translation, choice);
+    if (is_for_index && !choose_index(scan, translation, choice)) {
+        return false;
     }
-    if (choice.sorts != NIL) {
-        choice.limits = query->limitOffset != NULL
-                            ? list_make2(query->limitCount, query->limitOffset)
-                            : list_make1(query->limitCount);
-        choice.has_ties = list_length(choice.sorts) < list_length(query->sortClause) ||
-                          query->limitOption == LIMIT_OPTION_WITH_TIES;
-    } else if (!tests_value(table, rel->relid, choice.clauses)) {
+    if (!is_for_index && choice->sorts == NIL &&
+        !tests_value(scan->table, scan->rel->relid, choice->clauses)) {
         if (unwanted <= members || !reads_all) {
-            return NIL; /* trimming alone pays only if it drops most members of many rows */
+            return false; /* trimming alone pays only if it drops most members of many rows */
         }
-        choice.clauses = NIL;
+        choice->clauses = NIL;
     }
-    choice.projects = unwanted > 0 && choice.sorts == NIL;
-    choice.gathers = choice.sorts != NIL || (choice.clauses != NIL && reads_all);
-    return make_private(&choice);
+    choice->projects = unwanted > 0 && choice->sorts == NIL;
+    choice->gathers = choice->sorts != NIL || (choice->clauses != NIL && reads_all);
+    return true;
+}
+
+struct index_choice node_plan_index(const struct node_scan *scan)
+{
+    struct choice choice;
+
+    return scan->indexes != NIL && choose_rows(scan, true, &choice) ? choice.index
+                                                                    : (struct index_choice){ 0 };
+}
+
+List *node_plan_rows(const struct node_scan *scan)
+{
+    struct choice choice;
+
+    if (scan->indexes != NIL && choose_rows(scan, true, &choice)) {
+        return make_private(&choice);
+    }
+    if (scan->order != NIL) { /* its path has promised the order, whatever the nodes do */
+        return make_private(
+            &(struct choice){ .varno = scan->rel->relid, .sorts = scan->order, .is_ordered = true });
+    }
+    return node_pushdown_is_on && choose_rows(scan, false, &choice) ? make_private(&choice) : NIL;
 }
 
 /* --- Aggregates */
@@ -278,35 +353,48 @@ static bool needs_one_row(const RelOptInfo *output)
     return false;
 }
 
-bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output,
-                          const struct table *table, List *clauses, Node *having,
+static bool choose_aggregates(const struct node_scan *scan, List *wanted, List *outputs,
+                              bool is_for_index, struct choice *choice)
+{
+    struct translation *translation = translation_new(scan->table, scan->rel->relid, wanted, NULL);
+    struct node_columns columns;
+
+    if (translation == NULL || (!is_for_index && !translation->reads_values) ||
+        translation->may_skip || !node_columns_translate(translation, outputs, &columns)) {
+        return false;
+    }
+    choose_clauses(scan, translation, is_for_index, choice);
+    choice->outputs = outputs;
+    choice->gathers = true;
+    return choice->has_all && (!is_for_index || choose_index(scan, translation, choice));
+}
+
+bool node_plan_aggregates(const struct node_scan *scan, RelOptInfo *output, Node *having,
                           struct node_aggregation *out)
 {
+    PlannerInfo *root = scan->root;
     int group_count = list_length(root->parse->groupClause);
-    struct translation *translation;
-    struct node_columns columns;
+    struct choice choice;
     List *outputs;
 
-    if (!node_pushdown_is_on || root->parse->groupingSets != NIL ||
-        root->hasPseudoConstantQuals || root->hasNonPartialAggs || root->hasNonSerialAggs ||
-        needs_one_row(output) || (out->target = partial_target(root, output, having)) == NULL) {
+    if (!node_pushdown_is_on || root->parse->groupingSets != NIL || root->hasPseudoConstantQuals ||
+        root->hasNonPartialAggs || root->hasNonSerialAggs || needs_one_row(output) ||
+        (out->target = partial_target(root, output, having)) == NULL) {
         return false;
     }
     outputs = out->target->exprs;
-    out->wanted = used_columns(table, input->relid, list_concat_copy(outputs, clauses));
-    translation = translation_new(table, input->relid, out->wanted, NULL);
-    if (translation == NULL || !translation->reads_values || translation->may_skip ||
-        outputs == NIL ||
-        !node_columns_translate(translation, outputs, &columns) ||
-        list_length(choose_clauses(root, translation, clauses)) < list_length(clauses)) {
+    out->wanted =
+        used_columns(scan->table, scan->rel->relid, list_concat_copy(outputs, scan->clauses));
+    if (outputs == NIL ||
+        !((scan->indexes != NIL && choose_aggregates(scan, out->wanted, outputs, true, &choice)) ||
+          choose_aggregates(scan, out->wanted, outputs, false, &choice))) {
         return false;
     }
-    out->private = make_private(&(struct choice){
-        .varno = input->relid, .clauses = clauses, .outputs = outputs, .gathers = true });
+    out->private = make_private(&choice);
     out->groups = group_count == 0
                       ? 1
                       : estimate_num_groups(root, list_truncate(list_copy(outputs), group_count),
-                                            input->rows, NULL, NULL);
+                                            scan->rel->rows, NULL, NULL);
     return true;
 }
 

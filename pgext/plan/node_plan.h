@@ -8,6 +8,7 @@
 
 #include "pgext/cairn_fdw.h"
 #include "pgext/option.h"
+#include "pgext/plan/index_plan.h"
 
 /* The items of a plan's SCAN_NODE_QUERY list. PostgreSQL does not adjust expressions in fdw_private,
  * so their columns keep the planner's varno. */
@@ -21,6 +22,9 @@ enum node_private {
     NODE_TIES,     /* WITH TIES, or NODE_SORTS are only the first columns of the order */
     NODE_CHECKED,  /* with top N: outputs that can fail, so rows on which they might are sent */
     NODE_OUTPUTS,  /* the grouping expressions and then the partial Aggrefs; NIL for rows */
+    NODE_INDEX,    /* the name of the index that the nodes will use, or NULL */
+    /* The scan returns its rows in the order of NODE_SORTS, and NODE_LIMITS is only a hint. */
+    NODE_IS_ORDERED,
 };
 
 /* The setting cairn.pushdown. */
@@ -28,11 +32,25 @@ extern bool node_pushdown_is_on;
 
 extern void node_plan_init(void);
 
-/* Returns the list for a scan that returns rows, or NIL if the nodes can do nothing for it. `wanted`
- * has attnums, and `clauses` are in the order of their evaluation. `needs_handle` says that the rows
- * are to be changed or locked. */
-extern List *node_plan_rows(PlannerInfo *root, RelOptInfo *rel, const struct table *table,
-                            const Path *path, List *wanted, List *clauses, bool needs_handle);
+/* A scan for which the nodes' work is to be planned. */
+struct node_scan {
+    PlannerInfo *root;
+    RelOptInfo *rel;
+    const struct table *table;
+    List *indexes; /* struct table_index * */
+    List *wanted;  /* attnums */
+    List *clauses; /* in the order of their evaluation, after index_plan_bind */
+    List *implied; /* the clauses that the ranges satisfy, which an index may need too */
+    List *order;   /* for an ordered scan, its NODE_SORTS */
+    bool has_pathkeys, is_parameterized;
+    bool needs_handle; /* the rows are to be changed or locked */
+};
+
+/* Returns the list for a scan that returns rows, or NIL if the nodes can do nothing for it. */
+extern List *node_plan_rows(const struct node_scan *scan);
+/* Returns how the nodes would use an index for that scan. Its bounds are among the scan's clauses and
+ * implied clauses. */
+extern struct index_choice node_plan_index(const struct node_scan *scan);
 
 /* A scan that returns partial aggregates. */
 struct node_aggregation {
@@ -42,8 +60,7 @@ struct node_aggregation {
 };
 
 /* Returns true, and fills in *out, if the nodes can evaluate all clauses and aggregates. */
-extern bool node_plan_aggregates(PlannerInfo *root, RelOptInfo *input, RelOptInfo *output,
-                                 const struct table *table, List *clauses, Node *having,
+extern bool node_plan_aggregates(const struct node_scan *input, RelOptInfo *output, Node *having,
                                  struct node_aggregation *out);
 /* Returns the path that finalizes the partial aggregates of `scan`. */
 extern Path *node_plan_finalize(PlannerInfo *root, RelOptInfo *output, Path *scan, Node *having);

@@ -14,14 +14,16 @@
  *
  * I1: a key shows once: own writes hide what is stored under the same key, visible by command id
  *     (write_visible).
- * I2: rows come in key order, descending if the plan says so.
+ * I2: rows come in key order, descending if the plan says so, unless ordered_scan.c sorts them.
  * I3: an error of the store is raised; it is never the end of the rows. */
 #include "pgext/scan/scan_state.h"
 #include "pgext/history/as_of.h"
 #include "pgext/connection.h"
 #include "pgext/plan/fdw_plan.h"
+#include "pgext/plan/index_plan.h"
 #include "pgext/scan/key_filter.h"
 #include "pgext/scan/key_set.h"
+#include "pgext/scan/ordered_scan.h"
 #include "pgext/plan/node_plan.h"
 #include "pgext/option.h"
 #include "pgext/plan/pushdown.h"
@@ -192,6 +194,10 @@ void scan_begin(ForeignScanState *node, int eflags)
     state->node_query =
         node_query_new(node, state->table, list_nth(plan->fdw_private, SCAN_NODE_QUERY),
                        list_nth(plan->fdw_private, SCAN_WANTED));
+    if (node_query_order(state->node_query) != NIL) {
+        state->ordered =
+            ordered_scan_new(estate, state->table, node_query_order(state->node_query));
+    }
     state->expressions = ExecInitExprList(plan->fdw_exprs, &node->ss.ps);
     state->run_context =
         AllocSetContextCreate(estate->es_query_cxt, "cairn_fdw run", ALLOCSET_DEFAULT_SIZES);
@@ -205,6 +211,10 @@ void scan_begin(ForeignScanState *node, int eflags)
     state->connection =
         connection_get(state->table->server_id, OidIsValid(user_id) ? user_id : GetUserId());
     publish_check(state->connection, state->table);
+    if (state->strategy > STRATEGY_MULTI && state->totals == NIL &&
+        index_plan_is_possible(state->table)) {
+        index_cache_check(state->connection, state->table->relid); /* for a cached plan */
+    }
     if (state->handle != 0 || state->lock_strength != LCS_NONE) {
         as_of_refuse(state->table, state->is_modified ? "write" : "lock rows of");
     }
@@ -218,7 +228,8 @@ void scan_begin(ForeignScanState *node, int eflags)
     }
     depends = depends_on_plan((Node *)plan->fdw_exprs);
     state->is_repeatable = !depends && !state->key_filter.depends && state->handle == 0 &&
-                           state->totals == NIL && !returns_partials(state);
+                           state->totals == NIL && !returns_partials(state) &&
+                           !node_query_depends(state->node_query);
     if (state->past == NULL) {
         state->reading = reading_join(state->connection, statement_estate(estate),
                                       state->strategy == STRATEGY_POINT && !depends &&
@@ -240,6 +251,9 @@ void scan_end(ForeignScanState *node)
     if (state != NULL) {
         row_lock_early_end(state);
         rescan_cache_end(state);
+        if (state->ordered != NULL) {
+            ordered_scan_reset(state->ordered);
+        }
         close_scan(state);
         oddities_warn(state->table, &state->oddities);
     }
@@ -370,9 +384,9 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
 {
     const struct cairn_snapshot *snapshot = snapshot_of(state);
     bool is_widened = range->from.len > CAIRN_KEY_BYTES_MAX || range->to.len > CAIRN_KEY_BYTES_MAX;
+    bool may_reduce = !is_widened && (state->ordered != NULL || !has_own(state, range));
     const struct cairn_query *query =
-        range->is_sparse ? NULL
-                         : node_query_get(state->node_query, !is_widened && !has_own(state, range));
+        range->is_sparse ? NULL : node_query_get(state->node_query, may_reduce);
     struct cairn_scan_options options = {
         .from = range->from.data,
         .from_size = Min(range->from.len, CAIRN_KEY_BYTES_MAX),
@@ -380,7 +394,8 @@ static struct cairn_scan *open_range(struct scan_state *state, const struct key_
         .to_size = range->to.len,
         .reverse = state->is_reverse,
         .page_entries = page_entries(state),
-        .meta_only = !state->needs_value, /* not keys only: directories are told by their record */
+        /* Not keys only, because only its record shows that a key is a directory. */
+        .meta_only = !state->needs_value && query == NULL,
         .consistency = snapshot != NULL ? CAIRN_SNAPSHOT : CAIRN_LINEARIZABLE,
         .snapshot = snapshot,
     };
@@ -449,22 +464,29 @@ static void next_range(struct scan_state *state)
     state->counted = 0;
 }
 
-void scan_start(ForeignScanState *node)
+void scan_rewind(struct scan_state *state)
 {
-    struct scan_state *state = node->fdw_state;
-
-    scan_evaluate(node);
-    state->is_started = true;
-    state->has_returned_totals = false;
-    state->runs++;
-    state->curcid = node->ss.ps.state->es_snapshot->curcid;
+    scan_stop(state);
     state->next_key = 0;
     state->chunk_at = state->chunk_count = 0;
     state->chunk_size =
         state->limit_hint > 0 ? Min(state->limit_hint, CHUNK_KEYS_MAX) : CHUNK_KEYS_MIN;
     state->next_range = 0;
     state->range = NULL;
-    if (state->is_reverse || state->limit_hint > 0) {
+    next_range(state);
+}
+
+void scan_start(ForeignScanState *node)
+{
+    struct scan_state *state = node->fdw_state;
+
+    scan_evaluate(node);
+    node_query_restart(state->node_query);
+    state->is_started = true;
+    state->has_returned_totals = false;
+    state->runs++;
+    state->curcid = node->ss.ps.state->es_snapshot->curcid;
+    if (state->is_reverse || state->limit_hint > 0 || state->node_query != NULL) {
         state->shape[0] = '\0';
     } else if (state->shape[0] != '\0' && own_writes(state) != NULL) {
         MemoryContext old = MemoryContextSwitchTo(state->run_context);
@@ -472,7 +494,11 @@ void scan_start(ForeignScanState *node)
         split_at_own(state);
         MemoryContextSwitchTo(old);
     }
-    next_range(state);
+    if (state->ordered != NULL) {
+        ordered_scan_reset(state->ordered); /* it rewinds for each batch */
+    } else {
+        scan_rewind(state);
+    }
 }
 
 /* --- Single keys */
@@ -714,6 +740,7 @@ static bool next_in_ranges(struct scan_state *state, struct stored_row *row)
         }
         if (order == 0) {
             state->has_entry = false;
+            state->hidden_rows++;
         }
         *row = (struct stored_row){ .key = state->own->bytes,
                                     .key_size = state->own->size,
@@ -761,6 +788,23 @@ static bool fetch_sparse(struct scan_state *state, struct stored_row *row)
     return true;
 }
 
+bool scan_fetch(ForeignScanState *node, struct stored_row *row)
+{
+    struct scan_state *state = node->fdw_state;
+
+    if (state->set.range_count == 0) {
+        return next_by_key(node, row);
+    }
+    while (next_in_ranges(state, row)) {
+        if (row->key == NULL || !state->range->is_sparse || !state->needs_value ||
+            row->meta == NULL || fetch_sparse(state, row)) {
+            return true;
+        }
+        CHECK_FOR_INTERRUPTS();
+    }
+    return false;
+}
+
 /* The next row, in state->row_slot. False: there is none. *counted: so many rows of which nothing is
  * known. */
 bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
@@ -776,17 +820,13 @@ bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted)
     do {
         CHECK_FOR_INTERRUPTS();
         MemoryContextReset(state->row_context);
-        is_there =
-            state->set.range_count == 0 ? next_by_key(node, row) : next_in_ranges(state, row);
+        is_there = state->ordered != NULL ? ordered_scan_next(node, row) : scan_fetch(node, row);
         if (is_there && row->key == NULL) {
             *counted = state->counted;
             break;
         }
-        is_row = is_there &&
-                 (state->range == NULL || !state->range->is_sparse || !state->needs_value ||
-                  row->meta == NULL || fetch_sparse(state, row)) &&
-                 row_store(state->table, row, state->wanted, &state->key_filter, state->row_slot,
-                           &state->oddities);
+        is_row = is_there && row_store(state->table, row, state->wanted, &state->key_filter,
+                                       state->row_slot, &state->oddities);
     } while (is_there && !is_row);
     MemoryContextSwitchTo(old);
     if (!is_there) {

@@ -1,10 +1,12 @@
 /* node_query.c: builds and explains the query of a scan; see node_query.h.
  *
  * I1: The nodes aggregate or rank only if they evaluate every clause. If an argument turns out to be
- *     beyond them, they only filter, by the clauses before that one. */
+ *     beyond them, they only filter, by the clauses before that one. An ordered scan is exempt,
+ *     because it asks for more rows if it needs them. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/scan/node_query.h"
 #include "pgext/plan/node_plan.h"
+#include "pgext/scan/key_filter.h"
 
 #include "nodes/makefuncs.h"
 #include "rewrite/rewriteManip.h"
@@ -33,6 +35,9 @@ struct node_query *node_query_new(ForeignScanState *node, const struct table *ta
     query->table = table;
     query->private = private;
     query->wanted = wanted;
+    query->depends = depends_on_plan(item(query, NODE_CLAUSES));
+    query->context =
+        AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw query", ALLOCSET_DEFAULT_SIZES);
     if (item(query, NODE_OUTPUTS) != NIL) {
         query->aggregator =
             node_aggregator_new(node, item(query, NODE_OUTPUTS), item(query, NODE_CLAUSES));
@@ -40,8 +45,31 @@ struct node_query *node_query_new(ForeignScanState *node, const struct table *ta
     return query;
 }
 
-/* Returns LIMIT plus OFFSET, or 0 if the nodes cannot keep so many rows. */
-static uint32 evaluate_top(const struct node_query *query)
+void node_query_restart(struct node_query *query)
+{
+    if (node_query_depends(query)) {
+        MemoryContextReset(query->context);
+        query->is_built = query->has_filter = query->has_reduction = false;
+    }
+}
+
+bool node_query_depends(const struct node_query *query)
+{
+    return query != NULL && query->depends;
+}
+
+const char *node_query_index(const struct node_query *query)
+{
+    return query != NULL && item(query, NODE_INDEX) != NULL ? strVal(item(query, NODE_INDEX))
+                                                            : NULL;
+}
+
+List *node_query_order(const struct node_query *query)
+{
+    return query != NULL && number(query, NODE_IS_ORDERED) ? item(query, NODE_SORTS) : NIL;
+}
+
+int64 node_query_limit(const struct node_query *query)
 {
     int64 top = 0;
     ListCell *cell;
@@ -50,13 +78,12 @@ static uint32 evaluate_top(const struct node_query *query)
         bool isnull;
         Datum value = expression_evaluate(lfirst(cell), &query->node->ss.ps, &isnull);
 
-        if (isnull ? foreach_current_index(cell) == 0
-                   : DatumGetInt64(value) < 0 || DatumGetInt64(value) > CAIRN_QUERY_TOP_MAX) {
+        if (isnull ? foreach_current_index(cell) == 0 : DatumGetInt64(value) < 0) {
             return 0;
         }
-        top += isnull ? 0 : DatumGetInt64(value);
+        top += isnull ? 0 : Min(DatumGetInt64(value), CAIRN_QUERY_TOP_MAX + 1);
     }
-    return top <= CAIRN_QUERY_TOP_MAX ? (uint32)top : 0;
+    return top;
 }
 
 static bool add_top(struct node_query *query, struct translation *translation)
@@ -69,21 +96,17 @@ static bool add_top(struct node_query *query, struct translation *translation)
             return false;
         }
     }
-    foreach (cell, (List *)item(query, NODE_SORTS)) {
-        List *sort = lfirst(cell);
-        int field =
-            translate_field(translation, linitial(sort), USE_ORDER, exprCollation(linitial(sort)));
-
-        if (field < 0) {
-            return false;
-        }
-        query->sorts[reduction->sort_count++] =
-            (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
+    if (!translate_sorts(translation, item(query, NODE_SORTS), query->sorts)) {
+        return false;
     }
+    reduction->sort_count = list_length(item(query, NODE_SORTS));
     reduction->sort_by = query->sorts;
     reduction->with_ties = number(query, NODE_TIES) != 0;
-    reduction->top = evaluate_top(query);
-    return reduction->top > 0;
+    if (number(query, NODE_IS_ORDERED)) {
+        return true; /* node_query_set_top follows */
+    }
+    reduction->top = (uint32)node_query_limit(query);
+    return reduction->top > 0 && reduction->top <= CAIRN_QUERY_TOP_MAX;
 }
 
 static bool add_aggregates(struct node_query *query, struct translation *translation)
@@ -108,6 +131,7 @@ static void build(struct node_query *query)
     if (translation == NULL || !table_key_shape(query->table, query->shape)) {
         return;
     }
+    translation->takes_parameters = true; /* the planner has decided that */
     foreach (cell, (List *)item(query, NODE_CLAUSES)) {
         is_complete = is_complete && translate_clause(translation, lfirst(cell));
     }
@@ -124,44 +148,72 @@ static void build(struct node_query *query)
     query->has_filter = query->filter.step_count > 0 || query->filter.project;
     query->reduction = query->filter;
     query->has_reduction =
-        is_complete &&
+        (is_complete || number(query, NODE_IS_ORDERED)) &&
         (query->aggregator != NULL ? add_aggregates(query, translation)
                                    : item(query, NODE_SORTS) != NIL && add_top(query, translation));
     query->reduction.field_count = translation->field_count;
 }
 
-const struct cairn_query *node_query_get(struct node_query *query, bool may_reduce)
+/* Returns false if the nodes are to get no query. */
+static bool prepare(struct node_query *query)
 {
     if (query == NULL || !node_pushdown_is_on) {
-        return NULL;
+        return false;
     }
     if (!query->is_built) {
-        MemoryContext old = MemoryContextSwitchTo(GetMemoryChunkContext(query));
+        MemoryContext old = MemoryContextSwitchTo(query->context);
 
         build(query);
         query->is_built = true;
         MemoryContextSwitchTo(old);
     }
+    return true;
+}
+
+bool node_query_set_top(struct node_query *query, uint32 top)
+{
+    bool is_pushed = prepare(query);
+
+    query->reduction.top = is_pushed ? top : 0;
+    return query->has_reduction && query->reduction.top > 0;
+}
+
+const struct cairn_query *node_query_get(struct node_query *query, bool may_reduce)
+{
+    if (!prepare(query)) {
+        return NULL;
+    }
+    may_reduce = may_reduce && (query->aggregator != NULL || query->reduction.top > 0);
     return query->has_reduction && may_reduce ? &query->reduction
            : query->has_filter                ? &query->filter
                                               : NULL;
 }
 
-void node_query_add_counts(struct cairn_query_counts *counts, const struct cairn_scan *scan)
+void node_query_add_counts(struct node_counts *counts, const struct cairn_scan *scan)
 {
     struct cairn_query_counts more = cairn_scan_query_counts(scan);
 
     counts->examined += more.examined;
     counts->sent += more.sent;
-    counts->groups += more.groups;
+    counts->has_used_index |= cairn_scan_index(scan) != 0;
 }
 
 /* --- EXPLAIN */
+
+/* Without the plan, PostgreSQL can print such a parameter only as a number. */
+static bool number_parameters(Node *node, void *arg)
+{
+    if (node != NULL && IsA(node, Param)) {
+        ((Param *)node)->paramkind = PARAM_EXTERN;
+    }
+    return node != NULL && expression_tree_walker(node, number_parameters, arg);
+}
 
 static char *describe(const struct node_query *query, Node *expression)
 {
     Node *copy = copyObject(expression);
 
+    number_parameters(copy, NULL);
     ChangeVarNodes(copy, number(query, NODE_VARNO), 1, 0);
     if (IsA(copy, Aggref)) {
         ((Aggref *)copy)->aggsplit = AGGSPLIT_SIMPLE; /* omits the word PARTIAL */
@@ -192,10 +244,10 @@ static void explain_top(const struct node_query *query, ExplainState *es)
                                         : has_nulls_first                ? " NULLS FIRST"
                                                                          : " NULLS LAST"));
     }
-    explain_list("Node Top Rows By", texts, es);
+    explain_list(number(query, NODE_IS_ORDERED) ? "Node Order" : "Node Top Rows By", texts, es);
 }
 
-void node_query_explain(const struct node_query *query, const struct cairn_query_counts *counts,
+void node_query_explain(const struct node_query *query, const struct node_counts *counts,
                         ExplainState *es)
 {
     List *clauses = item(query, NODE_CLAUSES), *members = NIL, *groups = NIL, *aggregates = NIL;
@@ -225,6 +277,9 @@ void node_query_explain(const struct node_query *query, const struct cairn_query
     explain_list("Node Aggregates", aggregates, es);
     explain_top(query, es);
     if (counts != NULL) {
+        if (node_query_index(query) != NULL && counts->examined > 0 && !counts->has_used_index) {
+            ExplainPropertyBool("Node Index Used", false, es);
+        }
         ExplainPropertyUInteger("Node Rows Examined", NULL, counts->examined, es);
         ExplainPropertyUInteger("Node Rows Sent", NULL, counts->sent, es);
     }

@@ -7,15 +7,23 @@
 #include "pgext/scan/node_aggregate.h"
 #include "pgext/row/segment.h"
 
+/* What the nodes have done, for EXPLAIN. */
+struct node_counts {
+    uint64 examined, sent;
+    bool has_used_index;
+};
+
 struct node_query {
     ForeignScanState *node;
     const struct table *table;
     List *private, *wanted;
     struct node_aggregator *aggregator; /* NULL if the scan returns the table's rows */
-    struct cairn_query_counts counts;   /* of the library's scans that are closed */
+    struct node_counts counts; /* of the library's scans that are closed */
 
-    /* The arguments are evaluated when the first range is opened. */
-    bool is_built, has_filter, has_reduction;
+    /* The arguments are evaluated when the first range is opened, and again in each run if they
+     * depend on the rest of the plan. */
+    MemoryContext context;
+    bool depends, is_built, has_filter, has_reduction;
     struct cairn_query filter;    /* it drops and trims rows */
     struct cairn_query reduction; /* it also aggregates or ranks them */
     struct node_columns columns;
@@ -29,9 +37,22 @@ extern struct node_query *node_query_new(ForeignScanState *node, const struct ta
 /* Returns the query for one range, or NULL for a plain scan. Pass `may_reduce` only if every stored
  * record in the range counts: none is hidden by an own write or lies outside the bounds. */
 extern const struct cairn_query *node_query_get(struct node_query *query, bool may_reduce);
-extern void node_query_add_counts(struct cairn_query_counts *counts, const struct cairn_scan *scan);
+/* These four accept NULL. node_query_restart is called before each run. */
+extern void node_query_restart(struct node_query *query);
+extern bool node_query_depends(const struct node_query *query);
+/* Returns the name of the index that the planner expects the nodes to use, or NULL. */
+extern const char *node_query_index(const struct node_query *query);
+/* Returns NODE_SORTS for an ordered scan, and otherwise NIL. */
+extern List *node_query_order(const struct node_query *query);
+
+/* Returns LIMIT plus OFFSET, or 0 if there is no limit. Above CAIRN_QUERY_TOP_MAX it is inexact. */
+extern int64 node_query_limit(const struct node_query *query);
+/* For an ordered scan: sets how many rows the following ranges need, or 0 for all. Returns false if
+ * they will return all. */
+extern bool node_query_set_top(struct node_query *query, uint32 top);
+extern void node_query_add_counts(struct node_counts *counts, const struct cairn_scan *scan);
 /* Shows what is pushed down and, unless `counts` is NULL, what came of it. */
 extern void node_query_explain(const struct node_query *query,
-                               const struct cairn_query_counts *counts, ExplainState *es);
+                               const struct node_counts *counts, ExplainState *es);
 
 #endif

@@ -52,14 +52,20 @@ static void explain_keys(struct scan_state *state, ExplainState *es, bool is_kno
     const struct key_set *set = &state->set;
     bool is_by_key = is_known && set->key_count > 0 && state->strategy != STRATEGY_POINT;
     int count = is_known ? Max(set->key_count, set->range_count) : 0;
+    const char *index = is_by_key ? NULL : node_query_index(state->node_query);
     StringInfoData text;
 
     initStringInfo(&text);
-    appendStringInfoString(&text, strategy_name(is_by_key ? STRATEGY_MULTI : state->strategy));
+    appendStringInfoString(&text, index != NULL
+                                      ? "Index Scan"
+                                      : strategy_name(is_by_key ? STRATEGY_MULTI : state->strategy));
     if (is_by_key || set->range_count > 1 || (is_known && state->strategy == STRATEGY_MULTI)) {
         appendStringInfo(&text, " (%d)", count);
     }
     ExplainPropertyText("Cairn Strategy", text.data, es);
+    if (index != NULL) {
+        ExplainPropertyText("Cairn Index", index, es);
+    }
     resetStringInfo(&text);
     for (int i = 0; i < Min(count, EXPLAINED); i++) {
         appendStringInfoString(&text, i > 0 ? ", " : "");
@@ -110,7 +116,7 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
     }
     explain_filter(node, es);
     if (state->node_query != NULL) {
-        struct cairn_query_counts counts = state->node_query->counts;
+        struct node_counts counts = state->node_query->counts;
 
         for (int i = 0; i < state->scan_count; i++) {
             node_query_add_counts(&counts, state->scans[i]);
@@ -123,6 +129,9 @@ void scan_explain(ForeignScanState *node, ExplainState *es)
     if (has_counts && state->connection != NULL) {
         ExplainPropertyUInteger("Round Trips", NULL, state->round_trips, es);
         ExplainPropertyUInteger("Keys Read", NULL, state->keys_read, es);
+        if (state->batches > state->runs) {
+            ExplainPropertyUInteger("Batches", NULL, state->batches, es);
+        }
         if (state->own_rows > 0) {
             ExplainPropertyUInteger("Own Writes Read", NULL, state->own_rows, es);
         }

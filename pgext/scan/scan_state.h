@@ -72,6 +72,7 @@ struct scan_state {
     TupleTableSlot *row_slot;          /* a slot of the table's row type */
     struct key_filter key_filter;
     struct node_query *node_query; /* NULL if the nodes only send the records */
+    struct ordered_scan *ordered;  /* NULL if the rows come in key order */
     int argument_count;
     struct key_argument *arguments;
     List *expressions; /* ExprState * */
@@ -107,6 +108,7 @@ struct scan_state {
     struct write_key *own;
     uint64 counted; /* rows counted in this range and not yet returned */
     uint64 counted_bytes;
+    uint64 hidden_rows; /* entries that own writes have replaced, in all runs */
 
     bool is_repeatable; /* every run reads the same rows */
     struct rescan_cache *rescan_cache;
@@ -115,7 +117,7 @@ struct scan_state {
     struct small_read *small_read;    /* the validated rows, or NULL */
 
     /* For EXPLAIN ANALYZE. */
-    uint64 runs, round_trips, keys_read, own_rows;
+    uint64 runs, round_trips, keys_read, own_rows, batches;
 };
 
 extern void scan_begin(ForeignScanState *node, int eflags);
@@ -127,6 +129,10 @@ extern void scan_evaluate(ForeignScanState *node);
 /* Stores the next row in state->row_slot, and its stored form in *row. Returns false at the end.
  * *counted receives the number of rows that the nodes counted without sending them. */
 extern bool scan_next(ForeignScanState *node, struct stored_row *row, uint64 *counted);
+/* For ordered_scan.c. scan_rewind starts to read the run's keys or ranges, and scan_fetch returns
+ * their next stored row or own write, in key order and not decoded. */
+extern void scan_rewind(struct scan_state *state);
+extern bool scan_fetch(ForeignScanState *node, struct stored_row *row);
 /* Returns the next output row of the run, or an empty slot at its end. */
 extern TupleTableSlot *scan_produce(ForeignScanState *node);
 /* Closes the library's scans and frees the results of the run. */

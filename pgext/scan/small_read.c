@@ -14,6 +14,8 @@
 #include "pgext/scan/scan_state.h"
 
 #include "access/htup_details.h"
+#include "optimizer/clauses.h"
+#include "optimizer/optimizer.h"
 #include "utils/memutils.h"
 
 enum {
@@ -72,6 +74,18 @@ static int64 rows_from_child(const PlanState *node, int64 fetched)
     return fetches_all && fetched == ALL_ROWS ? ALL_ROWS : UNKNOWN_ROWS;
 }
 
+/* Returns true if read_rows can count the rows that pass the scan's conditions. The executor
+ * evaluates them again. Only an ordered scan is likely to find its rows soon. */
+static bool can_count_matches(const PlanState *scan)
+{
+    const struct scan_state *state = ((const ForeignScanState *)scan)->fdw_state;
+    Node *conditions = (Node *)scan->plan->qual;
+
+    return conditions == NULL || (state->ordered != NULL && !depends_on_plan(conditions) &&
+                                  !contain_subplans(conditions) &&
+                                  !contain_volatile_functions(conditions));
+}
+
 /* Returns how many rows are fetched from the scan (I2). Only a scan that is reached without passing
  * the inner side of a loop, a subplan or a recursion is sure to run once. */
 static int64 rows_from_scan(const PlanState *node, int64 fetched, const PlanState *scan)
@@ -82,7 +96,7 @@ static int64 rows_from_scan(const PlanState *node, int64 fetched, const PlanStat
         return UNKNOWN_ROWS;
     }
     if (node == scan) {
-        return fetched == ALL_ROWS || scan->qual == NULL ? fetched : UNKNOWN_ROWS;
+        return fetched == ALL_ROWS || can_count_matches(scan) ? fetched : UNKNOWN_ROWS;
     }
     if (IsA(node, HashJoinState)) {
         rows = rows_from_scan(innerPlanState(node), UNKNOWN_ROWS, scan);
@@ -97,6 +111,24 @@ static int64 rows_from_scan(const PlanState *node, int64 fetched, const PlanStat
     return rows;
 }
 
+/* The same for min and max, which take one row from a subquery that runs at most once. */
+static int64 rows_from_extreme(const PlanState *root, const PlanState *scan)
+{
+    ListCell *cell;
+
+    foreach (cell, root->initPlan) {
+        const SubPlanState *subquery = lfirst(cell);
+        const PlanState *limit = subquery->planstate;
+
+        if (subquery->subplan->subLinkType == EXPR_SUBLINK && IsA(limit, LimitState) &&
+            outerPlanState(limit) == scan && bms_is_empty(limit->plan->extParam) &&
+            ((const LimitState *)limit)->count == 1) {
+            return rows_from_scan(limit, ALL_ROWS, scan);
+        }
+    }
+    return UNKNOWN_ROWS;
+}
+
 /* Returns how many rows to read at most, or UNKNOWN_ROWS if the scan needs a read snapshot. */
 static int64 rows_wanted(const struct scan_state *state)
 {
@@ -109,6 +141,9 @@ static int64 rows_wanted(const struct scan_state *state)
         return UNKNOWN_ROWS;
     }
     rows = rows_from_scan(root, fetches_all ? ALL_ROWS : UNKNOWN_ROWS, state->plan_state);
+    if (rows == UNKNOWN_ROWS && fetches_all && state->ordered != NULL) {
+        rows = rows_from_extreme(root, state->plan_state);
+    }
     return rows == ALL_ROWS && state->expected > ROWS_MAX ? UNKNOWN_ROWS : rows;
 }
 
@@ -124,17 +159,24 @@ static struct backoff *backoff_of(const struct table *table)
 
 /* --- Reading */
 
+static bool matches(ForeignScanState *node, TupleTableSlot *slot)
+{
+    node->ss.ps.ps_ExprContext->ecxt_scantuple = slot;
+    return ExecQual(node->ss.ps.qual, node->ss.ps.ps_ExprContext);
+}
+
 /* Returns false if there are too many keys or rows. */
 static bool read_rows(ForeignScanState *node, struct small_read *read, int64 wanted)
 {
     struct scan_state *state = node->fdw_state;
     Size bytes = 0;
+    int64 found = 0;
 
     scan_start(node);
     if (state->set.key_count > CAIRN_TENTATIVE_KEYS_MAX) {
         return false;
     }
-    while (list_length(read->rows) < wanted) {
+    while (found < wanted) {
         TupleTableSlot *slot = scan_produce(node);
         MemoryContext old;
         HeapTuple row;
@@ -152,6 +194,7 @@ static bool read_rows(ForeignScanState *node, struct small_read *read, int64 wan
         read->rows = lappend(read->rows, row);
         MemoryContextSwitchTo(old);
         bytes += row->t_len;
+        found += wanted == ALL_ROWS || matches(node, slot);
     }
     return true;
 }
@@ -198,10 +241,10 @@ void small_read_try(ForeignScanState *node)
     MemoryContextDelete(context);
     /* EXPLAIN and warnings describe the run that returns the rows. Only round trips add up. */
     if (state->node_query != NULL) {
-        state->node_query->counts = (struct cairn_query_counts){ 0 };
+        state->node_query->counts = (struct node_counts){ 0 };
     }
     state->oddities = (struct oddities){ .context = state->oddities.context };
-    state->runs = state->own_rows = state->keys_read = 0;
+    state->runs = state->own_rows = state->keys_read = state->batches = 0;
     state->is_started = false;
 }
 

@@ -10,6 +10,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
 #include "pgext/files/file_option.h"
+#include "pgext/index/index_alter.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/schema/catalog.h"
@@ -249,6 +250,7 @@ static void rename_column(Form_pg_attribute column, const char *old_name)
                      "table option keep_fields 'true' does that for every rename.",
                      catalog_table_name(column->attrelid), quote_identifier(name),
                      quote_literal_cstr(old_name))));
+    index_alter_member_lost(column->attrelid, old_name);
 }
 
 /* The keys stay as they are, and a key with another number of parts is not a row. */
@@ -311,6 +313,7 @@ static void report_dropped(Oid relid, const char *name)
              errhint("A new column named \"%s\" would show them, unless it has another \"field\" "
                      "option. To erase them, set the column to NULL before you drop it.",
                      field != NULL ? defGetString(field) : name)));
+    index_alter_member_lost(relid, field != NULL ? defGetString(field) : name);
 }
 
 static void name_missing(void *description)
@@ -563,6 +566,7 @@ static void after_alter(Oid relid, const List *subcommands)
     foreach (cell, checks.retyped) {
         validate_type(lfirst(cell), &checks.constraints);
         report_new_type(lfirst(cell));
+        index_alter_retyped(relid, ((Form_pg_attribute)lfirst(cell))->attnum);
     }
     foreach (cell, checks.not_null) {
         validate_not_null(lfirst(cell));

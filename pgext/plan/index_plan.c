@@ -1,0 +1,142 @@
+#include "pgext/plan/index_plan.h"
+#include "pgext/history/as_of.h"
+#include "pgext/index/index_fit.h"
+#include "pgext/plan/node_plan.h"
+
+#include "catalog/pg_type.h"
+#include "nodes/makefuncs.h"
+#include "optimizer/paramassign.h"
+#include "utils/typcache.h"
+
+/* A read of the past uses no index. Of a raw table, only `value ->> 'name'` can. */
+bool index_plan_is_possible(const struct table *table)
+{
+    return node_pushdown_is_on && GetDatabaseEncoding() == PG_UTF8 && !table->is_dumped &&
+           as_of_point(table) == NULL &&
+           (table->format == FORMAT_JSON ||
+            (table->value_attnum != 0 &&
+             table_column(table, table->value_attnum)->declared == JSONBOID));
+}
+
+List *index_plan_list(const struct table *table, Oid user_id)
+{
+    return index_plan_is_possible(table)
+               ? index_cache_get(connection_get(table->server_id, user_id), table)
+               : NIL;
+}
+
+struct index_choice index_plan_choose(List *indexes, struct translation *translation, List *clauses,
+                                      List *first_steps, List *sorts)
+{
+    struct cairn_sort order[CAIRN_QUERY_COLUMNS_MAX];
+    struct cairn_query query = { .fields = translation->fields,
+                                 .steps = translation->steps,
+                                 .step_count = translation->step_count,
+                                 .shape_from = translation->table->prefix_size,
+                                 .sort_by = order };
+    struct index_choice choice = { 0 };
+    struct index_fit best = { 0 };
+    ListCell *cell;
+
+    if (!translate_sorts(translation, sorts, order)) {
+        return choice;
+    }
+    query.sort_count = list_length(sorts);
+    query.field_count = translation->field_count;
+    foreach (cell, indexes) {
+        const struct table_index *index = lfirst(cell);
+        struct index_fit fit = index_fit_of(&index->definition, &query);
+
+        if (fit.score > best.score) {
+            best = fit;
+            choice.index = index;
+        }
+    }
+    foreach (cell, clauses) {
+        int first = list_nth_int(first_steps, foreach_current_index(cell));
+
+        if (best.bounded >> translation->steps[first].field & 1) {
+            choice.bounds = lappend(choice.bounds, lfirst(cell));
+        }
+    }
+    choice.is_single = best.is_single && choice.index->definition.is_unique;
+    choice.is_ordered = best.is_ordered;
+    return choice;
+}
+
+/* Returns the column that has the pathkey's order, with the pathkey's collation, or NULL. */
+static Var *find_sorted_column(struct translation *translation, const RelOptInfo *rel,
+                               const PathKey *key)
+{
+    const struct table *table = translation->table;
+    EquivalenceClass *equals = key->pk_eclass;
+
+    for (int i = 0; i < table->column_count && !equals->ec_has_volatile; i++) {
+        const struct column *column = &table->columns[i];
+        Var *var = makeVar(rel->relid, (AttrNumber)(i + 1), column->declared, column->typmod,
+                           column->collation, 0);
+
+        if (column->role != ROLE_NONE &&
+            find_ec_member_matching_expr(equals, (Expr *)var, rel->relids) != NULL) {
+            var->varcollid = equals->ec_collation;
+            if (translate_field(translation, (Node *)var, USE_ORDER, var->varcollid) >= 0 &&
+                lookup_type_cache(var->vartype, TYPECACHE_BTREE_OPFAMILY)->btree_opf ==
+                    key->pk_opfamily) {
+                return var;
+            }
+        }
+    }
+    return NULL;
+}
+
+List *index_plan_sorts(const struct table *table, const RelOptInfo *rel, List *pathkeys)
+{
+    struct translation *translation = translation_new(table, rel->relid, NIL, NULL);
+    List *sorts = NIL;
+    ListCell *cell;
+
+    foreach (cell, translation != NULL ? pathkeys : NIL) {
+        const PathKey *key = lfirst(cell);
+        Var *column = find_sorted_column(translation, rel, key);
+
+        if (column == NULL || list_length(sorts) == CAIRN_QUERY_COLUMNS_MAX) {
+            break;
+        }
+        sorts = lappend(sorts, list_make3(column, makeInteger(compat_pathkey_is_descending(key)),
+                                          makeInteger(key->pk_nulls_first)));
+    }
+    return sorts;
+}
+
+struct binding {
+    PlannerInfo *root;
+    Index relid;
+};
+
+/* A placeholder or a subplan keeps the clause in the executor, so their columns stay. */
+static Node *bind_columns(Node *node, void *arg)
+{
+    const struct binding *binding = arg;
+    Param *parameter;
+
+    if (node == NULL || IsA(node, PlaceHolderVar) || IsA(node, SubPlan)) {
+        return node;
+    }
+    if (!IsA(node, Var) || ((Var *)node)->varno == (int)binding->relid) {
+        return expression_tree_mutator(node, bind_columns, arg);
+    }
+    if (binding->root != NULL) {
+        return (Node *)replace_nestloop_param_var(binding->root, (Var *)node);
+    }
+    parameter = makeNode(Param);
+    parameter->paramkind = PARAM_EXEC;
+    parameter->paramtype = exprType(node);
+    parameter->paramtypmod = exprTypmod(node);
+    parameter->paramcollid = exprCollation(node);
+    return (Node *)parameter;
+}
+
+Node *index_plan_bind(PlannerInfo *root, const RelOptInfo *rel, Node *clause)
+{
+    return bind_columns(clause, &(struct binding){ root, rel->relid });
+}
