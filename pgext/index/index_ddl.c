@@ -72,6 +72,24 @@ static bool take_create(const IndexStmt *statement, const char *text)
     return true;
 }
 
+/* Migration tools write UNIQUE in this form too. PostgreSQL's own error names no remedy. */
+static void refuse_unique_constraint(const AlterTableStmt *statement)
+{
+    ListCell *cell;
+
+    foreach (cell, statement->cmds) {
+        const AlterTableCmd *command = lfirst_node(AlterTableCmd, cell);
+
+        if (command->subtype == AT_AddConstraint && IsA(command->def, Constraint) &&
+            ((const Constraint *)command->def)->contype == CONSTR_UNIQUE &&
+            catalog_is_cairn_table(RangeVarGetRelid(statement->relation, NoLock, true))) {
+            ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+                            errmsg("unique constraints are not supported on foreign tables"),
+                            errhint("Use CREATE UNIQUE INDEX, which Cairn tables support.")));
+        }
+    }
+}
+
 /* --- DROP INDEX */
 
 struct target {
@@ -197,6 +215,9 @@ static Node *take_drop(DropStmt *statement)
 
 Node *index_ddl_take(Node *statement, const char *text)
 {
+    if (IsA(statement, AlterTableStmt)) {
+        refuse_unique_constraint((AlterTableStmt *)statement);
+    }
     if (IsA(statement, IndexStmt)) {
         return take_create((IndexStmt *)statement, text) ? NULL : statement;
     }

@@ -85,6 +85,8 @@ subtest 'ALTER TABLE' => sub {
     like(messages("BEGIN; ALTER TABLE small $_"), $lost, "$_ warns") for 'RENAME a TO c', 'DROP a', 'ALTER a TYPE text';
     unlike(messages("BEGIN; ALTER TABLE small $_"), qr/index/, "$_ does not")
         for 'ALTER a TYPE bigint', 'RENAME b TO c', "OPTIONS (keep_fields 'true'); ALTER TABLE small RENAME a TO c";
+    like(messages("LOAD 'cairn_fdw'; ALTER TABLE small ADD CONSTRAINT u UNIQUE (a)"), qr/HINT:  Use CREATE UNIQUE INDEX/,
+        'ADD UNIQUE names the remedy');
     is($postgres->value('DROP FOREIGN TABLE small; SELECT relation, columns FROM cairn_indexes'), '|{"(member a)"}',
         'DROP FOREIGN TABLE leaves the index');
 };
