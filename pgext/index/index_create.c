@@ -5,6 +5,7 @@
  *     recognize the queries that it serves.
  * I2: A statement that fails or is canceled removes its index again, if it can reach the cluster. */
 #include "pgext/index/index_create.h"
+#include "pgext/index/index_build.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_tables.h"
 #include "pgext/plan/node_condition.h"
@@ -272,6 +273,7 @@ static void complete_or_remove(struct connection *connection, const struct table
     PG_TRY();
     {
         complete(connection, table, index);
+        index_build_await(connection, index);
     }
     PG_CATCH();
     {

@@ -150,6 +150,20 @@ subtest 'a queue' => sub {
     $_->close for $one, $two;
 };
 
+subtest 'a canceled build' => sub {
+    my $session = $postgres->session;
+    my $pid     = $session->ask('SELECT pg_backend_pid()') + 0;
+    my $count   = "SELECT count(*) FROM cairn_indexes WHERE name = 'slow'";
+    $cluster->pause(3);
+    $session->send('CREATE INDEX slow ON t (team, at)');
+    wait_until('the index to be defined', sub { $postgres->value($count) eq '1' });
+    $postgres->value("SELECT pg_cancel_backend($pid)");
+    $cluster->resume(3);
+    like($session->receive, qr/57014/, 'CREATE INDEX waits for a stopped node, and can be canceled');
+    is($postgres->value($count), 0, 'it removes the index');
+    $session->close;
+};
+
 wait_until('another server to use the index', sub { $far->ask('EXECUTE q; EXPLAIN EXECUTE q') =~ /Cairn Index/ });
 pass("another server's prepared statement finds the index by itself");
 $far->close;
