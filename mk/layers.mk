@@ -26,7 +26,8 @@ SEES_client  := query wire cluster base tbl proto
 SEES_fsformat := client base
 SEES_tools   := health fsformat client log query cluster wire env base tbl proto
 SEES_fuse    := fsformat client base
-SEES_pgext   := client
+# Only pgext/index/index_fit.c uses query, to predict the nodes' choice of an index.
+SEES_pgext   := client query
 
 # The headers of the client library that the interfaces may include. The others are its
 # implementation. The mount's three extra headers have calls that only a file system needs. They are
@@ -100,7 +101,7 @@ SIBLINGS_tools/watch      := cli
 # and a write reads its row first.
 SIBLINGS_pgext/preload    :=
 SIBLINGS_pgext/row        := files/file_value.h scan/key_filter.h
-SIBLINGS_pgext/plan       := row scan/key_filter.h scan/key_set.h scan/node_aggregate.h write/fdw_modify.h
+SIBLINGS_pgext/plan       := row history/as_of.h index/index_cache.h index/index_fit.h scan/key_filter.h scan/key_set.h scan/node_aggregate.h write/fdw_modify.h
 SIBLINGS_pgext/history    := row scan/key_set.h
 SIBLINGS_pgext/scan       := history plan row lock/row_lock.h txn/reading.h txn/repeat.h txn/serial.h write/read_set.h write/write_buffer.h schema/publish.h
 SIBLINGS_pgext/lock       := scan txn/repeat.h write/modify_state.h write/read_set.h
@@ -108,7 +109,8 @@ SIBLINGS_pgext/write      := history lock plan row scan txn/commit.h txn/load.h 
 SIBLINGS_pgext/txn        := lock plan row scan write
 SIBLINGS_pgext/files      := history plan row scan txn write schema/publish.h
 SIBLINGS_pgext/import     := files row schema/publish.h
-SIBLINGS_pgext/schema     := row files/file_option.h write/write_buffer.h
+SIBLINGS_pgext/schema     := row files/file_option.h index/index_alter.h write/write_buffer.h
+SIBLINGS_pgext/index      := row plan/node_condition.h schema/catalog.h
 
 # The simulator, in t/sim.
 SIBLINGS_sim/env          :=

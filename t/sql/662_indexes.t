@@ -9,7 +9,7 @@ use Cairn::Postgres;
 use Test::More;
 
 my $ROWS     = 6000;
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 4]);
+my $cluster  = Cairn::Cluster->new(nodes => 3, shims => 1, args => ['--partitions', 4]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
 
 my $columns = "id int OPTIONS (key '1'), email varchar(50), status text, team int, at timestamptz, "
@@ -154,12 +154,15 @@ subtest 'a canceled build' => sub {
     my $session = $postgres->session;
     my $pid     = $session->ask('SELECT pg_backend_pid()') + 0;
     my $count   = "SELECT count(*) FROM cairn_indexes WHERE name = 'slow'";
-    $cluster->pause(3);
+    $cluster->store_hangs(3, 1);
     $session->send('CREATE INDEX slow ON t (team, at)');
-    wait_until('the index to be defined', sub { $postgres->value($count) eq '1' });
+    wait_until('the other nodes to build the index', sub {
+        $postgres->value("SELECT count(*) FROM cairn_status() s, jsonb_path_query(s, '\$.nodes[*].indexes[last]') i "
+            . "WHERE i -> 'ready' = i -> 'replicas' AND ($count) = 1") eq '2'
+    });
     $postgres->value("SELECT pg_cancel_backend($pid)");
-    $cluster->resume(3);
-    like($session->receive, qr/57014/, 'CREATE INDEX waits for a stopped node, and can be canceled');
+    like($session->receive, qr/57014/, 'CREATE INDEX waits for a node whose disk hangs, and can be canceled');
+    $cluster->store_hangs(3, 0);
     is($postgres->value($count), 0, 'it removes the index');
     $session->close;
 };
