@@ -88,7 +88,9 @@ static bool is_sound(const struct batch_item *item)
          item->condition != BATCH_IF_LOCKED && item->version != 0 &&
          !(item->condition == BATCH_IF_VALUE &&
            (item->kind == BATCH_DELETE || item->kind == BATCH_PUT))) ||
-        (item->condition != BATCH_IF_VALUE && item->expected.size != 0)) {
+        (item->condition == BATCH_IF_LOCKED
+             ? item->expected.size % 8 != 0 || item->expected.size / 8 > 1 + LIMIT_INDEXES
+             : item->condition != BATCH_IF_VALUE && item->expected.size != 0)) {
         return false;
     }
     switch (item->kind) {

@@ -61,7 +61,8 @@ enum batch_condition {
     BATCH_IF_VALUE,
     BATCH_IF_ID,
     /* From LEVEL_0_3, for BATCH_CHECK: the row lock whose token is `version` is still held, unless
-     * that is 0, and the part's writes meet no other owner's lock (request/lock/row_locks.h). */
+     * that is 0, and the part's writes meet no other owner's lock (request/lock/row_locks.h).
+     * `expected` may declare the unique indexes that were enforced (request/lock/unique_guard.h). */
     BATCH_IF_LOCKED,
 };
 

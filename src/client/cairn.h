@@ -1221,6 +1221,9 @@ void cairn_index_list_free(struct cairn_index_list *list); /* NULL allowed */
  * The user must be allowed to read and write the whole prefix. Returns CAIRN_EXISTS if the prefix has
  * an index of that name, CAIRN_USAGE, CAIRN_LIMIT, CAIRN_DENIED or CAIRN_UNSUPPORTED. */
 int cairn_index_create(struct cairn *cairn, const struct cairn_index *index, uint64_t *id);
+/* Returns when SQL writers can no longer commit without enforcing this unique index. A linearizable
+ * scan then sees all that they have committed without it. It needs every partition. */
+int cairn_index_enforce(struct cairn *cairn, uint64_t id);
 /* The next two are for the index's owner and for administrators. This one records that the rows
  * which are older than a unique index have been checked. Returns CAIRN_NOT_FOUND if it is gone. */
 int cairn_index_validate(struct cairn *cairn, uint64_t id);
@@ -2141,7 +2144,11 @@ const char *cairn_locate(struct cairn *cairn, const void *key, size_t key_size);
  * Such a check also requires that no other owner's lock conflicts with a write of the transaction
  * to the same partition. A delete conflicts like UPDATE, and other writes like NO KEY UPDATE. A
  * check with token 0 requires only that, and counts its own key as written. If a check of a
- * partition fails, the transaction reports the first of them with CAIRN_CONDITION_FAILED. */
+ * partition fails, the transaction reports the first of them with CAIRN_CONDITION_FAILED.
+ *
+ * The `value` of a partition's first such check may be an array of uint64_t: 0, and then the ids of
+ * the unique indexes that the writer has enforced. The check then also fails if the transaction puts
+ * a key of that partition under any other unique index. */
 
 enum { CAIRN_ROW_BLOCKERS_MAX = 256 };
 

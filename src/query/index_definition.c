@@ -5,6 +5,7 @@
 
 enum { FLAG_UNIQUE = 1, FLAG_NULLS_EQUAL = 2, FLAG_VALID = 4, FLAGS_ALL = 7 };
 enum { HEAD_BYTES = 12, SIZE_BYTES = 4 };
+enum { UNIQUE_PREFIX_BYTES = 480 }; /* leaves room for the keys of its locks */
 
 void index_definition_program(const struct index_definition *index, struct query_program *out)
 {
@@ -117,6 +118,9 @@ static int copy_fields(const struct query_program *program, struct index_definit
             return err_set(err, ERR_BAD_REQUEST,
                            "field %u of the index has a type that the nodes cannot order", i + 1);
         }
+        if (field->type == QUERY_TYPE_ANY && out->is_unique) {
+            return err_set(err, ERR_BAD_REQUEST, "the fields of a unique index need a type");
+        }
         out->fields[i] = *field;
         out->fields[i].is_used = true;
     }
@@ -166,6 +170,10 @@ int index_definition_unpack(struct reader *reader, struct index_definition *out,
         return err_set(err, ERR_BAD_REQUEST, "an index's prefix has at most %d bytes",
                        LIMIT_KEY_BYTES);
     }
+    if (out->is_unique && out->prefix.size > UNIQUE_PREFIX_BYTES) {
+        return err_set(err, ERR_BAD_REQUEST, "a unique index's prefix has at most %d bytes",
+                       UNIQUE_PREFIX_BYTES);
+    }
     return unpack_fields(program, out, err);
 }
 
@@ -187,7 +195,8 @@ static int unpack_items(struct index_list *list, struct err *err)
         if (status != 0) {
             return status;
         }
-        reader.bad = index->id <= last_id || index->id > list->version;
+        reader.bad =
+            index->id <= last_id || index->id > list->version || list->count > LIMIT_INDEXES;
         last_id = index->id;
         list->newest_unique = index->is_unique ? index->id : list->newest_unique;
     }

@@ -729,7 +729,8 @@ static int add_check(struct core_txn *txn, const struct cairn_check *check)
         is_right = check->id != 0;
     } else if (check->condition == CAIRN_IF_LOCKED) {
         item.version = check->version;
-        is_right = true;
+        item.expected = span_of(check->value, check->value_size);
+        is_right = check->value_size % 8 == 0 && check->value_size / 8 <= 1 + LIMIT_INDEXES;
     }
     return is_right ? add_item(txn, &item) : ERR_USAGE;
 }

@@ -1,5 +1,6 @@
 /* Grants row locks and checks them for transactions. row_locks.h has the invariants. */
 #include "request/lock/row_locks_private.h"
+#include "request/lock/unique_guard.h"
 
 #include "base/check.h"
 #include "store/txn/command_txn.h"
@@ -257,7 +258,8 @@ struct blob *row_locks_begin_use(struct row_locks *locks, struct replica *replic
     struct store_replica *store = replica_store(replica);
     struct checking checking = { .table = &locks->table, .term = group->term };
     if (store_txn_find_item(store, &use->command, lacks_lock, &checking) ||
-        store_txn_find_item(store, &use->command, meets_lock, &checking)) {
+        store_txn_find_item(store, &use->command, meets_lock, &checking) ||
+        unique_guard_refuses(locks->requests->indexes, store, &use->command)) {
         return blob_ref(packed); /* R3 */
     }
     struct blob *held =

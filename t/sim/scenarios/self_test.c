@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/handover_test.h"
+#include "sim/scenarios/unique_test.h"
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/lookup_test.h"
 #include "sim/scenarios/memory_test.h"
@@ -83,6 +84,7 @@ int self_test(void)
     self_test_disk(&tally);
     self_test_network(&tally);
     handover_test(tell, &tally);
+    unique_test(tell, &tally);
     self_test_linear(&tally);
     self_test_world(&tally);
     memory_test(tell, &tally);

@@ -1,0 +1,19 @@
+/* Keeps SQL writers from overlooking a unique index (docs/internals/unique.md).
+ *
+ * A BATCH_IF_LOCKED item may have a *declaration* as its expected value: the least version of the
+ * list of indexes that the primary must have, and then the ids of the unique indexes that the writer
+ * has enforced. Each is 8 bytes. */
+#ifndef REQUEST_UNIQUE_GUARD_H
+#define REQUEST_UNIQUE_GUARD_H
+
+#include "store/command.h"
+#include "store/store.h"
+
+struct index_list;
+
+/* Whether a transaction's part has a declaration that does not hold: this node's list is older, or
+ * the part puts a key under a unique index that it does not name. `list` may be NULL. */
+bool unique_guard_refuses(const struct index_list *list, struct store_replica *store,
+                          const struct command *command);
+
+#endif
