@@ -19,7 +19,7 @@
  *   column_sample.c     statistics for the columns of a table that was never analyzed
  *   effects.c           what a statement's functions may do
  *   unique.c            tells the planner that keys are unique
- *   upsert.c            ON CONFLICT (key): what the planner must not see of it
+ *   upsert.c            ON CONFLICT: what the planner must not see of it
  *
  * scan/, tested by the same
  *   fdw_scan.c          the executor's callbacks; scan_explain.c has EXPLAIN
@@ -52,11 +52,18 @@
  *   fdw_modify.c        the executor's callbacks; fdw_direct.c writes one key without reading it
  *   write_buffer.c      the transaction's writes, by key, visible by command and subtransaction
  *   read_set.c          what was read of the rows that a statement changes
- *   conflict.c          ON CONFLICT (key): what an inserted row meets
+ *   conflict.c          ON CONFLICT: what an inserted row meets
  *   overlap.c           defaults and constraints of columns that contain each other
  *   move.c              what a row takes along when its key changes
  *   truncate.c          TRUNCATE
  *   copy_freeze.c       accepts COPY … FREEZE
+ *
+ * unique/, tested by t/sql/675_unique.t and t/sql/676_unique_servers.t
+ *   unique_check.c      enforces unique indexes for the writes of statements and commits
+ *   unique_probe.c      finds the row that has a value, among own and stored rows
+ *   unique_lock.c       locks values; unique_scan.c looks them up in the cluster
+ *   unique_value.c      a row -> its canonical value under an index
+ *   unique_create.c     CREATE UNIQUE INDEX: checks the older rows
  *
  * txn/, tested by t/sql/621_conflict_retry.t and t/sql/646_one_transaction.t
  *   reading.c           chooses the read snapshot of a statement or a transaction

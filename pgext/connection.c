@@ -916,6 +916,29 @@ int connection_index_create(struct connection *connection, const struct cairn_in
     return status;
 }
 
+static void call_on_index(struct connection *connection, int (*call)(struct cairn *, uint64_t),
+                          uint64 id)
+{
+    int status;
+
+    library_enter(connection);
+    status = call(connection->handle, id);
+    library_leave(connection);
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+}
+
+void connection_index_enforce(struct connection *connection, uint64 id)
+{
+    call_on_index(connection, cairn_index_enforce, id);
+}
+
+void connection_index_validate(struct connection *connection, uint64 id)
+{
+    call_on_index(connection, cairn_index_validate, id);
+}
+
 int connection_index_remove(struct connection *connection, uint64 id, int timeout_ms)
 {
     int status;

@@ -167,6 +167,9 @@ extern int connection_index_list(struct connection *connection, int timeout_ms,
 extern int connection_index_create(struct connection *connection, const struct cairn_index *index,
                                    uint64_t *id);
 extern int connection_index_remove(struct connection *connection, uint64 id, int timeout_ms);
+/* These two raise an error if they fail. */
+extern void connection_index_enforce(struct connection *connection, uint64 id);
+extern void connection_index_validate(struct connection *connection, uint64 id);
 /* Raises a WARNING if the selection matches nothing by mistake; see cairn_selection_warning. */
 extern void connection_check_selection(struct connection *connection,
                                        const struct cairn_selection *selection);

@@ -85,7 +85,7 @@ static void register_commit_first(void);
 static PlannedStmt *on_planner(Query *query, const char *text, int cursor_options,
                                ParamListInfo params)
 {
-    upsert_accept_key_target(query);
+    upsert_hide_target(query);
     return next.planner(query, text, cursor_options, params);
 }
 

@@ -10,6 +10,7 @@
 #include "pgext/index/index_tables.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/row/segment.h"
+#include "pgext/unique/unique_create.h"
 
 #include "access/htup_details.h"
 #include "catalog/namespace.h"
@@ -260,7 +261,7 @@ static void complete(struct connection *connection, const struct table *table,
                      const struct cairn_index *index)
 {
     if (index->is_unique) {
-        refuse(table, "Cairn has no unique indexes.", "Omit UNIQUE.");
+        unique_create_finish(connection, table, index);
     }
 }
 

@@ -567,6 +567,11 @@ size_t cluster_lock_checks(struct connection *connection, struct cairn_check *ch
     return count;
 }
 
+size_t cluster_lock_count(void)
+{
+    return held.count;
+}
+
 void cluster_lock_note_lost(void)
 {
     held.is_lost = true;

@@ -31,6 +31,8 @@ extern void cluster_lock_renew(void);
 
 /* Returns the number of checks that prove the locks, and stores them unless `checks` is NULL. */
 extern size_t cluster_lock_checks(struct connection *connection, struct cairn_check *checks);
+/* Returns the number of locks on all connections, including those that are not granted yet. */
+extern size_t cluster_lock_count(void);
 /* Records that a lock was lost, which makes the transaction's work void. */
 extern void cluster_lock_note_lost(void);
 extern bool cluster_lock_is_lost(void);

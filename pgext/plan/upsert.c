@@ -1,49 +1,41 @@
-/* upsert.c: lets INSERT … ON CONFLICT (key) pass the planner.
+/* upsert.c: lets INSERT … ON CONFLICT (columns) pass the planner.
  *
  * The planner requires a unique index on the ON CONFLICT columns, and foreign tables have none
- * (error 42P10). If those columns are the table's key columns, the cluster itself enforces
- * uniqueness. So this file removes them from the query before planning, and fdw_modify.c and
- * conflict.c execute the clause.
+ * (error 42P10). So this file moves the columns to the target's WHERE clause, which the planner
+ * ignores once there are no columns. conflict.c matches them with the key or with one of the
+ * cluster's unique indexes when the statement starts.
  *
  * The library must be loaded before such a statement is planned. Any earlier use of a Cairn table
  * loads it, and so does session_preload_libraries. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/upsert.h"
 #include "pgext/write/fdw_modify.h"
-#include "pgext/option.h"
 
-#include "access/relation.h"
-#include "access/table.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_type.h"
+#include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
 
-/* Returns true if the conflict target is exactly the key columns, with no expression, collation,
- * operator class or WHERE clause. */
-static bool names_key(const OnConflictExpr *conflict, const struct table *table)
+/* Returns the Vars of the conflict target, or NIL if it has an expression, a collation, an operator
+ * class or a WHERE clause. */
+static List *columns_of(const OnConflictExpr *conflict)
 {
-    Bitmapset *named = NULL, *keys = NULL;
+    List *columns = NIL;
     ListCell *cell;
-    bool is_same;
 
     foreach (cell, conflict->arbiterElems) {
         const InferenceElem *element = lfirst_node(InferenceElem, cell);
 
         if (!IsA(element->expr, Var) || OidIsValid(element->infercollid) ||
             OidIsValid(element->inferopclass) || ((Var *)element->expr)->varattno <= 0) {
-            return false;
+            return NIL;
         }
-        named = bms_add_member(named, ((Var *)element->expr)->varattno);
+        columns = lappend(columns, element->expr);
     }
-    for (int i = 0; i < table->key_count; i++) {
-        keys = bms_add_member(keys, table->key_attnums[i]);
-    }
-    is_same = bms_equal(named, keys);
-    bms_free(named);
-    bms_free(keys);
-    return is_same && conflict->arbiterWhere == NULL;
+    return conflict->arbiterWhere == NULL ? columns : NIL;
 }
 
-void upsert_accept_key_target(Query *query)
+void upsert_hide_target(Query *query)
 {
     OnConflictExpr *conflict = query->onConflict;
     RangeTblEntry *target;
@@ -53,19 +45,33 @@ void upsert_accept_key_target(Query *query)
         Node *inner = lfirst_node(CommonTableExpr, cell)->ctequery;
 
         if (IsA(inner, Query)) {
-            upsert_accept_key_target((Query *)inner);
+            upsert_hide_target((Query *)inner);
         }
     }
     if (conflict == NULL || conflict->arbiterElems == NIL) {
         return;
     }
     target = rt_fetch(query->resultRelation, query->rtable);
-    if (target->relkind == RELKIND_FOREIGN_TABLE && modify_is_ours(target->relid)) {
-        Relation relation = table_open(target->relid, NoLock); /* locked by the parser */
+    if (target->relkind == RELKIND_FOREIGN_TABLE && modify_is_ours(target->relid) &&
+        columns_of(conflict) != NIL) {
+        RowExpr *row = makeNode(RowExpr);
 
-        if (names_key(conflict, table_describe(relation))) {
-            conflict->arbiterElems = NIL;
-        }
-        table_close(relation, NoLock);
+        row->args = columns_of(conflict);
+        row->row_typeid = RECORDOID;
+        conflict->arbiterWhere = (Node *)row;
+        conflict->arbiterElems = NIL;
     }
+}
+
+List *upsert_target(const Query *query)
+{
+    List *attnums = NIL;
+    ListCell *cell;
+
+    if (query->onConflict != NULL) {
+        foreach (cell, pull_var_clause(query->onConflict->arbiterWhere, 0)) {
+            attnums = lappend_int(attnums, lfirst_node(Var, cell)->varattno);
+        }
+    }
+    return attnums;
 }

@@ -4,8 +4,10 @@
  * gets at least one, and a row needs no lock of its own unless a check fails. */
 #include "pgext/txn/commit.h"
 #include "pgext/lock/cluster_lock.h"
+#include "pgext/unique/unique_check.h"
 
 #include "nodes/bitmapset.h"
+#include "utils/memutils.h"
 #include "utils/timestamp.h"
 
 static bool is_enabled(struct connection *connection)
@@ -18,17 +20,25 @@ bool commit_has_lock_checks(struct connection *connection)
     return cluster_lock_checks(connection, NULL) > 0 || is_enabled(connection);
 }
 
-/* Appends a check for each written partition that has none, and returns the new count. */
+/* Appends a check for each written partition that has none, and returns the new count. The first
+ * check of each partition names the unique indexes that were enforced. */
 static size_t cover_writes(struct connection *connection, struct cairn_check *checks, size_t count,
                            size_t partition_count)
 {
     Bitmapset *covered = NULL;
-    size_t limit, left;
+    size_t limit, left, size;
+    const uint64 *declaration =
+        unique_declaration(connection, GetMemoryChunkContext(checks), &size);
 
     for (size_t i = 0; i < count; i++) {
-        covered =
-            bms_add_member(covered, (int)cairn_row_partition(connection->handle, checks[i].key,
-                                                             checks[i].key_size, &limit));
+        int partition =
+            (int)cairn_row_partition(connection->handle, checks[i].key, checks[i].key_size, &limit);
+
+        if (!bms_is_member(partition, covered)) {
+            covered = bms_add_member(covered, partition);
+            checks[i].value = declaration;
+            checks[i].value_size = size;
+        }
     }
     left = partition_count - bms_num_members(covered);
     for (const struct write_key *key = write_buffer_first(connection->buffer);
@@ -40,7 +50,9 @@ static size_t cover_writes(struct connection *connection, struct cairn_check *ch
             left--;
             checks[count++] = (struct cairn_check){ .key = key->bytes,
                                                     .key_size = key->size,
-                                                    .condition = CAIRN_IF_LOCKED };
+                                                    .condition = CAIRN_IF_LOCKED,
+                                                    .value = declaration,
+                                                    .value_size = size };
         }
     }
     bms_free(covered);

@@ -12,7 +12,9 @@
 #include "pgext/txn/commit.h"
 #include "pgext/txn/commit_order.h"
 #include "pgext/connection.h"
+#include "pgext/lock/cluster_lock.h"
 #include "pgext/row/segment.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 
 #include "utils/memutils.h"
@@ -149,6 +151,10 @@ void check_conditions(struct connection *connection, size_t locks, struct commit
     MemoryContext context;
     struct chunk *chunk;
 
+    /* No node will check that these writes respect the newest unique indexes. */
+    if (cluster_lock_is_enabled(connection, connection->options.commit_timeout_ms)) {
+        unique_follow_definitions(connection, &commit->conflict);
+    }
     /* Individual writes ignore locks. A bulk load may have more new keys than a node has room for
      * locks. Only another INSERT can hold one of them, and one of the two gets a duplicate. */
     commit_lock_writes(connection, !load_is_used(connection->buffer), commit);

@@ -18,6 +18,7 @@
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 
 #include "access/xact.h"
@@ -27,6 +28,7 @@
 enum {
     CANCELLED_WAIT_MS = 1000, /* how long to wait for the outcome after a cancel */
     STEP_BYTES = 8 << 20,     /* commit_timeout is granted once per this many bytes */
+    RELOCKS_MAX = 5,          /* how often lost locks on unique values are replaced */
 };
 
 /* Returns 0 if the transaction was committed, or CAIRN_UNKNOWN_OUTCOME. Any other status means that
@@ -292,20 +294,53 @@ static void note_lost_lock(struct commit *commit)
     commit->conflict = "A row lock was lost, because a node or the connection to it failed.";
 }
 
-/* A failed check does not say which write has met a lock. Taking all locks also keeps a large
- * commit from meeting another one in every attempt. */
+/* What a commit has tried after its lock checks failed. */
+struct remedies {
+    bool has_locked_writes;
+    int relocks_left;
+};
+
+/* A failed check does not say which write has met a lock, or whether a unique index is new. Taking
+ * all locks also keeps a large commit from meeting another one in every attempt. Returns false if
+ * nothing is left to try. */
+static bool remedy(struct connection *connection, struct remedies *remedies, struct commit *commit)
+{
+    bool is_load = load_is_used(connection->buffer); /* its locks cost more than the definitions */
+
+    if (is_load && unique_follow_definitions(connection, &commit->conflict)) {
+        return true;
+    }
+    if (!remedies->has_locked_writes) {
+        remedies->has_locked_writes = true;
+        if (commit_lock_writes(connection, true, commit)) {
+            return true;
+        }
+    }
+    if (!is_load && unique_follow_definitions(connection, &commit->conflict)) {
+        return true;
+    }
+    if (remedies->relocks_left-- > 0) {
+        remedies->has_locked_writes = false;
+        unique_check_again(connection);
+        return true;
+    }
+    return false;
+}
+
 int commit_transact(struct connection *connection, size_t count, size_t locks,
                     const struct range_conditions *ranges, struct commit *commit)
 {
+    struct remedies remedies = { .relocks_left =
+                                     unique_has_all_locks(connection) ? RELOCKS_MAX : 0 };
     bool lacks_lock;
-    int status = transact_locked(connection, count, locks, ranges, commit, &lacks_lock);
+    int status;
 
-    if (lacks_lock && count > 0 && commit_lock_writes(connection, true, commit)) {
+    do {
         status = transact_locked(connection, count, locks, ranges, commit, &lacks_lock);
-    }
-    if (lacks_lock) {
-        note_lost_lock(commit);
-    }
+        if (lacks_lock && (count == 0 || !remedy(connection, &remedies, commit))) {
+            note_lost_lock(commit);
+        }
+    } while (lacks_lock && commit->conflict == NULL);
     return status;
 }
 

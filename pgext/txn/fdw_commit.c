@@ -29,6 +29,7 @@
 #include "pgext/row/row.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 
 #include "access/relation.h"
@@ -278,6 +279,7 @@ bool commit_attempt(struct commit_attempts *attempts)
     struct commit commit = { 0 };
 
     connection_each(check_vanished_inserts, &commit);
+    connection_each(unique_check_commit, NULL);
     connection_each(count_writes, &commit);
     if (commit.total == 0 && !commit.has_locks) {
         commit_order_finish(); /* an autocommit statement may have committed already */

@@ -1,9 +1,13 @@
-/* conflict.c: executes INSERT … ON CONFLICT (key). upsert.c has the planner's part.
+/* conflict.c: executes INSERT … ON CONFLICT. upsert.c has the planner's part.
  *
  * PostgreSQL builds the SET and WHERE expressions. This file locks the proposed row's key and finds
  * the existing row, first among the transaction's own writes and then in the cluster. COMMIT
  * verifies that the result of the lookup still holds. If nothing needs the rows one by one, they
  * come in batches and their keys are looked up together.
+ *
+ * An *arbiter* is the key or a unique index whose conflicts the statement handles. If the key is not
+ * in conflict, the row's value under each such index is probed (unique_probe.h). The key is locked
+ * before the values, as in a plain INSERT.
  *
  * fdw_modify.c calls conflict_find for each inserted row, and conflict_change if the key exists. It
  * also installs conflict_insert_batch as the callback for batches; modify_state.h declares all
@@ -16,6 +20,7 @@
  *     Otherwise two statements that change nothing could deadlock. */
 #include "pgext/write/modify_state.h"
 #include "pgext/connection.h"
+#include "pgext/index/index_cache.h"
 #include "pgext/scan/key_filter.h"
 #include "pgext/scan/key_set.h"
 #include "pgext/scan/lookups.h"
@@ -25,11 +30,13 @@
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 
 #include "access/xact.h"
 #include "executor/executor.h"
 #include "executor/nodeModifyTable.h"
+#include "miscadmin.h"
 #include "utils/memutils.h"
 
 /* The number of rows whose keys are looked up together. */
@@ -40,6 +47,9 @@ struct existing {
     struct lookups *latest;
     struct lookups *visible; /* the same keys in the transaction's snapshot; NULL if not needed */
     bool *is_lock_kept;
+    int count; /* of the keys that are locked; the others' results are void */
+    /* In a batch: for each row, a probe for each arbiter. Those of rows without a value are NULL. */
+    struct unique_probe **probes;
 };
 
 static bool is_do_update(const struct modify_state *state)
@@ -47,9 +57,65 @@ static bool is_do_update(const struct modify_state *state)
     return castNode(ModifyTable, state->upsert->ps.plan)->onConflictAction == ONCONFLICT_UPDATE;
 }
 
-void conflict_begin(struct modify_state *state, ModifyTableState *mtstate)
+static Bitmapset *set_of(const AttrNumber *attnums, int count)
+{
+    Bitmapset *set = NULL;
+
+    for (int i = 0; i < count; i++) {
+        set = bms_add_member(set, attnums[i]);
+    }
+    return set;
+}
+
+static List *find_arbiters(const struct modify_state *state, const Bitmapset *named)
+{
+    List *arbiters = NIL;
+    ListCell *cell;
+
+    foreach (cell, state->uniques) {
+        const struct cairn_index *index =
+            &((struct unique_constraint *)lfirst(cell))->index->definition;
+
+        if (index->prefix_size <= (size_t)state->table->prefix_size &&
+            bms_equal(named, set_of(index_cache_map(state->table, index)->attnums,
+                                    (int)index->field_count))) {
+            arbiters = lappend(arbiters, lfirst(cell));
+        }
+    }
+    return arbiters;
+}
+
+static void choose_arbiters(struct modify_state *state, const List *target)
+{
+    Bitmapset *named = NULL;
+    ListCell *cell;
+
+    foreach (cell, target) {
+        named = bms_add_member(named, lfirst_int(cell));
+    }
+    state->is_key_arbiter = target == NIL || bms_equal(named, set_of(state->table->key_attnums,
+                                                                     state->table->key_count));
+    if (state->is_key_arbiter) {
+        state->arbiters = target == NIL ? state->uniques : NIL;
+        return;
+    }
+    state->are_arbiters_confirmed = true; /* without the index, the statement could only fail */
+    if (find_arbiters(state, named) == NIL) {
+        state->uniques = unique_begin(state->connection, state->table, true);
+    }
+    state->arbiters = find_arbiters(state, named);
+    if (state->arbiters == NIL) {
+        ereport(ERROR,
+                (errcode(ERRCODE_INVALID_COLUMN_REFERENCE),
+                 errmsg("there is no unique or exclusion constraint matching the ON CONFLICT "
+                        "specification")));
+    }
+}
+
+void conflict_begin(struct modify_state *state, ModifyTableState *mtstate, List *target)
 {
     state->upsert = mtstate;
+    choose_arbiters(state, target);
     if (IsolationUsesXactSnapshot()) {
         state->reading = reading_join(state->connection, mtstate->ps.state, false);
     }
@@ -125,7 +191,7 @@ static struct existing *look_up(struct modify_state *state, const StringInfoData
                                     .key = keys[i].data,
                                     .key_size = keys[i].len };
     }
-    latest->count = count_granted(state, latest, existing->is_lock_kept);
+    existing->count = latest->count = count_granted(state, latest, existing->is_lock_kept);
     lookups_run(latest, state->connection);
     existing->latest = latest;
     existing->visible = snapshot != NULL ? look_up_visible(state, latest, snapshot) : NULL;
@@ -184,21 +250,180 @@ static void note_proposed(struct modify_state *state, TupleTableSlot *proposed)
 {
     MemoryContext old = MemoryContextSwitchTo(state->upsert->ps.state->es_query_cxt);
 
-    state->proposed = state->proposed_count++ == 0 ? ExecCopySlotHeapTuple(proposed) : NULL;
+    /* recompute.c would not notice that the row has given up an arbiter's value. */
+    state->proposed = state->proposed_count++ == 0 && state->arbiters == NIL
+                          ? ExecCopySlotHeapTuple(proposed)
+                          : NULL;
     MemoryContextSwitchTo(old);
 }
 
-bool conflict_find(struct modify_state *state, const StringInfo key, TupleTableSlot *proposed,
-                   struct stored_row *row)
+/* The row that has some key, if any: the transaction's own, or else a result of `existing`. */
+struct keyed {
+    const struct write *own;
+    struct existing *existing;
+    int index;
+};
+
+static const struct write *own_write(const struct modify_state *state, const StringInfoData *key)
 {
     const struct write_key *own = write_buffer_find(state->connection->buffer, key->data, key->len);
 
-    note_proposed(state, proposed);
-    if (own != NULL && own->newest != NULL) {
-        return find_own(state, own->newest, row);
+    return own != NULL ? own->newest : NULL;
+}
+
+static struct keyed find_keyed(struct modify_state *state, const StringInfo key, bool uses_batch)
+{
+    struct keyed keyed = { .own = own_write(state, key) };
+
+    if (keyed.own == NULL) {
+        keyed.existing = uses_batch ? state->batch : look_up(state, key, 1);
+        keyed.index = uses_batch ? state->batch_index : 0;
     }
-    return is_in_batch(state, key) ? find_stored(state, state->batch, state->batch_index, row)
-                                   : find_stored(state, look_up(state, key, 1), 0, row);
+    return keyed;
+}
+
+static bool keyed_exists(const struct keyed *keyed)
+{
+    return keyed->own != NULL ? keyed->own->kind == WRITE_PUT
+                              : keyed->existing->latest->results[keyed->index].status == 0;
+}
+
+static bool keyed_read(struct modify_state *state, const struct keyed *keyed,
+                       struct stored_row *row)
+{
+    return keyed->own != NULL ? find_own(state, keyed->own, row)
+                              : find_stored(state, keyed->existing, keyed->index, row);
+}
+
+static void unlock_key(const struct modify_state *state, struct existing *existing, int index)
+{
+    if (existing != NULL && existing->is_lock_kept[index]) {
+        const struct cairn_request *request = &existing->latest->requests[index];
+        struct key_lock lock =
+            modify_lock_of(state, request->key, (int)request->key_size, LCS_FORNOKEYUPDATE);
+
+        key_lock_release(&lock);
+        existing->is_lock_kept[index] = false;
+    }
+}
+
+/* --- Unique values */
+
+static void reset_probes(const struct modify_state *state, struct unique_probe **probes)
+{
+    for (int i = 0; i < list_length(state->arbiters); i++) {
+        if (probes[i] != NULL) {
+            unique_probe_reset(list_nth(state->arbiters, i), probes[i]);
+        }
+    }
+}
+
+static struct unique_probe **make_probes(const struct modify_state *state, const StringInfo key,
+                                         const char *document, int size)
+{
+    struct unique_probe **probes = palloc0(sizeof(void *) * list_length(state->arbiters));
+
+    for (int i = 0; i < list_length(state->arbiters); i++) {
+        const struct unique_constraint *arbiter = list_nth(state->arbiters, i);
+        const struct unique_value *value =
+            unique_value_of(arbiter->index, key->data, key->len, document, size);
+
+        if (value != NULL) {
+            probes[i] = palloc0(sizeof *probes[i]);
+            probes[i]->value = value;
+        }
+    }
+    return probes;
+}
+
+/* Returns the position of the first arbiter whose value has a holder, or -1. */
+static int find_holder(struct modify_state *state, struct unique_probe **probes, StringInfo holder)
+{
+    for (int i = 0; i < list_length(state->arbiters); i++) {
+        struct unique_constraint *arbiter = list_nth(state->arbiters, i);
+        const text *key = probes[i] != NULL && (!arbiter->is_dropped || !state->is_key_arbiter)
+                              ? unique_probe_holder(arbiter, probes[i])
+                              : NULL;
+
+        /* No row may be skipped for an index that another server has dropped. */
+        if (key != NULL && !state->are_arbiters_confirmed) {
+            state->are_arbiters_confirmed = true;
+            key = unique_is_dropped(arbiter) ? NULL : key;
+        }
+        if (key != NULL) {
+            initStringInfo(holder);
+            appendBinaryStringInfo(holder, VARDATA(key), (int)VARSIZE(key) - VARHDRSZ);
+            return i;
+        }
+    }
+    return -1;
+}
+
+/* Returns false if the row has given up the value before it could be locked. */
+static bool read_holder(struct modify_state *state, const struct keyed *holder,
+                        const struct unique_constraint *arbiter, const struct unique_value *value,
+                        struct stored_row *row)
+{
+    return keyed_read(state, holder, row) &&
+           (!is_do_update(state) ||
+            unique_value_equals(value, unique_value_of(arbiter->index, row->key, row->key_size,
+                                                       row->value, row->value_size)));
+}
+
+static bool find_by_arbiters(struct modify_state *state, const StringInfo key,
+                             struct unique_probe **probes, struct stored_row *row)
+{
+    for (bool uses_batch = is_in_batch(state, key);; uses_batch = false) {
+        struct keyed keyed = find_keyed(state, key, uses_batch);
+        StringInfo holder = palloc(sizeof *holder);
+        int at;
+
+        CHECK_FOR_INTERRUPTS();
+        if (state->is_key_arbiter && keyed_exists(&keyed)) {
+            reset_probes(state, probes);
+            return keyed_read(state, &keyed, row);
+        }
+        at = find_holder(state, probes, holder);
+        if (at < 0 && keyed_exists(&keyed)) {
+            modify_raise_duplicate(state, key->data, key->len);
+        }
+        if (at < 0) {
+            return false;
+        }
+        reset_probes(state, probes);
+        if (key_compare(holder->data, holder->len, key->data, key->len) != 0) {
+            unlock_key(state, keyed.existing, keyed.index); /* I2 */
+            if (!is_do_update(state) && state->reading == NULL) {
+                *row = (struct stored_row){ .key = holder->data, .key_size = holder->len };
+                return true;
+            }
+            keyed = find_keyed(state, holder, false);
+        }
+        if (read_holder(state, &keyed, list_nth(state->arbiters, at), probes[at]->value, row)) {
+            return true;
+        }
+        unlock_key(state, keyed.existing, keyed.index);
+    }
+}
+
+bool conflict_find(struct modify_state *state, const StringInfo key, TupleTableSlot *proposed,
+                   const char *document, int size, struct stored_row *row)
+{
+    note_proposed(state, proposed);
+    if (state->arbiters == NIL) {
+        struct keyed keyed = find_keyed(state, key, is_in_batch(state, key));
+
+        return keyed_read(state, &keyed, row);
+    }
+    if (is_in_batch(state, key) && state->batch->probes != NULL) {
+        int first = state->batch_index * list_length(state->arbiters);
+
+        return find_by_arbiters(state, key, state->batch->probes + first, row);
+    }
+    if (document == NULL) {
+        document = row_value(state->table, proposed, &size);
+    }
+    return find_by_arbiters(state, key, make_probes(state, key, document, size), row);
 }
 
 /* --- DO UPDATE */
@@ -262,6 +487,59 @@ int conflict_batch_size(ResultRelInfo *target)
                : 1;
 }
 
+/* Probes one arbiter's values for the first `count` rows, without waiting. Returns how many rows
+ * precede the first busy value. */
+static int probe_column(const struct modify_state *state, struct existing *batch, int at, int count)
+{
+    struct unique_constraint *arbiter = list_nth(state->arbiters, at);
+    struct unique_probe *together = palloc(sizeof *together * count);
+    int width = list_length(state->arbiters), used = 0, done;
+
+    for (int i = 0; i < count; i++) {
+        struct unique_probe **probe = &batch->probes[i * width + at];
+
+        if (*probe != NULL) {
+            together[used] = **probe;
+            *probe = &together[used++];
+        }
+    }
+    if (used == 0) {
+        return count;
+    }
+    unique_lock_expect(&arbiter->locks, used);
+    done = unique_probe_all(arbiter, together, used, false);
+    for (int i = 0; i < count && done < used; i++) {
+        if (batch->probes[i * width + at] == &together[done]) {
+            return i;
+        }
+    }
+    return count;
+}
+
+/* Probes the values of the batch's rows together, and ends the batch where one is busy (I2). */
+static void probe_batch(const struct modify_state *state, struct existing *batch,
+                        StringInfoData *keys, TupleTableSlot **slots)
+{
+    int width = list_length(state->arbiters), count = batch->count;
+
+    batch->probes = palloc(sizeof(void *) * width * count);
+    for (int i = 0; i < count; i++) {
+        int size;
+        const char *document = row_value(state->table, slots[i], &size);
+
+        memcpy(batch->probes + (size_t)i * width, make_probes(state, &keys[i], document, size),
+               sizeof(void *) * width);
+    }
+    for (int at = 0; at < width && count > 0; at++) {
+        count = probe_column(state, batch, at, count);
+    }
+    for (int i = Max(count, 1); i < batch->count; i++) {
+        reset_probes(state, batch->probes + (size_t)i * width);
+        unlock_key(state, batch, i);
+    }
+    batch->count = Max(count, 1);
+}
+
 TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
                                        TupleTableSlot **slots, TupleTableSlot **plan_slots,
                                        int *count)
@@ -287,10 +565,13 @@ TupleTableSlot **conflict_insert_batch(EState *estate, ResultRelInfo *target,
     }
     MemoryContextSwitchTo(old);
     for (int i = 0; i < *count; i++, state->batch_index++) {
-        if (state->batch == NULL || state->batch_index == state->batch->latest->count) {
+        if (state->batch == NULL || state->batch_index == state->batch->count) {
             old = MemoryContextSwitchTo(state->batch_context);
             state->batch = look_up(state, keys + i, *count - i);
             state->batch_index = 0;
+            if (state->arbiters != NIL && !state->table->has_overlap) {
+                probe_batch(state, state->batch, keys + i, slots + i);
+            }
             MemoryContextSwitchTo(old);
         }
         state->inserted[inserted] = modify_insert(estate, target, slots[i], plan_slots[i]);

@@ -30,6 +30,7 @@
 #include "pgext/txn/repeat.h"
 #include "pgext/row/row.h"
 #include "pgext/lock/row_lock.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 
 #include "access/sysattr.h"
@@ -198,12 +199,16 @@ static TupleTableSlot *iterate_direct(ForeignScanState *node)
                                      .relid = state->table->relid };
     struct stored_row row;
     uint64 counted, written = 0;
+    bool has_uniques;
 
     if (state->is_started) {
         return NULL;
     }
     scan_start(node);
-    if (write_blindly(node, &request)) {
+    /* A value is a duplicate only if the row exists. */
+    has_uniques =
+        request.kind == WRITE_PUT && unique_begin(state->connection, state->table, false) != NIL;
+    if (!has_uniques && write_blindly(node, &request)) {
         written = 1;
     } else {
         while (scan_next(node, &row, &counted)) {
@@ -221,6 +226,7 @@ static TupleTableSlot *iterate_direct(ForeignScanState *node)
             written++;
         }
     }
+    unique_check_statement(state->connection);
     if (intVal(list_nth(plan->fdw_private, SCAN_SETS_TAG)) != 0) {
         estate->es_processed += written;
     }

@@ -32,6 +32,8 @@
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
+#include "pgext/plan/upsert.h"
+#include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
 #include "pgext/schema/publish.h"
 
@@ -149,7 +151,7 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
     if (plan->operation == CMD_INSERT && plan->onConflictAction == ONCONFLICT_NONE) {
         return NIL;
     }
-    return list_make1_int(effects_of_statement(root));
+    return lcons_int(effects_of_statement(root), upsert_target(root->parse));
 }
 
 static int is_updatable(Relation relation)
@@ -250,6 +252,9 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
         return;
     }
     state = begin(estate, target, estate->es_output_cid, user_of(estate, target));
+    if (mtstate->operation != CMD_DELETE) {
+        state->uniques = unique_begin(state->connection, state->table, false);
+    }
     if (private == NIL) {
         /* A plain INSERT. A random key needs no early lookup; COMMIT still checks it. */
         state->checks_at_once = state->checks_at_once && !has_random_key(state, target, subplan);
@@ -260,7 +265,7 @@ static void begin_modify(ModifyTableState *mtstate, ResultRelInfo *target, List 
     repeat_note_modify(estate, state->effects != EFFECTS_NONE || target->ri_TrigDesc != NULL ||
                                    mtstate->rootResultRelInfo->ri_TrigDesc != NULL);
     if (mtstate->operation == CMD_INSERT) {
-        conflict_begin(state, mtstate);
+        conflict_begin(state, mtstate, list_copy_tail(private, 1));
     } else {
         lock_step_install(mtstate);
         state->ctid_attnum = ExecFindJunkAttributeInTlist(subplan->targetlist, "ctid");
@@ -277,19 +282,23 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
     EState *estate = mtstate->ps.state;
     ModifyTable *plan = castNode(ModifyTable, mtstate->ps.plan);
     struct modify_state *state;
+    MemoryContext old;
 
     if (target->ri_FdwState != NULL) {
         return;
     }
     state = begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
                   user_of(estate, target));
+    old = MemoryContextSwitchTo(estate->es_query_cxt);
+    state->uniques = unique_begin(state->connection, state->table, false);
+    MemoryContextSwitchTo(old);
     if (plan != NULL && plan->onConflictAction != ONCONFLICT_NONE) {
         /* DO UPDATE needs a unique index on the partitioned table, which a foreign partition rules
          * out. No callback has seen the query, but its plan lists the user's functions. */
         Assert(plan->onConflictAction == ONCONFLICT_NOTHING);
         state->effects =
             estate->es_plannedstmt->invalItems != NIL ? EFFECTS_QUERIES : EFFECTS_LOCAL;
-        conflict_begin(state, mtstate);
+        conflict_begin(state, mtstate, NIL);
     }
 }
 
@@ -402,6 +411,9 @@ static void end_modify(EState *estate, ResultRelInfo *target)
 
     if (state != NULL && state->pending_count > 0) {
         check_pending(state);
+    }
+    if (state != NULL && state->uniques != NIL) {
+        unique_check_statement(state->connection);
     }
 }
 
@@ -699,6 +711,8 @@ void modify_write_change(EState *estate, ResultRelInfo *target, const struct rea
         request.value = value;
         request.value_size = size;
         request.expires_at_us = row_end(state->table, slot, kept_end(row));
+        request.unique_settled = unique_unchanged(state->connection, row->key, row->key_size,
+                                                  row->value, row->value_size, value, size);
         write_buffer_add(state->connection, &request);
     } else {
         lock_old_key(state, row);
@@ -738,7 +752,8 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     struct stored_row existing;
     StringInfoData key;
     char *value;
-    int size;
+    int size = 0;
+    ListCell *cell;
 
     modify_check_constraints(estate, target, slot, false);
     slot_getallattrs(slot);
@@ -752,7 +767,7 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
     value = overlap_insert(estate, target, state->table, slot, state->upsert != NULL, &size);
     initStringInfo(&key);
     row_key(state->table, slot, &key);
-    if (state->upsert != NULL && conflict_find(state, &key, slot, &existing)) {
+    if (state->upsert != NULL && conflict_find(state, &key, slot, value, size, &existing)) {
         slot = conflict_change(estate, target, slot, &existing);
         state->rows_written++;
         MemoryContextSwitchTo(old);
@@ -764,6 +779,9 @@ TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, TupleTableS
         overlap_refresh(state->table, slot, value, size);
     }
     add_insert(state, key.data, key.len, value, size, row_end(state->table, slot, 0), NULL, false);
+    foreach (cell, state->arbiters) { /* conflict_find has locked and looked up their values */
+        unique_settle_newest(lfirst(cell));
+    }
     state->rows_written++;
     MemoryContextSwitchTo(old);
     forget_attributes(state->table, slot, size);

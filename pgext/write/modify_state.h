@@ -32,10 +32,14 @@ struct modify_state {
     struct cairn_result *results;
     int pending_count, pending_capacity;
     bool has_results;
+    List *uniques; /* struct unique_constraint *: those that can cover the table's keys */
     List *moved; /* struct read_row *: those whose locks modify_lock_old_keys has to strengthen */
 
     /* The rest is for ON CONFLICT. */
     struct reading *reading; /* NULL at READ COMMITTED */
+    bool is_key_arbiter;     /* an existing key is a conflict, and not an error */
+    List *arbiters;          /* the same for these of `uniques` */
+    bool are_arbiters_confirmed;
     uint64 proposed_count;
     HeapTuple proposed;     /* the row to insert, if there was only one (recompute.c) */
     struct existing *batch; /* the lookups of the current batch, or NULL */
@@ -71,13 +75,17 @@ extern TupleTableSlot *modify_insert(EState *estate, ResultRelInfo *target, Tupl
 
 /* --- conflict.c */
 
-/* Prepares the state for a statement with ON CONFLICT. */
-extern void conflict_begin(struct modify_state *state, ModifyTableState *mtstate);
-/* Locks the key of the proposed row, and finds the existing row with this key among the
- * transaction's own writes or in the cluster. Returns false if there is none. Call it in the
+/* Prepares the state for a statement with ON CONFLICT. `target` has the attnums of the conflict
+ * target, or is NIL. Raises invalid_column_reference (42P10) unless they are those of the key or of
+ * a unique index. */
+extern void conflict_begin(struct modify_state *state, ModifyTableState *mtstate, List *target);
+/* Locks the key of the proposed row, and finds the existing row with this key or with an arbiter's
+ * value, among the transaction's own writes or in the cluster. Returns false if there is none.
+ * `document` is the proposed row's value, or NULL if it has not been built yet. Call it in the
  * per-row memory context. */
 extern bool conflict_find(struct modify_state *state, const StringInfo key,
-                          TupleTableSlot *proposed, struct stored_row *row);
+                          TupleTableSlot *proposed, const char *document, int size,
+                          struct stored_row *row);
 /* Applies DO UPDATE to the existing row and returns the new row. Returns NULL for DO NOTHING, or if
  * the WHERE condition is false. */
 extern TupleTableSlot *conflict_change(EState *estate, ResultRelInfo *target,

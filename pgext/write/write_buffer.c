@@ -42,6 +42,8 @@ struct write_buffer {
     uint64 values_bytes; /* in memory */
     bool has_moves, has_vanished_inserts;
     struct load *load; /* load.c's; NULL: none */
+    List *uniques;
+    uint32 last_serial;
 };
 
 static struct write_key *key_new(struct write_buffer *buffer, int height, const char *bytes,
@@ -188,6 +190,11 @@ bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer)
 struct load **write_buffer_load(struct write_buffer *buffer)
 {
     return &buffer->load;
+}
+
+List **write_buffer_uniques(struct write_buffer *buffer)
+{
+    return &buffer->uniques;
 }
 
 struct write *write_buffer_top(const struct write_buffer *buffer)
@@ -358,6 +365,8 @@ void write_buffer_add(struct connection *connection, const struct write_request 
         .level = GetCurrentTransactionNestLevel(),
         .value_size = request->value_size,
         .relid = request->relid,
+        .serial = ++buffer->last_serial,
+        .unique_settled = request->unique_settled,
         .condition = request->condition,
         .version = request->version,
         .expires_at_us = request->expires_at_us,
@@ -369,6 +378,7 @@ void write_buffer_add(struct connection *connection, const struct write_request 
     struct write *write;
 
     CHECK(buffer->top == NULL || buffer->top->level <= draft.level); /* I2 */
+    CHECK(draft.serial != 0);
     connection_claim(connection);
     connection_each(refuse_second_writer, &(struct writing){ connection, request });
     trace_origin(&draft, request);

@@ -31,12 +31,14 @@ struct write {
     uint64 place;
     /* what must hold in the cluster; only the condition of a key's oldest write is used */
     enum cairn_condition condition;
+    uint32 serial; /* counts the buffer's writes from 1, including those that were rolled back */
     uint64_t version;
     uint64_t expires_at_us; /* for a put; 0 if the row does not expire */
     /* For a put: only the row's expiry changes, and the value is the one that the cluster has. The
      * same then holds for all older writes to the key. */
     bool is_end;
     bool is_intact; /* the row still has the value of its origin */
+    uint16 unique_settled; /* a bit for each unique index that needs no further check of it */
     Oid relid; /* the table that was written, for messages */
     struct write_key *origin; /* NULL if the transaction created the row */
     struct write *older, *below;
@@ -101,6 +103,9 @@ extern bool write_buffer_has_moves(const struct write_buffer *buffer);
 /* Returns true if a row may have been deleted whose insert was unchecked. */
 extern bool write_buffer_has_vanished_inserts(const struct write_buffer *buffer);
 
+/* Returns the place of the list that unique_check.c keeps in the buffer's memory. */
+extern List **write_buffer_uniques(struct write_buffer *buffer);
+
 /* The argument of write_buffer_add, which appends one write and copies its key and value. It raises
  * program_limit_exceeded (54000) if the transaction exceeds the server's write_bytes_max, and
  * feature_not_supported (0A000) if it has written the key with other credentials. */
@@ -117,6 +122,7 @@ struct write_request {
     uint64_t expires_at_us;
     bool is_end; /* only the expiry changes */
     bool keeps_value; /* the value stays the same, whatever else changes */
+    uint16 unique_settled;
     /* For the insert of a moved row: the delete of that row under its old key. NULL for a new
      * row. */
     const struct write *left;

@@ -1,0 +1,453 @@
+/* unique_check.c: see unique_check.h.
+ *
+ * I1: A write is checked at its own subtransaction level. So a rollback never releases the lock of a
+ *     write that remains.
+ * I2: A write that keeps its row's key and value needs no check. Any lookup finds that row, whether
+ *     it runs before or after the commit. */
+#include "pgext/unique/unique_check.h"
+#include "pgext/index/index_cache.h"
+#include "pgext/lock/cluster_lock.h"
+#include "pgext/lock/row_lock.h"
+#include "pgext/scan/lookups.h"
+#include "pgext/txn/serial.h"
+
+#include "access/relation.h"
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+enum { BATCH_VALUES = 1024 };
+
+/* --- The transaction's constraints */
+
+static List *constraints_of(const struct connection *connection)
+{
+    return connection->buffer != NULL ? *write_buffer_uniques(connection->buffer) : NIL;
+}
+
+static struct unique_constraint *find_constraint(const struct connection *connection, uint64 id)
+{
+    ListCell *cell;
+
+    foreach (cell, constraints_of(connection)) {
+        struct unique_constraint *constraint = lfirst(cell);
+
+        if (constraint->index->definition.id == id) {
+            return constraint;
+        }
+    }
+    return NULL;
+}
+
+static struct unique_constraint *add_constraint(struct connection *connection,
+                                                const struct cairn_index *definition,
+                                                const struct table *writer)
+{
+    List **constraints = write_buffer_uniques(connection->buffer);
+    MemoryContext old = MemoryContextSwitchTo(
+        AllocSetContextCreate(GetMemoryChunkContext(connection->buffer), "cairn_fdw unique index",
+                              ALLOCSET_DEFAULT_SIZES));
+    struct unique_constraint *constraint = palloc0(sizeof *constraint);
+    int number = list_length(*constraints);
+
+    constraint->index = unique_index_new(definition, writer);
+    constraint->locks = (struct unique_locks){ connection, constraint->index };
+    constraint->bit = number < (int)sizeof constraint->bit * BITS_PER_BYTE ? 1 << number : 0;
+    *constraints = lappend(*constraints, constraint);
+    MemoryContextSwitchTo(old);
+    return constraint;
+}
+
+static bool starts_alike(const struct cairn_index *definition, const char *bytes, int size)
+{
+    return memcmp(definition->prefix, bytes, Min(definition->prefix_size, (size_t)size)) == 0;
+}
+
+/* Returns a write to a key under the index, or NULL. */
+static const struct write *find_write(struct write_buffer *buffer,
+                                      const struct cairn_index *definition)
+{
+    const struct write_key *key =
+        write_buffer_first_at_least(buffer, definition->prefix, (int)definition->prefix_size);
+
+    while (key != NULL && key->newest == NULL) {
+        key = key->next[0];
+    }
+    return key != NULL && starts_alike(definition, key->bytes, key->size) ? key->newest : NULL;
+}
+
+static void add_for_write(struct connection *connection, const struct cairn_index *definition,
+                          const struct write *write)
+{
+    Relation relation = try_relation_open(write->relid, AccessShareLock);
+
+    add_constraint(connection, definition, relation != NULL ? table_describe(relation) : NULL);
+    if (relation != NULL) {
+        relation_close(relation, AccessShareLock);
+    }
+}
+
+static bool is_listed(const struct cairn_index_list *list, uint64 id)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        if (list->items[i].id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Makes the constraints agree with the cached list, as far as they concern the buffered writes.
+ * Returns true if there is one more to enforce. */
+static bool follow_cache(struct connection *connection)
+{
+    const struct cairn_index_list *list = index_cache_peek(connection);
+    bool has_more = false;
+    ListCell *cell;
+
+    foreach (cell, constraints_of(connection)) {
+        struct unique_constraint *constraint = lfirst(cell);
+        bool was_dropped = constraint->is_dropped;
+
+        constraint->is_dropped = !is_listed(list, constraint->index->definition.id);
+        has_more |= was_dropped && !constraint->is_dropped; /* the user's rights have changed */
+    }
+    for (size_t i = 0; i < list->count; i++) {
+        const struct cairn_index *definition = &list->items[i];
+        const struct write *write;
+
+        if (definition->is_unique && find_constraint(connection, definition->id) == NULL &&
+            (write = find_write(connection->buffer, definition)) != NULL) {
+            add_for_write(connection, definition, write);
+            has_more = true;
+        }
+    }
+    return has_more;
+}
+
+static void refresh_cache(struct connection *connection)
+{
+    int status = index_cache_refresh(connection);
+
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+}
+
+List *unique_begin(struct connection *connection, const struct table *table, bool refreshes)
+{
+    const struct cairn_index_list *list;
+    List *found = NIL;
+
+    if (refreshes) {
+        refresh_cache(connection);
+    } else {
+        index_cache_check(connection, table->relid);
+    }
+    list = index_cache_peek(connection);
+    for (size_t i = 0; i < list->count; i++) {
+        const struct cairn_index *definition = &list->items[i];
+
+        if (definition->is_unique && starts_alike(definition, table->prefix, table->prefix_size)) {
+            struct unique_constraint *known = find_constraint(connection, definition->id);
+
+            found = lappend(found,
+                            known != NULL ? known : add_constraint(connection, definition, table));
+        }
+    }
+    return found;
+}
+
+bool unique_is_dropped(struct unique_constraint *constraint)
+{
+    refresh_cache(constraint->locks.connection);
+    follow_cache(constraint->locks.connection);
+    return constraint->is_dropped;
+}
+
+/* --- Writes that need no check */
+
+uint16 unique_unchanged(const struct connection *connection, const char *key, int key_size,
+                        const char *old, int old_size, const char *document, int size)
+{
+    uint16 settled = 0;
+    ListCell *cell;
+
+    foreach (cell, constraints_of(connection)) {
+        const struct unique_constraint *constraint = lfirst(cell);
+
+        if (unique_value_equals(
+                unique_value_of(constraint->index, key, key_size, old, old_size),
+                unique_value_of(constraint->index, key, key_size, document, size))) {
+            settled |= constraint->bit; /* I2 */
+        }
+    }
+    return settled;
+}
+
+void unique_settle_newest(struct unique_constraint *constraint)
+{
+    unique_claim_writes(constraint);
+    write_buffer_top(constraint->locks.connection->buffer)->unique_settled |= constraint->bit;
+}
+
+/* --- Duplicates */
+
+/* Raises 40001 if a SERIALIZABLE transaction has read a range in which the holder did not have the
+ * value yet. A duplicate error would contradict that read. */
+static void refuse_phantom(struct unique_constraint *constraint, const struct unique_probe *probe,
+                           const text *holder)
+{
+    struct connection *connection = constraint->locks.connection;
+    struct cairn_request request = { .verb = CAIRN_GET,
+                                     .key = VARDATA(holder),
+                                     .key_size = VARSIZE(holder) - VARHDRSZ,
+                                     .consistency = CAIRN_SNAPSHOT,
+                                     .snapshot = connection->snapshot };
+    struct lookups *seen;
+
+    if (connection->snapshot == NULL ||
+        !serial_has_read(connection, request.key, (int)request.key_size)) {
+        return;
+    }
+    seen = lookups_new(1);
+    seen->requests[seen->count++] = request;
+    lookups_run(seen, connection);
+    if (seen->results[0].status != 0 ||
+        !unique_value_equals(probe->value,
+                             unique_value_of(constraint->index, request.key, (int)request.key_size,
+                                             seen->results[0].value,
+                                             (int)seen->results[0].value_size))) {
+        row_lock_refuse_change(false);
+    }
+}
+
+static void raise_duplicate(struct unique_constraint *constraint, const struct write *write)
+{
+    const struct unique_index *index = constraint->index;
+    char *detail =
+        unique_value_detail(constraint->index, write->key->bytes, write->key->size,
+                            write_value(constraint->locks.connection, write), write->value_size);
+
+    ereport(ERROR, (errcode(ERRCODE_UNIQUE_VIOLATION),
+                    errmsg("duplicate key value violates unique constraint \"%s\"",
+                           index->definition.name),
+                    detail != NULL ? errdetail("Key %s already exists.", detail) : 0,
+                    unique_error_fields(index, write->relid)));
+}
+
+/* Returns true if another row has the value. As for a local table, it first waits for a transaction
+ * that is changing or deleting that row. */
+static bool is_duplicate(struct unique_constraint *constraint, struct unique_probe *probe)
+{
+    struct connection *connection = constraint->locks.connection;
+    text *holder = unique_probe_holder(constraint, probe);
+
+    while (holder != NULL) {
+        struct key_lock lock = { .connection = connection,
+                                 .table = &constraint->index->table,
+                                 .key = VARDATA(holder),
+                                 .key_size = (int)VARSIZE(holder) - VARHDRSZ,
+                                 .strength = LCS_FORSHARE };
+        const struct write_key *own =
+            write_buffer_find(connection->buffer, lock.key, lock.key_size);
+        text *before = holder;
+
+        if (own != NULL && own->newest != NULL) {
+            return true;
+        }
+        if (key_lock_acquire(&lock, LockWaitSkip) == KEY_LOCK_BUSY) {
+            key_lock_acquire(&lock, LockWaitBlock);
+            unique_probe_reset(constraint, probe);
+            holder = unique_probe_holder(constraint, probe);
+        }
+        key_lock_release(&lock);
+        if (holder != NULL && VARSIZE(holder) == VARSIZE(before) &&
+            memcmp(holder, before, VARSIZE(holder)) == 0) {
+            refuse_phantom(constraint, probe, holder);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Checking */
+
+/* Checks writes, which are newest first. Returns one that has a duplicate value, or NULL. */
+static struct write *check_batch(struct unique_constraint *constraint, struct write **writes,
+                                 int count)
+{
+    struct unique_probe *probes = palloc0(sizeof *probes * count);
+    int probe_count = 0;
+
+    for (int i = count - 1; i >= 0; i--) {
+        const struct write_key *key = writes[i]->key;
+        const struct unique_value *value = unique_write_value(constraint, writes[i]);
+
+        /* A later write that has replaced the value is checked itself. */
+        if (value != NULL &&
+            (writes[i] == key->newest ||
+             unique_value_equals(value, unique_write_value(constraint, key->newest)))) {
+            probes[probe_count++] = (struct unique_probe){ .value = value, .except = key };
+        }
+    }
+    if (probe_count > 0) {
+        unique_lock_expect(&constraint->locks, probe_count);
+        unique_probe_all(constraint, probes, probe_count, true);
+    }
+    for (int i = 0; i < probe_count; i++) {
+        if (is_duplicate(constraint, &probes[i])) {
+            return probes[i].except->newest;
+        }
+    }
+    for (int i = 0; i < count; i++) {
+        writes[i]->unique_settled |= constraint->bit;
+    }
+    return NULL;
+}
+
+/* Checks the writes of this subtransaction level and above. Returns as check_batch does. */
+static struct write *check_constraint(struct unique_constraint *constraint, int level)
+{
+    struct write *top = write_buffer_top(constraint->locks.connection->buffer), *write = top;
+    struct write *duplicate = NULL;
+    MemoryContext batch, old;
+    List *open = NIL;
+
+    for (; write != NULL && write->serial > constraint->checked_serial && write->level >= level;
+         write = write->below) {
+        open = unique_write_is_open(constraint, write) ? lappend(open, write) : open;
+    }
+    if (open != NIL) {
+        unique_claim_writes(constraint);
+        if (list_length(open) > BATCH_VALUES) {
+            unique_lock_expect(&constraint->locks, list_length(open));
+        }
+        batch = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw unique values",
+                                      ALLOCSET_DEFAULT_SIZES);
+        old = MemoryContextSwitchTo(batch);
+        for (int end = list_length(open); end > 0 && duplicate == NULL; end -= BATCH_VALUES) {
+            int count = Min(end, BATCH_VALUES);
+            struct write **writes = palloc(sizeof(void *) * count);
+
+            for (int i = 0; i < count; i++) {
+                writes[i] = list_nth(open, end - count + i);
+            }
+            duplicate = check_batch(constraint, writes, count);
+            MemoryContextReset(batch);
+        }
+        MemoryContextSwitchTo(old);
+        MemoryContextDelete(batch);
+        list_free(open);
+    }
+    if (duplicate == NULL && top != NULL &&
+        (write == NULL || write->serial <= constraint->checked_serial)) {
+        constraint->checked_serial = Max(constraint->checked_serial, top->serial);
+    }
+    return duplicate;
+}
+
+/* `conflict` may be NULL. */
+static void check_all(struct connection *connection, int level, char **conflict)
+{
+    /* unique_is_dropped may add constraints. */
+    for (int i = 0; i < list_length(constraints_of(connection)); i++) {
+        struct unique_constraint *constraint = list_nth(constraints_of(connection), i);
+        const struct write *duplicate =
+            constraint->is_dropped ? NULL : check_constraint(constraint, level);
+
+        if (duplicate == NULL || unique_is_dropped(constraint)) {
+            continue;
+        }
+        if (conflict == NULL || !write_oldest(duplicate->key)->is_upsert) {
+            raise_duplicate(constraint, duplicate);
+        }
+        *conflict = "A unique index was created while the transaction ran.";
+        return;
+    }
+}
+
+void unique_check_statement(struct connection *connection)
+{
+    check_all(connection, GetCurrentTransactionNestLevel(), NULL); /* I1 */
+}
+
+void unique_check_commit(struct connection *connection, void *arg)
+{
+    if (connection->buffer != NULL && write_buffer_count(connection->buffer) > 0) {
+        follow_cache(connection);
+        check_all(connection, 0, NULL);
+    }
+}
+
+uint64 *unique_declaration(const struct connection *connection, MemoryContext context, size_t *size)
+{
+    const List *constraints = constraints_of(connection);
+    uint64 *numbers =
+        MemoryContextAllocZero(context, sizeof *numbers * (list_length(constraints) + 1));
+    size_t count = 1;
+    ListCell *cell;
+
+    foreach (cell, constraints) {
+        const struct unique_constraint *constraint = lfirst(cell);
+
+        if (!constraint->is_dropped) {
+            numbers[count++] = constraint->index->definition.id;
+        }
+    }
+    *size = sizeof *numbers * count;
+    return numbers;
+}
+
+bool unique_follow_definitions(struct connection *connection, char **conflict)
+{
+    if (index_cache_refresh(connection) != 0 || !follow_cache(connection)) {
+        return false;
+    }
+    check_all(connection, 0, conflict);
+    return true;
+}
+
+/* --- Lost locks */
+
+bool unique_has_all_locks(struct connection *connection)
+{
+    size_t count = constraints_of(connection) != NIL ? cluster_lock_checks(connection, NULL) : 0;
+    struct cairn_check *checks;
+    bool is_ours = count > 0 && count == cluster_lock_count();
+
+    if (!is_ours) {
+        return false;
+    }
+    checks = MemoryContextAllocHuge(CurrentMemoryContext, sizeof *checks * count);
+    cluster_lock_checks(connection, checks);
+    for (size_t i = 0; i < count && is_ours; i++) {
+        ListCell *cell;
+
+        is_ours = false;
+        foreach (cell, constraints_of(connection)) {
+            is_ours |= unique_lock_owns(&((struct unique_constraint *)lfirst(cell))->locks,
+                                        checks[i].key, checks[i].key_size);
+        }
+    }
+    pfree(checks);
+    return is_ours;
+}
+
+void unique_check_again(struct connection *connection)
+{
+    ListCell *cell;
+
+    cluster_lock_release_all();
+    for (struct write *write = write_buffer_top(connection->buffer); write != NULL;
+         write = write->below) {
+        write->unique_settled = 0;
+    }
+    foreach (cell, constraints_of(connection)) {
+        struct unique_constraint *constraint = lfirst(cell);
+
+        constraint->checked_serial = 0;
+        constraint->locks.count = 0;
+    }
+    check_all(connection, 0, NULL);
+}

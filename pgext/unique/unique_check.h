@@ -1,0 +1,39 @@
+/* unique_check.h: enforces the cluster's unique indexes for a transaction's writes.
+ * docs/internals/unique.md describes the protocol.
+ *
+ * The write buffer drives the checks, so they cover every kind of write. Each statement checks its
+ * writes when it ends, and COMMIT checks what is left. COMMIT also names the indexes that it has
+ * enforced, and the nodes refuse it if another one covers its writes. */
+#ifndef PGEXT_UNIQUE_CHECK_H
+#define PGEXT_UNIQUE_CHECK_H
+
+#include "pgext/unique/unique_probe.h"
+
+/* Call when a statement begins to write a table. Returns the constraints that can cover its keys, as
+ * `struct unique_constraint *`. With `refreshes`, it asks the cluster instead of the cache. */
+extern List *unique_begin(struct connection *connection, const struct table *table, bool refreshes);
+/* Returns write.unique_settled for a write that replaces a row's document under the same key. */
+extern uint16 unique_unchanged(const struct connection *connection, const char *key, int key_size,
+                               const char *old, int old_size, const char *document, int size);
+/* Records that the newest write has a value which a probe has just found free. */
+extern void unique_settle_newest(struct unique_constraint *constraint);
+/* Returns true if the index has been dropped. It asks the cluster. */
+extern bool unique_is_dropped(struct unique_constraint *constraint);
+
+/* Both raise unique_violation (23505) for a duplicate. The second is a callback for
+ * connection_each. */
+extern void unique_check_statement(struct connection *connection);
+extern void unique_check_commit(struct connection *connection, void *arg);
+/* Returns the `value` for the commit's lock checks that names those indexes (cairn.h). */
+extern uint64 *unique_declaration(const struct connection *connection, MemoryContext context,
+                                  size_t *size);
+
+/* Fetches the definitions, and checks the writes against new ones. Returns false if it finds
+ * none. Sets *conflict instead of raising 23505 for a row that ON CONFLICT might have skipped. */
+extern bool unique_follow_definitions(struct connection *connection, char **conflict);
+/* Returns true if the transaction has locks in the cluster, and all are on unique values. If one of
+ * those is lost, unique_check_again can replace them, because no result has depended on them. */
+extern bool unique_has_all_locks(struct connection *connection);
+extern void unique_check_again(struct connection *connection);
+
+#endif

@@ -1,0 +1,54 @@
+/* unique_probe.h: finds the row that has a value under a unique index, as the transaction sees it.
+ *
+ * That *holder* is one of the transaction's own rows, or a stored row that it has not written.
+ *
+ * I1: The value is locked first, and looked up afterwards. If it has no holder, the lock stays, so no
+ *     other transaction can commit the value.
+ * I2: If it has a holder, the lock is released. So nobody waits for a row while holding its value,
+ *     and statements that change nothing cannot deadlock. */
+#ifndef PGEXT_UNIQUE_PROBE_H
+#define PGEXT_UNIQUE_PROBE_H
+
+#include "pgext/unique/unique_lock.h"
+#include "pgext/write/write_buffer.h"
+
+#include "utils/hsearch.h"
+
+/* A unique index in one transaction. It lives as long as the write buffer. */
+struct unique_constraint {
+    struct unique_index *index;
+    struct unique_locks locks;
+    bool is_dropped;
+    uint16 bit;            /* in write.unique_settled; 0 if the transaction has too many indexes */
+    HTAB *claims;          /* by hash: the written keys that have had a value */
+    uint32 claimed_serial; /* `claims` has the writes up to this one */
+    uint32 checked_serial; /* all writes up to this one have been checked */
+};
+
+/* One value. The caller sets the first two members, and zeroes the rest. */
+struct unique_probe {
+    const struct unique_value *value;
+    const struct write_key *except; /* the row that is to have the value; may be NULL */
+    bool is_looked_up, is_locked;
+    List *stored; /* text *: the keys that the lookup has found */
+};
+
+/* Returns the value of a buffered write, or NULL. */
+extern struct unique_value *unique_write_value(const struct unique_constraint *constraint,
+                                               const struct write *write);
+/* Returns true for a put under the index whose value is not known to be unique. */
+extern bool unique_write_is_open(const struct unique_constraint *constraint,
+                                 const struct write *write);
+/* Makes the values of the newest writes known to unique_probe_holder. */
+extern void unique_claim_writes(struct unique_constraint *constraint);
+
+/* Locks and looks up many values together, in the current memory context. Call unique_lock_expect
+ * first. Without `waits`, it stops at the first busy lock. Returns how many it has looked up. */
+extern int unique_probe_all(struct unique_constraint *constraint, struct unique_probe *probes,
+                            int count, bool waits);
+/* Returns the holder's key, or NULL if there is none. It locks and looks up the value if needed. */
+extern text *unique_probe_holder(struct unique_constraint *constraint, struct unique_probe *probe);
+/* Releases the probe's lock, if it has one, and forgets its lookup. */
+extern void unique_probe_reset(struct unique_constraint *constraint, struct unique_probe *probe);
+
+#endif

@@ -1,0 +1,443 @@
+/* unique_value.c: see unique_value.h.
+ *
+ * A value has one part for each field: a kind (1 byte), a scale (1) and a number (8). The kinds are
+ * those of struct cairn_datum, and KIND_OTHER. For that one and for text, the number is the size of
+ * the bytes that follow. Servers hash this form to name their locks, so it must never change. */
+#include "pgext/unique/unique_value.h"
+#include "pgext/row/column_default.h"
+#include "pgext/row/document.h"
+#include "pgext/row/row.h"
+#include "pgext/row/segment.h"
+#include "pgext/row/text.h"
+
+#include "catalog/pg_type.h"
+#include "common/hashfn.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/date.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/numeric.h"
+#include "utils/timestamp.h"
+
+enum { KIND_OTHER = 'x', PART_HEAD_BYTES = 10, SCALE_MAX = 18 };
+enum { VALUE_BYTES_MAX = 8191 }; /* as in PostgreSQL's own indexes */
+enum { EPOCH_DAYS = POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE };
+
+/* --- The index as a table */
+
+static Oid type_of_letter(char letter)
+{
+    static const char letters[] = "silbgdzhA";
+    static const Oid types[] = { INT2OID, INT4OID,        INT8OID,  BOOLOID, UUIDOID,
+                                 DATEOID, TIMESTAMPTZOID, BYTEAOID, BYTEAOID };
+    const char *found = strchr(letters, letter);
+
+    return found != NULL ? types[found - letters] : TEXTOID;
+}
+
+static Oid type_of_member(const struct cairn_field *field)
+{
+    static const Oid types[] = {
+        [CAIRN_FIELD_BOOLEAN] = BOOLOID,
+        [CAIRN_FIELD_INTEGER] = INT8OID,
+        [CAIRN_FIELD_DECIMAL] = NUMERICOID,
+        [CAIRN_FIELD_TEXT] = TEXTOID,
+        [CAIRN_FIELD_UUID] = UUIDOID,
+        [CAIRN_FIELD_DATE] = DATEOID,
+        [CAIRN_FIELD_LOCAL_TIME] = TIMESTAMPOID,
+        [CAIRN_FIELD_TIME] = TIMESTAMPTZOID,
+    };
+
+    CHECK(field->type < lengthof(types)); /* the nodes accept no other unique index */
+    return types[field->type];
+}
+
+static bool has_prefix_of(const struct table *writer, const struct table *table)
+{
+    return writer != NULL && writer->prefix_size == table->prefix_size &&
+           memcmp(writer->prefix, table->prefix, table->prefix_size) == 0;
+}
+
+static void add_key_columns(struct table *table, const char *shape)
+{
+    table->format = shape[0] == 'U' || shape[0] == 'A' ? FORMAT_RAW : FORMAT_JSON;
+    table->key_count = table->column_count = (int)strlen(shape);
+    table->key_attnums = palloc(sizeof *table->key_attnums * (table->key_count + 1));
+    table->columns = palloc0(sizeof *table->columns * (table->key_count + CAIRN_INDEX_FIELDS_MAX));
+    for (int i = 0; i < table->key_count; i++) {
+        table->key_attnums[i] = (AttrNumber)(i + 1);
+        table->columns[i] = (struct column){ .role = ROLE_KEY,
+                                             .name = psprintf("key part %d", i + 1),
+                                             .key_number = i,
+                                             .type = type_of_letter(shape[i]),
+                                             .declared = type_of_letter(shape[i]),
+                                             .typmod = -1 };
+    }
+}
+
+static AttrNumber find_member(const struct table *table, const char *path)
+{
+    for (int i = 0; table != NULL && i < table->column_count; i++) {
+        if (table->columns[i].role == ROLE_FIELD && strcmp(table->columns[i].field, path) == 0) {
+            return (AttrNumber)(i + 1);
+        }
+    }
+    return 0;
+}
+
+/* Converts the value of the writer's absent member by its text, because the types may differ. */
+static void copy_default(struct column *column, const struct table *writer, struct column *from)
+{
+    bool isnull, is_varlena;
+    Datum value = column_default_absent(writer, from, &isnull);
+    Oid output, input, parameter;
+
+    if (isnull || !(from->type == column->type || from->type == VARCHAROID ||
+                    (segment_type_is_integer(from->type) && column->type == INT8OID))) {
+        return;
+    }
+    getTypeOutputInfo(from->declared, &output, &is_varlena);
+    getTypeInputInfo(column->declared, &input, &parameter);
+    column->has_default = true;
+    column->absent = makeNullConst(column->declared, column->typmod, InvalidOid);
+    column->absent->constisnull = false;
+    column->absent->constvalue = OidInputFunctionCall(input, OidOutputFunctionCall(output, value),
+                                                      parameter, column->typmod);
+}
+
+/* Returns the position of the member's column. Two fields with one path share it. */
+static int add_member_column(struct table *table, const struct cairn_field *field,
+                             const struct table *writer)
+{
+    AttrNumber attnum = find_member(writer, field->path);
+    struct column *column = &table->columns[table->column_count];
+    bool has_scale = field->type == CAIRN_FIELD_DECIMAL && field->size > 0 &&
+                     field->size <= NUMERIC_MAX_PRECISION;
+
+    if (find_member(table, field->path) != 0) {
+        return find_member(table, field->path) - 1;
+    }
+    *column = (struct column){
+        .role = ROLE_FIELD,
+        .name = field->path,
+        .field = field->path,
+        .field_size = (int)strlen(field->path),
+        .is_path = strchr(field->path, '.') != NULL,
+        .type = type_of_member(field),
+        .declared = type_of_member(field),
+        .typmod = has_scale ? (int32)(field->size << 16 | field->scale) + VARHDRSZ : -1,
+    };
+    if (field->required && attnum != 0 && table_column(writer, attnum)->has_default) {
+        copy_default(column, writer, table_column(writer, attnum));
+    }
+    return table->column_count++;
+}
+
+static void add_field(struct unique_index *index, int at, const struct table *writer)
+{
+    struct cairn_field *field = &index->definition.fields[at];
+    struct table *table = &index->table;
+
+    field->path = pstrdup(field->path);
+    if (field->source == CAIRN_FROM_MEMBER) {
+        index->columns[at] = add_member_column(table, field, writer);
+        index->attnums[at] = find_member(writer, field->path);
+    } else {
+        CHECK((int)field->segment < table->key_count);
+        index->columns[at] = (int)field->segment;
+        if (has_prefix_of(writer, table) && writer->key_count == table->key_count) {
+            index->attnums[at] = writer->key_attnums[field->segment];
+        }
+    }
+    if (index->attnums[at] != 0) {
+        table->columns[index->columns[at]].name =
+            pstrdup(table_column(writer, index->attnums[at])->name);
+    }
+}
+
+struct unique_index *unique_index_new(const struct cairn_index *definition,
+                                      const struct table *writer)
+{
+    struct unique_index *index = palloc0(sizeof *index);
+    struct table *table = &index->table;
+    char *prefix = palloc0(definition->prefix_size + 1);
+    ListCell *cell;
+
+    index->definition = *definition;
+    index->definition.name = pstrdup(definition->name);
+    index->definition.owner = "";
+    index->definition.shape = pstrdup(definition->shape != NULL ? definition->shape : "");
+    index->definition.prefix = memcpy(prefix, definition->prefix, definition->prefix_size);
+    index->scratch = AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw unique value",
+                                           ALLOCSET_DEFAULT_SIZES);
+    *table = (struct table){ .relid = writer != NULL ? writer->relid : InvalidOid,
+                             .name = pstrdup(writer != NULL ? writer->name : "?"),
+                             .prefix = prefix,
+                             .prefix_size = (int)definition->prefix_size,
+                             .on_invalid = INVALID_IS_NULL };
+    add_key_columns(table, index->definition.shape);
+    for (int i = 0; i < (int)definition->field_count; i++) {
+        add_field(index, i, writer);
+    }
+    foreach (cell, has_prefix_of(writer, table) ? writer->excluded : NIL) {
+        table->excluded = lappend(table->excluded, pstrdup(lfirst(cell)));
+    }
+    return index;
+}
+
+/* --- Decoding */
+
+struct decoded {
+    Datum values[KEY_SHAPE_SIZE + CAIRN_INDEX_FIELDS_MAX];
+    bool isnull[KEY_SHAPE_SIZE + CAIRN_INDEX_FIELDS_MAX];
+};
+
+/* Returns false if the index does not constrain the row. */
+static bool decode(struct unique_index *index, const char *key, int key_size, const char *document,
+                   int size, struct decoded *out)
+{
+    const struct table *table = &index->table;
+    const struct column *current;
+    Bitmapset *refused = NULL;
+    const char *problem;
+
+    if (key_size < table->prefix_size || memcmp(key, table->prefix, table->prefix_size) != 0 ||
+        key[key_size - 1] == '/' || row_is_excluded(table, key, key_size) ||
+        (table->key_count > 0 && !key_decode(table, key, key_size, out->values, &problem))) {
+        return false;
+    }
+    for (int i = 0; i < table->column_count; i++) {
+        out->isnull[i] = i >= table->key_count;
+    }
+    if (table->column_count > table->key_count &&
+        document_decode(table, document != NULL ? document : "", size, NULL, out->values,
+                        out->isnull, &current, &refused) != NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < index->definition.field_count; i++) {
+        if (out->isnull[index->columns[i]] && !index->definition.are_nulls_equal) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* --- The canonical form */
+
+static void append_part(StringInfo out, int kind, int scale, int64 number)
+{
+    appendStringInfoChar(out, (char)kind);
+    appendStringInfoChar(out, (char)scale);
+    appendBinaryStringInfo(out, (const char *)&number, sizeof number);
+}
+
+static void append_bytes(StringInfo out, int kind, const char *bytes, int size)
+{
+    append_part(out, kind, 0, size);
+    appendBinaryStringInfo(out, bytes, size);
+}
+
+static void append_numeric(StringInfo out, Datum value)
+{
+    const char *text = numeric_normalize(DatumGetNumeric(value)), *point = strchr(text, '.');
+    int scale = point != NULL ? (int)strlen(point + 1) : 0;
+    const char *digits =
+        point != NULL ? psprintf("%.*s%s", (int)(point - text), text, point + 1) : text;
+    int64 number;
+    char *end;
+
+    errno = 0;
+    number = strtoll(digits, &end, 10);
+    if (errno == 0 && *end == '\0' && scale <= SCALE_MAX) {
+        append_part(out, CAIRN_DATUM_NUMBER, scale, number);
+    } else {
+        append_bytes(out, KIND_OTHER, text, (int)strlen(text));
+    }
+}
+
+static void append_time(StringInfo out, Timestamp time)
+{
+    int64 number;
+
+    if (__builtin_add_overflow(time, EPOCH_DAYS * USECS_PER_DAY, &number)) {
+        append_bytes(out, KIND_OTHER, (const char *)&time, sizeof time);
+    } else {
+        append_part(out, CAIRN_DATUM_NUMBER, 0, number);
+    }
+}
+
+static void append_text(StringInfo out, Oid type, Datum value)
+{
+    const char *text;
+    int size;
+
+    if (type == UUIDOID) {
+        text = DatumGetCString(DirectFunctionCall1(uuid_out, value));
+        size = (int)strlen(text);
+    } else {
+        text = VARDATA_ANY(DatumGetPointer(value));
+        size = (int)VARSIZE_ANY_EXHDR(DatumGetPointer(value));
+        text = type == TEXTOID ? text_to_cluster(text, size, &size) : text;
+    }
+    append_bytes(out, CAIRN_DATUM_TEXT, text, size);
+}
+
+static void append_datum(StringInfo out, Oid type, Datum value)
+{
+    switch (type) {
+    case BOOLOID:
+        append_part(out, CAIRN_DATUM_BOOLEAN, 0, DatumGetBool(value));
+        break;
+    case INT2OID:
+        append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt16(value));
+        break;
+    case INT4OID:
+        append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt32(value));
+        break;
+    case INT8OID:
+        append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt64(value));
+        break;
+    case DATEOID:
+        append_part(out, CAIRN_DATUM_NUMBER, 0, (int64)DatumGetDateADT(value) + EPOCH_DAYS);
+        break;
+    case NUMERICOID:
+        append_numeric(out, value);
+        break;
+    case TIMESTAMPOID:
+    case TIMESTAMPTZOID:
+        append_time(out, DatumGetTimestamp(value));
+        break;
+    default:
+        append_text(out, type, value);
+    }
+}
+
+struct unique_value *unique_value_of(struct unique_index *index, const char *key, int key_size,
+                                     const char *document, int size)
+{
+    MemoryContext old = MemoryContextSwitchTo(index->scratch);
+    struct unique_value *value = NULL;
+    struct decoded row;
+
+    if (decode(index, key, key_size, document, size, &row)) {
+        StringInfoData bytes;
+
+        initStringInfo(&bytes);
+        for (size_t i = 0; i < index->definition.field_count; i++) {
+            int at = index->columns[i];
+
+            if (row.isnull[at]) {
+                append_part(&bytes, CAIRN_DATUM_NULL, 0, 0);
+            } else {
+                append_datum(&bytes, index->table.columns[at].type, row.values[at]);
+            }
+        }
+        value = MemoryContextAlloc(old, offsetof(struct unique_value, bytes) + bytes.len);
+        value->size = bytes.len;
+        memcpy(value->bytes, bytes.data, bytes.len);
+        value->hash = hash_bytes_extended((const unsigned char *)bytes.data, bytes.len, 0);
+    }
+    MemoryContextSwitchTo(old);
+    MemoryContextReset(index->scratch);
+    return value;
+}
+
+bool unique_value_equals(const struct unique_value *a, const struct unique_value *b)
+{
+    return a == NULL || b == NULL ? a == b
+                                  : a->size == b->size && memcmp(a->bytes, b->bytes, a->size) == 0;
+}
+
+bool unique_value_field(const struct unique_value *value, int field, struct cairn_datum *out)
+{
+    const char *at = value->bytes;
+
+    for (;;) {
+        bool has_bytes = at[0] == CAIRN_DATUM_TEXT || at[0] == KIND_OTHER;
+        int64 number;
+
+        CHECK(at + PART_HEAD_BYTES <= value->bytes + value->size);
+        memcpy(&number, at + 2, sizeof number);
+        if (field-- == 0) {
+            *out = has_bytes ? (struct cairn_datum){ .kind = CAIRN_DATUM_TEXT,
+                                                     .text = at + PART_HEAD_BYTES,
+                                                     .text_size = number }
+                             : (struct cairn_datum){ .kind = (enum cairn_datum_kind)at[0],
+                                                     .scale = (uint8)at[1],
+                                                     .number = number };
+            return at[0] != KIND_OTHER;
+        }
+        at += PART_HEAD_BYTES + (has_bytes ? number : 0);
+    }
+}
+
+/* --- Messages */
+
+/* The rule of BuildIndexValueDescription. */
+static bool may_read(const struct unique_index *index)
+{
+    Oid relid = index->table.relid;
+
+    if (!OidIsValid(relid)) {
+        return false;
+    }
+    if (pg_class_aclcheck(relid, GetUserId(), ACL_SELECT) == ACLCHECK_OK) {
+        return true;
+    }
+    for (size_t i = 0; i < index->definition.field_count; i++) {
+        if (index->attnums[i] == 0 || pg_attribute_aclcheck(relid, index->attnums[i], GetUserId(),
+                                                            ACL_SELECT) != ACLCHECK_OK) {
+            return false;
+        }
+    }
+    return true;
+}
+
+char *unique_value_detail(struct unique_index *index, const char *key, int key_size,
+                          const char *document, int size)
+{
+    StringInfoData names, values;
+    struct decoded row;
+
+    if (!may_read(index) || !decode(index, key, key_size, document, size, &row)) {
+        return NULL;
+    }
+    initStringInfo(&names);
+    initStringInfo(&values);
+    for (size_t i = 0; i < index->definition.field_count; i++) {
+        int at = index->columns[i];
+        bool is_varlena;
+        Oid output;
+
+        getTypeOutputInfo(index->table.columns[at].type, &output, &is_varlena);
+        appendStringInfo(&names, "%s%s", i > 0 ? ", " : "",
+                         quote_identifier(index->table.columns[at].name));
+        appendStringInfo(&values, "%s%s", i > 0 ? ", " : "",
+                         row.isnull[at] ? "null" : OidOutputFunctionCall(output, row.values[at]));
+    }
+    return psprintf("(%s)=(%s)", names.data, values.data);
+}
+
+int unique_error_fields(const struct unique_index *index, Oid relid)
+{
+    const char *table = get_rel_name(relid);
+
+    if (table != NULL) {
+        err_generic_string(PG_DIAG_SCHEMA_NAME, get_namespace_name(get_rel_namespace(relid)));
+        err_generic_string(PG_DIAG_TABLE_NAME, table);
+    }
+    return err_generic_string(PG_DIAG_CONSTRAINT_NAME, index->definition.name);
+}
+
+void unique_value_check_size(const struct unique_index *index, const struct unique_value *value)
+{
+    if (value->size > VALUE_BYTES_MAX) {
+        ereport(ERROR, (errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+                        errmsg("index row size %d exceeds maximum %d for index \"%s\"", value->size,
+                               VALUE_BYTES_MAX, index->definition.name),
+                        errhint("Index a column that holds a hash of the value.")));
+    }
+}

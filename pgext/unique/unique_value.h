@@ -1,0 +1,53 @@
+/* unique_value.h: the value that a stored or buffered row has under a unique index.
+ *
+ * The value is computed from the row's key and document, by the index's own definition. So it does
+ * not depend on the table through which the row is written. Equal values have equal bytes, on all
+ * servers. */
+#ifndef PGEXT_UNIQUE_VALUE_H
+#define PGEXT_UNIQUE_VALUE_H
+
+#include "pgext/cairn_fdw.h"
+#include "pgext/option.h"
+
+/* A unique index, prepared for decoding rows. */
+struct unique_index {
+    struct cairn_index definition; /* a copy */
+    /* Has a column for each key segment and each indexed member, and the writer's name and relid. */
+    struct table table;
+    int columns[CAIRN_INDEX_FIELDS_MAX]; /* for each field: its position in table.columns */
+    /* For each field: the writer's column for it, or 0. */
+    AttrNumber attnums[CAIRN_INDEX_FIELDS_MAX];
+    MemoryContext scratch;
+};
+
+struct unique_value {
+    uint64 hash;
+    int size;
+    char bytes[FLEXIBLE_ARRAY_MEMBER];
+};
+
+/* Allocates in the current memory context. `writer` supplies the names for messages, the values of
+ * absent members and the option `exclude`. It may be NULL. */
+extern struct unique_index *unique_index_new(const struct cairn_index *definition,
+                                             const struct table *writer);
+
+/* Returns the row's value, in the current memory context. Returns NULL if the index does not
+ * constrain the row: its key has another form, or a field is NULL or does not fit its type. */
+extern struct unique_value *unique_value_of(struct unique_index *index, const char *key,
+                                            int key_size, const char *document, int size);
+/* Either may be NULL. */
+extern bool unique_value_equals(const struct unique_value *a, const struct unique_value *b);
+/* Sets *out to a field of the value, as the nodes compare it. Returns false if they cannot convert
+ * such a field. They then send the row whatever a query's condition says. */
+extern bool unique_value_field(const struct unique_value *value, int field,
+                               struct cairn_datum *out);
+/* Formats a row's value like "(email)=(a@b)". Returns NULL if the user may not read those columns. */
+extern char *unique_value_detail(struct unique_index *index, const char *key, int key_size,
+                                 const char *document, int size);
+/* For ereport: names the index as the constraint, and the table, as PostgreSQL's own errors do. */
+extern int unique_error_fields(const struct unique_index *index, Oid relid);
+/* Raises program_limit_exceeded (54000) for a value that is too large to be looked up. */
+extern void unique_value_check_size(const struct unique_index *index,
+                                    const struct unique_value *value);
+
+#endif

@@ -1,0 +1,220 @@
+#!/usr/bin/perl
+# Shows that a unique index on a Cairn table behaves like one on a local table. The same statements
+# run in the schemas "here" (local) and "there" (Cairn), and must give the same rows and errors.
+# STATEMENTS sets the number of random ones.
+use strict;
+use warnings;
+use lib 't/lib';
+use Cairn::Cluster qw(wait_until);
+use Cairn::Postgres;
+use Cairn::Seed;
+use Test::More;
+
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+my $pg = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
+$pg->value('CREATE SCHEMA here; CREATE SCHEMA there');
+
+sub connect_to {
+    my $session = $pg->session;
+    $session->ask("SET search_path = $_[0], public; SET timezone = 'UTC'; LOAD 'cairn_fdw'");
+    return $session;
+}
+my %sessions = map { $_ => [ connect_to($_), connect_to($_) ] } qw(here there);
+my $there = $sessions{there}[0];
+
+# Duplicate keys have a message of their own, and only Cairn adds hints and contexts.
+sub plain {
+    my ($text) = @_;
+    $text =~ s/^(LOCATION|HINT|CONTEXT):.*\n//mg;
+    $text =~ s/duplicate key value (in foreign table|violates unique constraint "\w+_pkey").*/duplicate key/s;
+    $text =~ s/(second time).*/$1/s;
+    $text =~ s/^SCHEMA NAME:  t?here\n//mg;
+    return $text;
+}
+
+sub both { my ($sql) = @_; return map { plain($sessions{$_}[0]->ask($sql)) } qw(here there) }
+
+sub same {
+    my ($sql, $pattern) = @_;
+    my ($expected, $got) = both($sql);
+    is($got, $expected, substr $sql, 0, 110);
+    like($got, $pattern, '... as intended') if $pattern;
+}
+
+sub table {
+    my ($name, $columns, @indexes) = @_;
+    $sessions{here}[0]->ask("CREATE TABLE $name (id int PRIMARY KEY, $columns)");
+    $there->ask("CREATE FOREIGN TABLE $name (id int OPTIONS (key '1') NOT NULL, $columns) SERVER cairn OPTIONS (prefix '$name/', format 'json')");
+    same("CREATE UNIQUE INDEX $_", qr/^$/) for @indexes;
+}
+
+my $duplicate = qr/23505: duplicate key value violates unique constraint/;
+table('u', 'email text, n int', 'u_email ON u (email)');
+
+subtest 'INSERT, UPDATE and COPY' => sub {
+    same("INSERT INTO u VALUES (1, 'ann', 0), (2, 'bob', 0), (3, NULL, 0), (4, NULL, 0)", qr/^$/);
+    same("INSERT INTO u VALUES (5, 'ann', 0)", qr/$duplicate "u_email"\nDETAIL:  Key \(email\)=\(ann\) already exists.\nTABLE NAME:  u\nCONSTRAINT NAME:  u_email/);
+    same("INSERT INTO u VALUES (5, 'cy', 0), (6, 'cy', 0)", $duplicate);
+    same("INSERT INTO u VALUES (5, 'Ann', 0), (6, E'a\"\\\\\\né', 0), (7, '', 0)", qr/^$/);
+    same("INSERT INTO u VALUES (8, $_, 0)", $duplicate) for "E'a\"\\\\\\né'", "''";
+    same("UPDATE u SET email = 'ann' WHERE id = 2", $duplicate);
+    same("UPDATE u SET email = 'same' WHERE id IN (3, 4)", $duplicate);
+    same("UPDATE u SET email = email, n = 1", qr/^$/);
+    same("UPDATE u SET id = 10 WHERE id = 1", qr/^$/);
+    same("COPY u FROM STDIN;\n20\tdee\t0\n21\tann\t0\n\\.\nSELECT", $duplicate);
+    same("WITH gone AS (DELETE FROM u WHERE id = 10 RETURNING email) INSERT INTO u SELECT 1, email, 0 FROM gone", qr/^$/);
+    same('TABLE u ORDER BY id');
+};
+
+subtest "the transaction's own writes" => sub {
+    same("BEGIN; INSERT INTO u VALUES (30, 'eve', 0); INSERT INTO u VALUES (31, 'eve', 0); ROLLBACK", $duplicate);
+    same("BEGIN; UPDATE u SET n = 2 WHERE id = 1; INSERT INTO u VALUES (31, 'ann', 0); ROLLBACK", $duplicate);
+    same("BEGIN; DELETE FROM u WHERE id = 1; INSERT INTO u VALUES (31, 'ann', 0); COMMIT", qr/^$/);
+    same("BEGIN; UPDATE u SET email = 'x' WHERE id = 31; UPDATE u SET email = 'ann' WHERE id = 2; UPDATE u SET email = 'bob' WHERE id = 31; COMMIT", qr/^$/);
+    same("BEGIN; SAVEPOINT s; INSERT INTO u VALUES (32, 'fay', 0); ROLLBACK TO s; INSERT INTO u VALUES (33, 'fay', 0); COMMIT", qr/^$/);
+    same("BEGIN; INSERT INTO u VALUES (34, 'gus', 0); SAVEPOINT s; DELETE FROM u WHERE id = 34; INSERT INTO u VALUES (35, 'gus', 0); ROLLBACK TO s; INSERT INTO u VALUES (36, 'gus', 0); ROLLBACK", $duplicate);
+    same("DO 'BEGIN INSERT INTO u VALUES (37, ''ann'', 0); EXCEPTION WHEN unique_violation THEN INSERT INTO u VALUES (37, ''ann2'', 0); END'", qr/^$/);
+    same('TABLE u ORDER BY id');
+};
+
+subtest 'ON CONFLICT' => sub {
+    my $add = 'DO UPDATE SET n = u.n + excluded.n';
+    same("INSERT INTO u VALUES (40, 'ann', 5), (41, 'hal', 5), (42, 'hal', 6), (43, NULL, 0) ON CONFLICT (email) DO NOTHING RETURNING *", qr/^41\|hal\|5\n43/);
+    same("INSERT INTO u VALUES (44, 'ann', 5), (45, 'ida', 5) ON CONFLICT (email) $add RETURNING *", qr/^2\|ann/);
+    same("INSERT INTO u VALUES (2, 'ann', 5), (46, 'jo', 5) ON CONFLICT (email) $add", qr/^$/);
+    same("INSERT INTO u VALUES (47, 'ann', 5) ON CONFLICT (email) $add WHERE false RETURNING *", qr/^$/);
+    same("INSERT INTO u VALUES (47, 'kim', 1), (48, 'kim', 1) ON CONFLICT (email) $add", qr/21000/);
+    same("INSERT INTO u VALUES (2, 'new', 1) ON CONFLICT (email) DO NOTHING", qr/23505/);
+    same("INSERT INTO u VALUES (49, 'ann', 1) ON CONFLICT (id) DO NOTHING", $duplicate);
+    same("INSERT INTO u VALUES (49, 'ann', 1) ON CONFLICT (email) DO UPDATE SET email = 'bob'", $duplicate);
+    same("INSERT INTO u VALUES (49, 'jo', 1), (50, 'jo', 2) ON CONFLICT (email) DO UPDATE SET email = 'jo2'", qr/^$/);
+    same("INSERT INTO u VALUES (2, 'new', 1), (51, 'ann', 1), (52, 'lee', 1), (53, 'lee', 1) ON CONFLICT DO NOTHING", qr/^$/);
+    same("INSERT INTO u VALUES (54, 'ann', 1) ON CONFLICT ($_) DO NOTHING", qr/42P10/) for 'n', 'id, email';
+    same('TABLE u ORDER BY id');
+};
+
+subtest 'types, several columns and NULLS NOT DISTINCT' => sub {
+    table('v', 'a numeric, t timestamptz, d date, g uuid, b boolean, s varchar(3), i int8',
+        (map { "v_$_ ON v ($_)" } qw(a t d g s)), 'v_pair ON v (b, i) NULLS NOT DISTINCT');
+    my $id = 0;
+    for ([ a => '1.0', '1.00' ], [ a => '1e30', '1000000000000000000000000000000.0' ], [ a => "'NaN'", "'NaN'" ],
+        [ t => "'2026-01-01 01:00+01'", "'2026-01-01 00:00Z'" ], [ t => "'infinity'", "'infinity'" ],
+        [ d => "'0044-03-15 BC'", "'0044-03-15 BC'" ], [ d => "'2024-02-29'", "'2024-02-29'" ], [ s => "'äöü'", "'äöü'" ],
+        [ g => "'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'", "'A0EEBC999C0B4EF8BB6D6BB9BD380A11'" ]) {
+        my ($column, @values) = @$_;
+        same("INSERT INTO v (id, i, $column) VALUES (@{[++$id]}, $id, $values[$_])", $_ ? $duplicate : qr/^$/) for 0, 1;
+    }
+    same('INSERT INTO v (id, b, i) VALUES (100, true, 1), (101, false, 1), (102, NULL, NULL), (103, true, NULL)', qr/^$/);
+    same("INSERT INTO v (id, b, i) VALUES (104, $_)", $duplicate) for 'true, 1', 'NULL, NULL', 'true, NULL', 'NULL, 1';
+    same('INSERT INTO v (id, b, i) VALUES (104, true, 1), (105, true, 7) ON CONFLICT (i, b) DO NOTHING RETURNING id', qr/^105$/);
+    like($there->ask("INSERT INTO u VALUES (60, repeat('x', 9000), 0)"), qr/54000/, 'a value that is too large');
+};
+
+subtest 'many rows' => sub {
+    table('w', 'email text', 'w_email ON w (email)');
+    same("INSERT INTO w SELECT g, 'e' || g FROM generate_series(1, 2500) g", qr/^$/);
+    same("INSERT INTO w SELECT 3000 + g, 'e' || (4999 - g) FROM generate_series(1, 2499) g", qr/\(e2500\)/);
+    same("INSERT INTO w SELECT 3000 + g, 'f' || least(g, 1500) FROM generate_series(1, 1501) g", qr/\(f1500\)/);
+    same("INSERT INTO w SELECT 3000 + g, 'e' || (2000 + g % 1200) FROM generate_series(1, 1500) g ON CONFLICT (email) DO NOTHING", qr/^$/);
+    same("SELECT count(*), sum(id), count(DISTINCT email) FROM w", qr/^3199\|/);
+    is($there->ask("UPDATE w SET email = 'e' || (2501 - id) WHERE id <= 2500"), '', 'values may be swapped within one statement');
+};
+
+subtest 'two sessions' => sub {
+    my @cases = (
+        [ "INSERT INTO u VALUES (70, 'x1', 1)", "INSERT INTO u VALUES (71, 'x1', 1)" ],
+        [ "INSERT INTO u VALUES (70, 'x1', 1)", "INSERT INTO u VALUES (71, 'x1', 1), (72, 'x2', 1) ON CONFLICT (email) DO NOTHING" ],
+        [ "INSERT INTO u VALUES (70, 'x1', 1)", "INSERT INTO u VALUES (70, 'x1', 1) ON CONFLICT (email) DO UPDATE SET n = u.n + 1" ],
+        [ "INSERT INTO u VALUES (70, 'x1', 1)", "BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO u VALUES (71, 'x1', 1) ON CONFLICT (email) DO NOTHING; COMMIT" ],
+        [ "INSERT INTO u VALUES (70, 'x1', 1)", "BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO u VALUES (71, 'x1', 1); COMMIT" ],
+        [ 'DELETE FROM u WHERE id = 79', "INSERT INTO u VALUES (71, 'x0', 1)" ],
+        [ 'UPDATE u SET id = 78 WHERE id = 79', "INSERT INTO u VALUES (71, 'x0', 1)" ],
+        [ "UPDATE u SET email = 'x9' WHERE id = 79", "INSERT INTO u VALUES (71, 'x0', 1) ON CONFLICT (email) DO UPDATE SET n = 9" ],
+    );
+    my %pids = map { $_ => $sessions{$_}[1]->ask('SELECT pg_backend_pid()') + 0 } keys %sessions;
+    for my $case (@cases) {
+        for my $end (qw(COMMIT ROLLBACK)) {
+            my ($expected, $got) = map {
+                my ($first, $second, $pid) = (@{ $sessions{$_} }, $pids{$_});
+                $first->ask("DELETE FROM u WHERE id >= 70; INSERT INTO u VALUES (79, 'x0', 0); BEGIN; $case->[0]");
+                $second->send($case->[1]);
+                wait_until('the second session to wait', sub { $first->ask("SELECT pg_blocking_pids($pid) <> '{}'") eq "t\n" });
+                plain($first->ask($end) . $second->receive) =~ s/^DETAIL:  (?!Key).*\n//mgr . $first->ask('SELECT * FROM u WHERE id >= 70 ORDER BY id');
+            } qw(here there);
+            is($got, $expected, "$case->[0]; $end | $case->[1]");
+        }
+    }
+    my ($first, $second) = @{ $sessions{there} };
+    $second->ask("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT FROM u WHERE email = 'x5'");
+    $first->ask("INSERT INTO u VALUES (75, 'x5', 0)");
+    like($second->ask("INSERT INTO u VALUES (76, 'x5', 0); ROLLBACK"), qr/40001/, 'SERIALIZABLE has read that the value is free');
+};
+
+subtest 'random statements' => sub {
+    table('r', 'a int, b text, n int', 'r_a ON r (a)', 'r_b ON r (b, n)');
+    my $pick = sub { $_[ rand @_ ] };
+    my $row = sub { sprintf '(%d, %s, %s, %d)', rand 12, $pick->('NULL', 0 .. 11), $pick->('NULL', map {"'$_'"} 'a' .. 'e'), rand 2 };
+    my $rows = sub { join ', ', map { $row->() } 0 .. rand 3 };
+    my @kinds = (
+        sub { 'INSERT INTO r VALUES ' . $rows->() },
+        sub { 'INSERT INTO r VALUES ' . $rows->() . ' ON CONFLICT ' . $pick->('', '(a)', '(b, n)', '(id)') . ' DO NOTHING' },
+        sub { 'INSERT INTO r VALUES ' . $row->() . ' ON CONFLICT ' . $pick->('(a)', '(b, n)', '(id)') . ' DO UPDATE SET ' . $pick->(map {"$_ = excluded.$_"} qw(id a b n)) },
+        sub { sprintf 'UPDATE r SET %s = %d WHERE id = %d', $pick->(qw(id a n)), rand 12, rand 12 },
+        sub { sprintf 'DELETE FROM r WHERE a = %d OR id = %d', rand 12, rand 12 },
+    );
+    my ($differences, $refused) = (0, 0);
+    for (1 .. ($ENV{STATEMENTS} // 300) / 4) {
+        my @statements = map { $pick->(@kinds)->() } 1 .. 4;
+        @statements = ('BEGIN', (map { "SAVEPOINT s; $_; " . $pick->('ROLLBACK TO s', ('RELEASE s') x 3) . '; \\if :ERROR \\\\ ROLLBACK TO s; \\endif' . "\nSELECT 1" } @statements), 'COMMIT') if rand 2 < 1;
+        my $sql = join ";\n", @statements, 'TABLE r ORDER BY id';
+        # A row that violates two constraints may be refused for either.
+        my ($expected, $got) = map { $sessions{$_}[0]->ask($sql) =~ s/^(ERROR:  \w+).*/$1/mgr =~ s/^(?!ERROR)[A-Z ]+:  .*\n//mgr } qw(here there);
+        $refused += () = $expected =~ /23505/g;
+        next if $got eq $expected;
+        is($got, $expected, $sql);
+        last if ++$differences;
+    }
+    is($differences, 0, 'give the same results');
+    cmp_ok($refused, '>', 10, 'and many are refused');
+};
+
+subtest 'CREATE UNIQUE INDEX and DROP INDEX' => sub {
+    table('c', 'email text');
+    same("INSERT INTO c VALUES (1, 'a'), (2, 'b'), (3, 'a'), (4, NULL), (5, NULL)");
+    same('CREATE UNIQUE INDEX c_email ON c (email)', qr/23505: could not create unique index "c_email"\nDETAIL:  Key \(email\)=\(a\) is duplicated/);
+    like($there->ask('CREATE UNIQUE INDEX c_email ON c (email)'), qr{keys "?'?c/1\W+ and \W?c/3}, 'the hint names the keys');
+    same("INSERT INTO c VALUES (6, 'b'); DELETE FROM c WHERE id IN (3, 6); CREATE UNIQUE INDEX c_email ON c (email)", qr/^$/);
+    same("INSERT INTO c VALUES (6, 'b')", $duplicate);
+    same("DROP INDEX c_email; INSERT INTO c VALUES (6, 'b')", qr/^$/);
+    like($there->ask("BEGIN; DELETE FROM c WHERE id = 6; CREATE UNIQUE INDEX ON c (email); ROLLBACK"), qr/commit it first/, 'an uncommitted DELETE does not count');
+};
+
+subtest 'other tables and interfaces' => sub {
+    like($there->ask(q{INSERT INTO kv VALUES ('u/90', '{"email": "ann"}')}), $duplicate, 'a raw table is bound too');
+    is($there->ask(q{INSERT INTO kv VALUES ('u/90', '{}'), ('u/90/note', '{"email": "ann"}'), ('u/90~', '{"email": "ann"}')}), '', 'keys that are no rows are free');
+    like($there->ask(q{UPDATE kv SET value = '{"email": "ann"}' WHERE key = 'u/90'}), $duplicate, 'an UPDATE by key');
+    is($there->ask(q{UPDATE kv SET value = '{"email": "ann"}' WHERE key = 'u/91'; DELETE FROM kv WHERE key = 'u/90~'}), '', 'unless it finds no row');
+    $cluster->cairn(qw(put r/100), '{"a": "500"}');
+    like($there->ask('INSERT INTO r (id, a) VALUES (101, 500)'), $duplicate, 'a value that only PostgreSQL can convert');
+    $cluster->cairn(qw(put u/92), '{"email": "ann"}');
+    is(join(' ', ($cluster->cairn(qw(index check u/)))[ 0, 1 ]), "4 u_email\tu/2\tu/92\n", 'a put makes a duplicate, which `cairn index check` finds');
+    is($there->ask("UPDATE u SET n = 1 WHERE id = 92; UPDATE u SET email = 'ann3' WHERE id = 92"), '', 'SQL can change it and repair it');
+};
+
+subtest 'rights and options' => sub {
+    $there->ask('CREATE ROLE clerk; GRANT USAGE ON SCHEMA there TO clerk; GRANT INSERT ON u TO clerk');
+    my $hidden = $there->ask("SET ROLE clerk; INSERT INTO u VALUES (95, 'ann', 0); RESET ROLE");
+    ok($hidden =~ $duplicate && $hidden !~ /DETAIL/, 'a role that may not read the column gets no detail') or diag $hidden;
+    $there->ask("ALTER SERVER cairn OPTIONS (row_locks 'local')");
+    like($there->ask("INSERT INTO u VALUES (95, 'new', 0)"), qr/0A000.*needs row locks/, "row_locks 'local' is refused");
+    $there->ask('ALTER SERVER cairn OPTIONS (DROP row_locks)');
+
+    my $folder = $cluster->folder;
+    $cluster->cairn(qw(user add root --admin --save), "$folder/root");
+    my (undef, $token) = $cluster->cairn('--token-file', "$folder/root", qw(user add part --write u/ --read u/9));
+    chomp $token;
+    $there->ask("CREATE USER MAPPING FOR PUBLIC SERVER cairn OPTIONS (token '$token')");
+    like($there->ask("INSERT INTO u VALUES (95, 'ann', 0)"), qr/42501.*right to read all keys/s, 'so is a Cairn user who may read only some rows');
+};
+
+done_testing;
