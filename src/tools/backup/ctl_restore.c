@@ -9,8 +9,9 @@
  * main calls ctl_restore through the command table and exits with its result. The command verifies
  * the backup before it writes anything, unless --skip-damaged is given. It then restores the
  * history rules (ctl_settings.h), the fences (the lock numbers that protect keys, backup_fences.h),
- * the keys (through transfer/ctl_load.h), the snapshot schedules and the users. A restore is not
- * atomic: after a failure the restored keys stay, and running it again with --merge finishes it.
+ * the keys (through transfer/ctl_load.h), the indexes, the snapshot schedules and the users. A
+ * restore is not atomic: after a failure the restored keys stay, and running it again with
+ * --merge finishes it.
  *
  * With --into, the keys get another prefix. They are copies then, and get no fences: the locks that
  * gave those numbers protect the original keys. */
@@ -508,6 +509,17 @@ static struct span choose_settings(const struct restore *restore)
     return is_due ? buf_span(&restore->walk.settings) : span_of(NULL, 0);
 }
 
+/* Indexes belong to their keys, so a restore of a part brings them along too. */
+static int restore_own_indexes(const struct restore *restore)
+{
+    bool is_moved = restore->into.size > 0;
+    return is_moved || (!is_whole(restore) && !is_at_home(restore))
+               ? settings_restore_indexes(restore->ctl, buf_span(&restore->walk.settings),
+                                          restore->prefix,
+                                          is_moved ? restore->into : restore->prefix)
+               : 0;
+}
+
 /* Rules come first, so that history begins with the first write. Fences come before the keys, so
  * that a former holder of a lock cannot overwrite a restored key. Users come last, because they may
  * lock out the caller. */
@@ -522,6 +534,7 @@ static int restore_all(struct restore *restore)
     exit_code = exit_code ? exit_code : restore_keys(restore);
     progress_end(&restore->progress);
     exit_code = exit_code ? exit_code : fences_raise(ctl, &restore->fences, FENCES_ALL_KEYS);
+    exit_code = exit_code ? exit_code : restore_own_indexes(restore);
     exit_code = exit_code ? exit_code : settings_restore(ctl, settings, SETTINGS_AFTER_KEYS);
     if (exit_code == 0 && restore->walk.users.size > 0 && (is_asked || is_whole(restore))) {
         exit_code = restore_users(ctl, buf_span(&restore->walk.users), is_asked);

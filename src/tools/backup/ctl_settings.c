@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "client/history/schedules.h"
+#include "tools/backup/saved_indexes.h"
 #include "tools/history/ctl_past.h"
 
 struct settings_kind {
@@ -156,12 +157,16 @@ static int create_schedule(struct cairn *cairn, const json_t *setting)
 /* --- All kinds */
 
 static const struct settings_kind kinds[] = {
+    { SAVED_INDEXES_MEMBER, "index", "label", SETTINGS_AFTER_KEYS, saved_indexes_list,
+      saved_indexes_create },
     { "history_rules", "history rule", "prefix", SETTINGS_BEFORE_KEYS, list_rules, create_rule },
     { "snapshot_schedules", "snapshot schedule", "name", SETTINGS_AFTER_KEYS, list_schedules,
       create_schedule },
 };
 
 enum { KIND_COUNT = sizeof kinds / sizeof *kinds };
+
+static const struct settings_kind *const index_kind = &kinds[0];
 
 static bool is_unsupported(int status)
 {
@@ -213,6 +218,9 @@ static int restore_setting(struct ctl *ctl, const struct settings_kind *kind, co
                  status == CAIRN_DENIED ? "that needs an administrator"
                                         : "a node is too old for it");
         status = 0;
+    } else if (kind == index_kind && (status == CAIRN_LIMIT || status == CAIRN_USAGE)) {
+        ctl_warn("the index %s was not restored: %s", name, cairn_last_error(ctl_open(ctl)));
+        status = 0;
     }
     mem_free(key);
     return status;
@@ -233,12 +241,38 @@ static int restore_kind(struct ctl *ctl, const struct settings_kind *kind, const
     return status;
 }
 
+/* Returns NULL if there are no settings, or if they are malformed. */
+static json_t *parse(struct span saved)
+{
+    return saved.size > 0 ? json_loadb((const char *)saved.data, saved.size, JSON_ALLOW_NUL, NULL)
+                          : NULL;
+}
+
+int settings_restore_indexes(struct ctl *ctl, struct span saved, struct span from, struct span to)
+{
+    json_t *all = parse(saved);
+    json_t *moved = saved_indexes_move(json_object_get(all, index_kind->member), from, to);
+    int status = restore_kind(ctl, index_kind, moved);
+    json_decref(moved);
+    json_decref(all);
+    return status ? ctl_fail_last(ctl, status) : 0;
+}
+
+int settings_mirror_indexes(struct ctl *ctl, struct span saved)
+{
+    json_t *all = parse(saved);
+    const json_t *indexes = json_object_get(all, index_kind->member);
+    int status = indexes ? saved_indexes_mirror(ctl_open(ctl), indexes) : 0;
+    json_decref(all);
+    return status;
+}
+
 int settings_restore(struct ctl *ctl, struct span saved, enum settings_phase phase)
 {
     if (saved.size == 0) {
         return 0;
     }
-    json_t *all = json_loadb((const char *)saved.data, saved.size, JSON_ALLOW_NUL, NULL);
+    json_t *all = parse(saved);
     if (!json_is_object(all)) {
         json_decref(all);
         return ctl_fail(CAIRN_CORRUPT, "the backup's settings are malformed");

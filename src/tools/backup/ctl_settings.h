@@ -1,5 +1,5 @@
-/* The settings of a cluster that a backup holds besides its keys, users and fences: history rules
- * and snapshot schedules.
+/* The settings of a cluster that a backup holds besides its keys, users and fences: indexes, history
+ * rules and snapshot schedules.
  *
  * Every layer that completes a backup has all of them in one LAYER_SETTINGS record. Its body is a
  * JSON object with one member for each kind, such as "history_rules", whose value is an array with
@@ -25,5 +25,9 @@ enum settings_phase {
  * only warns of settings that the nodes or this program are too old for. Returns 0, or prints an
  * error and returns the exit code. */
 int settings_restore(struct ctl *ctl, struct span saved, enum settings_phase phase);
+/* The same for only the indexes whose prefix begins with `from`. They get `to` in its place. */
+int settings_restore_indexes(struct ctl *ctl, struct span saved, struct span from, struct span to);
+/* For a standby: gives the cluster exactly the saved indexes. Returns 0 or a status. */
+int settings_mirror_indexes(struct ctl *ctl, struct span saved);
 
 #endif

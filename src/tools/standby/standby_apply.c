@@ -12,6 +12,7 @@
 #include "tools/standby/standby_apply.h"
 
 #include "base/check.h"
+#include "tools/backup/ctl_settings.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/standby/standby_large.h"
 #include "tools/standby/standby_part.h"
@@ -213,6 +214,10 @@ int standby_apply(struct standby *standby, const struct backup_set *set, size_t 
         progress_begin(&applying.progress, "applying", "keys", is_full ? layer->end.keys : 0);
         status = is_full ? add_differences(&applying) : add_changes(&applying);
         progress_end(&applying.progress);
+    }
+    if (status == 0) { /* before the mark, so that it is repeated after a failure */
+        status = standby_note(
+            standby, settings_mirror_indexes(standby->ctl, buf_span(&applying.walk.settings)));
     }
     if (status == 0) {
         struct standby_mark whole = make_mark(&applying, false); /* S1 */
