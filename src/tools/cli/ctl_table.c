@@ -98,6 +98,7 @@ const struct ctl_option ctl_globals[] = {
 
 static const char group_keys[] = "Keys";
 static const char group_many[] = "Many keys and transactions";
+static const char group_indexes[] = "Indexes";
 static const char group_watches[] = "Watches and locks";
 static const char group_history[] = "History";
 static const char group_files[] = "Files and SQL";
@@ -367,6 +368,78 @@ const struct ctl_command ctl_commands[] = {
             "Adds BY (default: 1) to the key's value, a signed 64-bit decimal integer, and prints "
             "the result. A missing key counts as 0. Put -- before a negative BY.",
         .examples = { "cairn incr visits", "cairn incr stock/apples -- -2" },
+    },
+    {
+        .name = "index create",
+        .group = group_indexes,
+        .summary = "index JSON values by some of their members",
+        .arguments = "PREFIX FIELD...",
+        .arguments_min = 2,
+        .arguments_max = -1,
+        .run = ctl_index_create,
+        .options = {
+            { "name", 0, "NAME", "the index's name (default: its members and _idx, such as email_idx)" },
+            { "unique", 0, NULL,
+              "make SQL refuse two records with equal fields; exit 4 if there are such records already" },
+            { "nulls-not-distinct", 0, NULL, "with --unique: absent and null members count as equal too" },
+            { "if-not-exists", 0, NULL, "succeed if PREFIX already has an index with this name" },
+            { "no-wait", 0, NULL, "return while the nodes are still building the index" },
+        },
+        .details =
+            "The index covers the keys that begin with PREFIX, and has up to four fields. "
+            "`cairn scan --where`, HTTP and SQL use it by themselves. A FIELD is a member, such as "
+            "status or address.city, or MEMBER:TYPE. Either all fields have a type, or none. The "
+            "types are text, smallint, integer, bigint, numeric, boolean, uuid, date, timestamp "
+            "and timestamptz; the default with --unique is text. Needs the rights to read and "
+            "write PREFIX.",
+        .examples = {
+            "cairn index create tickets/ status",
+            "cairn index create users/ email --unique",
+            "cairn index create orders/ customer:bigint placed:timestamptz --name by_customer",
+        },
+    },
+    {
+        .name = "index list",
+        .group = group_indexes,
+        .summary = "list the indexes, and how far they are built",
+        .arguments = "[PREFIX]",
+        .arguments_max = 1,
+        .run = ctl_index_list,
+        .has_literal_prefix = true,
+        .details =
+            "Lists the indexes that cover a key with PREFIX (default: all keys) that you may read "
+            "or write. ENTRIES and SIZE are sums over all replicas, as of their last flush.",
+        .examples = { "cairn index list", "cairn index list users/ -o json" },
+    },
+    {
+        .name = "index check",
+        .group = group_indexes,
+        .summary = "find records that violate a unique index",
+        .arguments = "[PREFIX [NAME]]",
+        .arguments_max = 2,
+        .run = ctl_index_check,
+        .has_literal_prefix = true,
+        .details =
+            "Only SQL enforces a unique index, so a mount, another interface or an undo can store "
+            "a duplicate. This command checks the unique indexes that `cairn index list PREFIX` "
+            "shows, or the one of PREFIX with this NAME. For each duplicated value, it prints the "
+            "index's name and the keys, separated by tabs. It exits 4 if it has found any.",
+        .examples = { "cairn index check", "cairn index check users/ email_idx" },
+    },
+    {
+        .name = "index remove",
+        .group = group_indexes,
+        .summary = "remove an index",
+        .arguments = "PREFIX NAME",
+        .arguments_min = 2,
+        .arguments_max = 2,
+        .run = ctl_index_remove,
+        .has_literal_prefix = true,
+        .options = {
+            { "if-exists", 0, NULL, "succeed if there is no such index" },
+        },
+        .details = "The keys stay. Only the index's owner or an administrator may remove it.",
+        .examples = { "cairn index remove tickets/ status_idx" },
     },
     {
         .name = "watch",
@@ -921,8 +994,8 @@ const struct ctl_command ctl_commands[] = {
             { "into", 0, "NEW",
               "restore the keys with the prefix NEW in place of PREFIX; only NEW must be empty" },
             { "settings", 0, NULL,
-              "also add the missing history rules and snapshot schedules with PREFIX, with "
-              "--into, or into the cluster that was backed up" },
+              "also add the missing indexes, history rules and snapshot schedules with PREFIX, "
+              "with --into, or into the cluster that was backed up" },
             { "users", 0, NULL,
               "also restore users into a cluster that has users: adds the missing ones, even "
               "those that were removed on purpose" },
@@ -947,7 +1020,9 @@ const struct ctl_command ctl_commands[] = {
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
             "that begin with it are restored. Users are restored if the cluster has none and no "
             "PREFIX is given, or with --users. A restore of all keys into another cluster also "
-            "restores the history rules and snapshot schedules. Fencing tokens are restored, but "
+            "restores the history rules and snapshot schedules. The indexes within PREFIX come "
+            "with their keys, except in a --merge into the cluster that was backed up. Fencing "
+            "tokens are restored, but "
             "never lowered. Keys get new versions, so a version obtained before the restore never "
             "matches afterwards.",
         .examples = { "cairn restore --list ./backups", "cairn restore --merge ./backups config/" },

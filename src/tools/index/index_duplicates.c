@@ -1,0 +1,226 @@
+/* See index_duplicates.h.
+ *
+ * The first pass keeps a hash of each record's value, which takes 8 bytes. The second pass runs only
+ * if a hash repeats, and keeps the records with such a hash. Neither needs a read snapshot: a value
+ * that merely passes from one record to another would have to do so during both. */
+#include "tools/index/index_duplicates.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/hash.h"
+#include "query/query_row.h"
+#include "tools/cli/ctl_progress.h"
+#include "tools/history/ctl_past.h"
+
+struct suspect {
+    struct buf value, key;
+};
+
+struct search {
+    struct ctl *ctl;
+    const struct index_definition *index;
+    struct query_program program;
+    struct query_row row;
+    struct buf value;    /* of the current record, as packed query values */
+    struct buf hashes;   /* uint64_t; after the first pass only those that repeat, sorted */
+    struct buf suspects; /* struct suspect */
+    uint64_t undecided;
+    struct buf first_undecided;
+};
+
+/* Converts more than the index does: a value that is too long for its column still has a twin. */
+static void make_program(const struct index_definition *index, struct query_program *program)
+{
+    bool needs_shape = false;
+    index_definition_program(index, program);
+    for (uint32_t i = 0; i < program->field_count; i++) {
+        struct query_field *field = &program->fields[i];
+        needs_shape |= field->source == QUERY_FROM_KEY;
+        field->size = field->type == QUERY_TYPE_INTEGER ? 64 : 0;
+    }
+    if (!needs_shape) {
+        program->shape[0] = '\0';
+    }
+}
+
+/* A shape has false negatives, so this only counts the key's parts. */
+static bool is_row(const struct index_definition *index, struct span key)
+{
+    size_t parts = 1;
+    for (size_t i = index->prefix.size; i < key.size; i++) {
+        parts += key.data[i] == '/';
+    }
+    return key.data[key.size - 1] != '/' &&
+           (strchr("UA", index->shape[0]) != NULL || parts == strlen(index->shape));
+}
+
+/* Sets search->value. Returns QUERY_NO if the index does not constrain the record. */
+static enum query_verdict convert(struct search *search, struct span key, struct span document)
+{
+    enum query_verdict verdict =
+        is_row(search->index, key) ? query_row_judge(&search->row, key, document) : QUERY_NO;
+    buf_clear(&search->value);
+    for (uint32_t i = 0; verdict == QUERY_YES && i < search->program.field_count; i++) {
+        struct query_value value = search->row.values[i];
+        if (value.kind == QUERY_NULL && !search->index->are_nulls_equal) {
+            return QUERY_NO;
+        }
+        for (; value.kind == QUERY_NUMBER && value.scale > 0 && value.number % 10 == 0;
+             value.scale--) {
+            value.number /= 10;
+        }
+        query_value_pack(&value, buf_extend(&search->value, query_value_packed_size(&value)));
+    }
+    return verdict;
+}
+
+static int compare_hashes(const void *a, const void *b)
+{
+    return (get_u64(a) > get_u64(b)) - (get_u64(a) < get_u64(b));
+}
+
+static void visit(struct search *search, const struct cairn_entry *entry, bool is_first_pass)
+{
+    struct span key = span_of(entry->key, entry->key_size);
+    enum query_verdict verdict = convert(search, key, span_of(entry->value, entry->value_size));
+    if (verdict == QUERY_UNDECIDED && is_first_pass && search->undecided++ == 0) {
+        buf_append_span(&search->first_undecided, key);
+    }
+    if (verdict != QUERY_YES) {
+        return;
+    }
+    uint64_t hash = hash_bytes(search->value.data, search->value.size);
+    if (is_first_pass) {
+        buf_append(&search->hashes, &hash, sizeof hash);
+    } else if (bsearch(&hash, search->hashes.data, search->hashes.size / 8, 8, compare_hashes)) {
+        struct suspect suspect = { 0 };
+        buf_append_span(&suspect.value, buf_span(&search->value));
+        buf_append_span(&suspect.key, key);
+        buf_append(&search->suspects, &suspect, sizeof suspect);
+    }
+}
+
+static int run_pass(struct search *search, bool is_first)
+{
+    struct cairn_scan_options options = { .prefix = search->index->prefix.data,
+                                          .prefix_size = search->index->prefix.size };
+    struct cairn_scan *scan;
+    struct cairn_entry entry;
+    struct progress progress;
+    uint64_t seen = 0;
+    int status = cairn_scan_open(ctl_open(search->ctl), &options, &scan);
+    if (status != 0) {
+        return status;
+    }
+    progress_begin(&progress, is_first ? "checking" : "listing duplicates", "keys", 0);
+    while ((status = cairn_scan_next(scan, &entry)) == 1) {
+        visit(search, &entry, is_first);
+        progress_update(&progress, ++seen);
+    }
+    progress_end(&progress);
+    cairn_scan_close(scan);
+    return status;
+}
+
+static void keep_repeats(struct buf *hashes)
+{
+    size_t kept = 0;
+    if (hashes->size > 0) {
+        qsort(hashes->data, hashes->size / 8, 8, compare_hashes);
+    }
+    for (size_t at = 8; at < hashes->size; at += 8) {
+        if (get_u64(hashes->data + at) == get_u64(hashes->data + at - 8)) {
+            put_u64(hashes->data + kept, get_u64(hashes->data + at));
+            kept += 8;
+        }
+    }
+    hashes->size = kept;
+}
+
+/* --- The report */
+
+static int compare_suspects(const void *left, const void *right)
+{
+    const struct suspect *a = left, *b = right;
+    int order = span_compare(buf_span(&a->value), buf_span(&b->value));
+    return order != 0 ? order : span_compare(buf_span(&a->key), buf_span(&b->key));
+}
+
+static void print_set(const struct search *search, const struct suspect *set, size_t count,
+                      uint64_t *sets)
+{
+    const struct index_definition *index = search->index;
+    if (!ctl_is_json(search->ctl)) {
+        fputs(index->name, stdout);
+        for (size_t i = 0; i < count; i++) {
+            putchar('\t');
+            ctl_print_escaped(set[i].key.data, set[i].key.size);
+        }
+        putchar('\n');
+        ++*sets;
+        return;
+    }
+    json_t *object = json_pack("{s:s}", "index", index->name), *records = json_array();
+    ctl_json_bytes(object, "prefix", index->prefix.data, index->prefix.size);
+    for (size_t i = 0; i < count; i++) {
+        json_t *record = json_object();
+        ctl_json_bytes(record, "key", set[i].key.data, set[i].key.size);
+        json_array_append_new(records, record);
+    }
+    json_object_set_new(object, "records", records);
+    past_json_add(search->ctl, object, sets);
+}
+
+static void print_sets(const struct search *search, struct suspect *suspects, size_t count,
+                       uint64_t *sets)
+{
+    qsort(suspects, count, sizeof *suspects, compare_suspects);
+    for (size_t first = 0, end; first < count; first = end) {
+        for (end = first + 1; end < count && span_equal(buf_span(&suspects[end].value),
+                                                        buf_span(&suspects[first].value));
+             end++) {
+        }
+        if (end - first > 1) {
+            print_set(search, suspects + first, end - first, sets);
+        }
+    }
+}
+
+int index_duplicates_print(struct ctl *ctl, const struct index_definition *index, uint64_t *sets)
+{
+    struct search *search = MEM_NEW(struct search);
+    search->ctl = ctl;
+    search->index = index;
+    make_program(index, &search->program);
+    query_row_init(&search->row, &search->program, NULL);
+    int status = run_pass(search, true);
+    keep_repeats(&search->hashes);
+    status = status == 0 && search->hashes.size > 0 ? run_pass(search, false) : status;
+
+    struct suspect *suspects = (void *)search->suspects.data;
+    size_t count = search->suspects.size / sizeof *suspects;
+    if (status == 0 && count > 0) {
+        print_sets(search, suspects, count, sets);
+    }
+    if (status == 0 && search->undecided > 0) {
+        char text[PAST_KEY_TEXT_BYTES];
+        ctl_warn("index %s: %" PRIu64
+                 " record%s could not be compared, such as %s; a record must be "
+                 "a JSON object whose fields have the index's types",
+                 index->name, search->undecided, past_plural(search->undecided),
+                 ctl_escape(search->first_undecided.data, search->first_undecided.size, text,
+                            sizeof text));
+    }
+    for (size_t i = 0; i < count; i++) {
+        buf_fini(&suspects[i].value);
+        buf_fini(&suspects[i].key);
+    }
+    query_row_fini(&search->row);
+    buf_fini(&search->value);
+    buf_fini(&search->hashes);
+    buf_fini(&search->suspects);
+    buf_fini(&search->first_undecided);
+    mem_free(search);
+    return status;
+}
