@@ -112,7 +112,7 @@ SIBLINGS_pgext/unique     := lock row index/index_cache.h scan/key_set.h scan/lo
 SIBLINGS_pgext/files      := history plan row scan txn write schema/publish.h
 SIBLINGS_pgext/import     := files row schema/publish.h
 SIBLINGS_pgext/schema     := row files/file_option.h index/index_alter.h write/write_buffer.h
-SIBLINGS_pgext/index      := row plan/node_condition.h schema/catalog.h
+SIBLINGS_pgext/index      := row plan/node_condition.h schema/catalog.h unique/unique_create.h
 
 # The simulator, in t/sim.
 SIBLINGS_sim/env          :=
