@@ -9,7 +9,7 @@ use Cairn::Postgres;
 use Test::More;
 
 my $ROWS     = 6000;
-my $cluster  = Cairn::Cluster->new(nodes => 3, shims => 1, args => ['--partitions', 4]);
+my $cluster  = Cairn::Cluster->new(nodes => 3, shims => 1, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
 
 my $columns = "id int OPTIONS (key '1'), email varchar(50), status text, team int, at timestamptz, "
@@ -32,6 +32,9 @@ sub plan_of {
     my $plan = $postgres->value(($before // '') . "EXPLAIN (ANALYZE, COSTS OFF) $query");
     return ($plan, $plan =~ /Node Rows Examined: (\d+)\s+Node Rows Sent: (\d+)/);
 }
+
+# The most rows that 16 partitions examine for their first N.
+sub first { return 16 * ($_[0] + 3) }
 
 sub messages { return ($postgres->run($_[0]))[2] }
 sub indexes  { return $postgres->value("SELECT string_agg(name, ' ' ORDER BY name COLLATE \"C\") FROM cairn_indexes WHERE prefix = 's/'") }
@@ -113,13 +116,13 @@ subtest 'plans' => sub {
         ["SELECT id FROM TABLE WHERE email IN ('u1', 'u2', 'none') ORDER BY id + 0",         'email_idx',     2],
         ['SELECT count(*) FROM TABLE WHERE team BETWEEN 5 AND 7',                            'team_idx',      40],
         ["SELECT id FROM TABLE WHERE tags @> '{a}' AND team = 5 ORDER BY id + 0",            'team_idx',      10],
-        ["SELECT $list FROM TABLE ORDER BY id DESC LIMIT 20",                                'id_idx',        100],
-        ['SELECT id FROM TABLE WHERE id > 3000 ORDER BY id LIMIT 20',                        'id_idx',        100],
-        ['SELECT max(id) FROM TABLE',                                                        'id_idx',        10],
-        ["SELECT min(id) FROM TABLE WHERE status = 'open'",                                  'status_id_idx', 10],
-        ["SELECT id FROM TABLE WHERE (at, id) < ('2026-01-01 00:10Z', 1801) ORDER BY at DESC, id DESC LIMIT 5", 'at_id_idx', 40],
-        ["SELECT id FROM TABLE WHERE status = 'open' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 'status_id_idx', 50],
-        ['SELECT id FROM TABLE WHERE id % 50 = 0 ORDER BY id LIMIT 2',                       'id_idx',        800],
+        ["SELECT $list FROM TABLE ORDER BY id DESC LIMIT 20",                                'id_idx',        first(20)],
+        ['SELECT id FROM TABLE WHERE id > 3000 ORDER BY id LIMIT 20',                        'id_idx',        first(20)],
+        ['SELECT max(id) FROM TABLE',                                                        'id_idx',        first(1)],
+        ["SELECT min(id) FROM TABLE WHERE status = 'open'",                                  'status_id_idx', first(1)],
+        ["SELECT id FROM TABLE WHERE (at, id) < ('2026-01-01 00:10Z', 1801) ORDER BY at DESC, id DESC LIMIT 5", 'at_id_idx', first(8)],
+        ["SELECT id FROM TABLE WHERE status = 'open' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 'status_id_idx', first(8)],
+        ['SELECT id FROM TABLE WHERE id % 50 = 0 ORDER BY id LIMIT 2',                       'id_idx',        first(2 + 16 + 128)],
         ['SELECT id FROM teams JOIN TABLE USING (team) ORDER BY id + 0',                     'team_idx',      20],
         ['SELECT (SELECT count(*) FROM TABLE x WHERE x.team = teams.team * 400) FROM teams', 'team_idx',      10],
         )
@@ -131,7 +134,7 @@ subtest 'plans' => sub {
     }
     my ($plan, $examined) = plan_of("EXECUTE q('open', 3)", 'SET plan_cache_mode = force_generic_plan;'
         . 'PREPARE q AS SELECT id FROM t WHERE status = $1 ORDER BY id DESC LIMIT $2;');
-    cmp_ok($examined, '<=', 20, 'a generic plan uses an index') or diag $plan;
+    cmp_ok($examined, '<=', first(3), 'a generic plan uses an index') or diag $plan;
     is($postgres->value('BEGIN; SET work_mem = 64; DECLARE c CURSOR FOR SELECT id FROM t ORDER BY id; FETCH ALL c'),
         join("\n", 1 .. $ROWS), 'a cursor reads on through all batches');
     unlike((plan_of('SELECT max(id) FROM t', 'SET cairn.pushdown = off;'))[0], qr/Index/, 'cairn.pushdown turns indexes off');
@@ -144,7 +147,7 @@ subtest 'a queue' => sub {
     $one->ask('BEGIN');
     is($one->ask(join ';', ($claim) x 12), join('', map {"$_\n"} 5001 .. 5012), 'a transaction claims one job after another');
     my ($examined) = $one->ask("EXPLAIN ANALYZE $next") =~ /Rows Examined: (\d+)/;
-    cmp_ok($examined, '<', 400, 'still by the index');
+    cmp_ok($examined, '<=', first(8 + 64), 'still by the index');
     is($two->ask($claim), "5014\n", 'another worker passes the locked jobs');
     is($one->ask("UPDATE t SET status = 'open' WHERE id = 9; $claim"), "9\n", 'the transaction finds a job of its own');
     $_->close for $one, $two;

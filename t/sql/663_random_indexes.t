@@ -18,7 +18,7 @@ my $statements = $ENV{STATEMENTS} // 400;
 my $IDS        = 700;
 note "SEED=$seed";
 
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 4]);
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 16]);
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
 
 sub pick { return $_[rand @_] }
@@ -42,7 +42,7 @@ CREATE FOREIGN TABLE f $foreign;
 CREATE FOREIGN TABLE f_excludes $foreign;
 CREATE FOREIGN TABLE f_skips $foreign;
 CREATE TABLE l (id int PRIMARY KEY, $columns, is_bad boolean DEFAULT false);
-CREATE VIEW l_excludes AS SELECT * FROM l WHERE id % 10 <> 7;
+CREATE VIEW l_excludes AS SELECT * FROM l WHERE id %% 10 <> 7;
 CREATE VIEW l_skips AS SELECT * FROM l WHERE NOT is_bad;
 CREATE TABLE o AS SELECT * FROM (VALUES (1, 'open'), (7, 'held'), (NULL, NULL), (99, 'none')) v (n, s);
 ANALYZE o;
