@@ -34,7 +34,7 @@
  *
  * index/, tested by t/sql/662_indexes.t and t/sql/663_random_indexes.t
  *   index_ddl.c         takes CREATE INDEX and DROP INDEX; index_create.c executes the first
- *   index_build.c       waits while the nodes build an index
+ *   index_await.c       waits while the nodes build an index
  *   index_cache.c       the cluster's definitions, and the columns that they stand for
  *   index_fit.c         asks src/query whether an index suits a query
  *   index_alter.c       warns when ALTER TABLE detaches a column from an index

@@ -1,8 +1,8 @@
 /* index_cache.c: one list of definitions for each connection; see index_cache.h.
  *
- * CREATE INDEX and DROP INDEX invalidate the table's relcache entry, which PostgreSQL reports to the
- * server's other sessions. Only tables that this session has used are watched, so the first use of a
- * table reads the list too, unless the same statement already has. */
+ * CREATE INDEX and DROP INDEX invalidate the table's relcache entry, which PostgreSQL reports to
+ * the server's other sessions. Only tables that this session has used are watched, so the first use
+ * of a table reads the list too, unless the same statement already has. */
 #include "pgext/index/index_cache.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/row/segment.h"

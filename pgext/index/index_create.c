@@ -3,9 +3,10 @@
  *
  * I1: An index has the very fields that node_condition.c makes of its columns, so that the nodes
  *     recognize the queries that it serves.
- * I2: A statement that fails or is canceled removes its index again, if it can reach the cluster. */
+ * I2: A statement that fails or is canceled removes its index again, if it can reach the
+ *     cluster. */
 #include "pgext/index/index_create.h"
-#include "pgext/index/index_build.h"
+#include "pgext/index/index_await.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_tables.h"
 #include "pgext/plan/node_condition.h"
@@ -106,8 +107,10 @@ static void refuse_element(const struct table *table, Node *expression, Oid coll
                                       : NULL;
 
     if (column == NULL) {
-        refuse(table, "The only expression that Cairn can index is a member of the document: doc ->> 'name'.",
-               "Add a stored generated column with the expression, and index that.");
+        refuse(
+            table,
+            "The only expression that Cairn can index is a member of the document: doc ->> 'name'.",
+            "Add a stored generated column with the expression, and index that.");
     } else if (table->format != FORMAT_JSON ||
                (column->role != ROLE_FIELD && column->role != ROLE_KEY)) {
         refuse(table,
@@ -115,8 +118,9 @@ static void refuse_element(const struct table *table, Node *expression, Oid coll
                         column->name),
                "Index the columns of a table with format 'json'.");
     } else if (OidIsValid(collation) && !get_collation_isdeterministic(collation)) {
-        refuse(table, psprintf("Column \"%s\" has a nondeterministic collation.", column->name),
-               "Add a stored generated column with a normal form, such as lower(), and index that.");
+        refuse(
+            table, psprintf("Column \"%s\" has a nondeterministic collation.", column->name),
+            "Add a stored generated column with a normal form, such as lower(), and index that.");
     } else {
         refuse(table,
                psprintf("The nodes cannot compare column \"%s\" of type %s.", column->name,
@@ -233,7 +237,8 @@ static const char *choose_name(const struct table *table, const IndexStmt *state
     initStringInfo(&columns);
     foreach (cell, statement->indexParams) {
         name = lfirst_node(IndexElem, cell)->name;
-        appendStringInfo(&columns, "%s%s", columns.len > 0 ? "_" : "", name != NULL ? name : "expr");
+        appendStringInfo(&columns, "%s%s", columns.len > 0 ? "_" : "",
+                         name != NULL ? name : "expr");
     }
     name = makeObjectName(table->name, columns.data, "idx");
     for (int number = 1; is_name_taken(table, tables, list, name); number++) {
@@ -245,10 +250,10 @@ static const char *choose_name(const struct table *table, const IndexStmt *state
 static void report_existing(const IndexStmt *statement, const char *name)
 {
     if (!statement->if_not_exists) {
-        ereport(ERROR, (errcode(ERRCODE_DUPLICATE_TABLE),
-                        errmsg("relation \"%s\" already exists", name),
-                        errhint("Use CREATE INDEX IF NOT EXISTS. All servers share Cairn's indexes, "
-                                "which outlast a rollback and DROP FOREIGN TABLE.")));
+        ereport(ERROR,
+                (errcode(ERRCODE_DUPLICATE_TABLE), errmsg("relation \"%s\" already exists", name),
+                 errhint("Use CREATE INDEX IF NOT EXISTS. All servers share Cairn's indexes, "
+                         "which outlast a rollback and DROP FOREIGN TABLE.")));
     }
     ereport(NOTICE, (errcode(ERRCODE_DUPLICATE_TABLE),
                      errmsg("relation \"%s\" already exists, skipping", name)));
@@ -273,7 +278,7 @@ static void complete_or_remove(struct connection *connection, const struct table
     PG_TRY();
     {
         complete(connection, table, index);
-        index_build_await(connection, index);
+        index_await(connection, index);
     }
     PG_CATCH();
     {

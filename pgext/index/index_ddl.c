@@ -133,14 +133,15 @@ static struct target find_in_schema(struct search *search, Oid namespace_id, con
                 : NULL;
 
         if (index != NULL && found.table != NULL && index->id != found.id) {
-            ereport(ERROR,
-                    (errcode(ERRCODE_AMBIGUOUS_ALIAS),
-                     errmsg("index name \"%s\" is ambiguous", name),
-                     errdetail("Foreign tables \"%s\" and \"%s\" both have such an index.",
-                               get_rel_name(found.table->relid), get_rel_name(table->relid)),
-                     errhint("Remove it with \"cairn index remove\", which takes the prefix too.")));
+            ereport(
+                ERROR,
+                (errcode(ERRCODE_AMBIGUOUS_ALIAS), errmsg("index name \"%s\" is ambiguous", name),
+                 errdetail("Foreign tables \"%s\" and \"%s\" both have such an index.",
+                           get_rel_name(found.table->relid), get_rel_name(table->relid)),
+                 errhint("Remove it with \"cairn index remove\", which takes the prefix too.")));
         }
-        if (index != NULL && (found.table == NULL || compat_owns_table(table->relid, GetUserId()))) {
+        if (index != NULL &&
+            (found.table == NULL || compat_owns_table(table->relid, GetUserId()))) {
             found = (struct target){ table, index->id };
         }
     }
@@ -157,7 +158,8 @@ static struct target find_index(struct search *search, const RangeVar *name)
 
     search->tables = search->tables != NIL ? search->tables : index_tables_list();
     foreach (cell, schemas) {
-        found = found.table != NULL ? found : find_in_schema(search, lfirst_oid(cell), name->relname);
+        found =
+            found.table != NULL ? found : find_in_schema(search, lfirst_oid(cell), name->relname);
     }
     return found;
 }
@@ -227,8 +229,8 @@ Node *index_ddl_take(Node *statement, const char *text)
 }
 
 /* An event trigger cannot tell PostgreSQL to skip the statement. But PostgreSQL looks at the parse
- * tree only afterwards, and owns a copy of it. So this replaces the tree by what is left to do, which
- * is at least a DROP INDEX without names. */
+ * tree only afterwards, and owns a copy of it. So this replaces the tree by what is left to do,
+ * which is at least a DROP INDEX without names. */
 Datum cairn_fdw_ddl_start(PG_FUNCTION_ARGS)
 {
     Node *statement, *rest;
@@ -245,9 +247,9 @@ Datum cairn_fdw_ddl_start(PG_FUNCTION_ARGS)
         rest = index_ddl_take(statement, NULL);
         MemoryContextSwitchTo(old);
         if (rest != statement) {
-            *(DropStmt *)statement = rest != NULL
-                                         ? *(DropStmt *)rest
-                                         : (DropStmt){ .type = T_DropStmt, .removeType = OBJECT_INDEX };
+            *(DropStmt *)statement =
+                rest != NULL ? *(DropStmt *)rest
+                             : (DropStmt){ .type = T_DropStmt, .removeType = OBJECT_INDEX };
         }
     }
     PG_RETURN_VOID();

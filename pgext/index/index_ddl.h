@@ -1,7 +1,8 @@
 /* index_ddl.h: CREATE INDEX and DROP INDEX for Cairn tables.
  *
- * PostgreSQL refuses an index on a foreign table, so these statements are taken before it sees them.
- * The index lives in the cluster: it is not in PostgreSQL's catalog, and no rollback affects it. */
+ * PostgreSQL refuses an index on a foreign table, so these statements are taken before it sees
+ * them. The index lives in the cluster: it is not in PostgreSQL's catalog, and no rollback affects
+ * it. */
 #ifndef PGEXT_INDEX_DDL_H
 #define PGEXT_INDEX_DDL_H
 

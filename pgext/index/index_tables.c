@@ -25,10 +25,11 @@ struct table_place *index_tables_place(Oid relid)
     DefElem *prefix = catalog_find_option(foreign->options, "prefix");
     struct table_place *table = palloc(sizeof *table);
 
-    *table = (struct table_place){ .relid = relid,
-                                   .server_id = foreign->serverid,
-                                   .namespace_id = get_rel_namespace(relid),
-                                   .prefix = prefix != NULL ? to_cluster(defGetString(prefix)) : "" };
+    *table =
+        (struct table_place){ .relid = relid,
+                              .server_id = foreign->serverid,
+                              .namespace_id = get_rel_namespace(relid),
+                              .prefix = prefix != NULL ? to_cluster(defGetString(prefix)) : "" };
     return table;
 }
 

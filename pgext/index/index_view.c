@@ -20,7 +20,17 @@
 
 PG_FUNCTION_INFO_V1(cairn_fdw_indexes);
 
-enum { AT_RELATION, AT_NAME, AT_COLUMNS, AT_UNIQUE, AT_VALID, AT_SERVER, AT_PREFIX, AT_OWNER, AT_COUNT };
+enum {
+    AT_RELATION,
+    AT_NAME,
+    AT_COLUMNS,
+    AT_UNIQUE,
+    AT_VALID,
+    AT_SERVER,
+    AT_PREFIX,
+    AT_OWNER,
+    AT_COUNT
+};
 
 /* Bytes that are no text in this database are shown with escapes. */
 static Datum text_datum(const char *bytes, size_t size)

@@ -228,7 +228,8 @@ struct index_use {
     bool has_join; /* a join clause narrows the lookup */
 };
 
-static struct node_scan node_scan_of(PlannerInfo *root, RelOptInfo *rel, const struct access *access)
+static struct node_scan node_scan_of(PlannerInfo *root, RelOptInfo *rel,
+                                     const struct access *access)
 {
     const struct plan_info *info = rel->fdw_private;
 

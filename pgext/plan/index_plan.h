@@ -1,8 +1,9 @@
 /* index_plan.h: what the planner knows of indexes.
  *
  * The nodes use an index by themselves, for any query that it suits. The planner predicts that, for
- * the costs and for EXPLAIN. It also sends the nodes more than it would without an index: conditions
- * with values from other tables, and an order without a fixed limit (scan/ordered_scan.c). */
+ * the costs and for EXPLAIN. It also sends the nodes more than it would without an index:
+ * conditions with values from other tables, and an order without a fixed limit
+ * (scan/ordered_scan.c). */
 #ifndef PGEXT_INDEX_PLAN_H
 #define PGEXT_INDEX_PLAN_H
 

@@ -3,8 +3,8 @@
  * I1: If a node converts a field, member.c converts it to the same value, without an error or a
  *     warning. src/query/query_row.c is the other half of this agreement.
  * I2: Every column that the scan decodes is a field, so a row that would raise an error or a warning
- *     is sent. The exception is an *unchecked* column, whose type the nodes do not know. They drop a
- *     row that fails the condition, whatever that member holds. */
+ *     is sent. The exception is an *unchecked* column, whose type the nodes do not know. They drop
+ *     a row that fails the condition, whatever that member holds. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/scan/key_filter.h"
@@ -139,8 +139,8 @@ bool translate_column(const struct table *table, const struct column *column,
     }
 }
 
-/* Describes the member of a column that translate_column has refused, so that the nodes keep it when
- * they trim a row. Returns false if they cannot tell whether it is valid (I2). */
+/* Describes the member of a column that translate_column has refused, so that the nodes keep it
+ * when they trim a row. Returns false if they cannot tell whether it is valid (I2). */
 static bool describe_carried(const struct column *column, struct cairn_field *field)
 {
     *field = (struct cairn_field){ .path = column->field, .type = CAIRN_FIELD_JSON };
@@ -281,7 +281,8 @@ bool translate_sorts(struct translation *translation, List *sorts, struct cairn_
         if (field < 0) {
             return false;
         }
-        *out++ = (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
+        *out++ =
+            (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
     }
     return true;
 }
@@ -760,9 +761,10 @@ static bool translate_rows(struct translation *translation, const RowCompareExpr
     Expr *test = compare_pair(row, at, strategy);
 
     while (at-- > 0) {
-        Expr *strict = compare_pair(row, at, is_less ? BTLessStrategyNumber : BTGreaterStrategyNumber);
-        Expr *bound =
-            compare_pair(row, at, is_less ? BTLessEqualStrategyNumber : BTGreaterEqualStrategyNumber);
+        Expr *strict =
+            compare_pair(row, at, is_less ? BTLessStrategyNumber : BTGreaterStrategyNumber);
+        Expr *bound = compare_pair(
+            row, at, is_less ? BTLessEqualStrategyNumber : BTGreaterEqualStrategyNumber);
 
         test = make_andclause(list_make2(bound, make_orclause(list_make2(strict, test))));
     }

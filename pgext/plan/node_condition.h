@@ -21,9 +21,9 @@ struct translation {
     bool handles_absent; /* the current test has steps of its own for rows that lack its member */
     /* Arguments may use values from the rest of the plan, which can differ in each run. */
     bool takes_parameters;
-    bool reads_values;   /* the scan decodes a column from the value */
-    bool lacks_members;  /* some decoded column has no field, so rows must not be trimmed */
-    bool may_skip;       /* a record that the nodes accept may still be no row */
+    bool reads_values;  /* the scan decodes a column from the value */
+    bool lacks_members; /* some decoded column has no field, so rows must not be trimmed */
+    bool may_skip;      /* a record that the nodes accept may still be no row */
 };
 
 /* Begins a translation with a field for each column that the scan decodes, given the attnums of the

@@ -298,8 +298,8 @@ List *node_plan_rows(const struct node_scan *scan)
         return make_private(&choice);
     }
     if (scan->order != NIL) { /* its path has promised the order, whatever the nodes do */
-        return make_private(
-            &(struct choice){ .varno = scan->rel->relid, .sorts = scan->order, .is_ordered = true });
+        return make_private(&(struct choice){
+            .varno = scan->rel->relid, .sorts = scan->order, .is_ordered = true });
     }
     return node_pushdown_is_on && choose_rows(scan, false, &choice) ? make_private(&choice) : NIL;
 }

@@ -48,8 +48,8 @@ struct node_scan {
 
 /* Returns the list for a scan that returns rows, or NIL if the nodes can do nothing for it. */
 extern List *node_plan_rows(const struct node_scan *scan);
-/* Returns how the nodes would use an index for that scan. Its bounds are among the scan's clauses and
- * implied clauses. */
+/* Returns how the nodes would use an index for that scan. Its bounds are among the scan's clauses
+ * and implied clauses. */
 extern struct index_choice node_plan_index(const struct node_scan *scan);
 
 /* A scan that returns partial aggregates. */

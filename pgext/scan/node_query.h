@@ -18,7 +18,7 @@ struct node_query {
     const struct table *table;
     List *private, *wanted;
     struct node_aggregator *aggregator; /* NULL if the scan returns the table's rows */
-    struct node_counts counts; /* of the library's scans that are closed */
+    struct node_counts counts;          /* of the library's scans that are closed */
 
     /* The arguments are evaluated when the first range is opened, and again in each run if they
      * depend on the rest of the plan. */
@@ -52,7 +52,7 @@ extern int64 node_query_limit(const struct node_query *query);
 extern bool node_query_set_top(struct node_query *query, uint32 top);
 extern void node_query_add_counts(struct node_counts *counts, const struct cairn_scan *scan);
 /* Shows what is pushed down and, unless `counts` is NULL, what came of it. */
-extern void node_query_explain(const struct node_query *query,
-                               const struct node_counts *counts, ExplainState *es);
+extern void node_query_explain(const struct node_query *query, const struct node_counts *counts,
+                               ExplainState *es);
 
 #endif

@@ -9,9 +9,9 @@
  * Only the sort columns are decoded here. fdw_scan.c decodes a row when it is returned.
  *
  * I1: The order is total: the sort columns, and then the key's bytes, as in the nodes.
- * I2: A matching row that has not arrived comes after N rows that have. Some of those may be *lost*:
- *     hidden by an own write, or refused by the table or the key filter. So the batch is certain up
- *     to its stored row number N - lost, and complete if fewer than N rows have arrived.
+ * I2: A matching row that has not arrived comes after N rows that have. Some of those may be
+ *     *lost*: hidden by an own write, or refused by the table or the key filter. So the batch is
+ *     certain up to its stored row number N - lost, and complete if fewer than N rows have arrived.
  * I3: A batch returns only rows after `last`, where the earlier batches ended. Counting rows would
  *     not do, because the nodes may send different rows that do not match each time. */
 #include "pgext/scan/ordered_scan.h"
@@ -57,8 +57,8 @@ struct ordered_scan {
     Tuplesortstate *sort; /* NULL before the first batch of a run */
     uint32 top;           /* this batch's N; 0 for all rows */
     bool is_complete;
-    int64 certain;     /* stored rows that this batch may still take from `sort` (I2) */
-    bool is_past_last; /* I3 */
+    int64 certain;          /* stored rows that this batch may still take from `sort` (I2) */
+    bool is_past_last;      /* I3 */
     struct details details; /* of the row that was returned last */
 };
 

@@ -52,13 +52,12 @@ static void explain_keys(struct scan_state *state, ExplainState *es, bool is_kno
     const struct key_set *set = &state->set;
     bool is_by_key = is_known && set->key_count > 0 && state->strategy != STRATEGY_POINT;
     int count = is_known ? Max(set->key_count, set->range_count) : 0;
+    enum strategy strategy = is_by_key ? STRATEGY_MULTI : state->strategy;
     const char *index = is_by_key ? NULL : node_query_index(state->node_query);
     StringInfoData text;
 
     initStringInfo(&text);
-    appendStringInfoString(&text, index != NULL
-                                      ? "Index Scan"
-                                      : strategy_name(is_by_key ? STRATEGY_MULTI : state->strategy));
+    appendStringInfoString(&text, index != NULL ? "Index Scan" : strategy_name(strategy));
     if (is_by_key || set->range_count > 1 || (is_known && state->strategy == STRATEGY_MULTI)) {
         appendStringInfo(&text, " (%d)", count);
     }

@@ -81,9 +81,9 @@ static bool can_count_matches(const PlanState *scan)
     const struct scan_state *state = ((const ForeignScanState *)scan)->fdw_state;
     Node *conditions = (Node *)scan->plan->qual;
 
-    return conditions == NULL || (state->ordered != NULL && !depends_on_plan(conditions) &&
-                                  !contain_subplans(conditions) &&
-                                  !contain_volatile_functions(conditions));
+    return conditions == NULL ||
+           (state->ordered != NULL && !depends_on_plan(conditions) &&
+            !contain_subplans(conditions) && !contain_volatile_functions(conditions));
 }
 
 /* Returns how many rows are fetched from the scan (I2). Only a scan that is reached without passing

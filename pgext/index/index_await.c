@@ -1,5 +1,5 @@
-/* index_build.c: follows a build through the nodes' status, as `cairn index create` does. */
-#include "pgext/index/index_build.h"
+/* index_await.c: follows a build through the nodes' status, as `cairn index create` does. */
+#include "pgext/index/index_await.h"
 #include "pgext/index/index_cache.h"
 
 #include "miscadmin.h"
@@ -21,8 +21,10 @@ struct build {
 
 static JsonbValue *member_of(const JsonbValue *object, const char *name)
 {
-    return object != NULL && object->type == jbvBinary && JsonContainerIsObject(object->val.binary.data)
-               ? getKeyJsonValueFromContainer(object->val.binary.data, name, (int)strlen(name), NULL)
+    return object != NULL && object->type == jbvBinary &&
+                   JsonContainerIsObject(object->val.binary.data)
+               ? getKeyJsonValueFromContainer(object->val.binary.data, name, (int)strlen(name),
+                                              NULL)
                : NULL;
 }
 
@@ -38,7 +40,8 @@ static int64 number_of(const JsonbValue *object, const char *name)
     const JsonbValue *value = member_of(object, name);
 
     return value != NULL && value->type == jbvNumeric
-               ? DatumGetInt64(DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric)))
+               ? DatumGetInt64(
+                     DirectFunctionCall1(numeric_int8, NumericGetDatum(value->val.numeric)))
                : 0;
 }
 
@@ -92,7 +95,7 @@ static void check_not_dropped(struct connection *connection, const struct cairn_
                     errmsg("index \"%s\" was dropped while it was being built", index->name)));
 }
 
-void index_build_await(struct connection *connection, const struct cairn_index *index)
+void index_await(struct connection *connection, const struct cairn_index *index)
 {
     MemoryContext context =
         AllocSetContextCreate(CurrentMemoryContext, "cairn_fdw build", ALLOCSET_DEFAULT_SIZES);
