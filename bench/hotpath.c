@@ -29,6 +29,7 @@
 #include "server/server.h"
 #include "sim/env/caller.h"
 #include "sim/env/env_sim.h"
+#include "wire/frame.h"
 
 enum {
     NODES = 3,
@@ -99,6 +100,7 @@ struct cluster {
     const char *rule_prefix;
     bool has_rule;
     bool writes_json, changes_email;
+    uint32_t partitions; /* 0: the default */
     int collect;
     uint8_t value[VALUE_BYTES_MAX];
 };
@@ -131,6 +133,7 @@ static void run_start(struct schedule_event *event)
         .listen = node->address,
         .bootstrap = cluster->bootstrap,
         .cluster_name = "hotpath",
+        .partitions = cluster->partitions,
         .flush_idle_ms = FLUSH_IDLE_MS,
         .log_segment_bytes = SEGMENT_BYTES,
         .map_bytes = MAP_BYTES,
@@ -583,7 +586,7 @@ static void submit_index(struct schedule_event *event)
 /* Adds an index unless `prefix` is NULL, and counts puts and their flush. */
 static void run_with_index(struct cluster *cluster, const char *prefix, const char *name)
 {
-    enum { PUTS = 6000 };
+    enum { PUTS = 2000 };
     char flush[48];
     if (prefix) {
         cluster->rule_prefix = prefix;
@@ -591,7 +594,7 @@ static void run_with_index(struct cluster *cluster, const char *prefix, const ch
             (struct schedule_event){ .run = submit_index, .owner = cluster->clients[0].caller.env };
         schedule_add(&cluster->schedule, &cluster->rule_event, cluster->schedule.now_us);
     }
-    run_until(cluster, 5 * SECOND_US, NULL); /* all is flushed and built */
+    run_until(cluster, 2ULL * SECOND_US, NULL); /* all is flushed and built */
     run_phase(cluster, &(struct phase){ name, CAIRN_PUT, 0, PUTS, 1, 256, -1, ALL });
     dump(name, PUTS);
     snprintf(flush, sizeof flush, "flush-%s", name);
@@ -600,6 +603,7 @@ static void run_with_index(struct cluster *cluster, const char *prefix, const ch
 
 static void run_indexes(struct cluster *cluster)
 {
+    run_with_index(cluster, NULL, "warm"); /* the first flush after the preload costs more */
     run_with_index(cluster, NULL, "json");
     run_with_index(cluster, "backup/", "elsewhere");
     run_with_index(cluster, "bench/", "same-entry");
@@ -640,6 +644,8 @@ int main(int argc, char **argv)
     if (!mkdtemp(cluster->scratch)) {
         fail("cannot create a directory for the stores");
     }
+    /* With more partitions, so few puts would mostly count the fixed cost of flushing a replica. */
+    cluster->partitions = has_indexes ? LIMIT_PARTITIONS_MIN : 0;
     init_cluster(cluster);
     cluster->writes_json = has_indexes;
     run_preload(cluster);
