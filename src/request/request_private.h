@@ -127,13 +127,18 @@ struct request {
     struct acquisition *acquisition;
     struct lookup *lookup;
     struct row_lock *row_lock;
-    struct fence_listing *fence_listing;
+    union { /* by handler */
+        struct fence_listing *fence_listing;
+        struct usage_reading *usage;
+    };
     struct ordering *ordering;
+    Cairn__V1__UsersRequest *users_change;
     union { /* by handler; verb_history_private.h */
         struct history_request *history;
         struct step_work *history_step;
         struct broadcast *broadcast;
     };
+    struct audit_event *audit;  /* to be logged when it ends, newest first (audit.h) */
     struct shown *shown;        /* what its tickets prove (tickets.c); NULL: nothing */
     struct internal_id created; /* the internal record that it creates if it succeeds */
     const char *refused;   /* the key that the asker has no right to, for people; NULL: none */
@@ -156,6 +161,7 @@ struct request_peer {
     uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
+extern const struct request_verb verb_usage, verb_meter;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
 extern const struct request_verb verb_indexes;
@@ -316,6 +322,11 @@ void indexes_finish(struct request *request, struct operation *operation);
 
 /* A packed list of users without the secret that signs tickets. */
 struct span users_without_secret(struct span packed);
+
+/* --- audit_users.c */
+
+/* Adds the audit events for replacing the list of users of this version by `new`. */
+void audit_users(struct request *request, const struct rights *new, uint64_t version);
 
 /* --- request_route.c */
 
