@@ -9,7 +9,7 @@ use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
 use Test::More;
 
-my $names = $ENV{NAMES} // 50;
+my $names = $ENV{NAMES} // 150;
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my @servers = map { Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'") } 1, 2;
 for my $name (qw(late busy users)) {
@@ -114,7 +114,7 @@ subtest "eight clients insert the same $names names while nodes are killed" => s
         my ($client) = @_;
         return map { "INSERT INTO users VALUES (@{[ $_ * 8 + $client ]}, 'name$_')$endings[$client / 2]" } 1 .. $names;
     });
-    my $kills = $ENV{KILLS} // 1;
+    my $kills = $ENV{KILLS} // 2;
     for my $kill (1 .. $kills) {
         my $node = $kill % 3 + 1;
         wait_until('more names', sub { ((rows_of('users'))[0] // 0) >= $names * $kill / ($kills + 2) }, 200);
