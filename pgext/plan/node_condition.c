@@ -3,7 +3,8 @@
  * I1: If a node converts a field, member.c converts it to the same value, without an error or a
  *     warning. src/query/query_row.c is the other half of this agreement.
  * I2: Every column that the scan decodes is a field, so a row that would raise an error or a warning
- *     is always sent. */
+ *     is sent. The exception is an *unchecked* column, whose type the nodes do not know. They drop
+ *     a row that fails the condition, whatever that member holds. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/plan/node_condition.h"
 #include "pgext/scan/key_filter.h"
@@ -11,6 +12,7 @@
 #include "pgext/row/member.h"
 #include "pgext/row/segment.h"
 
+#include "access/stratnum.h"
 #include "access/transam.h"
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
@@ -68,6 +70,12 @@ static bool describe_type(Oid type, int32 typmod, struct cairn_field *field)
     return typmod < 0 || typmod == MAX_TIMESTAMP_PRECISION; /* less would round a timestamp */
 }
 
+bool translate_fields_are_alike(const struct cairn_field *a, const struct cairn_field *b)
+{
+    return a->source == b->source && a->type == b->type && strcmp(a->path, b->path) == 0 &&
+           a->segment == b->segment && a->size == b->size && a->scale == b->scale;
+}
+
 static int add_field(struct translation *translation, const struct cairn_field *field)
 {
     int names = 1;
@@ -75,10 +83,7 @@ static int add_field(struct translation *translation, const struct cairn_field *
     for (int i = 0; i < translation->field_count; i++) {
         const struct cairn_field *other = &translation->fields[i];
 
-        if (other->source == field->source && other->type == field->type &&
-            strcmp(other->path, field->path) == 0 && other->segment == field->segment &&
-            other->size == field->size && other->scale == field->scale &&
-            other->required == field->required) {
+        if (translate_fields_are_alike(other, field) && other->required == field->required) {
             return i;
         }
     }
@@ -107,8 +112,8 @@ static bool shares_member(const struct table *table, const struct column *column
     return false;
 }
 
-static bool describe_column(const struct table *table, const struct column *column,
-                            struct cairn_field *field)
+bool translate_column(const struct table *table, const struct column *column,
+                      struct cairn_field *field)
 {
     *field = (struct cairn_field){ .path = "" };
     switch (column->role) {
@@ -134,6 +139,16 @@ static bool describe_column(const struct table *table, const struct column *colu
     }
 }
 
+/* Describes the member of a column that translate_column has refused, so that the nodes keep it
+ * when they trim a row. Returns false if they cannot tell whether it is valid (I2). */
+static bool describe_carried(const struct column *column, struct cairn_field *field)
+{
+    *field = (struct cairn_field){ .path = column->field, .type = CAIRN_FIELD_JSON };
+    return (column->declared == TIMESTAMPOID || column->declared == TIMESTAMPTZOID) &&
+           column->is_path == (strchr(column->field, '.') != NULL) &&
+           describe_type(column->declared, -1, field); /* rounding cannot fail */
+}
+
 struct translation *translation_new(const struct table *table, Index varno, List *wanted,
                                     PlanState *parent)
 {
@@ -148,31 +163,39 @@ struct translation *translation_new(const struct table *table, Index varno, List
     translation->parent = parent;
     translation->field_count = translation->step_count = translation->constant_count = 0;
     translation->text_bytes = 0;
-    translation->handles_absent = false;
+    translation->handles_absent = translation->lacks_members = translation->reads_values = false;
+    translation->takes_parameters = false;
+    translation->may_skip = table->excluded != NIL;
     for (int i = 0; i < table->column_count; i++) {
         const struct column *column = &table->columns[i];
         bool is_decoded = list_member_int(wanted, i + 1) ||
                           (table->skips_values &&
                            (column->role == ROLE_VALUE || member_errors_are_caught(table, column)));
         struct cairn_field field;
+        bool is_checked;
 
-        /* A key's shape does not show whether it fits a domain or a length. */
-        if (column->role == ROLE_KEY && (column->declared != column->type || column->typmod >= 0)) {
-            return NULL;
-        }
         if (!is_decoded || !column_is_of_value(column)) {
             continue;
         }
-        if (!describe_column(table, column, &field)) {
+        translation->reads_values = true;
+        is_checked = translate_column(table, column, &field);
+        if (!is_checked && column->role != ROLE_FIELD) {
             return NULL;
         }
+        is_checked = is_checked || describe_carried(column, &field);
         /* The nodes can decide on a row without this member, unless translate_field uses it too. */
         field.required &= column->missing == NULL;
         if (add_field(translation, &field) < 0) {
-            return NULL;
+            translation->lacks_members = true;
+            is_checked = false;
         }
+        translation->may_skip |= !is_checked && table->skips_values;
     }
-    return translation->field_count > 0 ? translation : NULL;
+    if (translation->lacks_members) { /* leave room for the conditions */
+        translation->field_count =
+            Min(translation->field_count, CAIRN_QUERY_FIELDS_MAX - CAIRN_QUERY_COLUMNS_MAX);
+    }
+    return translation;
 }
 
 /* Removes COLLATE, and the conversions between text and varchar. */
@@ -224,7 +247,7 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
     const struct column *column = match_column(translation, node);
     struct cairn_field field;
 
-    if (column != NULL ? !describe_column(translation->table, column, &field)
+    if (column != NULL ? !translate_column(translation->table, column, &field)
                        : !describe_extraction(translation, node, &field)) {
         return -1;
     }
@@ -246,12 +269,41 @@ int translate_field(struct translation *translation, Node *expression, enum fiel
     return add_field(translation, &field);
 }
 
+bool translate_sorts(struct translation *translation, List *sorts, struct cairn_sort *out)
+{
+    ListCell *cell;
+
+    foreach (cell, sorts) {
+        List *sort = lfirst(cell);
+        int field =
+            translate_field(translation, linitial(sort), USE_ORDER, exprCollation(linitial(sort)));
+
+        if (field < 0) {
+            return false;
+        }
+        *out++ =
+            (struct cairn_sort){ field, intVal(lsecond(sort)) != 0, intVal(lthird(sort)) != 0 };
+    }
+    return true;
+}
+
 /* --- Values */
+
+static bool is_fixed_in_run(Node *expression)
+{
+    return !contain_var_clause(expression) && !contain_volatile_functions(expression) &&
+           !contain_subplans(expression);
+}
 
 bool expression_is_fixed(Node *expression)
 {
-    return !contain_var_clause(expression) && !contain_volatile_functions(expression) &&
-           !contain_subplans(expression) && !depends_on_plan(expression);
+    return is_fixed_in_run(expression) && !depends_on_plan(expression);
+}
+
+static bool is_argument(const struct translation *translation, Node *expression)
+{
+    return translation->takes_parameters ? is_fixed_in_run(expression)
+                                         : expression_is_fixed(expression);
 }
 
 Datum expression_evaluate(Node *expression, PlanState *parent, bool *isnull)
@@ -494,7 +546,7 @@ static bool translate_comparison(struct translation *translation, const OpExpr *
     argument = list_nth(expression->args, !is_flipped);
     if (!match_operator(is_flipped ? get_commutator(expression->opno) : expression->opno, &op,
                         &type) ||
-        !expression_is_fixed(argument) ||
+        !is_argument(translation, argument) ||
         !add_step(translation, op,
                   translate_field(translation, operand,
                                   op <= CAIRN_STEP_NE ? USE_EQUALITY : USE_ORDER,
@@ -535,7 +587,7 @@ static bool translate_list(struct translation *translation, const ScalarArrayOpE
 
     return match_operator(expression->opno, &op, &type) &&
            op == (expression->useOr ? CAIRN_STEP_EQ : CAIRN_STEP_NE) &&
-           expression_is_fixed(argument) &&
+           is_argument(translation, argument) &&
            add_step(translation, CAIRN_STEP_IN,
                     translate_field(translation, linitial(expression->args), USE_EQUALITY,
                                     expression->inputcollid)) &&
@@ -685,6 +737,40 @@ static bool translate_with_missing(struct translation *translation, Node *test, 
            add_step(translation, holds ? CAIRN_STEP_OR : CAIRN_STEP_AND, 0);
 }
 
+/* Returns the comparison of one pair of a row comparison, with another operator of its family. */
+static Expr *compare_pair(const RowCompareExpr *row, int at, int strategy)
+{
+    Oid left, right;
+    OpExpr *test;
+
+    op_input_types(list_nth_oid(row->opnos, at), &left, &right);
+    test = (OpExpr *)make_opclause(
+        get_opfamily_member(list_nth_oid(row->opfamilies, at), left, right, (int16)strategy),
+        BOOLOID, false, list_nth(row->largs, at), list_nth(row->rargs, at), InvalidOid,
+        list_nth_oid(row->inputcollids, at));
+    test->opfuncid = get_opcode(test->opno);
+    return (Expr *)test;
+}
+
+/* `(a, b) < (1, 2)` is `a <= 1 AND (a < 1 OR b < 2)`, in which an index on `a` finds its bound. */
+static bool translate_rows(struct translation *translation, const RowCompareExpr *row)
+{
+    int at = list_length(row->opnos) - 1;
+    int strategy = get_op_opfamily_strategy(llast_oid(row->opnos), llast_oid(row->opfamilies));
+    bool is_less = strategy < BTEqualStrategyNumber;
+    Expr *test = compare_pair(row, at, strategy);
+
+    while (at-- > 0) {
+        Expr *strict =
+            compare_pair(row, at, is_less ? BTLessStrategyNumber : BTGreaterStrategyNumber);
+        Expr *bound = compare_pair(
+            row, at, is_less ? BTLessEqualStrategyNumber : BTGreaterEqualStrategyNumber);
+
+        test = make_andclause(list_make2(bound, make_orclause(list_make2(strict, test))));
+    }
+    return translate_node(translation, (Node *)test);
+}
+
 static bool translate_node(struct translation *translation, Node *node)
 {
     const struct column *column;
@@ -693,6 +779,9 @@ static bool translate_node(struct translation *translation, Node *node)
     check_stack_depth();
     if (IsA(node, BoolExpr)) {
         return translate_logic(translation, (BoolExpr *)node);
+    }
+    if (IsA(node, RowCompareExpr)) {
+        return translate_rows(translation, (RowCompareExpr *)node);
     }
     vars = pull_vars_of_level(node, 0);
     column = list_length(vars) == 1 ? match_column(translation, linitial(vars)) : NULL;

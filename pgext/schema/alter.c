@@ -10,6 +10,7 @@
 #include "pgext/cairn_fdw.h"
 #include "pgext/connection.h"
 #include "pgext/files/file_option.h"
+#include "pgext/index/index_alter.h"
 #include "pgext/row/column_default.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/schema/catalog.h"
@@ -44,19 +45,6 @@
 
 PG_FUNCTION_INFO_V1(cairn_fdw_ddl_end);
 
-/* Unlike modify_is_ours, this neither loads another wrapper nor needs it to have a handler. */
-static bool is_cairn_table(Oid relid)
-{
-    Oid handler;
-
-    if (get_rel_relkind(relid) != RELKIND_FOREIGN_TABLE) {
-        return false;
-    }
-    handler = GetForeignDataWrapper(GetForeignServer(GetForeignTable(relid)->serverid)->fdwid)
-                  ->fdwhandler;
-    return OidIsValid(handler) && strcmp(get_func_name(handler), "cairn_fdw_handler") == 0;
-}
-
 /* Returns the Cairn tables among a table and its descendants. */
 static List *find_tables(Oid root)
 {
@@ -64,7 +52,7 @@ static List *find_tables(Oid root)
     ListCell *cell;
 
     foreach (cell, find_all_inheritors(root, NoLock, NULL)) {
-        if (is_cairn_table(lfirst_oid(cell))) {
+        if (catalog_is_cairn_table(lfirst_oid(cell))) {
             tables = lappend_oid(tables, lfirst_oid(cell));
         }
     }
@@ -262,6 +250,7 @@ static void rename_column(Form_pg_attribute column, const char *old_name)
                      "table option keep_fields 'true' does that for every rename.",
                      catalog_table_name(column->attrelid), quote_identifier(name),
                      quote_literal_cstr(old_name))));
+    index_alter_member_lost(column->attrelid, old_name);
 }
 
 /* The keys stay as they are, and a key with another number of parts is not a row. */
@@ -324,6 +313,7 @@ static void report_dropped(Oid relid, const char *name)
              errhint("A new column named \"%s\" would show them, unless it has another \"field\" "
                      "option. To erase them, set the column to NULL before you drop it.",
                      field != NULL ? defGetString(field) : name)));
+    index_alter_member_lost(relid, field != NULL ? defGetString(field) : name);
 }
 
 static void name_missing(void *description)
@@ -576,6 +566,7 @@ static void after_alter(Oid relid, const List *subcommands)
     foreach (cell, checks.retyped) {
         validate_type(lfirst(cell), &checks.constraints);
         report_new_type(lfirst(cell));
+        index_alter_retyped(relid, ((Form_pg_attribute)lfirst(cell))->attnum);
     }
     foreach (cell, checks.not_null) {
         validate_not_null(lfirst(cell));
