@@ -14,21 +14,32 @@
  *   pushdown.c          which clauses become keys or ranges
  *   node_plan.c         what the nodes filter, aggregate or rank
  *   node_condition.c    expressions -> the fields and steps of such a query
+ *   index_plan.c        which index the nodes will use; orders and joins for it
  *   estimate.c          how many rows there are; ANALYZE
  *   column_sample.c     statistics for the columns of a table that was never analyzed
  *   effects.c           what a statement's functions may do
  *   unique.c            tells the planner that keys are unique
- *   upsert.c            ON CONFLICT (key): what the planner must not see of it
+ *   upsert.c            ON CONFLICT: what the planner must not see of it
  *
  * scan/, tested by the same
  *   fdw_scan.c          the executor's callbacks; scan_explain.c has EXPLAIN
  *   key_set.c           the keys or ranges to read; key_filter.c tests keys before decoding
  *   node_query.c        the query that the nodes get
  *   node_aggregate.c    the nodes' partial aggregates -> PostgreSQL's transition states
+ *   ordered_scan.c      rows in the order of an index, in growing batches
  *   lookups.c           batches of single-key reads
  *   lookahead.c         joins that look keys up by hundreds
  *   rescan_cache.c      scans that run for each row of another table read once
  *   fdw_changes.c       cairn_changes
+ *
+ * index/, tested by t/sql/662_indexes.t and t/sql/663_random_indexes.t
+ *   index_ddl.c         takes CREATE INDEX and DROP INDEX; index_create.c executes the first
+ *   index_await.c       waits while the nodes build an index
+ *   index_cache.c       the cluster's definitions, and the columns that they stand for
+ *   index_fit.c         asks src/query whether an index suits a query
+ *   index_alter.c       warns when ALTER TABLE detaches a column from an index
+ *   index_tables.c      the tables to which an index belongs
+ *   index_view.c        cairn_indexes
  *
  * lock/, tested by t/sql/630_isolation.t and t/sql/631_row_locks.t
  *   key_lock.c          locks on keys, and waiting for them, in PostgreSQL's lock manager
@@ -41,11 +52,18 @@
  *   fdw_modify.c        the executor's callbacks; fdw_direct.c writes one key without reading it
  *   write_buffer.c      the transaction's writes, by key, visible by command and subtransaction
  *   read_set.c          what was read of the rows that a statement changes
- *   conflict.c          ON CONFLICT (key): what an inserted row meets
+ *   conflict.c          ON CONFLICT: what an inserted row meets
  *   overlap.c           defaults and constraints of columns that contain each other
  *   move.c              what a row takes along when its key changes
  *   truncate.c          TRUNCATE
  *   copy_freeze.c       accepts COPY … FREEZE
+ *
+ * unique/, tested by t/sql/675_unique.t and t/sql/676_unique_servers.t
+ *   unique_check.c      enforces unique indexes for the writes of statements and commits
+ *   unique_probe.c      finds the row that has a value, among own and stored rows
+ *   unique_lock.c       locks values; unique_scan.c looks them up in the cluster
+ *   unique_value.c      a row -> its canonical value under an index
+ *   unique_create.c     CREATE UNIQUE INDEX: checks the older rows
  *
  * txn/, tested by t/sql/621_conflict_retry.t and t/sql/646_one_transaction.t
  *   reading.c           chooses the read snapshot of a statement or a transaction

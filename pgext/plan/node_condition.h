@@ -19,13 +19,23 @@ struct translation {
     int field_count, step_count, constant_count;
     Size text_bytes;
     bool handles_absent; /* the current test has steps of its own for rows that lack its member */
+    /* Arguments may use values from the rest of the plan, which can differ in each run. */
+    bool takes_parameters;
+    bool reads_values;  /* the scan decodes a column from the value */
+    bool lacks_members; /* some decoded column has no field, so rows must not be trimmed */
+    bool may_skip;      /* a record that the nodes accept may still be no row */
 };
 
 /* Begins a translation with a field for each column that the scan decodes, given the attnums of the
- * wanted ones. Returns NULL if the nodes could not tell whether such a column is valid, or if no
- * column comes from the value. */
+ * wanted ones. Returns NULL if the nodes can do nothing for such a scan. */
 extern struct translation *translation_new(const struct table *table, Index varno, List *wanted,
                                            PlanState *parent);
+
+/* Describes a column. Returns false if the nodes cannot convert it. */
+extern bool translate_column(const struct table *table, const struct column *column,
+                             struct cairn_field *field);
+/* Returns true if two fields differ at most in `required`. */
+extern bool translate_fields_are_alike(const struct cairn_field *a, const struct cairn_field *b);
 
 /* What the nodes must be able to do with an expression. */
 enum field_use {
@@ -40,6 +50,8 @@ enum field_use {
 /* Returns the number of the expression's field, or -1. */
 extern int translate_field(struct translation *translation, Node *expression, enum field_use use,
                            Oid collation);
+/* Fills in one element of `out` for each of `sorts`, which is as in NODE_SORTS. */
+extern bool translate_sorts(struct translation *translation, List *sorts, struct cairn_sort *out);
 /* Adds the clause, with AND if there are steps already. */
 extern bool translate_clause(struct translation *translation, Node *clause);
 

@@ -120,7 +120,7 @@ const char *world_bias_name(enum world_bias bias)
         "none",    "reigns", "leaders",   "images",   "scans",     "disks",  "cutoff",
         "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks", "kept",
         "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",  "pins",
-        "rejoins", "ranges", "history",   "distance", "rowlocks"
+        "rejoins", "ranges", "history",   "distance", "rowlocks", "indexes"
     };
     return names[bias];
 }
@@ -259,6 +259,9 @@ bool world_run_until(struct world *world, uint64_t until_us, bool (*is_done)(str
             }
             if (world->bias == BIAS_PINS && node->server) {
                 world_watch_pins(world, node);
+            }
+            if (world->bias == BIAS_INDEXES) {
+                world_watch_indexes(world, node);
             }
             if (world->bias == BIAS_REJOINS && node->server) {
                 world_watch_removal(world, node);
@@ -718,7 +721,8 @@ static void recover(struct world *world)
     if (world->report->faults[FAULT_DISK_FULL] > 0 && world->report->violations == 0) {
         world_run_until(world, schedule->now_us + LOOKED_US, NULL);
     }
-    if (may_hang_a_flush(world) && random_percent(&world->nemesis, HANG_PERCENT)) {
+    bool is_brief = world->bias == BIAS_INDEXES; /* it leaves the long checks to other runs */
+    if (!is_brief && may_hang_a_flush(world) && random_percent(&world->nemesis, HANG_PERCENT)) {
         live_on_a_hung_flush(world);
     }
     expect(world,
@@ -727,14 +731,17 @@ static void recover(struct world *world)
     /* A majority that includes a damaged store ends when that node's log is full. */
     world_run_until(world, schedule->now_us + world_images_max_us(world), has_lasting_majorities);
     workload_expect_calm(&world->workload);
-    if (world->node_count >= 3 && world->report->violations == 0 &&
+    if (!is_brief && world->node_count >= 3 && world->report->violations == 0 &&
         random_percent(&world->nemesis, SLOW_PERCENT)) {
         live_on_a_slow_disk(world);
     }
-    uint64_t end_us = schedule->now_us + random_between(&world->nemesis, 0, CALM_MAX_US);
+    uint64_t end_us = schedule->now_us +
+                      (is_brief ? 0 : random_between(&world->nemesis, 0, CALM_MAX_US));
     uint64_t least_us = BEGIN_US + (uint64_t)world->options->least_seconds * SECOND_US;
     world_run_until(world, end_us > least_us ? end_us : least_us, NULL);
-    expect_compared(world);
+    if (!is_brief) {
+        expect_compared(world);
+    }
 }
 
 /* Of the groups and their nodes in the newest topology that a running node has. */
@@ -887,6 +894,9 @@ static void live(struct world *world)
         world_judge_chunks(world);
     }
     expect_watches(world);
+    if (world->bias == BIAS_INDEXES && world->report->violations == 0) {
+        world_judge_indexes(world);
+    }
     for (uint32_t i = 0; i < world->node_count && world->report->violations == 0; i++) {
         checker_state_end(&world->checker, i);
     }
@@ -895,6 +905,7 @@ static void live(struct world *world)
     }
     bool has_numbers = world->partitions == LIMIT_PARTITIONS_MIN; /* of groups, for the checker */
     if (world->guest.node && world->report->violations == 0 && has_numbers &&
+        world->bias != BIAS_INDEXES &&
         random_percent(&world->nemesis, REPLACE_PERCENT)) {
         live_with_new_groups(world);
     }
@@ -920,6 +931,8 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->calls = world->workload.stats.calls;
     report->validated = world->workload.stats.validated;
     report->invalidated = world->workload.stats.invalidated;
+    report->queries = world->workload.stats.queries;
+    report->indexed_queries = world->workload.stats.indexed_queries;
     report->ok = world->workload.stats.ok;
     report->refused = world->workload.stats.refused;
     report->unknown = world->workload.stats.unknown;
