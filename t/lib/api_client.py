@@ -173,6 +173,31 @@ def snapshots(p, a, b, c):
     refused("too long a page", "ERR_LIMIT", "at most 1000", b.call, "list", limit=1001)
 
 
+def filtered_listings(p, a, b, c):
+    people = {f"{p}u/{n:02}": json.dumps({"age": n, "city": "Oslo" if n % 3 == 0 else "Rome"}) for n in range(30)}
+    a.call("txn", writes=[{"key": key, "value": value} for key, value in {**people, p + "u/text": "age"}.items()])
+    where = "age >= 6 and city = 'Oslo'"
+    matches = [(key, value) for key, value in people.items() if int(key[-2:]) in range(6, 30, 3)]
+    snapshot = a.call("snapshot/open")["snapshot"]
+    a.call("txn", writes=[{"key": p + "u/09", "value": "{}"}])
+    for reverse in (False, True):
+        found, sizes, more = [], [], True
+        while more:
+            page = b.call("list", prefix=p + "u/", where=where, limit=4, reverse=reverse, snapshot=snapshot,
+                          start_after=found[-1][0] if found else "")
+            found, more = found + [(r["key"], r["value"]) for r in page["records"]], page["more"]
+            sizes.append(len(page["records"]))
+        check(f"matches with values, reverse={reverse}", (found, sizes), (sorted(matches, reverse=reverse), [4, 4]))
+    a.call("snapshot/release", snapshot=snapshot)
+    page = c.call("list", prefix=p + "u/", where=where, meta_only=True)
+    check("without values, in the present", [(r["key"], "value" in r) for r in page["records"]],
+          [(key, False) for key, _ in matches if key != p + "u/09"])
+    check("no match", c.call("list", prefix=p + "u/", where="age = 99"), {"records": [], "more": False})
+    refused("an invalid filter", "ERR_USAGE", "invalid where at byte 7", c.call, "list", where="age > ")
+    a.call("txn", writes=[{"key": p + "deep", "value": '{"a":' * 1000 + "1" + "}" * 1000}])
+    refused("a record that is too deep", "ERR_LIMIT", f"key {p}deep is nested", c.call, "list", prefix=p, where="b = 1")
+
+
 def appends_and_attributes(p, a, b, c):
     key, kind = p + "log", type(a)
     first = a.call("append", key=key, value="ab", if_version="0")
@@ -516,7 +541,7 @@ def add_users():
 
 for kind in (Http, Grpc):
     front = kind.name
-    for part in (transactions, snapshots, appends_and_attributes, locks, history):
+    for part in (transactions, snapshots, filtered_listings, appends_and_attributes, locks, history):
         part(front + "/", *(connect(kind, node) for node in range(3)))
 front = "HTTP"
 description(connect(Http, 0))

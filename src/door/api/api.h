@@ -122,6 +122,16 @@ static inline struct span api_span(ProtobufCBinaryData bytes)
     return span_of(bytes.data, bytes.len);
 }
 
+/* --- Filtered listings (api_filter.c). An empty `where` lists all keys. */
+
+/* Returns false after ending the call with an error. */
+bool api_check_filter(struct api_call *call, struct span where);
+/* Opens call->cursor.scan, and returns the status for api_cursor_start. */
+int api_open_scan(struct api_call *call, const struct cairn_scan_options *options,
+                  struct span where);
+/* Like api_fail, but names the key of a record that is too deep for the filter. */
+void api_fail_scan(struct api_call *call, int status);
+
 /* --- Keys, attributes and records (api_record.c). The functions that return bool return false
  * after ending the call with an error. */
 

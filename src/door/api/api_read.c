@@ -300,7 +300,7 @@ static void list_end(struct api_call *call, int status)
     struct reading *reading = call->state;
 
     if (status < 0) {
-        api_fail(call, status);
+        api_fail_scan(call, status);
         return;
     }
     reading->page.more = status == 1;
@@ -344,7 +344,7 @@ static void list_begin(struct reading *reading)
     }
     reading->page.records = api_alloc(call, reading->limit, sizeof(Cairn__V1__Record *));
     api_cursor_start(call, &list_reader,
-                     cairn_scan_open(call->cairn, &options, &call->cursor.scan));
+                     api_open_scan(call, &options, span_of_string(request->where)));
 }
 
 static void list_run(struct api_call *call)
@@ -354,6 +354,9 @@ static void list_run(struct api_call *call)
     if (request->limit > API_RECORDS_MAX) {
         api_refuse(call, ERR_LIMIT, "limit is %u; a page has at most %d records", request->limit,
                    API_RECORDS_MAX);
+        return;
+    }
+    if (!api_check_filter(call, span_of_string(request->where))) {
         return;
     }
     struct reading *reading = reading_new(call, list_begin);

@@ -210,7 +210,9 @@ static void scan_end(struct api_call *call, int status)
 {
     struct grpc_call *grpc = call->exchange->state;
 
-    if (!api_stops(call, status)) {
+    if (status < 0) {
+        api_fail_scan(call, status);
+    } else if (!api_stops(call, status)) {
         api_finish(call);
         grpc_end(grpc, GRPC_OK, NULL);
     }
@@ -246,7 +248,10 @@ static void scan_run(struct grpc_call *call)
         return;
     }
     struct api_call *api = grpc_api_call_new(call);
-    api_cursor_start(api, &scan_reader, cairn_scan_open(api->cairn, &options, &api->cursor.scan));
+    struct span where = span_of_string(params->where);
+    if (api_check_filter(api, where)) {
+        api_cursor_start(api, &scan_reader, api_open_scan(api, &options, where));
+    }
 }
 
 const struct grpc_method grpc_kv_methods[] = {

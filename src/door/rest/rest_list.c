@@ -135,16 +135,6 @@ static json_t *next_of(const struct listing *listing)
     return next;
 }
 
-/* Returns the message that names the key of a record which is too deep for the filter. */
-static const char *limit_detail(const struct cairn *cairn, char out[API_DETAIL_BYTES])
-{
-    json_t *text = json_string(cairn_last_error(cairn)); /* NULL unless the key is UTF-8 */
-    const char *detail = text ? cairn_last_error(cairn) : api_history_detail(cairn, ERR_LIMIT, out);
-
-    json_decref(text);
-    return detail;
-}
-
 static void answer_page(struct api_call *call, bool has_more)
 {
     const struct listing *listing = call->state;
@@ -161,14 +151,9 @@ static void answer_page(struct api_call *call, bool has_more)
 static void list_end(struct api_call *call, int status)
 {
     struct listing *listing = call->state;
-    char text[API_DETAIL_BYTES];
-    const char *detail =
-        status == ERR_LIMIT && call->cursor.reader ? limit_detail(call->cairn, text) : NULL;
 
-    if (detail) {
-        api_refuse(call, status, "%s", detail);
-    } else if (status < 0) {
-        api_fail(call, status);
+    if (status < 0) {
+        api_fail_scan(call, status);
     } else if (listing->skipped > FOLD_STEPS_MAX) {
         set_from(&listing->from, buf_span(&listing->last), true);
         api_cursor_close(call);
@@ -196,14 +181,11 @@ static void scan_begin(struct api_call *call)
         .consistency = listing->reading.consistency,
         .max_staleness_ms = listing->reading.max_staleness_ms,
     };
-    struct cairn_query query = { .where = (const char *)listing->where.data,
-                                 .where_size = listing->where.size };
-    struct cairn_scan **scan = &call->cursor.scan;
 
     listing->skipped = 0;
-    int status = query.where_size > 0 ? cairn_scan_query(call->cairn, &options, &query, scan)
-                 : listing->is_folded ? cairn_scan_directory(call->cairn, &options, scan)
-                                      : cairn_scan_open(call->cairn, &options, scan);
+    int status = listing->is_folded && listing->where.size == 0
+                     ? cairn_scan_directory(call->cairn, &options, &call->cursor.scan)
+                     : api_open_scan(call, &options, buf_span(&listing->where));
     api_cursor_start(call, &list_reader, status);
 }
 
