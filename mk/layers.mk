@@ -40,6 +40,7 @@ CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h
 # allows that header only; those are the includes that go against the general direction.
+SIBLINGS_store/compact    :=
 SIBLINGS_store/expiry     :=
 SIBLINGS_store/files      := txn/store_range.h
 SIBLINGS_store/history    :=

@@ -313,6 +313,8 @@ void config_to_node(const struct config *config, struct node_config *out)
         .keep_replaced_ms = config->keep_replaced_ms,
         .scrub_interval_ms = config->scrub_interval_ms,
         .reserve_bytes = config->reserve_bytes,
+        .compact_after_ms = config->compact_after_ms,
+        .compact_bytes = config->compact_bytes,
     };
 }
 

@@ -425,15 +425,15 @@ static void add_unused_space(json_t *troubles, const char *name, const json_t *c
                  units_format_bytes(unused > 0 ? (uint64_t)unused : 0, size),
                  units_format_bytes((uint64_t)file, file_size));
         troubles_add(troubles, name, text,
-                     "let the file grow (a larger --map-bytes, free disk space), or replace the "
-                     "node to get a compact store; small writes still work");
+                     "run `cairn compact`, or let the file grow (a larger --map-bytes, free disk "
+                     "space); small writes still work");
     } else if (is_short && unused > 0 && unused >= file / 100 * UNUSED_PERCENT) {
         snprintf(text, sizeof text, "%s of the store's %s file is unused",
                  units_format_bytes((uint64_t)unused, size),
                  units_format_bytes((uint64_t)file, file_size));
         troubles_add(troubles, name, text,
-                     "the file never shrinks; the node reuses this space, but it may be too "
-                     "fragmented for large values");
+                     "`cairn compact` returns it to the disk; the node reuses this space, but it "
+                     "may be too fragmented for large values");
     }
     if ((is_short || is_fragmented) && replaced > 0 &&
         replaced >= cluster_store_used(counters) / 100 * REPLACED_PERCENT) {
@@ -512,6 +512,27 @@ static void add_node(json_t *troubles, const json_t *cluster, const char *name, 
     }
     add_resources(troubles, name, counters);
     add_certificate(troubles, name, counters, now_s);
+}
+
+json_t *troubles_advice(const json_t *cluster)
+{
+    char text[TROUBLES_TEXT_BYTES], size[UNITS_TEXT_BYTES], file_size[UNITS_TEXT_BYTES];
+    json_t *advice = json_array();
+    for (size_t i = 0; i < member_count(cluster); i++) {
+        const json_t *counters = counters_of(cluster, member_name(cluster, i));
+        long long file = cluster_number(counters, "store_file_bytes");
+        long long unused = file - cluster_number(counters, "store_used_bytes");
+        if (cluster_number(counters, "store_compaction_advised")) {
+            snprintf(text, sizeof text, "%s of the store's %s file is free",
+                     units_format_bytes((uint64_t)unused, size),
+                     units_format_bytes((uint64_t)file, file_size));
+            troubles_add(advice, member_name(cluster, i), text,
+                         cluster_number(counters, "store_compacting")
+                             ? "the node is compacting it"
+                             : "`cairn compact` returns it to the disk");
+        }
+    }
+    return advice;
 }
 
 json_t *troubles_of_node(const json_t *cluster, const char *name, int64_t now_s)

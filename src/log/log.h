@@ -161,7 +161,7 @@ void log_reset(struct log *log, uint32_t group, uint64_t start_index, uint64_t s
  * keep what one flush frees until the next one. */
 void log_keep_bytes(struct log *log, uint64_t bytes);
 /* While the disk is nearly full, the log keeps only the one freed file that its next segment needs.
- * The store's file never shrinks, so the others may be all that the node can give back. */
+ * Only compaction shrinks the store's file, so the others may be all that the node can give back. */
 void log_release_freed(struct log *log, bool is_releasing);
 /* Bytes on disk in segments that hold something needed; the node flushes the store when this passes its limit. */
 uint64_t log_live_bytes(const struct log *log);

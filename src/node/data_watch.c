@@ -5,13 +5,16 @@
  *   I2  The log renames and removes segments only in jobs of the same class, and only after it has
  *       stopped listing them. A listed segment that is missing was therefore removed from outside.
  *   I3  Ids are compared only for files that the node holds open. Other files have no stable id on
- *       some file systems. */
+ *       some file systems.
+ *   I4  A compaction replaces the store's file. The watch then learns the new id, and ignores a
+ *       check that may have seen either file. */
 #include "node/data_watch.h"
 
 #include "base/check.h"
 #include "node/node_private.h"
 
 enum {
+    STORE_FILE = 1, /* its place in the list */
     CHECK_US = 250 * 1000,
     DRAIN_US = 500 * 1000, /* longer than another node's next check and its next heartbeat */
 };
@@ -36,6 +39,7 @@ struct data_watch {
     uint64_t checked_us;
     uint64_t lost_us; /* when the loss was noticed; 0 while the directory is intact */
     struct watched_files files;
+    uint64_t compactions; /* of the store, when the files were listed */
     /* The result of the last check. */
     const struct watched_file *lost; /* the first file that is missing or replaced, or NULL */
     bool is_replaced;
@@ -88,6 +92,10 @@ static void list_files(struct data_watch *watch)
     copy_ids(&watch->files, &files);
     free_files(&watch->files);
     watch->files = files;
+    if (watch->compactions != store_counters(node->store)->compactions) { /* I4 */
+        watch->compactions = store_counters(node->store)->compactions;
+        files.items[STORE_FILE].has_id = false;
+    }
     watch->lost = NULL;
 }
 
@@ -138,6 +146,8 @@ static void check_done(struct env_job *job)
     watch->is_checking = false;
     if (!watch->node) {
         data_watch_free(watch);
+    } else if (watch->compactions != store_counters(watch->node->store)->compactions) {
+        return; /* I4 */
     } else if (watch->lost && watch->lost_us == 0) {
         begin_loss(watch);
     } else if (!watch->lost && watch->lost_us != 0) {
@@ -174,7 +184,8 @@ void data_watch_tick(struct data_watch *watch)
     if (watch->lost_us != 0 && now_us - watch->lost_us >= DRAIN_US) {
         log_suspend(watch->node->log, true);
     }
-    if (!watch->is_checking && now_us - watch->checked_us >= CHECK_US) {
+    bool is_compacted = watch->compactions != store_counters(watch->node->store)->compactions;
+    if (!watch->is_checking && (is_compacted || now_us - watch->checked_us >= CHECK_US)) {
         list_files(watch);
         watch->checked_us = now_us;
         watch->is_checking = true;

@@ -604,6 +604,7 @@ static void node_tick(struct env_timer *timer)
         }
         look_at_moves(node);
         images_tick(node->images);
+        compaction_tick(node);
         scrub_tick(node->scrub);
         node_flush_tick(node);
         store_directories_step(node->store);

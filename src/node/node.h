@@ -53,6 +53,8 @@ struct node_config {
     uint64_t upload_ms;        /* how long a client may leave an upload alone; 0: an hour; shorter for tests and the simulator */
     uint32_t image_chunk_bytes;      /* a piece of an image; 0: 512 KiB; smaller for tests and the simulator */
     uint64_t scrub_interval_ms;      /* in which the stores of all replicas here are read and checked once */
+    uint64_t compact_after_ms; /* see compaction.h; 0: only on request */
+    uint64_t compact_bytes;    /* the least free space worth a compaction; 0: none is */
     bool store_no_sync;        /* the simulator only */
     bool is_offline;           /* opens its folder and calls nobody: salvage.h */
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */

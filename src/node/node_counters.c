@@ -142,6 +142,7 @@ void node_count(void *ctx, struct counters *out)
     }
     node_count_refusals(node, out);
     node_count_standby(node, out);
+    compaction_count(node, out);
     const struct log_stats *log = log_stats(node->log);
     out->log_batches = log->batches;
     out->log_entries = log->entries;

@@ -5,6 +5,7 @@
  * reaches; when it is done, every group tells its peers, and the log is cut below what all hold.
  * How much the log may hold meanwhile, log_budget.h says; how far it is cut without the peers, cut_level_of. */
 #include "node/node_private.h"
+#include "store/compact/store_compact.h"
 
 enum {
     /* The log keeps files for reuse while the disk has room for so many logs more. */
@@ -170,7 +171,8 @@ static void consider_flush(struct node *node)
     /* A stopping node refuses watchers, so it could not advance them past the flush. */
     bool is_due = !node->flush_is_waiting && !node->is_stopping && is_flush_due(node);
     store_prefer_flush(node->store, is_due);
-    if (is_due && !store_is_flushing(node->store)) {
+    if (is_due && !store_is_flushing(node->store) &&
+        store_compaction_phase(node->store) != STORE_COMPACTION_HOLDING) {
         begin_flush(node);
         is_due = false; /* it was this one */
     }

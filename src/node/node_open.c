@@ -239,6 +239,7 @@ static void begin_parts(struct node *node)
                                  .upload_ms = node->config.upload_ms,
                                  .count = node_count,
                                  .change_node = admin_handle,
+        .compact = compaction_serve,
                                  .publications = &node->publications,
                                  .cache_leases = &node->cache_leases,
                                  .record_lease = lease_grace_write,

@@ -20,6 +20,7 @@
 #include "node/repair/rollback.h"
 #include "node/repair/scrub.h"
 #include "node/membership/trust.h"
+#include "node/compaction.h"
 #include "node/data_watch.h"
 #include "node/lease_grace.h"
 #include "node/monitor/alarms.h"
@@ -130,6 +131,7 @@ struct node {
     uint64_t untrimmed_bytes;      /* that went through the overlay since memory was last given back */
     struct images *images;
     struct scrub *scrub;
+    struct node_compaction compaction;
     enum raft_cut cut_level;
     struct log_budget budget;
     struct move_pace move_pace;

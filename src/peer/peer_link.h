@@ -49,6 +49,7 @@ struct peer_link {
     struct buf needs; /* nodes that its groups have as members, as of needs_epoch */
     uint64_t needs_epoch;
     uint32_t reading;       /* from its hello: whether read snapshots are in use there */
+    uint32_t compaction;    /* from its hello: see node/compaction.h */
     uint64_t told_us;       /* when that hello arrived */
     struct buf sizes;       /* from its hello: sizes of the partitions that it leads */
     char *zone, *host;      /* NULL: not reported */

@@ -615,6 +615,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_history VERB_NAME_none
 #define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
+#define VERB_NAME_compact VERB_NAME_none
 #define VERB_NAME_fences VERB_NAME_none
 #define VERB_NAME_lease_renew VERB_NAME_none
 #define VERB_NAME_lease_acquire VERB_NAME_none

@@ -90,6 +90,9 @@ struct request_host {
     int (*change_node)(void *ctx, const Cairn__V1__NodeRequest *order, struct buf *text,
                        struct err *err);
     const struct publications *publications;
+    /* Executes the action of VERB_COMPACT, and fills in the response. */
+    void (*compact)(void *ctx, Cairn__V1__CompactRequest__Action action,
+                    Cairn__V1__CompactResponse *out);
     struct cache_leases *cache_leases; /* the leases granted to clients */
     /* call before granting one; returns 0, or why none can be granted */
     int (*record_lease)(void *ctx);

@@ -23,6 +23,7 @@ static bool is_served_while_loading(uint16_t verb)
     case VERB_TOPOLOGY:
     case VERB_STATUS:
     case VERB_NODE:
+    case VERB_COMPACT:
     case VERB_USERS:
     case VERB_PROMISE:
     case VERB_HOLD:

@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "base/name.h"
 #include "raft/members.h"
+#include "store/compact/store_compact.h"
 #include "store/history/store_history.h"
 #include "store/files/store_notes.h"
 #include "store/store_private.h"
@@ -1103,6 +1104,9 @@ void store_turn_end(struct store *store)
         store_install_end(store);
     }
     store_grow_map_if_wanted(store);
+    if (store->compaction) {
+        store_compaction_continue(store);
+    }
     CHECK_TURN(store, store_check(store));
 }
 
@@ -1149,7 +1153,9 @@ uint64_t store_unflushed_bytes(const struct store *store)
 uint64_t store_pinned_from(const struct store *store)
 {
     uint64_t images = store_image_pinned_from(store), scrub = store_scrub_pinned_from(store);
-    return images < scrub ? images : scrub;
+    uint64_t compaction = store_compaction_pinned_from(store);
+    uint64_t oldest = images < scrub ? images : scrub;
+    return compaction < oldest ? compaction : oldest;
 }
 
 /* What others pin is known from the next flush on. */
@@ -1202,6 +1208,7 @@ void store_close(struct store *store)
     env_timer_stop(store->config.env, &store->remove_timer);
     list_remove(&store->damage_task.link);
     store_jobs_detach(store);
+    store_compaction_close(store);
     store_images_detach(store);
     store_scrub_detach(store);
     store_directories_close(store);

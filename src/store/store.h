@@ -408,6 +408,7 @@ uint64_t store_scrub_index(const struct store_scrub *scrub); /* the state that i
 void store_scrub_close(struct store_scrub *scrub);
 
 struct store_stats {
+    uint64_t compactions; /* how often the file was replaced */
     uint64_t gets, scans, applied, flushes, flush_us_total, flushed_operations, flushed_bytes, used_bytes, quota_bytes, keys,
         pinned_bytes, overlay_bytes, checksum_failures, sessions, damages, moments_lost;
     uint64_t state_reads; /* searches of history */

@@ -285,10 +285,9 @@ static int write_more(struct flush *flush)
 static int explain_failure(struct flush *flush)
 {
     enum { BESIDES = 64 << 20 }; /* the log may take and give back so much at the same time */
-    const char *path;
     uint64_t room;
-    if (flush->status != ERR_IO || mdb_env_get_path(flush->lmdb, &path) != 0 ||
-        env_dir_room(flush->job.env, path, &room, NULL) != 0 ||
+    if (flush->status != ERR_IO ||
+        env_dir_room(flush->job.env, flush->limits.directory, &room, NULL) != 0 ||
         room >= 2 * flush->bytes + BESIDES) {
         return flush->status;
     }

@@ -91,27 +91,32 @@ int store_find_map(struct store *store, struct err *err)
     return rc == 0 ? 0 : store_lmdb_error(err, rc, "opening the store");
 }
 
-static int open_environment(struct store *store, struct err *err)
+int store_open_lmdb(const struct store_config *config, const char *path, unsigned flags,
+                    uint64_t map_bytes, MDB_env **out, struct err *err)
 {
-    const struct store_config *config = &store->config;
-    int rc = mdb_env_create(&store->env);
+    int rc = mdb_env_create(out);
     CHECK(rc == 0);
-    rc = mdb_env_set_mapsize(store->env, config->map_bytes + config->spare_bytes);
-    rc = rc == 0 ? mdb_env_set_maxdbs(store->env, config->databases_max) : rc;
-    unsigned flags = MDB_NOTLS | MDB_NORDAHEAD | (config->no_sync ? MDB_NOSYNC : 0);
-    rc = rc == 0 ? mdb_env_open(store->env, config->directory, flags, 0600) : rc;
-    if ((rc == ENOMEM || rc == EINVAL) &&
-        !env_can_map(config->env, config->map_bytes + config->spare_bytes)) {
+    rc = mdb_env_set_mapsize(*out, map_bytes);
+    rc = rc == 0 ? mdb_env_set_maxdbs(*out, config->databases_max) : rc;
+    flags |= MDB_NOTLS | MDB_NORDAHEAD | (config->no_sync ? MDB_NOSYNC : 0);
+    rc = rc == 0 ? mdb_env_open(*out, path, flags, 0600) : rc;
+    if ((rc == ENOMEM || rc == EINVAL) && !env_can_map(config->env, map_bytes)) {
         return err_set(err, ERR_NO_MEMORY,
                        "%s: cannot reserve %llu MiB of address space for the store; lower "
                        "--map-bytes, or raise the limit (ulimit -v)",
-                       config->directory,
-                       (unsigned long long)(config->map_bytes + config->spare_bytes) >> 20);
+                       path, (unsigned long long)map_bytes >> 20);
     }
-    if (rc != 0) {
-        return store_lmdb_error(err, rc, config->directory);
-    }
-    return env_dir_sync(config->env, config->directory, err);
+    return rc == 0 ? 0 : store_lmdb_error(err, rc, path);
+}
+
+static int open_environment(struct store *store, struct err *err)
+{
+    const struct store_config *config = &store->config;
+    int rc = store_compaction_recover(config, err);
+    rc = rc == 0 ? store_open_lmdb(config, config->directory, 0,
+                                   config->map_bytes + config->spare_bytes, &store->env, err)
+                 : rc;
+    return rc == 0 ? env_dir_sync(config->env, config->directory, err) : rc;
 }
 
 void store_pass_transaction(MDB_env *env, MDB_dbi meta)

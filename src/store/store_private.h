@@ -4,6 +4,7 @@
  *   store_ahead.c     what applying will touch, fetched before
  *   store_open.c      LMDB's environment, opening replicas
  *   store_space.c     used and free pages, fragmentation, growing the map
+ *   store_compact.c   replacing the file by a copy without free pages
  *   store_identity.c  whose store it is, and of which format
  *   store_cursor.c    ordered walks over overlay and LMDB
  *   store_flush.c     freezing, and the job that writes what is frozen
@@ -275,6 +276,7 @@ struct store {
     struct list removals; /* generations that are to be removed; the first may be in work */
     bool is_removing;
     struct store_scrub *scrub; /* the one that is open */
+    struct compaction *compaction; /* NULL: none is under way */
     struct env_timer remove_timer;
     bool is_committed; /* the frozen generation is in LMDB and waits to be dropped */
     int full;          /* 0, or why the flush waits for room: ERR_STORE_FULL, ERR_DISK_FULL */
@@ -343,8 +345,22 @@ uint64_t store_total_bytes(const struct store *store);
 uint64_t store_image_pinned_from(const struct store *store);
 uint64_t store_scrub_pinned_from(const struct store *store);
 
+/* --- store_compact.c
+ *
+ * A compaction replaces store->env and store->measurer. Only jobs, stages, removals, images, the
+ * scrub and the flush may keep a copy of them, or a transaction: see C2 there. Handles stay valid. */
+
+/* Removes the copy of a compaction that a crash has interrupted. */
+int store_compaction_recover(const struct store_config *config, struct err *err);
+uint64_t store_compaction_pinned_from(const struct store *store);
+/* After store_jobs_detach. */
+void store_compaction_close(struct store *store);
+
 /* --- store_open.c */
 
+/* Opens an environment with the store's settings and `flags`. Close *out also after a failure. */
+int store_open_lmdb(const struct store_config *config, const char *path, unsigned flags,
+                    uint64_t map_bytes, MDB_env **out, struct err *err);
 /* LMDB's code as one of ours, with its text behind `what`. */
 int store_lmdb_error(struct err *err, int rc, const char *what);
 /* Sets store->map, after LMDB has mapped its file. */
@@ -373,6 +389,7 @@ int store_measure_used(MDB_txn *measurer, uint64_t pinned_from, uint64_t *used_b
 /* What store_measure_gaps needs of the configuration, copied for a job. */
 struct store_limits {
     struct env *env;
+    const char *directory; /* the store's; LMDB's own path is outdated after a compaction */
     uint64_t map_bytes, overlay_bytes;
 };
 struct store_limits store_limits(const struct store *store);

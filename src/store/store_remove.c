@@ -221,7 +221,7 @@ uint64_t store_removals_bytes(const struct store *store)
 
 void store_remove_next(struct store *store)
 {
-    if (store->is_removing || store->remove_timer.due_us != 0) {
+    if (store->is_removing || store->remove_timer.due_us != 0 || store->compaction) {
         return;
     }
     LIST_FOR(link, &store->removals)

@@ -148,10 +148,8 @@ static void count_runs(const struct free_walk *walk, struct store_gaps *gaps)
 static bool can_file_grow_amply(MDB_env *lmdb, const struct store_limits *limits)
 {
     uint64_t ample = AMPLE_OVERLAYS * limits->overlay_bytes, disk_room;
-    const char *path;
     return less(limits->map_bytes, file_pages(lmdb) * page_bytes_of(lmdb)) >= ample &&
-           mdb_env_get_path(lmdb, &path) == 0 &&
-           env_dir_room(limits->env, path, &disk_room, NULL) == 0 && disk_room >= ample;
+           env_dir_room(limits->env, limits->directory, &disk_room, NULL) == 0 && disk_room >= ample;
 }
 
 struct store_limits store_limits(const struct store *store)
@@ -159,6 +157,7 @@ struct store_limits store_limits(const struct store *store)
     const struct store_config *config = &store->config;
     return (struct store_limits){
         .env = config->env,
+        .directory = config->directory,
         .map_bytes =
             config->map_bytes > config->quota_bytes ? config->map_bytes : config->quota_bytes,
         .overlay_bytes = config->overlay_bytes_max,
@@ -221,7 +220,7 @@ int store_admit_adjacent(const struct store *store, size_t bytes)
 static bool is_map_idle(const struct store *store)
 {
     return list_is_empty(&store->jobs) && list_is_empty(&store->images) && !store->scrub &&
-           !store->has_lent && store->cursors == 0;
+           !store->compaction && !store->has_lent && store->cursors == 0;
 }
 
 int store_grow_map(struct store *store, struct err *err)

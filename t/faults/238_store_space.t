@@ -41,6 +41,8 @@ subtest 'a large value that does not fit is refused' => sub {
     unlike($node->log_text(1), qr/no space for a flush/, 'no flush has failed');
     my ($exit, $out) = $node->cairn('health');
     like("$exit $out", qr/^1 .*store fragmented/s, 'cairn health names the cause');
+    is(($node->cairn('compact'))[0], 0, 'the store is compacted');
+    is(($node->cairn('put', 'large', { input => $large }))[0], 0, 'and then the value fits');
 };
 
 subtest 'a fragmented follower keeps up' => sub {

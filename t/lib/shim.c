@@ -5,11 +5,13 @@
  *   delay before fdatasync, fsync and msync, µs
  *   delay before pwrite, pwrite64, pwritev and writev to regular files, µs
  *   not 0: fdatasync, fsync and msync of the store hang until it is 0; LMDB's file, that is, and its map
+ *   a step of a compaction (enum below), at which the process kills itself or waits
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
  * They do not model a limited bandwidth, nor reads from a slow device. */
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,7 +24,15 @@
 #include <unistd.h>
 
 struct shim {
-    volatile int64_t clock_us, sync_us, write_us, store_hangs;
+    volatile int64_t clock_us, sync_us, write_us, store_hangs, compaction;
+};
+
+enum {
+    KILL_IN_COPY = 1, /* at the second sync of the copy */
+    KILL_BEFORE_RENAME,
+    KILL_BETWEEN_RENAMES,
+    KILL_AFTER_RENAMES,
+    WAIT_IN_COPY, /* at a sync of the copy, until the value changes */
 };
 
 static struct shim *shim;
@@ -59,21 +69,30 @@ static void hang(void)
     }
 }
 
-static int is_store(int fd)
+static int is_named(int fd, const char *wanted)
 {
     char link[32], path[4096];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     ssize_t size = readlink(link, path, sizeof path - 1);
     path[size > 0 ? size : 0] = 0;
     const char *name = strrchr(path, '/');
-    return name && strcmp(name, "/data.mdb") == 0;
+    return name && strcmp(name, wanted) == 0;
 }
 
 static void before_sync(int fd)
 {
     wait_us(shim->sync_us);
-    if (shim->store_hangs != 0 && is_store(fd)) {
+    if (shim->store_hangs != 0 && is_named(fd, "/data.mdb")) {
         hang();
+    }
+    if (shim->compaction != 0 && is_named(fd, "/compact.mdb")) {
+        static int syncs;
+        if (shim->compaction == KILL_IN_COPY && ++syncs == 2) {
+            raise(SIGKILL);
+        }
+        while (shim->compaction == WAIT_IN_COPY) {
+            wait_us(10000);
+        }
     }
 }
 
@@ -98,6 +117,20 @@ int gettimeofday(struct timeval *restrict out, void *restrict zone)
     struct timespec now;
     int status = clock_gettime(CLOCK_REALTIME, &now);
     *out = (struct timeval){ now.tv_sec, now.tv_nsec / 1000 };
+    return status;
+}
+
+int rename(const char *from, const char *to)
+{
+    int is_lock = strstr(from, "/compact.mdb-lock") != NULL;
+    if (strstr(from, "/compact.mdb") &&
+        shim->compaction == (is_lock ? KILL_BETWEEN_RENAMES : KILL_BEFORE_RENAME)) {
+        raise(SIGKILL);
+    }
+    int status = NEXT(rename)(from, to);
+    if (is_lock && shim->compaction == KILL_AFTER_RENAMES) {
+        raise(SIGKILL);
+    }
     return status;
 }
 

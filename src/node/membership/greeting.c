@@ -99,6 +99,7 @@ static bool on_greet(void *ctx, struct peer_link *link, const char *refusal, str
     join_pack_needs(node, &needs);
     hello.needs = (ProtobufCBinaryData){ needs.size, needs.data };
     hello.reading = 1 + join_is_read(node);
+    hello.compaction = compaction_report(node);
     hello.joins = join_is_under_way(node->join);
     hello.weight = 1 + (node->config.joins_empty ? 0 : node->config.weight);
     hello.weight_option = balance_weight_option(node);
@@ -333,6 +334,7 @@ static void on_greeted(void *ctx, struct peer_link *link, const Cairn__V1__Hello
     buf_clear(&link->needs);
     buf_append(&link->needs, hello->needs.data, hello->needs.len);
     link->reading = hello->reading;
+    link->compaction = hello->compaction;
     link->told_us = env_now_us(node->env);
     balance_hear(link, hello);
     trust_note_greeting(node->trust, hello);

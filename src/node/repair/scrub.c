@@ -9,6 +9,7 @@
 
 #include "base/check.h"
 #include "node/node_private.h"
+#include "store/compact/store_compact.h"
 
 enum {
     SCRUB_STEP_BYTES = 1 << 20,
@@ -149,6 +150,13 @@ static void begin(struct scrub *scrub)
 void scrub_tick(struct scrub *scrub)
 {
     uint64_t now_us = env_now_us(scrub->node->env);
+    if (store_compaction_phase(scrub->node->store) == STORE_COMPACTION_HOLDING) {
+        if (scrub->open && scrub->hurried == UINT32_MAX) { /* it begins again in the new file */
+            scrub->hurried = scrub->group;
+        }
+        scrub_drop(scrub, scrub->group);
+        return;
+    }
     if (!scrub->open && (now_us >= scrub->next_us || scrub->hurried != UINT32_MAX)) {
         begin(scrub);
     }

@@ -1096,6 +1096,22 @@ const struct ctl_command ctl_commands[] = {
         .examples = { "cairn topology show" },
     },
     {
+        .name = "compact",
+        .group = group_cluster,
+        .summary = "return the free space in the nodes' stores to the disk",
+        .arguments = "[NODE…]",
+        .arguments_max = -1,
+        .run = ctl_compact,
+        .options = {
+            { "cancel", 0, NULL, "stop a compaction that is under way" },
+        },
+        .details =
+            "Compacts the named nodes, or all, one after another, and prints each file's size "
+            "before and after. A node serves meanwhile. Its disk needs room for a copy of the data "
+            "in use. Interrupting the command does not stop the node that is compacting.",
+        .examples = { "cairn compact", "cairn compact n2", "cairn compact --cancel" },
+    },
+    {
         .name = "node drain",
         .group = group_cluster,
         .summary = "move all replicas off a node, but keep it in the cluster",

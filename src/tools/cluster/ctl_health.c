@@ -55,10 +55,21 @@ static void print_backup_age(long long age_ms)
     }
 }
 
-static void print_health(enum health health, const json_t *troubles, const json_t *cluster)
+static void print_troubles(const json_t *troubles, const char *lead)
 {
     size_t i;
     json_t *trouble;
+    json_array_foreach(troubles, i, trouble)
+    {
+        const char *node = json_string_value(json_object_get(trouble, "node"));
+        printf("%s%s%s%s; %s\n", lead, node ? node : "", node ? ": " : "",
+               cluster_text(trouble, "trouble"), cluster_text(trouble, "do"));
+    }
+}
+
+static void print_health(enum health health, const json_t *troubles, const json_t *advice,
+                         const json_t *cluster)
+{
     size_t nodes = json_array_size(json_object_get(cluster, "members"));
     printf("%s: %zu node%s, %zu partitions\n", health_name(health), nodes, nodes == 1 ? "" : "s",
            json_array_size(json_object_get(cluster, "partitions")) - 1);
@@ -67,12 +78,8 @@ static void print_health(enum health health, const json_t *troubles, const json_
         printf("%s\n", cluster_text(standby, "text"));
         json_decref(standby);
     }
-    json_array_foreach(troubles, i, trouble)
-    {
-        const char *node = json_string_value(json_object_get(trouble, "node"));
-        printf("%s%s%s; %s\n", node ? node : "", node ? ": " : "", cluster_text(trouble, "trouble"),
-               cluster_text(trouble, "do"));
-    }
+    print_troubles(troubles, "");
+    print_troubles(advice, "note: ");
     print_backup_age(troubles_backup_age_ms(cluster));
 }
 
@@ -86,6 +93,7 @@ int ctl_health(struct ctl *ctl)
         troubles_add(troubles, NULL, "no node answers, or the cluster is not formed yet",
                      "start the nodes, or pass other addresses with --endpoints");
     }
+    json_t *advice = troubles_advice(cluster);
     if (ctl_is_json(ctl)) {
         json_t *result = json_pack("{s:s, s:O, s:o*}", "status", health_name(health), "troubles",
                                    troubles, "standby", standby_lag_describe(cluster));
@@ -93,10 +101,14 @@ int ctl_health(struct ctl *ctl)
             json_object_set_new(result, "backup_age_ms",
                                 json_integer(troubles_backup_age_ms(cluster)));
         }
+        if (json_array_size(advice) > 0) {
+            json_object_set(result, "advice", advice);
+        }
         ctl_print_json(result, ctl->output == CTL_JSON);
     } else if (cluster) {
-        print_health(health, troubles, cluster);
+        print_health(health, troubles, advice, cluster);
     }
+    json_decref(advice);
     json_decref(troubles);
     json_decref(cluster);
     return exit_codes[health];

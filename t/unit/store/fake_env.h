@@ -111,6 +111,14 @@ static inline int fake_file_rename(struct env *env, const char *from, const char
     return rename(from, to) == 0 ? 0 : err_set(err, ERR_IO, "rename %s", from);
 }
 
+static inline int fake_file_remove(struct env *env, const char *path, struct err *err)
+{
+    (void)env;
+    return unlink(path) == 0
+               ? 0
+               : err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "unlink %s", path);
+}
+
 static inline void fake_defer(struct env *env, struct env_task *task)
 {
     if (!list_is_linked(&task->link)) {
@@ -129,6 +137,7 @@ static inline void fake_env_init(struct fake_env *fake)
                                         .file_open = fake_file_open,
                                         .file_close = fake_file_close,
                                         .file_rename = fake_file_rename,
+                                        .file_remove = fake_file_remove,
                                         .dir_make = fake_dir_make,
                                         .dir_list = fake_dir_list,
                                         .dir_sync = fake_dir_sync };

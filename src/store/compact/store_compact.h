@@ -1,0 +1,31 @@
+/* Compaction replaces the store's file by a copy without free pages, while the store is in use
+ * (docs/internals/compaction.md). node/compaction.c decides when. */
+#ifndef STORE_COMPACT_STORE_COMPACT_H
+#define STORE_COMPACT_STORE_COMPACT_H
+
+#include "store/store.h"
+
+enum store_compaction_phase {
+    STORE_COMPACTION_NONE,
+    STORE_COMPACTION_COPYING,   /* the first round: all data */
+    STORE_COMPACTION_FOLLOWING, /* further rounds: what flushes have changed meanwhile */
+    STORE_COMPACTION_HOLDING,   /* the caller must begin no flush, and close the scrub */
+    STORE_COMPACTION_ENDING,    /* the file that is not needed any more is being removed */
+};
+
+/* Whether a compaction can begin now: no replica is being received or removed. */
+bool store_can_compact(const struct store *store);
+/* Begins one. It leaves spare_bytes free on the disk. When it has ended, `done` is called with
+ * err->code 0 or with the reason; the store then has the new file or the old one. ERR_BUSY means
+ * that it gave way to other work, and may be tried again. `done` is not called after store_close. */
+void store_compact(struct store *store, uint64_t spare_bytes,
+                   void (*done)(void *ctx, const struct err *err), void *ctx);
+/* Call it regularly outside of turns. It may end what was borrowed, if store_has_lent is false. */
+void store_compaction_continue(struct store *store);
+/* Makes it end soon with this error, unless the files are already swapped. */
+void store_compaction_cancel(struct store *store, int code, const char *text);
+enum store_compaction_phase store_compaction_phase(const struct store *store);
+/* How many of the store's used bytes it has copied. */
+uint64_t store_compaction_bytes(const struct store *store);
+
+#endif
