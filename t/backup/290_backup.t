@@ -83,6 +83,7 @@ is(backup()->{keys}, $third->{keys}, 'and the next one goes on');
 my $other = Cairn::Cluster->new(nodes => 1, standalone => 1, args => [qw(--partitions 32)]);
 my ($exit, $out, $err) = $other->cairn('restore', $backups, '--at', $third->{number});
 is($exit, 0, 'restored into one node with twice the partitions') or diag $err;
+like($other->log_text(1), qr/event=audit action=restore .*result=ok/, 'the audit trail has the restore');
 is($out, "$third->{keys}\n", 'all keys');
 my $after = dump_of($other);
 is(join(' ', sort keys %$after), join(' ', sort keys %$before), 'the same keys');

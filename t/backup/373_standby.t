@@ -218,6 +218,8 @@ is(scalar(() = must($standby, @root, qw(log -o jsonl kept/a)) =~ /\n/g), 2, 'his
 like(must($standby, @root, qw(snapshot schedules)), qr/hourly/, 'the schedule is back');
 $standby->start(3);
 $standby->wait_back(3);
+like(join('', map { $standby->log_text($_) } 1 .. 3), qr/event=audit action=$_ .*result=ok/, "the audit trail has $_")
+    for qw(standby_start promote);
 wait_until('the third node to learn its role', sub { $standby->log_text(3) =~ /role=promoted/ });
 like(must($standby, @root, 'restore', $arrived, '--promote'), qr/^already promoted/, 'a repetition changes nothing');
 refuses($standby, [ @root, 'restore', $arrived, '--follow' ], 4, 'cannot be a standby again', 'a follower cannot overwrite the live cluster');

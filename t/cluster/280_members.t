@@ -60,6 +60,7 @@ $history->wait_progress(200);
 # --- Three, five, four
 $cluster->join_node(4);
 wait_filled(4);
+like(join('', map { $cluster->log_text($_) } 1 .. 3), qr/event=audit action=node_join .*subject="n4"/, 'the join is audited');
 wait_spread(3, qw(n1 n2 n3 n4));
 node_command(qw(drain n4));
 wait_spread(3, qw(n1 n2 n3));

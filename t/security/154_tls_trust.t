@@ -192,6 +192,8 @@ subtest 'a revocation' => sub {
     is((root(qw(cert revoke --undo), "$pki/bob.crt"))[0], 0, 'is undone');
     ok(wait_until('bob to read', sub { (at(3, 'bob', qw(get open/key)))[0] eq '0' }), 'and bob reads again');
     like((root(qw(cert revoke --undo), "$pki/bob.crt"))[2], qr/is not revoked/, 'but not twice');
+    like(join('', map { $cluster->log_text($_) } 1 .. 4), qr/event=audit action=$_->[0] user=root .*result=ok .*$_->[1]"/, "$_->[0] is audited")
+        for [qw(cert_revoke alice)], [qw(cert_unrevoke bob)];
     ok(wait_until('the watch to report', sub { slurp("$pki/watch.out") =~ /cluster is unreachable.*certificate: revoked/ }),
         'the watch names the cause');
     unlike(slurp("$pki/watch.out"), qr/late/, 'and has not seen a change made after the revocation');
