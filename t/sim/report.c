@@ -58,6 +58,8 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->flushes_hung += run->flushes_hung;
     report->validated += run->validated;
     report->invalidated += run->invalidated;
+    report->compactions += run->compactions;
+    report->compactions_cut += run->compactions_cut;
     report->slow_networks += run->slow_networks;
     report->boots += run->boots;
     report->jobs_cut += run->jobs_cut;
@@ -215,6 +217,8 @@ void report_print(const struct report *report)
     if (!world_program.live) {
         printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
                report->slow_networks, report->validated, report->invalidated);
+        printf("compactions: %lu finished, %lu cut short by the end of the process\n",
+               report->compactions, report->compactions_cut);
     }
     printf("clients: %lu operations (%.0f per simulated second): %lu ok, %lu refused by condition, "
            "%lu unknown, %lu not applied; "

@@ -11,8 +11,10 @@
  *   I2  a dead process gets no callback but those of env_sim_reap, and its calls change nothing. */
 #include "sim/env/env_sim.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -382,15 +384,32 @@ static int sim_file_open(struct env *base, const char *path, int flags, struct e
     return env->is_dead ? fail_dead(err) : disk_file_open(env->disk, path, flags, out, err);
 }
 
+/* LMDB's files are on the real disk. Changes of their names are durable at once. */
+static bool is_real(const struct env_sim *env, const char *path)
+{
+    return env->is_real_too && !env->is_dead && strstr(path, "/store/compact.mdb");
+}
+
+static int real_status(int result, const char *path, struct err *err)
+{
+    return result == 0 ? 0 : err_set(err, errno == ENOENT ? ERR_NOT_FOUND : ERR_IO, "%s", path);
+}
+
 static int sim_file_rename(struct env *base, const char *from, const char *to, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
+    if (is_real(env, from)) {
+        return real_status(rename(from, to), from, err);
+    }
     return env->is_dead ? fail_dead(err) : disk_rename(env->disk, from, to, err);
 }
 
 static int sim_file_remove(struct env *base, const char *path, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
+    if (is_real(env, path)) {
+        return real_status(unlink(path), path, err);
+    }
     return env->is_dead ? fail_dead(err) : disk_remove(env->disk, path, err);
 }
 
@@ -432,6 +451,14 @@ static int sim_dir_list(struct env *base, const char *path,
                         void (*each)(void *ctx, const char *name), void *ctx, struct err *err)
 {
     struct env_sim *env = env_sim_of(base);
+    static const char *const real_names[] = { "compact.mdb", "compact.mdb-lock" };
+    for (size_t i = 0; i < sizeof real_names / sizeof *real_names; i++) {
+        char *file = mem_printf("%s/%s", path, real_names[i]);
+        if (is_real(env, file) && access(file, F_OK) == 0) {
+            each(ctx, real_names[i]);
+        }
+        mem_free(file);
+    }
     return env->is_dead ? fail_dead(err) : disk_dir_list(env->disk, path, each, ctx, err);
 }
 

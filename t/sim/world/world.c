@@ -120,7 +120,7 @@ const char *world_bias_name(enum world_bias bias)
         "none",    "reigns", "leaders",   "images",   "scans",     "disks",  "cutoff",
         "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks", "kept",
         "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",  "pins",
-        "rejoins", "ranges", "history",   "distance", "rowlocks"
+        "rejoins", "ranges", "history",   "distance", "compact",   "rowlocks"
     };
     return names[bias];
 }
@@ -830,6 +830,9 @@ static void live(struct world *world)
     world_begin_guest(world);
     world_begin_frame_faults(world);
     world_begin_starving(world);
+    if (world->compaction.is_on) {
+        world_run_compaction(&world->compaction.next);
+    }
     schedule_add(schedule, &world->strike,
                  schedule->now_us + random_delay(&world->nemesis, world->fault_interval_us));
     world_run_until(world, schedule->now_us + world->trouble_us, NULL);

@@ -24,6 +24,7 @@ enum {
     RANGES_PERCENT = 10,   /* ... WORKLOAD_RANGES, from RANGES_SEED on */
     RANGES_SEED = 100000,  /* lower seeds are recorded for mutants, and keep their traces */
     HISTORY_PERCENT = 15,  /* ... WORKLOAD_HISTORY, from RANGES_SEED on */
+    COMPACT_PERCENT = 25,  /* of all runs from RANGES_SEED on: nodes compact */
     ROW_LOCKS_RATE = 300,  /* with BIAS_ROW_LOCKS, whose runs are to be cheap */
     HISTORY_RATE = 700,    /* with BIAS_HISTORY; its calls count as several */
     HISTORY_RING_BYTES = 1 << 20, /* the ledger needs all changes of an entry, with their values */
@@ -578,6 +579,17 @@ static void init_workload(struct world *world)
     world->workload.snapshot_opened = on_snapshot_opened;
 }
 
+static void draw_compactions(struct world *world)
+{
+    struct random rare = shape_stream(world, 20); /* others are what they were */
+    uint64_t like = world->options->like ? world->options->like : world->options->seed;
+    world->compaction.is_on =
+        world->bias == BIAS_COMPACT || (world->options->bias == BIAS_DRAWN && like >= RANGES_SEED &&
+                                        random_percent(&rare, COMPACT_PERCENT));
+    world->compaction.random = random_stream(world->options->seed, 21);
+    world->compaction.next.run = world_run_compaction;
+}
+
 void world_init(struct world *world)
 {
     uint64_t seed = world->options->seed;
@@ -619,6 +631,7 @@ void world_init(struct world *world)
     }
     world->machine_count = world->node_count + (world->guest.node ? 1 : 0);
     init_workload(world);
+    draw_compactions(world);
     if (world->node_count > 1 && random_percent(&world->draw, MOVER_PERCENT)) {
         /* Clients find one that moved by what the others tell. */
         world->mover = &world->nodes[random_below(&world->draw, world->node_count)];

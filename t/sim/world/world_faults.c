@@ -560,6 +560,7 @@ void world_end_starving(struct world *world)
 void world_heal(struct world *world)
 {
     LOG_INFO(&world->logger, "world: all is healed");
+    schedule_remove(&world->schedule, &world->compaction.next);
     schedule_remove(&world->schedule, &world->strike);
     if (world->may_strike[FAULT_CLOCK_JUMP]) {
         world->workload.config.judges_lives = false; /* what follows may start nodes, see BIAS_EXPIRY */

@@ -86,6 +86,7 @@ void world_end_process(struct world_node *node, enum env_sim_end end)
         watchers_node_ended(node->world->watchers);
     }
     if (node->server) {
+        world_note_compactions(node);
         server_abandon(node->server);
         node->server = NULL;
     }
@@ -209,6 +210,7 @@ static void run_start(struct schedule_event *event)
     world->report->boots++;
     int status = server_start(&node->env->env, &node->logger, &config, &node->server, &err);
     if (status == 0) {
+        world_judge_leftovers(node);
         if (node->log_flips_due > 0) {
             schedule_add(&world->schedule, &node->rot,
                          world->schedule.now_us + random_below(&world->nemesis, ROT_SOON_US));

@@ -145,6 +145,11 @@ struct world {
         bool is_healing;
         uint64_t overrun_us; /* when a node last cut its log regardless of replica snapshots */
     } old;
+    struct {
+        bool is_on;
+        struct random random;
+        struct schedule_event next;
+    } compaction;
     struct world_reigns {
         uint32_t group;
         uint64_t until_us; /* 0: not under way */
@@ -337,6 +342,15 @@ void world_note_applied(struct world_node *node, uint32_t group, uint64_t index,
 void world_excuse_trimming(struct world *world);
 /* No replica has old versions or journal entries left. */
 bool world_is_history_freed(struct world *world);
+
+/* --- world_compaction.c */
+
+/* Asks a node to compact, and schedules itself again. */
+void world_run_compaction(struct schedule_event *event);
+/* Before a running node's process ends. */
+void world_note_compactions(struct world_node *of);
+/* After a node has started. */
+void world_judge_leftovers(struct world_node *of);
 
 /* --- world_chunks.c */
 
