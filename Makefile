@@ -94,7 +94,7 @@ pgext: $(BUILD)/lib/libcairn.a ## build the PostgreSQL extension into build/pgex
 	  LD='$(LD)' NM='$(NM)' OBJCOPY='$(OBJCOPY)'
 
 # --- Tests: t/unit/LAYER/test_*.c links the layer's archive and what stands to its right.
-UNIT_SOURCES := $(wildcard t/unit/*/test_*.c)
+UNIT_SOURCES := $(wildcard t/unit/*/test_*.c t/unit/*/*/test_*.c)
 UNIT_TESTS   := $(UNIT_SOURCES:t/unit/%.c=$(BUILD)/t/%)
 
 define unit_rule

@@ -1,8 +1,8 @@
-/* See compaction.h. */
+/* See compact_call.h. */
 #include <stdio.h>
 
 #include "client/client_private.h"
-#include "client/compaction.h"
+#include "client/compact_call.h"
 #include "client/core_private.h"
 #include "proto/client.pb-c.h"
 

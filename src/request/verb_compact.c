@@ -1,6 +1,6 @@
 /* The verb compact: starts or cancels the compaction of this node's store, or reports on it. It is
  * for administrators, is never forwarded, and is answered at once. node/compaction.c does the
- * work, and the client is client/compaction.h. */
+ * work, and the client is client/compact_call.h. */
 #include "base/level.h"
 #include "request/audit.h"
 #include "request/request_private.h"

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/units.h"
-#include "client/compaction.h"
+#include "client/compact_call.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/cluster/ctl_cluster.h"
 #include "tools/dev/dev_process.h"

@@ -11,7 +11,7 @@
 #include "store/compact/store_compact.h"
 #include "store/store_private.h"
 
-#include "store_fixture.h"
+#include "../store_fixture.h"
 
 enum { KEYS = 6000, STEPS_MAX = 5000, VALUE_BYTES_MAX = 9000, NOT_ENDED = 1 };
 

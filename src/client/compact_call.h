@@ -1,6 +1,6 @@
 /* The compaction of a node's store, for `cairn compact`. */
-#ifndef CLIENT_COMPACTION_H
-#define CLIENT_COMPACTION_H
+#ifndef CLIENT_COMPACT_CALL_H
+#define CLIENT_COMPACT_CALL_H
 
 #include "base/err.h"
 #include "client/cairn.h"
