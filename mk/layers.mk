@@ -17,14 +17,14 @@ SEES_store   := raft env base tbl
 SEES_replica := log raft store cluster env base tbl
 SEES_peer    := replica raft wire env base tbl proto
 SEES_request := peer replica raft store query cluster wire env base tbl proto
-SEES_node    := request peer replica log raft store cluster wire env base tbl proto
+SEES_node    := request peer replica log raft store query cluster wire env base tbl proto
 SEES_server  := node request wire env base tbl proto
 SEES_health  := base
 SEES_door    := health client env base tbl proto
 SEES_daemon  := door client server node wire env base tbl
 SEES_client  := query wire cluster base tbl proto
 SEES_fsformat := client base
-SEES_tools   := health fsformat client log cluster wire env base tbl proto
+SEES_tools   := health fsformat client log query cluster wire env base tbl proto
 SEES_fuse    := fsformat client base
 SEES_pgext   := client
 
@@ -49,15 +49,17 @@ SIBLINGS_store/scan       :=
 SIBLINGS_store/snapshot   := txn
 SIBLINGS_store/txn        := files
 
-SIBLINGS_request/cache    :=
+SIBLINGS_request/cache    := usage/quota_list.h
 SIBLINGS_request/expiry   :=
 SIBLINGS_request/files    :=
 SIBLINGS_request/history  := files
+SIBLINGS_request/index    :=
 SIBLINGS_request/large    := txn
 SIBLINGS_request/lock     :=
 SIBLINGS_request/scan     := history/past_read.h
 SIBLINGS_request/snapshot := files/tickets.h
-SIBLINGS_request/txn      := files lock
+SIBLINGS_request/txn      := files lock usage/quota_guard.h
+SIBLINGS_request/usage    :=
 
 SIBLINGS_node/membership  :=
 SIBLINGS_node/monitor     :=
@@ -66,6 +68,7 @@ SIBLINGS_node/repair      :=
 SIBLINGS_client/cache     :=
 SIBLINGS_client/files     :=
 SIBLINGS_client/history   := files large lock transport/wall_clock.h
+SIBLINGS_client/index     :=
 SIBLINGS_client/large     := files
 SIBLINGS_client/lock      :=
 SIBLINGS_client/scan      := files large snapshot/tentative.h
@@ -92,6 +95,7 @@ SIBLINGS_tools/security   := cli
 SIBLINGS_tools/sql        := cli
 SIBLINGS_tools/standby    := backup cli watch
 SIBLINGS_tools/transfer   := cli history watch
+SIBLINGS_tools/usage      := cli history
 SIBLINGS_tools/watch      := cli
 
 # In the wrapper, reading and writing depend on each other: a scan shows the transaction's own writes,

@@ -127,7 +127,10 @@ struct request {
     struct acquisition *acquisition;
     struct lookup *lookup;
     struct row_lock *row_lock;
-    struct fence_listing *fence_listing;
+    union { /* by handler */
+        struct fence_listing *fence_listing;
+        struct usage_reading *usage;
+    };
     struct ordering *ordering;
     Cairn__V1__UsersRequest *users_change;
     union { /* by handler; verb_history_private.h */
@@ -158,9 +161,11 @@ struct request_peer {
     uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
+extern const struct request_verb verb_usage, verb_meter;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
 extern const struct request_verb verb_compact;
+extern const struct request_verb verb_indexes;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
@@ -308,6 +313,11 @@ Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
 
 struct history_admin *history_admin_new(struct requests *requests);
 void history_admin_free(struct history_admin *admin); /* NULL allowed */
+
+/* --- index/verb_indexes.c */
+
+/* Adapts the result of that verb's get or put, before it is answered. */
+void indexes_finish(struct request *request, struct operation *operation);
 
 /* --- verb_users.c */
 
