@@ -164,6 +164,7 @@ struct request_peer {
 extern const struct request_verb verb_usage, verb_meter;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
+extern const struct request_verb verb_compact;
 extern const struct request_verb verb_indexes;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,

@@ -60,6 +60,8 @@ void report_add(struct report *report, const struct world_report *run, double cp
     report->invalidated += run->invalidated;
     report->queries += run->queries;
     report->indexed_queries += run->indexed_queries;
+    report->compactions += run->compactions;
+    report->compactions_cut += run->compactions_cut;
     report->slow_networks += run->slow_networks;
     report->boots += run->boots;
     report->jobs_cut += run->jobs_cut;
@@ -217,6 +219,8 @@ void report_print(const struct report *report)
     if (!world_program.live) {
         printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
                report->slow_networks, report->validated, report->invalidated);
+        printf("compactions: %lu finished, %lu cut short by the end of the process\n",
+               report->compactions, report->compactions_cut);
     }
     if (report->queries > 0) {
         printf("indexes: %lu queries were compared with scans, %lu of them used an index\n",

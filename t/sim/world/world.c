@@ -44,7 +44,7 @@ enum {
     PROPOSALS_MAX = 5,
     /* Old stores are removed bit by bit, ten seconds after the last one read a snapshot there. */
     FOLLOWED_MAX_US = 30 * SECOND_US,
-    REPLACE_PERCENT = 50,             /* of the runs with a guest */
+    REPLACE_PERCENT = 50, /* of the runs with a guest */
     UP_MAX_US =
         STOP_MAX_US + RESTART_MAX_US + 4 * SECOND_US, /* until all nodes run and know primaries */
     /* from then on until all partitions take writes; a frame lost just before is repeated late */
@@ -63,11 +63,13 @@ enum {
     MEASURED_MAX_US = 20 * SECOND_US,
     HANDED_MAX_US = 5 * SECOND_US,  /* from when a disk gets slow until its node leads nothing */
     RETURN_MAX_US = 16 * SECOND_US, /* from when it is well; ten of them are hysteresis */
-    CLOCKS_MAX_US = 14 * SECOND_US, /* the same of a clock: what was on its way arrives for up to three, counts for four, and five are hysteresis */
-    FAR_FLUSH_US = 2 * SECOND_US,   /* a shorter flush never looks slow */
-    HANG_PERCENT = 30,              /* of the runs with the shortest logs, which are full soon */
-    HANG_US = 120 * SECOND_US,      /* longer than any look at it */
-    FELT_MAX_US = 30 * SECOND_US,   /* until the log is full for that: else nothing is asked */
+    CLOCKS_MAX_US =
+        14 *
+        SECOND_US, /* the same of a clock: what was on its way arrives for up to three, counts for four, and five are hysteresis */
+    FAR_FLUSH_US = 2 * SECOND_US, /* a shorter flush never looks slow */
+    HANG_PERCENT = 30,            /* of the runs with the shortest logs, which are full soon */
+    HANG_US = 120 * SECOND_US,    /* longer than any look at it */
+    FELT_MAX_US = 30 * SECOND_US, /* until the log is full for that: else nothing is asked */
     COMPARE_SLACK_US = 4 * SECOND_US,
     COMPARE_FLUSHES = 4, /* two for either of two marks, see expect_compared */
     WATCHED_MAX_US =
@@ -117,10 +119,10 @@ static const char *const fault_names[FAULT_COUNT] = {
 const char *world_bias_name(enum world_bias bias)
 {
     static const char *const names[BIAS_COUNT] = {
-        "none",    "reigns", "leaders",   "images",   "scans",     "disks",  "cutoff",
-        "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks", "kept",
-        "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",  "pins",
-        "rejoins", "ranges", "history",   "distance", "rowlocks", "indexes"
+        "none",    "reigns", "leaders",   "images",   "scans",     "disks",    "cutoff",
+        "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks",   "kept",
+        "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",    "pins",
+        "rejoins", "ranges", "history",   "distance", "compact",   "rowlocks", "indexes"
     };
     return names[bias];
 }
@@ -735,8 +737,8 @@ static void recover(struct world *world)
         random_percent(&world->nemesis, SLOW_PERCENT)) {
         live_on_a_slow_disk(world);
     }
-    uint64_t end_us = schedule->now_us +
-                      (is_brief ? 0 : random_between(&world->nemesis, 0, CALM_MAX_US));
+    uint64_t end_us =
+        schedule->now_us + (is_brief ? 0 : random_between(&world->nemesis, 0, CALM_MAX_US));
     uint64_t least_us = BEGIN_US + (uint64_t)world->options->least_seconds * SECOND_US;
     world_run_until(world, end_us > least_us ? end_us : least_us, NULL);
     if (!is_brief) {
@@ -837,6 +839,9 @@ static void live(struct world *world)
     world_begin_guest(world);
     world_begin_frame_faults(world);
     world_begin_starving(world);
+    if (world->compaction.is_on) {
+        world_run_compaction(&world->compaction.next);
+    }
     schedule_add(schedule, &world->strike,
                  schedule->now_us + random_delay(&world->nemesis, world->fault_interval_us));
     world_run_until(world, schedule->now_us + world->trouble_us, NULL);
@@ -872,7 +877,8 @@ static void live(struct world *world)
            "a node keeps its link to a node that was removed");
     if (world->workload.parts[WORKLOAD_HISTORY]) {
         expect(world,
-               world_run_until(world, schedule->now_us + HISTORY_MAX_US + world_images_max_us(world),
+               world_run_until(world,
+                               schedule->now_us + HISTORY_MAX_US + world_images_max_us(world),
                                world_is_history_freed),
                "history that no rule or snapshot needs is not trimmed");
     }
@@ -888,7 +894,8 @@ static void live(struct world *world)
                world_run_until(world, schedule->now_us + CHUNKS_MAX_US, world_are_chunks_freed),
                "chunks that nothing refers to are not freed");
         if (world->workload.parts[WORKLOAD_HISTORY]) { /* chunks were dropped until just now */
-            expect(world, world_run_until(world, schedule->now_us + CHUNKS_MAX_US, world_has_converged),
+            expect(world,
+                   world_run_until(world, schedule->now_us + CHUNKS_MAX_US, world_has_converged),
                    "replicas do not converge after chunks were freed");
         }
         world_judge_chunks(world);
@@ -905,8 +912,7 @@ static void live(struct world *world)
     }
     bool has_numbers = world->partitions == LIMIT_PARTITIONS_MIN; /* of groups, for the checker */
     if (world->guest.node && world->report->violations == 0 && has_numbers &&
-        world->bias != BIAS_INDEXES &&
-        random_percent(&world->nemesis, REPLACE_PERCENT)) {
+        world->bias != BIAS_INDEXES && random_percent(&world->nemesis, REPLACE_PERCENT)) {
         live_with_new_groups(world);
     }
 }

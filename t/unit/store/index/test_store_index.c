@@ -11,7 +11,7 @@
 #include "sim/checkers/index_model.h"
 #include "store/index/index_private.h"
 
-#include "store_fixture.h"
+#include "../store_fixture.h"
 
 enum { IDS = 150, STEPS = 8000, SNAPSHOTS = 3, QUEUE_INDEX = 1 };
 
