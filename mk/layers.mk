@@ -40,6 +40,8 @@ CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h
 # allows that header only; those are the includes that go against the general direction.
+SIBLINGS_base/share       :=
+
 SIBLINGS_store/expiry     :=
 SIBLINGS_store/files      := txn/store_range.h
 SIBLINGS_store/history    :=
@@ -55,6 +57,7 @@ SIBLINGS_request/history  := files
 SIBLINGS_request/large    := txn
 SIBLINGS_request/lock     :=
 SIBLINGS_request/scan     := history/past_read.h
+SIBLINGS_request/share    :=
 SIBLINGS_request/snapshot := files/tickets.h
 SIBLINGS_request/txn      := files lock
 

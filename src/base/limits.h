@@ -1,4 +1,4 @@
-/* The general bounds, and what happens at each. Features and modules define further ones. */
+/* The general bounds, and what happens at each. Features and modules define further ones, and tbl/shares.def has those that users share. */
 #ifndef BASE_LIMITS_H
 #define BASE_LIMITS_H
 
@@ -42,7 +42,7 @@ enum {
     LIMIT_QUERY_JSON_DEPTH = 256,
     /* A text in a group's key, or a minimum or maximum. A record with a longer one is sent. */
     LIMIT_QUERY_TEXT_BYTES = 256,
-    /* Requests unanswered on one client connection; more: reading pauses. */
+    /* Requests unanswered on one client connection, without watches and those that wait for their turn; more: reading pauses. */
     LIMIT_CONN_REQUESTS = 4096,
     /* Values and unpacked messages of the requests unanswered on one client connection; more: reading pauses. */
     LIMIT_CONN_REQUEST_BYTES = 64 << 20,
@@ -93,8 +93,7 @@ enum {
     LIMIT_STORE_IMAGES = 4,
     /* Images that are received at the same time: each is one more LMDB database, and a chunk in memory. More: ERR_BUSY. */
     LIMIT_STORE_STAGES = 8,
-    /* Snapshots that a node holds its part of, and for how long at most. More: ERR_BUSY, unless one was not read from for a while. */
-    LIMIT_SNAPSHOTS = 256,
+    /* How long a node holds its part of a read snapshot. */
     LIMIT_SNAPSHOT_MS = 10 * 60 * 1000,
     /* One validation of tentative reads: its keys, its ranges, and the recent changes that a node
      * compares with them. Beyond any of these it fails, and the client takes a read snapshot. */
@@ -107,15 +106,12 @@ enum {
     LIMIT_CONFIG_BYTES = 64 << 10,
     /* Nodes in one process (--in-process). */
     LIMIT_PROCESS_NODES = 9,
-    /* HTTP. Connections: each costs some KiB and a descriptor. More are closed at once. */
-    LIMIT_HTTP_CONNS = 10000,
-    /* A request's target and header together: a key in percent-encoding has 1.5 KiB, browsers send 4 KiB of cookies a site. More: 431. */
+    /* HTTP. A request's target and header together: a key in percent-encoding has 1.5 KiB, browsers send 4 KiB of cookies a site. More: 431. */
     LIMIT_HTTP_HEADER_BYTES = 32 << 10,
     LIMIT_HTTP_FIELDS = 128,
     /* A body in JSON, whose value is base64. More: 413. Other bodies: a value, LIMIT_VALUE_BYTES. */
     LIMIT_HTTP_JSON_BYTES = LIMIT_VALUE_BYTES / 3 * 4 + (64 << 10),
-    /* Requests that are being worked on, over all connections, and over one of HTTP/2. More: 503; the one of HTTP/2 waits. */
-    LIMIT_HTTP_REQUESTS = 16384,
+    /* Requests that are being worked on over one connection of HTTP/2. More wait. */
     LIMIT_HTTP_STREAMS = 256,
     /* Bodies and answers that the door holds, over all connections. More: 503 for requests with a body and for gets. */
     LIMIT_HTTP_HELD_BYTES = 512 << 20,

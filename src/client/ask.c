@@ -319,13 +319,19 @@ int core_ask(struct core *core, const char *node, uint16_t verb, core_asked done
 int core_ask_any(struct core *core, uint16_t verb, struct span message, core_asked done, void *arg,
                  uint64_t now_us, uint64_t *id)
 {
+    return core_ask_node(core, "", verb, message, done, arg, now_us, id);
+}
+
+int core_ask_node(struct core *core, const char *node, uint16_t verb, struct span message,
+                  core_asked done, void *arg, uint64_t now_us, uint64_t *id)
+{
     struct buf copy = { 0 };
     if (!buf_try_reserve(&copy, core->gate, message.size + 1)) {
         core_set_error(core, ERR_NO_MEMORY, NULL);
         return ERR_NO_MEMORY;
     }
     buf_append_span(&copy, message);
-    return ask_begin(core, "", verb, &copy, done, arg, 0, now_us, id);
+    return ask_begin(core, node, verb, &copy, done, arg, 0, now_us, id);
 }
 
 int core_admin_request(struct core *core, const char *node, const char *subject, uint32_t change,

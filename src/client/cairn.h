@@ -128,6 +128,7 @@ enum {
     CAIRN_READ_ONLY = -59, /* the cluster is a standby */
     CAIRN_DISK_FULL = -60,
     CAIRN_STORE_FULL = -61,
+    CAIRN_SHARE = -64, /* the user has its whole share of watches, snapshots or row locks */
     CAIRN_CLUSTER_MISMATCH = -84, /* another cluster now uses the addresses: open a new handle */
     CAIRN_UNAUTHENTICATED = -90,
     CAIRN_DENIED = -91,
@@ -218,6 +219,9 @@ int cairn_identify(struct cairn *cairn, const struct cairn_identity *identity, c
  * CAIRN_UNAUTHENTICATED, or the error that prevented the test. If the call itself fails, there is
  * no callback. */
 int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *arg);
+/* Returns the name of the user that the last cairn_check found, and sets *is_admin. The name is ""
+ * if that check failed or the cluster has no users. It is valid until the next check ends. */
+const char *cairn_user(const struct cairn *cairn, bool *is_admin);
 
 /* Returns whether the user may write the key, according to cached grants. It does not block. It
  * lets a program that buffers writes refuse them early; the nodes still check every request. From
@@ -1320,8 +1324,8 @@ const char *cairn_watch_token(struct cairn_watch *watch);
 int cairn_watch_has_reached(struct cairn_watch *watch, const char *token);
 
 /* Returns the watch's lag: it has received every change that was acknowledged more than this many
- * milliseconds ago. The lag is normally below 1500. If it keeps growing, a partition is
- * unreachable. */
+ * milliseconds ago. The lag is normally below 1500, or up to 5000 on a handle with more than 1,000
+ * watches. If it keeps growing, a partition is unreachable. */
 uint64_t cairn_watch_silence_ms(const struct cairn_watch *watch);
 
 /* Frees the watch. Call it at any time before cairn_close. */

@@ -24,7 +24,7 @@ _Static_assert((int)CAIRN_KEY_BYTES_MAX == (int)LIMIT_KEY_BYTES &&
                "the header tells the limits");
 _Static_assert((int)CAIRN_NOT_FOUND == (int)ERR_NOT_FOUND &&
                    (int)CAIRN_UNKNOWN_OUTCOME == (int)ERR_UNKNOWN_OUTCOME &&
-                   (int)CAIRN_CONNECT == (int)ERR_CONNECT &&
+                   (int)CAIRN_CONNECT == (int)ERR_CONNECT && (int)CAIRN_SHARE == (int)ERR_SHARE &&
                    (int)CAIRN_STORE_FULL == (int)ERR_STORE_FULL &&
                    (int)CAIRN_LIMIT == (int)ERR_LIMIT && (int)CAIRN_ABORTED == (int)ERR_ABORTED &&
                    (int)CAIRN_SNAPSHOT_LOST == (int)ERR_SNAPSHOT_LOST &&

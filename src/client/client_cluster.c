@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "client/client_private.h"
+#include "client/clients.h"
 #include "client/overview.h"
 #include "client/status.h"
 #include "proto/client.pb-c.h"
@@ -120,6 +121,58 @@ int cairn_change_node(struct cairn *cairn, const char *node, enum cairn_node_cha
     }
     topology_unref(topology);
     return code;
+}
+
+struct clients_waiting {
+    bool is_done, is_cut;
+    int status;
+    struct buf *list; /* NULL: none is wanted */
+};
+
+static void clients_done(void *arg, int status, const struct frame *frame)
+{
+    struct clients_waiting *waiting = arg;
+    Cairn__V1__ClientsResponse *response =
+        frame ? cairn__v1__clients_response__unpack(NULL, frame->message.size, frame->message.data)
+              : NULL;
+    waiting->is_done = true;
+    waiting->status = frame && !response ? ERR_PROTOCOL : status;
+    if (response) {
+        waiting->is_cut = response->is_cut;
+        cairn__v1__clients_response__free_unpacked(response, NULL);
+    }
+    if (response && waiting->list) {
+        buf_append_span(waiting->list, frame->payload);
+    }
+}
+
+static int clients_ask(struct cairn *cairn, const char *node, const char *close,
+                       struct clients_waiting *waiting)
+{
+    Cairn__V1__ClientsRequest request = CAIRN__V1__CLIENTS_REQUEST__INIT;
+    struct buf packed = { 0 };
+    uint64_t id;
+    request.close = (char *)(uintptr_t)close;
+    size_t size = cairn__v1__clients_request__get_packed_size(&request);
+    cairn__v1__clients_request__pack(&request, buf_extend(&packed, size + 1));
+    int status = core_ask_node(cairn->core, node, VERB_CLIENTS, span_of(packed.data, size),
+                               clients_done, waiting, sockets_now_us(), &id);
+    buf_fini(&packed);
+    status = status ? status : client_wait_for(cairn, &waiting->is_done, id);
+    return status ? status : waiting->status;
+}
+
+int clients_list(struct cairn *cairn, const char *node, struct buf *list, bool *is_cut)
+{
+    struct clients_waiting waiting = { .list = list };
+    int status = clients_ask(cairn, node, "", &waiting);
+    *is_cut = waiting.is_cut;
+    return status;
+}
+
+int clients_close(struct cairn *cairn, const char *node, const char *id)
+{
+    return clients_ask(cairn, node, id, &(struct clients_waiting){ 0 });
 }
 
 static void overview_done(void *arg, int status, char *text)

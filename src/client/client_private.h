@@ -8,6 +8,7 @@
 #ifndef CAIRN_CLIENT_PRIVATE_H
 #define CAIRN_CLIENT_PRIVATE_H
 
+#include "base/limits.h"
 #include "base/mem.h"
 #include "client/cairn.h"
 #include "client/core.h"
@@ -21,6 +22,8 @@ struct cairn {
     uint32_t timeout_ms;
     cairn_zone zone; /* NULL: local times are refused */
     char located[256];
+    char user[LIMIT_NAME_BYTES + 1]; /* see cairn_user */
+    bool is_admin;
 };
 
 /* Runs one iteration of a blocking call: sends, waits at most most_ms (-1: no limit), and receives.

@@ -15,6 +15,7 @@
 #include "client/versions.h"
 #include "cluster/rights.h"
 #include "proto/client.pb-c.h"
+#include "proto/control.pb-c.h"
 #include "wire/frame.h"
 
 static void pack_users_request(const Cairn__V1__UsersRequest *request, struct buf *out)
@@ -24,6 +25,7 @@ static void pack_users_request(const Cairn__V1__UsersRequest *request, struct bu
 }
 
 struct check {
+    struct cairn *cairn;
     void (*done)(void *arg, int status);
     void *arg;
 };
@@ -31,8 +33,24 @@ struct check {
 static void check_done(void *arg, int status, const struct frame *frame)
 {
     struct check check = *(struct check *)arg;
+    Cairn__Control__Users *self =
+        frame ? cairn__control__users__unpack(NULL, frame->payload.size, frame->payload.data)
+              : NULL;
+    bool has_user = self && self->n_users == 1;
+    snprintf(check.cairn->user, sizeof check.cairn->user, "%s",
+             has_user ? self->users[0]->name : "");
+    check.cairn->is_admin = has_user && self->users[0]->is_admin;
+    if (self) {
+        cairn__control__users__free_unpacked(self, NULL);
+    }
     mem_free(arg);
     check.done(check.arg, status);
+}
+
+const char *cairn_user(const struct cairn *cairn, bool *is_admin)
+{
+    *is_admin = cairn->is_admin;
+    return cairn->user;
 }
 
 int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *arg)
@@ -42,7 +60,7 @@ int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *
     if (!check) {
         return ERR_NO_MEMORY;
     }
-    *check = (struct check){ done, arg };
+    *check = (struct check){ cairn, done, arg };
     request.is_self = true;
     struct buf packed = { 0 };
     pack_users_request(&request, &packed);

@@ -234,6 +234,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->looks_done);
     list_init(&core->streams);
     list_init(&core->watches);
+    list_init(&core->dirty_watches);
     list_init(&core->locks);
     list_init(&core->undos);
     bool has_memory = timers_reserve(core, 1); /* topology_timer */
@@ -258,7 +259,7 @@ void core_close(struct core *core)
     undos_cancel_all(core);
     locks_drop(core);
     core_cache_close(core->keep);
-    CHECK(list_is_empty(&core->streams) && list_is_empty(&core->watches));
+    CHECK(list_is_empty(&core->streams) && core->watch_count == 0);
     call_cancel_all(core);
     ask_fini(core);
     look_fini(core);
@@ -360,7 +361,7 @@ uint64_t core_due_us(const struct core *core)
 {
     if (!list_is_empty(&core->ready) || !list_is_empty(&core->finished) ||
         !list_is_empty(&core->asks_done) || !list_is_empty(&core->looks_done) ||
-        core->streams_dirty || core->watches_dirty || link_has_work(core)) {
+        core->streams_dirty || !list_is_empty(&core->dirty_watches) || link_has_work(core)) {
         return 0;
     }
     return core->timer_count ? core->timers[0]->due_us : UINT64_MAX;

@@ -174,6 +174,9 @@ int core_ask(struct core *core, const char *node, uint16_t verb, core_asked done
 /* Asks any node, with a packed message; other nodes may help it to answer. */
 int core_ask_any(struct core *core, uint16_t verb, struct span message, core_asked done, void *arg,
                  uint64_t now_us, uint64_t *id);
+/* The same for the node of this name; "" is any node. */
+int core_ask_node(struct core *core, const char *node, uint16_t verb, struct span message,
+                  core_asked done, void *arg, uint64_t now_us, uint64_t *id);
 /* Tells one node what is to become of another, `subject` (VERB_NODE). */
 int core_admin_request(struct core *core, const char *node, const char *subject, uint32_t change, core_asked done, void *arg,
                uint64_t now_us, uint64_t *id);

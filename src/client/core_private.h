@@ -564,6 +564,7 @@ void locks_drop(struct core *core);
 /* --- Watches */
 int watch_callbacks(struct core *core);
 void watch_drive(struct core *core);
+void watches_mark_all(struct core *core);
 
 /* The place up to which a partition's changes were delivered: the version of the next one wanted, and how many of that version were. */
 struct watch_place {
@@ -666,7 +667,8 @@ struct core {
     struct list undos;
     struct core_cache *keep; /* what is kept of what was read; NULL: nothing */
     struct list watches;
-    bool watches_dirty; /* the same */
+    struct list dirty_watches; /* those that the next step drives; `watches` has the others */
+    size_t watch_count;
     uint32_t watch_bytes; /* of a page of changes, about; 0: what nodes like */
     uint32_t log_page_bytes; /* the same for the log of changes; only tests set it */
     uint64_t steps;

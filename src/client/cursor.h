@@ -4,7 +4,7 @@
  * end, ERR_BUSY, or the error that has ended the cursor. After ERR_BUSY, the caller waits with
  * cursor_fetch (core.h). The kinds differ in who does their work:
  *
- *   - core_step drives scans and watches, and finds the ready ones with cursor_notify_all.
+ *   - core_step drives scans and watches, and notifies those that are due (cursor_is_due).
  *   - Logs and diffs work on demand. They call cursor_resume when one of their requests has ended.
  *
  * Invariants

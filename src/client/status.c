@@ -48,6 +48,22 @@ static void json_node_ids(struct buf *out, const char *name, ProtobufCBinaryData
     }
 }
 
+/* One more member of an object, unless there are none. */
+static void json_users(struct buf *out, const Cairn__V1__StatusResponse *status)
+{
+    for (size_t i = 0; i < status->n_users; i++) {
+        const Cairn__V1__UserLoad *user = status->users[i];
+        buf_printf(out, "%s{\"name\":", i ? "," : ",\"users\":[");
+        json_string(out, user->name);
+        for (size_t j = 0; j < user->n_counters; j++) {
+            buf_printf(out, ",");
+            json_string(out, user->counters[j]->name);
+            buf_printf(out, ":%llu", (unsigned long long)user->counters[j]->value);
+        }
+        buf_printf(out, "}%s", i + 1 < status->n_users ? "" : "]");
+    }
+}
+
 int status_node_json(struct span message, struct buf *out)
 {
     Cairn__V1__StatusResponse *status =
@@ -97,6 +113,7 @@ int status_node_json(struct span message, struct buf *out)
     }
     buf_printf(out, "]");
     json_node_ids(out, "cannot_reach", status->cannot_reach);
+    json_users(out, status);
     buf_append(out, "}", 2);
     cairn__v1__status_response__free_unpacked(status, NULL);
     return 0;

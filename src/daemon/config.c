@@ -314,6 +314,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .scrub_interval_ms = config->scrub_interval_ms,
         .reserve_bytes = config->reserve_bytes,
     };
+    CHECK(share_parse(config->shares, &out->shares, NULL) == 0); /* see config_check */
 }
 
 void config_copy(const struct config *config, struct config *out)

@@ -317,6 +317,10 @@ int config_check(struct config *config, struct err *err)
     if (config->flush_bytes > config->overlay_bytes) {
         return err_set(err, ERR_USAGE, "--flush-bytes must not be larger than --overlay-bytes");
     }
+    struct share_limits shares;
+    if (share_parse(config->shares, &shares, err) != 0) {
+        return err->code;
+    }
     warn_of_small_log(config);
     return 0;
 }

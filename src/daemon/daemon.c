@@ -255,6 +255,7 @@ static void host_report(struct env_timer *timer)
     snprintf(facts.name, sizeof facts.name, "%s", node_name(node));
     node_list_unreachable(node, facts.unreachable, sizeof facts.unreachable);
     node_measure(node, &facts.counters, &facts.latencies);
+    facts.user_count = node_measure_users(node, facts.users);
     door_thread_update(host->door, &facts);
     env_timer_start(host->env, timer, REPORT_US);
 }
@@ -307,6 +308,9 @@ static int host_start(struct host *host, struct err *err)
     if (host->config.http &&
         (status = door_thread_start(&host->config, &host->logger, &host->door, err))) {
         return status;
+    }
+    if (host->door) {
+        config.gateway = door_thread_clients(host->door);
     }
     char token[SECRET_TEXT_BYTES];
     local_token_make(host->env, token);

@@ -79,6 +79,7 @@ static int open_door(struct door_thread *thread, const struct config *config, st
         .on_stopped = door_stopped,
         .ctx = thread,
     };
+    CHECK(share_parse(config->shares, &door_config.shares, NULL) == 0); /* see config_check */
     if (!status && thread->tls) {
         tls_env_make_certificate_optional(thread->tls); /* the gateway checks each request */
     }
@@ -196,6 +197,40 @@ void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *t
         tls_trust_copy(trust, &change->trust);
         env_uv_post(thread->env, take_trust, change);
     }
+}
+
+static void list_clients(void *ctx, gateway_client_visitor visit, void *arg)
+{
+    const struct door_thread *thread = ctx;
+
+    door_list_clients(thread->door, visit, arg);
+}
+
+struct closing {
+    struct door *door;
+    uint64_t id;
+};
+
+static void take_closing(void *ctx)
+{
+    struct closing *closing = ctx;
+
+    door_close_client(closing->door, closing->id);
+    mem_free(closing);
+}
+
+static void close_client(void *ctx, uint64_t id)
+{
+    struct door_thread *thread = ctx;
+    struct closing *closing = MEM_NEW(struct closing);
+
+    *closing = (struct closing){ thread->door, id };
+    env_uv_post(thread->env, take_closing, closing);
+}
+
+struct gateway_clients door_thread_clients(struct door_thread *thread)
+{
+    return (struct gateway_clients){ list_clients, close_client, thread };
 }
 
 static void end_loop(void *ctx)

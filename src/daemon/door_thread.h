@@ -30,5 +30,7 @@ void door_thread_set_trust(struct door_thread *thread, const struct tls_trust *t
 void door_thread_set_level(struct door_thread *thread, enum logger_level level);
 /* Ends the thread and frees it, whether or not door_thread_stop was called. */
 void door_thread_free(struct door_thread *thread);
+/* Returns the functions with which the node's thread lists and closes the gateway's clients. */
+struct gateway_clients door_thread_clients(struct door_thread *thread);
 
 #endif

@@ -114,7 +114,7 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
     list_init(&door->conns);
     list_init(&door->watchers);
     list_init(&door->principals);
-    list_init(&door->cluster.waiting);
+    door->callers = callers_new();
     int status = env_listen(env, config->listen, on_accept, door, &door->listener, err);
     if (status) {
         err_prefix(err, "http");
@@ -131,6 +131,22 @@ int door_open(struct env *env, struct logger *logger, const struct door_config *
     LOG_INFO(logger, "http listen=%s", env_uv_listener_address(door->listener));
     *out = door;
     return 0;
+}
+
+void door_list_clients(struct door *door, gateway_client_visitor visit, void *arg)
+{
+    callers_list(door->callers, visit, arg);
+}
+
+void door_close_client(struct door *door, uint64_t id)
+{
+    LIST_FOR_SAFE(link, &door->conns)
+    {
+        struct door_conn *conn = container_of(link, struct door_conn, link);
+        if (conn->id == id) {
+            door_conn_close(conn);
+        }
+    }
 }
 
 void door_consider_end(struct door *door)
@@ -184,7 +200,7 @@ void door_free(struct door *door)
 {
     CHECK(list_is_empty(&door->conns));
     grpc_reflection_fini(door);
-    free(door->cluster.text);
+    callers_free(door->callers);
     mem_free((char *)(uintptr_t)door->config.listen);
     mem_free((char *)(uintptr_t)door->config.names);
     mem_free((char *)(uintptr_t)door->config.advertise);

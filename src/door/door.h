@@ -19,7 +19,9 @@
 #define DOOR_DOOR_H
 
 #include "base/err.h"
+#include "base/gateway_client.h"
 #include "base/logger.h"
+#include "base/share/share.h"
 #include "env/env.h"
 
 struct door;
@@ -40,6 +42,7 @@ struct door_config {
     bool requires_certificate;  /* all requests but health probes need a client certificate */
     uint64_t value_bytes;       /* largest value that nodes accept; 0 for node.h's default */
     struct node_report *report; /* the local node's state; must outlive the gateway */
+    struct share_limits shares;
     /* Called after door_stop, when all requests have been answered or the wait has timed out. */
     void (*on_stopped)(void *ctx);
     void *ctx;
@@ -49,6 +52,9 @@ struct door_config {
  * address is malformed, or ERR_IO if it is in use. */
 int door_open(struct env *env, struct logger *logger, const struct door_config *config,
               struct door **out, struct err *err);
+/* The two functions of base/gateway_client.h. Any thread may call the first. */
+void door_list_clients(struct door *door, gateway_client_visitor visit, void *arg);
+void door_close_client(struct door *door, uint64_t id);
 /* Stops accepting connections and requests. Requests in progress may finish. */
 void door_stop(struct door *door);
 /* Closes the listener, all connections and all handles. The connections' close callbacks run when

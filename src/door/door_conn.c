@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "door/door_private.h"
+#include "door/node_report.h"
 
 enum {
     S = 1000 * 1000,
@@ -64,7 +65,8 @@ bool door_wait_is_over(const struct door *door, enum door_wait wait, uint64_t si
 
 void door_conn_tick(struct door_conn *conn)
 {
-    if (door_wait_is_over(conn->door, conn->wait, conn->since_us)) {
+    if (door_wait_is_over(conn->door, conn->wait, conn->since_us) ||
+        (conn->is_refused && list_is_empty(&conn->callers))) {
         door_conn_close(conn);
     } else if (!conn->is_closed && conn->protocol && conn->protocol->on_tick) {
         conn->protocol->on_tick(conn);
@@ -120,6 +122,7 @@ static void on_close(void *ctx, struct env_conn *raw, int status)
 
     conn->is_closed = true;
     protocol_end(conn);
+    callers_forget_conn(conn);
     list_remove(&conn->link);
     door->conn_count--;
     mem_free(conn);
@@ -130,7 +133,9 @@ static const struct env_conn_events events = { NULL, on_data, on_written, on_clo
 
 void door_conn_accept(struct door *door, struct env_conn *raw)
 {
-    struct door_conn *conn = door->is_stopping || door->conn_count >= LIMIT_HTTP_CONNS
+    uint64_t capacity =
+        share_capacity(SHARE_HTTP_CONNECTIONS, node_report_has_users(door->config.report));
+    struct door_conn *conn = door->is_stopping || door->conn_count >= capacity
                                  ? NULL
                                  : MEM_TRY_NEW(NULL, struct door_conn);
 
@@ -144,6 +149,8 @@ void door_conn_accept(struct door *door, struct env_conn *raw)
     door_conn_wait(conn, DOOR_WAITS_FOR_REQUEST);
     list_append(&door->conns, &conn->link);
     door->conn_count++;
-    door->counters.connections++;
+    conn->id = ++door->counters.connections;
+    conn->opened_us = env_now_us(door->env);
+    list_init(&conn->callers);
     env_conn_attach(door->env, raw, &events, conn);
 }

@@ -8,6 +8,7 @@
  *   serve.c           routes a request to its handler
  *   guard.c           rejects cross-site requests from browsers
  *   principal.c       identifies the sender of a request
+ *   callers.c         lists the senders, and keeps each within its shares
  *   rest_*.c          the REST handlers
  *   api*.c            the operations that REST and gRPC share
  *
@@ -20,6 +21,7 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "client/cairn.h"
+#include "door/callers.h"
 #include "door/door.h"
 #include "door/http/http_exchange.h"
 #include "env/env.h"
@@ -50,6 +52,18 @@ struct door_principal {
     int status;
     bool is_checking;
     struct list waiting;
+    char name[LIMIT_NAME_BYTES + 1]; /* of its user, as of that check; "" if it has none */
+    bool is_admin;
+    struct list callers; /* see callers.h */
+    size_t caller_count;
+    /* /v1/status shows the load of the users that this one may see, so each has its own copy. */
+    struct cluster_page {
+        struct list waiting; /* requests that wait for the nodes' replies */
+        bool is_fetching;
+        char *text; /* the cached response */
+        size_t size;
+        uint64_t made_us; /* when `text` was built */
+    } cluster;
 };
 
 struct door {
@@ -65,13 +79,7 @@ struct door {
     struct env_timer tick;
     struct list conns;
     struct list watchers; /* open calls of grpc.health.v1.Health/Watch */
-    struct cluster_page {
-        struct list waiting; /* /v1/status requests that wait for the nodes' replies */
-        bool is_fetching;
-        char *text; /* the cached response */
-        size_t size;
-        uint64_t made_us; /* when `text` was built */
-    } cluster;
+    struct callers *callers;
     struct grpc_reflection *reflection; /* NULL until first used */
     size_t conn_count;
     size_t in_flight;  /* exchanges with a running handler */
@@ -117,13 +125,15 @@ void principal_leave(struct exchange *exchange);
 /* Runs the exchange's handler if the principal is a valid user or the cluster has no users.
  * Otherwise sends an error. It may have to wait for the cluster. */
 void principal_check(struct exchange *exchange);
+/* Starts a check of the credentials, unless one is recent or in progress. */
+void principal_refresh(struct door_principal *principal);
 /* Creates the anonymous principal, whose handle is door->cairn. Returns NULL and sets err on
  * failure. */
 struct door_principal *principal_new_anonymous(struct door *door, struct err *err);
 /* Opens a handle that authenticates as this principal. The caller closes it. */
 int principal_open_handle(const struct door_principal *principal, struct cairn **out,
                           char *error_text);
-/* Closes principals that have been idle for 30 seconds. */
+/* Closes principals that have been idle for 30 seconds and have no connection. */
 void principals_tick(struct door *door);
 void principals_close(struct door *door);
 
@@ -146,6 +156,9 @@ struct door_conn {
     struct list link;
     struct door *door;
     struct env_conn *raw;
+    uint64_t id, opened_us;
+    struct list callers; /* see callers.h */
+    bool is_refused;     /* beyond a share; it is closed at the next tick unless it has callers */
     const struct door_protocol *protocol; /* NULL until the first bytes have arrived */
     void *state;                          /* owned by the protocol */
     uint8_t first[4];                     /* the first bytes, for protocol detection */

@@ -118,6 +118,8 @@ static void write_latencies(struct buf *out, const struct latencies *latencies)
 #define VERB_snapshot VERB_kv
 #define VERB_step VERB_none
 #define VERB_pin VERB_none
+#define VERB_clients VERB_none
+#define VERB_active VERB_none
 #define VERB_validate VERB_none
 #define VERB_watch VERB_none
 #define VERB_users VERB_none
@@ -171,6 +173,60 @@ static void write_own(struct buf *out, const struct door *door)
     }
 }
 
+/* Users' names have no characters that need an escape in a label (rights_is_name). */
+static void write_user_counts(struct buf *out, const char *name, size_t offset,
+                              const struct share_load *users, size_t count)
+{
+    bool is_time = offset == offsetof(struct share_counts, scan_us);
+
+    for (size_t i = 0; i < count; i++) {
+        uint64_t value;
+        memcpy(&value, (const char *)&users[i].counts + offset, sizeof value);
+        buf_printf(out, "cairn_user_%s_total{user=\"%s\"} %.*f\n", name, users[i].user,
+                   is_time ? 6 : 0, (double)value / (is_time ? 1e6 : 1));
+    }
+}
+
+static void write_users(struct buf *out, const struct share_load *users, size_t count)
+{
+    write_head(out, "user_requests_total", "counter", "requests received from a user's clients");
+    write_user_counts(out, "requests", offsetof(struct share_counts, requests), users, count);
+    write_head(out, "user_writes_total", "counter", "keys that a user's requests write or delete");
+    write_user_counts(out, "writes", offsetof(struct share_counts, writes), users, count);
+    write_head(out, "user_scan_seconds_total", "counter",
+               "time spent on a user's scans, logs of changes and watch events");
+    write_user_counts(out, "scan_seconds", offsetof(struct share_counts, scan_us), users, count);
+    write_head(out, "user_waits_total", "counter", "requests that waited for their user's turn");
+    write_user_counts(out, "waits", offsetof(struct share_counts, waits), users, count);
+    write_head(out, "user_refusals_total", "counter", "requests refused at a user's share");
+    write_user_counts(out, "refusals", offsetof(struct share_counts, refusals), users, count);
+    write_head(out, "user_held", "gauge", "how much of a resource a user holds on this node");
+    for (size_t i = 0; i < count; i++) {
+        for (enum share_kind kind = 0; kind < SHARE_KINDS; kind++) {
+            if (share_is_reported(kind)) {
+                buf_printf(out, "cairn_user_held{user=\"%s\",resource=\"%s\"} %llu\n",
+                           users[i].user, share_name(kind),
+                           (unsigned long long)users[i].held[kind]);
+            }
+        }
+    }
+}
+
+/* An administrator sees all users, and any other user only itself. */
+static void write_visible_users(struct buf *out, const struct node_facts *facts,
+                                const struct door_principal *viewer)
+{
+    if (viewer->is_admin && facts->has_users) {
+        write_users(out, facts->users, facts->user_count);
+        return;
+    }
+    for (size_t i = 0; i < facts->user_count && facts->has_users; i++) {
+        if (strcmp(facts->users[i].user, viewer->name) == 0) {
+            write_users(out, &facts->users[i], 1);
+        }
+    }
+}
+
 /* --- Pages */
 
 static void metrics_run(struct exchange *exchange)
@@ -194,6 +250,7 @@ static void metrics_run(struct exchange *exchange)
     }
     write_latencies(out, &facts->latencies);
     write_own(out, door);
+    write_visible_users(out, facts, exchange->principal);
     mem_free(facts);
     exchange_head(exchange, "content-type", "text/plain; version=0.0.4; charset=utf-8");
     exchange_answer(exchange, 200);

@@ -13,6 +13,7 @@
 #include "base/counters.h"
 #include "base/latency.h"
 #include "base/limits.h"
+#include "base/share/share.h"
 
 struct node_facts {
     uint64_t told_us; /* monotonic time of this report; 0 before the first one */
@@ -23,6 +24,8 @@ struct node_facts {
     char unreachable[200]; /* names of the nodes that this node cannot reach */
     struct counters counters;
     struct latencies latencies;
+    size_t user_count;
+    struct share_load users[SHARE_USERS_REPORTED]; /* the busiest */
 };
 
 struct node_report;

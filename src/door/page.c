@@ -1,5 +1,5 @@
 /* Serves the status page and /v1/status (see page.h). The cluster's state is cached, so the nodes
- * are queried at most twice a second, however many browsers show the page. */
+ * are queried at most twice a second for each user, however many browsers show the page. */
 #include "door/page.h"
 
 #include <jansson.h>
@@ -86,6 +86,9 @@ static json_t *node_of(const json_t *cluster, const json_t *member, int64_t now_
     if (!node) {
         return out;
     }
+    if (json_object_get(node, "users")) {
+        json_object_set(out, "users", json_object_get(node, "users"));
+    }
     json_object_set(out, "version", json_object_get(node, "version"));
     json_object_set(out, "uptime_ms", json_object_get(node, "uptime_ms"));
     json_object_set_new(out, "store_used_bytes",
@@ -144,7 +147,7 @@ static json_t *page_of(const json_t *cluster, int64_t now_s)
 
 static void answer_cluster(struct exchange *exchange)
 {
-    const struct cluster_page *page = &exchange->door->cluster;
+    const struct cluster_page *page = &exchange->principal->cluster;
 
     exchange_head(exchange, "content-type", "application/json");
     exchange_head(exchange, "cache-control", "no-store");
@@ -152,9 +155,10 @@ static void answer_cluster(struct exchange *exchange)
     exchange_answer(exchange, 200);
 }
 
-static void cache_status(struct door *door, const char *text)
+static void cache_status(struct door_principal *principal, const char *text)
 {
-    struct cluster_page *page = &door->cluster;
+    const struct door *door = principal->door;
+    struct cluster_page *page = &principal->cluster;
     json_t *cluster = json_loads(text, 0, NULL);
 
     cluster_settle(cluster);
@@ -169,15 +173,15 @@ static void cache_status(struct door *door, const char *text)
 
 static void cluster_fetched(void *arg, int status, char *text)
 {
-    struct door *door = arg;
+    struct door_principal *principal = arg;
     struct list *link;
 
-    door->cluster.is_fetching = false;
+    principal->cluster.is_fetching = false;
     if (!status) {
-        cache_status(door, text);
+        cache_status(principal, text);
     }
     free(text);
-    while ((link = list_take_first(&door->cluster.waiting))) {
+    while ((link = list_take_first(&principal->cluster.waiting))) {
         struct exchange *exchange = container_of(link, struct exchange, waiting);
         if (status) {
             exchange_fail(exchange, status, NULL);
@@ -190,7 +194,7 @@ static void cluster_fetched(void *arg, int status, char *text)
 static void cluster_run(struct exchange *exchange)
 {
     struct door *door = exchange->door;
-    struct cluster_page *page = &door->cluster;
+    struct cluster_page *page = &exchange->principal->cluster;
 
     if (page->text && env_now_us(door->env) - page->made_us < FRESH_US) {
         answer_cluster(exchange);
@@ -198,7 +202,7 @@ static void cluster_run(struct exchange *exchange)
     }
     int status = page->is_fetching ? 0
                                    : cairn_status_fetch(exchange->principal->cairn, NODE_MS,
-                                                        cluster_fetched, door);
+                                                        cluster_fetched, exchange->principal);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;

@@ -12,10 +12,11 @@
  *
  * serve.c calls principal_enter before a handler runs, and the exchange calls principal_leave when
  * it is reset or freed. Requests with the same credentials share a principal, which the gateway
- * owns and closes after 30 idle seconds. A principal that an exchange uses is closed only at
- * shutdown. Malformed credentials get status 401, and a new principal gets 503 while 256 others are
- * in use. */
+ * owns and closes after 30 idle seconds without a connection. A principal that an exchange uses is
+ * closed only at shutdown. Malformed credentials get status 401, and a new principal gets 503 while
+ * 256 others are in use. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/author.h"
@@ -135,7 +136,9 @@ int principal_open_handle(const struct door_principal *principal, struct cairn *
 
 static void principal_free(struct door_principal *principal)
 {
+    callers_forget_principal(principal);
     list_remove(&principal->link);
+    free(principal->cluster.text);
     mem_free(principal->token);
     mem_free(principal->user);
     mem_free(principal);
@@ -160,6 +163,8 @@ static struct door_principal *principal_new(struct door *door,
     principal->token = credentials->token[0] ? mem_strdup(credentials->token) : NULL;
     principal->user = credentials->user[0] ? mem_strdup(credentials->user) : NULL;
     list_init(&principal->waiting);
+    list_init(&principal->callers);
+    list_init(&principal->cluster.waiting);
     *status = principal_open_handle(principal, &principal->cairn, error_text);
     if (*status) {
         principal_free(principal);
@@ -301,7 +306,8 @@ void principals_tick(struct door *door)
     LIST_FOR_SAFE(at, &door->principals)
     {
         struct door_principal *principal = container_of(at, struct door_principal, link);
-        if (is_idle(principal) && door->now_us - principal->used_us > IDLE_US) {
+        if (is_idle(principal) && principal->caller_count == 0 &&
+            door->now_us - principal->used_us > IDLE_US) {
             principal_close(principal);
             door->principal_count--;
         }
@@ -335,6 +341,10 @@ static void checked(void *arg, int status)
     struct list *link;
 
     principal->is_checking = false;
+    if (!status || is_refusal(status)) {
+        const char *name = cairn_user(principal->cairn, &principal->is_admin);
+        snprintf(principal->name, sizeof principal->name, "%s", name);
+    }
     if (status && !is_refusal(status) && principal->checked_us) {
         /* Reuse the last result: the cluster is unreachable, and the page may show why. */
         status = principal->status;
@@ -351,23 +361,42 @@ static void checked(void *arg, int status)
     }
 }
 
+static bool is_recently_checked(const struct door_principal *principal)
+{
+    return principal->checked_us &&
+           env_now_us(principal->door->env) - principal->checked_us < CHECKED_US;
+}
+
+static int begin_check(struct door_principal *principal)
+{
+    int status = principal->is_checking ? 0 : cairn_check(principal->cairn, checked, principal);
+
+    principal->is_checking = status == 0;
+    door_wake(principal->door);
+    return status;
+}
+
+void principal_refresh(struct door_principal *principal)
+{
+    if (!is_recently_checked(principal)) {
+        begin_check(principal); /* if it fails, the next request tries again */
+    }
+}
+
 void principal_check(struct exchange *exchange)
 {
     struct door *door = exchange->door;
     struct door_principal *principal = exchange->principal;
-    bool is_fresh = principal->checked_us && !principal->status &&
-                    env_now_us(door->env) - principal->checked_us < CHECKED_US;
+    bool is_fresh = !principal->status && is_recently_checked(principal);
 
     if (is_fresh || !node_report_has_users(door->config.report)) {
         exchange->handler->run(exchange);
         return;
     }
-    int status = principal->is_checking ? 0 : cairn_check(principal->cairn, checked, principal);
+    int status = begin_check(principal);
     if (status) {
         exchange_fail(exchange, status, NULL);
         return;
     }
-    principal->is_checking = true;
     list_append(&principal->waiting, &exchange->waiting);
-    door_wake(door);
 }

@@ -273,12 +273,10 @@ void serve_head(struct exchange *exchange, uint64_t length)
         reject_large_body(exchange);
     } else if (door->is_stopping) {
         exchange_refuse(exchange, 503, "the node is shutting down");
-    } else if (door->in_flight >= LIMIT_HTTP_REQUESTS) {
-        exchange_refuse(exchange, 503, "this node is at its limit of %d requests in progress",
-                        LIMIT_HTTP_REQUESTS);
     } else if (!is_public && !exchange_has_room(exchange, length)) {
         exchange_refuse(exchange, 503, "%s", exchange_no_room_text);
-    } else if ((is_public || principal_enter(exchange)) && handler->take) {
+    } else if ((is_public || principal_enter(exchange)) && callers_enter(exchange) &&
+               handler->take) {
         run(exchange);
     }
 }

@@ -35,6 +35,7 @@ static void node_stopped(struct node *node, int status, const char *text)
     node->is_stopped = true;
     node->cache_leases.is_handing_back = false; /* their holders are no longer served */
     env_timer_stop(node->env, &node->tick);
+    pacing_fini(&node->requests.pacing);
     read_index_stop(&node->reads);
     node->links.is_stopped = true;
     requests_admit(&node->requests, ERR_SHUTDOWN, NULL);
@@ -383,6 +384,9 @@ static void node_turn(struct env_task *task)
     }
     requests_pin(&node->requests);
     look_behind_locks(node);
+    if (!list_is_empty(&node->requests.pacing.waiting)) {
+        pacing_serve(&node->requests.pacing);
+    }
     requests_notify_watchers(&node->requests);
     requests_notify_holders(&node->requests);
     read_index_ask(&node->reads);

@@ -9,7 +9,9 @@
 #define NODE_NODE_H
 
 #include "base/err.h"
+#include "base/gateway_client.h"
 #include "base/logger.h"
+#include "base/share/share.h"
 #include "env/env.h"
 
 enum { NODE_LOG_SEGMENTS_LEAST = 10 }; /* the log's budget is at least this, whatever log_bytes is */
@@ -48,11 +50,14 @@ struct node_config {
     uint64_t reserve_bytes;    /* kept on the disk for when it is full, see disk_reserve.h */
     uint64_t log_cache_bytes;        /* payloads that the log keeps in memory; 0: log.h's default; smaller for tests and the simulator */
     uint64_t watch_bytes;      /* memory for what changed last, from which watchers are told */
+    struct share_limits shares;
+    struct gateway_clients gateway; /* zeroed if the node has no HTTP gateway */
     uint64_t value_bytes;      /* largest value that clients may store */
     uint64_t keep_replaced_ms; /* how long the bytes of large values stay when they were replaced or deleted */
     uint64_t upload_ms;        /* how long a client may leave an upload alone; 0: an hour; shorter for tests and the simulator */
     uint32_t image_chunk_bytes;      /* a piece of an image; 0: 512 KiB; smaller for tests and the simulator */
     uint64_t scrub_interval_ms;      /* in which the stores of all replicas here are read and checked once */
+    bool has_host_accounts;    /* the simulator only: each client's host is paced like a user */
     bool store_no_sync;        /* the simulator only */
     bool is_offline;           /* opens its folder and calls nobody: salvage.h */
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */
@@ -112,6 +117,8 @@ void node_dump(const struct node *node, struct buf *out);
 struct counters;
 struct latencies;
 void node_measure(struct node *node, struct counters *counters, struct latencies *latencies);
+/* Copies the load of its busiest users, and returns their number. */
+size_t node_measure_users(const struct node *node, struct share_load out[SHARE_USERS_REPORTED]);
 /* Whether it knows its cluster and every group it holds has a leader: for sd_notify and tests. */
 bool node_is_ready(const struct node *node);
 /* For load balancers: like node_is_ready, but also true for groups whose primary is behind a cut

@@ -69,6 +69,11 @@ static void count_history(const struct store_replica *store, struct counters *ou
     }
 }
 
+size_t node_measure_users(const struct node *node, struct share_load out[SHARE_USERS_REPORTED])
+{
+    return accounts_report(&node->requests, out);
+}
+
 void node_measure(struct node *node, struct counters *counters, struct latencies *latencies)
 {
     node_count(node, counters);

@@ -24,6 +24,7 @@ void cache_leases_fini(struct cache_leases *cache_leases)
     uint64_t id;
     for (size_t at = 0; (holder = hashtab_next(&cache_leases->holders, &at, &id));) {
         holder->refused_until_us = 0;
+        holder->share = NULL; /* the accounts are freed first */
         holder_end(cache_leases, holder);
     }
     CHECK(cache_leases->directories.count == 0 && cache_leases->recall_count == 0);
@@ -213,6 +214,10 @@ void holder_end(struct cache_leases *cache_leases, struct holder *holder)
     holder->readable = (struct buf){ 0 };
     cache_leases->live_count -= holder->until_us != 0;
     holder->until_us = 0;
+    if (holder->share) {
+        --*holder->share;
+        holder->share = NULL;
+    }
     set_overdue(cache_leases, holder, false);
     holder_dropped(cache_leases, holder, UINT64_MAX);
     holder_settled(cache_leases, holder, true);
@@ -271,8 +276,7 @@ static int begin(struct cache_leases *cache_leases, uint64_t id, uint64_t rights
                  struct holder **out)
 {
     struct mem_gate *gate = gate_of(cache_leases);
-    if (hashtab_find(&cache_leases->holders, id) || cache_leases->is_handing_back ||
-        cache_leases->holders.count >= CACHE_LEASES_HOLDERS_MAX) {
+    if (hashtab_find(&cache_leases->holders, id) || cache_leases->is_handing_back) {
         return ERR_BUSY;
     }
     struct holder *holder =

@@ -33,7 +33,6 @@
 #include "store/command.h"
 
 enum {
-    CACHE_LEASES_HOLDERS_MAX = 4096,
     CACHE_LEASES_SHARERS_MAX = 256, /* leases on one directory */
     CACHE_LEASES_NAMES_MAX = 16384, /* name leases in one directory; a write there visits all */
     CACHE_LEASES_DIRECTORIES_MAX =
@@ -107,6 +106,7 @@ struct holder {
     uint64_t id, incarnation;
     uint64_t sequence; /* of its latest request; 0: a client of 0.1.0 */
     uint64_t rights;   /* identifies its read permissions */
+    uint64_t *share;   /* counts its user's holders, and is decremented at its end; NULL: none */
     /* For partial leases: the key ranges that it may read, as pairs of items (first key, end). */
     struct buf readable;
     struct session_id session; /* H5: its writes from number exempt_from on; 0: none */
@@ -146,8 +146,8 @@ void cache_leases_hand_back(struct cache_leases *cache_leases);
 struct holder *cache_leases_find(struct cache_leases *cache_leases, uint64_t id);
 /* Starts or renews a holder's lease. A new period begins if the lease has expired or `incarnation`
  * differs. A holder that is slow or has other `rights` than before is not renewed, but gets
- * is_ending. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a while or there
- * are too many. */
+ * is_ending. Returns 0, ERR_NO_MEMORY, or ERR_BUSY if the holder is refused for a while. The caller
+ * bounds the number of holders. */
 int cache_leases_renew(struct cache_leases *cache_leases, uint64_t id, uint64_t incarnation,
                        uint64_t rights, struct holder **out);
 /* Adds a lease or a suppression, or removes it if the kind has CACHE_LEASE_RETURN. Returns 0,

@@ -7,8 +7,11 @@
  * the wrong side of a network split, the request is expired early with ERR_NOT_PRIMARY, on which
  * clients of every release try another node. Each request has an arena; finished structs are kept
  * for reuse. */
+#include <stdio.h>
+
 #include "base/check.h"
 #include "base/hlc.h"
+#include "base/level.h"
 #include "request/audit.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
@@ -34,11 +37,14 @@ void request_origin_init(struct request_origin *origin,
 {
     origin->is_node = origin->is_restorer = false;
     origin->principal = NULL;
+    origin->client = NULL;
+    origin->account = NULL;
+    origin->account_seen = 0;
     origin->level = 0;
     list_init(&origin->requests);
     list_init(&origin->row_locks);
     origin->voucher = (struct row_lock_voucher){ 0 };
-    origin->count = origin->bytes = 0;
+    origin->count = origin->bytes = origin->waiting = 0;
     origin->respond = respond;
     origin->room = room;
     origin->abandon = abandon;
@@ -97,8 +103,39 @@ void request_leave_origin(struct request *request)
 {
     list_remove(&request->origin_link);
     request->origin->count--;
+    request->origin->waiting -= request->is_waiting;
     request->origin->bytes -= request->counted_bytes;
     request->origin = NULL;
+}
+
+void request_set_waiting(struct request *request)
+{
+    CHECK(request->origin && !request->is_waiting);
+    request->is_waiting = true;
+    request->origin->waiting++;
+}
+
+void request_name_key(struct request *request, struct span key)
+{
+    request->named_size =
+        (uint8_t)(key.size < sizeof request->small_key ? key.size : sizeof request->small_key);
+    if (key.size > 0) {
+        memcpy(request->small_key, key.data, request->named_size);
+    }
+}
+
+static void note_slow_sender(struct requests *requests, const struct request *request)
+{
+    const struct request_client *client = request->origin ? request->origin->client : NULL;
+    snprintf(requests->slow.user, sizeof requests->slow.user, "%s",
+             request->account ? request->account->load.user : "");
+    snprintf(requests->slow.address, sizeof requests->slow.address, "%s",
+             client ? client->origin->principal->from : "?");
+    snprintf(requests->slow.program, sizeof requests->slow.program, "%s",
+             client ? client->program : "");
+    access_escape(request->operation_count > 0 ? request->operations[0].key
+                                               : span_of(request->small_key, request->named_size),
+                  requests->slow.key);
 }
 
 static void note_slow(struct requests *requests, const struct request *request, uint64_t took_us)
@@ -108,6 +145,7 @@ static void note_slow(struct requests *requests, const struct request *request, 
         requests->slow.longest_us = took_us;
         requests->slow.verb = request->verb;
         requests->slow.group = request->operation_count == 1 ? request->operations[0].group : 0;
+        note_slow_sender(requests, request);
     }
 }
 
@@ -143,6 +181,7 @@ static void request_free(struct request *request)
     }
     list_remove(&request->link);
     list_remove(&request->parked_link);
+    list_remove(&request->turn_link);
     if (request->origin) {
         request_leave_origin(request);
     }
@@ -265,6 +304,21 @@ void request_answer_get(struct request *request, const struct get_answer *get, s
     request_answer_packed(request, 0, 0, message, &piece, has_value ? 1 : 0);
 }
 
+/* Counts a refusal with ERR_SHARE, and returns the error to send. Releases before 0.3.0 do not know
+ * it, so they get the error that they got at the node's limit. */
+static int note_share_refusal(const struct request *request)
+{
+    const struct request_origin *origin = request->origin;
+    uint32_t level =
+        origin->is_node ? request->host->groups->topology->feature_level : origin->level;
+    if (request->account && !origin->is_node) {
+        request->account->load.counts.refusals++;
+    }
+    return level >= LEVEL_0_3                                                ? ERR_SHARE
+           : request->verb == VERB_HISTORY || request->verb == VERB_ROW_LOCK ? ERR_LIMIT
+                                                                             : ERR_BUSY;
+}
+
 void request_answer_packed(struct request *request, int status, uint16_t flags, struct span message,
                            const struct conn_piece *pieces, size_t count)
 {
@@ -277,7 +331,7 @@ void request_answer_packed(struct request *request, int status, uint16_t flags, 
     if (request->origin) {
         struct frame frame = answer_head(request);
         frame.flags = flags;
-        frame.status = status;
+        frame.status = status == ERR_SHARE ? note_share_refusal(request) : status;
         frame.message = message;
         request->origin->respond(request->origin, &frame, pieces, count);
     }
@@ -438,6 +492,38 @@ static void refuse_frame(const struct request_host *host, struct request_origin 
     origin->respond(origin, &frame, NULL, 0);
 }
 
+/* Whether the verb makes its user active (share/pacing.h). Long polls and monitoring do not. */
+static bool is_activity(uint16_t verb)
+{
+    const uint64_t mask = 1ull << VERB_GET | 1ull << VERB_PUT | 1ull << VERB_DELETE |
+                          1ull << VERB_SETATTR | 1ull << VERB_MULTI | 1ull << VERB_SCAN |
+                          1ull << VERB_GETS | 1ull << VERB_TXN | 1ull << VERB_STAGE |
+                          1ull << VERB_LOOK | 1ull << VERB_LOG;
+    return verb < 64 ? mask >> verb & 1 : verb == VERB_ACTIVE;
+}
+
+/* Returns the account for the requests of a frame, in a cluster that has users. */
+static struct account *find_account(struct requests *requests, struct request_origin *origin,
+                                    const struct frame *frame, uint64_t now_us)
+{
+    struct pacing *pacing = &requests->pacing;
+    struct account *account = origin->account;
+    if (origin->is_node) {
+        const struct topology *topology = requests->host.groups->topology;
+        bool is_tagged = frame->trace_id != 0 && topology && topology->feature_level >= LEVEL_0_3;
+        account = is_tagged ? accounts_find_tag(requests, frame->trace_id) : NULL;
+    } else if (!account || origin->account_seen != requests->access.changes) {
+        account = accounts_identify(requests, origin);
+    }
+    if (account && is_activity(frame->verb)) {
+        pacing_note_active(pacing, account, now_us);
+        if ((account != pacing->told[0] || now_us >= pacing->told_until_us) && !origin->is_node) {
+            pacing_announce(pacing, account, now_us);
+        }
+    }
+    return account;
+}
+
 /* The request of a frame. NULL: it is answered already, with why not. */
 static struct request *request_admit(struct requests *requests, struct request_origin *origin,
                                      const struct frame *frame, uint64_t now_us)
@@ -477,6 +563,14 @@ static struct request *request_admit(struct requests *requests, struct request_o
     return NULL;
 }
 
+static void set_account(struct request *request, struct account *account)
+{
+    if (account) {
+        request->account = account;
+        account->load.counts.requests += request->hops == 0;
+    }
+}
+
 /* 0, or what is wrong with a frame of gets. */
 static int judge_gets(const struct frame *frame)
 {
@@ -494,7 +588,7 @@ static int judge_gets(const struct frame *frame)
 
 /* Gets that came together: from here on each is a request of its own. */
 static void start_gets(struct requests *requests, struct request_origin *origin,
-                       const struct frame *frame, uint64_t now_us)
+                       struct account *account, const struct frame *frame, uint64_t now_us)
 {
     struct frame one = *frame;
     struct get_question question;
@@ -504,6 +598,7 @@ static void start_gets(struct requests *requests, struct request_origin *origin,
          gets_page_next_question(&page, &one.request_id, &question);) {
         struct request *request = request_admit(requests, origin, &one, now_us);
         if (request) {
+            set_account(request, account);
             request->is_gathered = origin->extend != NULL;
             request->handler = &verb_kv;
             kv_start_get(request, &question);
@@ -515,15 +610,19 @@ void request_start(struct requests *requests, struct request_origin *origin,
                    const struct frame *frame)
 {
     uint64_t now_us = env_now_us(requests->host.env);
+    struct account *account = requests->access.is_on || requests->host.has_host_accounts
+                                  ? find_account(requests, origin, frame, now_us)
+                                  : NULL;
     int status = frame->verb == VERB_GETS ? judge_gets(frame) : 0;
     if (frame->verb == VERB_GETS && status == 0) {
-        start_gets(requests, origin, frame, now_us);
+        start_gets(requests, origin, account, frame, now_us);
         return;
     }
     struct request *request = request_admit(requests, origin, frame, now_us);
     if (request && status != 0) {
         request_fail(request, status, "malformed batch of get requests");
     } else if (request) {
+        set_account(request, account);
         request_begin(request, frame);
     }
 }
@@ -537,6 +636,7 @@ void request_origin_gone(struct request_origin *origin)
         origin->count--;
         origin->bytes -= request->counted_bytes;
     }
+    origin->waiting = 0;
 }
 
 void request_park(struct request *request)
@@ -580,6 +680,9 @@ void requests_init(struct requests *requests, const struct request_host *host)
     requests->history = history_admin_new(requests);
     requests->count_memos = count_memos_new();
     list_init(&requests->watching);
+    list_init(&requests->clients);
+    list_init(&requests->accounts.all);
+    pacing_init(&requests->pacing, requests);
 }
 
 bool request_yields(struct request *request, struct session_id session, struct span key)
@@ -610,6 +713,8 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_validate VERB_NAME_none
 #define VERB_NAME_step VERB_NAME_none
 #define VERB_NAME_pin VERB_NAME_none
+#define VERB_NAME_clients VERB_NAME_none
+#define VERB_NAME_active VERB_NAME_none
 #define VERB_NAME_watch VERB_NAME_none
 #define VERB_NAME_users VERB_NAME_none
 #define VERB_NAME_history VERB_NAME_none
@@ -631,11 +736,15 @@ static void log_slow(struct requests *requests, uint64_t now_us)
         return;
     }
     const char *name = names[requests->slow.verb];
+    char program[ACCESS_TEXT_BYTES];
     LOG_WARN(requests->host.logger,
-             "event=slow_requests count=%llu longest_ms=%llu verb=%s part=%u",
+             "event=slow_requests count=%llu longest_ms=%llu verb=%s part=%u user=\"%s\" from=%s "
+             "program=\"%s\" key=\"%s\"",
              (unsigned long long)requests->slow.count,
              (unsigned long long)requests->slow.longest_us / 1000, name ? name : "?",
-             requests->slow.group);
+             requests->slow.group, requests->slow.user, requests->slow.address,
+             access_escape_quoted(span_of_string(requests->slow.program), program),
+             requests->slow.key);
     requests->slow.count = requests->slow.longest_us = 0;
     requests->slow.logged_us = now_us;
 }
@@ -657,6 +766,7 @@ void requests_sweep(struct requests *requests, bool is_expiry)
     }
     uint64_t now_us = env_now_us(requests->host.env);
     log_slow(requests, now_us);
+    accounts_tend(requests, now_us);
     snapshots_expire(requests->snapshots, now_us);
     row_locks_expire(requests->row_locks);
     request_leave_silent(requests, now_us);
@@ -698,6 +808,10 @@ void requests_fini(struct requests *requests)
     requests->snapshots = NULL;
     count_memos_free(requests->count_memos);
     requests->count_memos = NULL;
+    mem_free(requests->watch_index);
+    requests->watch_index = NULL;
+    pacing_fini(&requests->pacing);
+    accounts_fini(&requests->accounts);
     requests_trim(requests);
     request_free_peers(requests);
     access_fini(&requests->access);

@@ -15,6 +15,7 @@
 #define REQUEST_REQUEST_H
 
 #include "base/counters.h"
+#include "base/gateway_client.h"
 #include "base/hlc.h"
 #include "base/latency.h"
 #include "peer/peer_link.h"
@@ -22,6 +23,7 @@
 #include "proto/client.pb-c.h"
 #include "replica/groups.h"
 #include "request/access.h"
+#include "request/share/accounts.h"
 #include "request/txn/reservations.h"
 
 /* The sender of requests. The owner of a connection embeds one. */
@@ -31,15 +33,28 @@ struct row_lock_voucher {
     uint64_t owner;
 };
 
+/* What `cairn clients` shows of a client's connection. The owner of the connection embeds it. */
+struct request_client {
+    struct list link; /* in requests->clients */
+    struct request_origin *origin;
+    uint64_t number, since_us;
+    uint64_t holder; /* the id with which it holds cache leases, or 0 */
+    char program[LIMIT_NAME_BYTES + 1]; /* set by the owner */
+};
+
 struct request_origin {
     bool is_node;   /* another node of the cluster */
     bool is_restorer; /* clients only: see request_standby.c */
     uint32_t level; /* clients only: the highest feature level that it knows; 0 if only the first */
     struct principal *principal; /* clients only: its credentials; may be NULL */
+    struct request_client *client; /* clients only, from requests_add_client on */
+    struct account *account;       /* clients only: that of its user, or NULL */
+    uint64_t account_seen;         /* the value of access.changes for which that is valid */
     struct list requests;
     struct list row_locks; /* those that end with this connection (lock/row_locks.h) */
     struct row_lock_voucher voucher;
     size_t count, bytes; /* unanswered requests, and the memory that they took on arrival */
+    size_t waiting;      /* those of them that may wait for long: see request_set_waiting */
     /* Sends an answer. The payload pieces are as for conn_send_pieces, and valid only during the
      * call. */
     void (*respond)(struct request_origin *origin, const struct frame *frame,
@@ -82,6 +97,9 @@ struct request_host {
     uint64_t value_bytes_max; /* size limit of a large value */
     uint64_t replaced_ms;     /* how long chunks are kept after their last reference is gone */
     uint64_t upload_ms;       /* how long an upload may be idle */
+    struct share_limits shares;
+    bool has_host_accounts; /* see node_config */
+    struct gateway_clients gateway;
     /* Collects all counters and gauges, including those kept outside `counters`. */
     void (*count)(void *ctx, struct counters *out);
     /* Executes the admin request of VERB_NODE. Returns 0 and appends a description of what will
@@ -124,7 +142,13 @@ struct requests {
     uint64_t freed;
     uint32_t freeing;    /* rounds of freeing chunks that are in progress (verb_large.c) */
     struct list watching; /* watch requests that wait for a change (verb_watch.c) */
-    uint64_t watched;     /* they have seen all changes up to here; see changes_end */
+    struct watch_index *watch_index; /* of those; NULL until there is one */
+    uint64_t watched_users;          /* the value of access.changes that they have seen */
+    size_t watch_count;              /* of all watch requests */
+    struct list clients;             /* struct request_client, oldest first */
+    uint64_t client_count, last_client;
+    struct accounts accounts;
+    struct pacing pacing;
     /* Requests from and to each other node, indexed by the slot of its link. */
     struct request_peer *peers[LIMIT_NODES];
     /* Slow client requests since the last log line about them. */
@@ -133,6 +157,8 @@ struct requests {
         uint64_t longest_us; /* duration of the slowest one */
         uint16_t verb;       /* its verb */
         uint32_t group;      /* its partition; 0 for none or several */
+        char user[LIMIT_NAME_BYTES + 1], address[64], program[LIMIT_NAME_BYTES + 1];
+        char key[ACCESS_TEXT_BYTES]; /* its first, escaped */
     } slow;
     struct row_locks *row_locks;     /* lock/row_locks.h */
     struct snapshots *snapshots;     /* snapshot.h */
@@ -215,6 +241,11 @@ void request_check(const struct requests *requests);
  * this call (for errors that are found at once). */
 void request_start(struct requests *requests, struct request_origin *origin,
                    const struct frame *frame);
+/* Admits a client that has said who it is. Returns 0, or an error of share_judge. */
+int requests_add_client(struct requests *requests, struct request_origin *origin,
+                        struct request_client *client, struct err *err);
+/* Call before a client's origin is freed, whether it was admitted or not. */
+void requests_remove_client(struct requests *requests, struct request_origin *origin);
 /* Call when a sender is gone. Its requests are no longer answered, but writes that have begun
  * continue. */
 void request_origin_gone(struct request_origin *origin);

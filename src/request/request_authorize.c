@@ -58,6 +58,9 @@ int request_refuse_write(struct request *request, const struct batch_item *write
         return request_deny(request, "link", write->key);
     }
     tickets_note_write(request, write);
+    if (request->account) {
+        request->account->load.counts.writes++;
+    }
     return 0;
 }
 

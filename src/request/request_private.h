@@ -60,6 +60,8 @@ struct operation {
     bool was_read_here;
     bool is_tentative;        /* a read that reports its log index in staleness_ms */
     bool guards_xattrs;       /* of a delete: see files/xattr_guard.h */
+    bool is_paced;            /* a new write that waits for its turn */
+    uint32_t weight;          /* while WRITING: see pacing_begin_write */
     Cairn__V1__Consistency consistency; /* of a read; becomes linearizable when the weaker way is barred */
     uint64_t max_staleness_ms;          /* 0: any */
     struct span key;          /* the request's arena */
@@ -98,6 +100,8 @@ struct request {
     struct list link;        /* all requests, or the free ones */
     struct list origin_link;
     struct list parked_link;
+    struct list turn_link;   /* in a queue of its account (share/pacing.h) */
+    struct account *account; /* of its user; NULL: none */
     const struct request_host *host;
     const struct request_verb *handler; /* NULL: none was found yet */
     struct request_origin *origin; /* NULL: gone */
@@ -107,6 +111,8 @@ struct request {
     bool *is_freed;       /* while its verb starts: where request_free reports; else NULL */
     uint16_t verb, flags;
     uint8_t hops;
+    bool is_waiting;  /* see request_set_waiting */
+    uint8_t named_size; /* see request_name_key */
     bool is_gathered; /* a get that came with others: its answer may leave with others */
     uint64_t started_us, deadline_us;
     uint64_t newest_time; /* of its results: the answer tells it, or a later one */
@@ -160,6 +166,7 @@ struct request_peer {
 
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
+extern const struct request_verb verb_clients, verb_active;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
     verb_node, verb_raise, verb_fences, verb_lease_renew, verb_lease_acquire, verb_lookup;
@@ -237,7 +244,15 @@ static inline bool request_may_back_up(const struct request *request)
 /* Once, when it arrives. */
 static inline int request_judge_asker(struct request *request, const char **text)
 {
-    return request_is_judged(request) ? request_refuse_asker(request, text) : 0;
+    if (!request_is_judged(request)) {
+        return 0;
+    }
+    const struct principal *principal = request->origin->principal;
+    if (principal && principal->user && principal->seen == request_owner(request)->access.changes) {
+        *text = NULL;
+        return 0;
+    }
+    return request_refuse_asker(request, text);
 }
 static inline int request_judge_read(struct request *request, struct span key)
 {
@@ -284,6 +299,11 @@ struct request *request_begin_own(struct requests *requests, const struct reques
 bool request_tell(struct request *request, const ProtobufCMessage *message, const struct conn_piece *pieces, size_t count);
 /* Answers a get that found something, beside others if it came with others. */
 void request_answer_get(struct request *request, const struct get_answer *answer, struct span value, bool has_value);
+/* From now on the request does not count toward LIMIT_CONN_REQUESTS. Something else must bound the
+ * number of such requests. */
+void request_set_waiting(struct request *request);
+/* Keeps the beginning of a key for the log line about slow requests. Not for the verbs on keys. */
+void request_name_key(struct request *request, struct span key);
 void request_park(struct request *request);
 /* The same in front of all others: it had its turn, and met a lock that was faster. */
 void request_park_first(struct request *request);
@@ -302,6 +322,12 @@ struct request_meta {
 Cairn__V1__Meta *request_make_meta(struct request *request, struct span key,
                                    const struct record *record, uint64_t past_time,
                                    struct request_meta *room);
+
+/* --- share/verb_clients.c */
+
+/* Formats the id of the request's client, or "" if it came from a node. */
+enum { REQUEST_CLIENT_ID_BYTES = LIMIT_NAME_BYTES + 24 };
+void request_client_id(const struct request *request, char out[REQUEST_CLIENT_ID_BYTES]);
 
 /* --- verb_history_admin.c */
 

@@ -76,6 +76,53 @@ static void add_counters(struct request *request, Cairn__V1__StatusResponse *res
 #undef METRIC
 }
 
+static void add_user_counter(struct request *request, Cairn__V1__UserLoad *user, const char *name,
+                             uint64_t value)
+{
+    Cairn__V1__Counter *counter = request_take(request, sizeof *counter);
+    cairn__v1__counter__init(counter);
+    counter->name = (char *)name;
+    counter->value = value;
+    user->counters[user->n_counters++] = counter;
+}
+
+/* Adds the load of the users that the client may see. Returns false if out of memory. */
+static bool add_users(struct request *request, Cairn__V1__StatusResponse *response,
+                      struct share_load loads[SHARE_USERS_REPORTED])
+{
+    enum { MOST = sizeof(struct share_counts) / sizeof(uint64_t) + SHARE_KINDS };
+    size_t count = 0;
+    if (request->account && request_is_by_admin(request)) {
+        count = accounts_report(request_owner(request), loads);
+    } else if (request->account) {
+        loads[count++] = request->account->load;
+    }
+    size_t each = sizeof *response->users + sizeof **response->users +
+                  MOST * (sizeof *response->counters + sizeof **response->counters);
+    if (count == 0 || !request_reserve(request, count * each, 1 + count * (2 + MOST))) {
+        return count == 0;
+    }
+    response->users = request_take(request, count * sizeof *response->users);
+    for (struct share_load *load = loads; load < loads + count; load++) {
+        Cairn__V1__UserLoad *user = request_take(request, sizeof *user);
+        cairn__v1__user_load__init(user);
+        user->name = load->user;
+        user->counters = request_take(request, MOST * sizeof *user->counters);
+        add_user_counter(request, user, "requests", load->counts.requests);
+        add_user_counter(request, user, "writes", load->counts.writes);
+        add_user_counter(request, user, "scan_us", load->counts.scan_us);
+        add_user_counter(request, user, "waits", load->counts.waits);
+        add_user_counter(request, user, "refusals", load->counts.refusals);
+        for (enum share_kind kind = 0; kind < SHARE_KINDS; kind++) {
+            if (share_is_reported(kind)) {
+                add_user_counter(request, user, share_name(kind), load->held[kind]);
+            }
+        }
+        response->users[response->n_users++] = user;
+    }
+    return true;
+}
+
 static void add_node_id(ProtobufCBinaryData *ids, uint64_t id)
 {
     put_u64(ids->data + ids->len, id);
@@ -132,7 +179,9 @@ static void start_status(struct request *request, const struct frame *frame)
                    groups->count * (sizeof *response.groups + sizeof **response.groups +
                                     (size_t)2 * NODE_IDS_BYTES);
     request_set_kind(request, MEM_ANSWER);
-    if (!request_reserve(request, bytes, 2 + COUNTERS + 2 * groups->count)) {
+    struct share_load loads[SHARE_USERS_REPORTED];
+    if (!add_users(request, &response, loads) ||
+        !request_reserve(request, bytes, 2 + COUNTERS + 2 * groups->count)) {
         request_starve(request);
         return;
     }

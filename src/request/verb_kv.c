@@ -23,6 +23,8 @@
  *
  * Keys whose end has come (store.h) are waited for in the same way, until they are removed; stale reads, which wait for nobody, take them for removed.
  *
+ * A write stays NEW at its primary until it is its user's turn (share/pacing.h).
+ *
  * A read of the past takes the linearizable way, but waits only as past_read.h says.
  *
  * Here: what an operation goes through. verb_kv_take.c takes requests apart, verb_kv_forward.c asks other
@@ -116,11 +118,20 @@ void kv_ask_again(struct operation *operation)
 
 /* --- To the partitions */
 
+static void end_paced_write(struct operation *operation)
+{
+    if (operation->weight != 0) {
+        pacing_end_write(operation->request->account, operation->weight);
+        operation->weight = 0;
+    }
+}
+
 static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct operation *operation = container_of(write, struct operation, write);
     operation->replica = NULL;
+    end_paced_write(operation);
     if (status == ERR_NOT_PRIMARY || (status == ERR_UNKNOWN_OUTCOME && operation->has_session) ||
         (status == 0 && result->status == ERR_LOCKED)) {
         /* With a session the retry is harmless whatever became of the first try. */
@@ -275,6 +286,9 @@ static void start_here(struct operation *operation, struct replica *replica)
         operation->write = (struct replica_write){ .payload = payload,
                                                    .ack_all = operation->ack_all,
                                                    .done = on_write_done };
+        if (operation->request->account) {
+            operation->weight = pacing_begin_write(operation->request, 1, payload->size);
+        }
         replica_write(replica, &operation->write);
     }
 }
@@ -296,6 +310,17 @@ static void find_snapshot(struct operation *operation)
         operation->is_alone = true;
         kv_finish(operation, 0);
     }
+}
+
+/* Whether a write waits for its user's turn. */
+static bool is_paced(struct operation *operation)
+{
+    struct request *request = operation->request;
+    operation->is_paced = request->account && !operation->is_control && !pacing_may_write(request);
+    if (operation->is_paced) {
+        operation->text = "the write waited behind other writes of its user; see `cairn top`";
+    }
+    return operation->is_paced;
 }
 
 /* Begins what the replicas here can do. */
@@ -320,7 +345,8 @@ static void dispatch_here(struct request *request)
             kv_bar_weak_way(operation);
         }
         if (replica_is_primary(replica)) {
-            if (kv_is_read(operation) || request_has_majority(request->host, operation->group)) {
+            if (kv_is_read(operation) ||
+                (!is_paced(operation) && request_has_majority(request->host, operation->group))) {
                 start_here(operation, replica);
             } /* else it waits: proposed, it might be committed long after its asker gave up */
         } else if (may_follow(operation, replica)) {
@@ -336,6 +362,10 @@ void kv_dispatch(struct request *request)
     for (size_t i = 0; i < request->operation_count; i++) {
         struct operation *operation = &request->operations[i];
         if (operation->state != OPERATION_NEW) {
+            continue;
+        }
+        if (operation->is_paced) {
+            operation->is_paced = false;
             continue;
         }
         int status;
@@ -380,6 +410,7 @@ static void kv_expire(struct request *request)
                     "applied by a majority; not every reachable replica confirmed in time";
             }
             replica_write_forget(operation->replica, &operation->write);
+            end_paced_write(operation);
             break;
         case OPERATION_READING:
             replica_read_forget(operation->replica, &operation->read);
@@ -442,6 +473,7 @@ static void kv_drop(struct request *request)
         struct operation *operation = &request->operations[i];
         if (operation->state == OPERATION_WRITING) {
             replica_write_forget(operation->replica, &operation->write);
+            end_paced_write(operation);
         } else if (operation->state == OPERATION_READING) {
             replica_read_forget(operation->replica, &operation->read);
         }

@@ -12,11 +12,11 @@
  * a watcher that is far behind asks repeatedly, and may get answers that only advance its places.
  *
  * The client is client/watch/watcher.c. request.c calls the handlers in verb_watch, and the node
- * wakes waiting requests with requests_notify_watchers and requests_advance_watchers. A struct
- * watching is freed with its request. Each partition gets its own *verdict*: WELL (the answer
- * covers it), ELSEWHERE (ask another replica) or TOO_OLD (this replica cannot continue from that
- * place). The request as a whole fails only if it is malformed or denied, or if memory or room on
- * the connection is short.
+ * wakes waiting requests with requests_advance_watchers and requests_notify_watchers, which finds
+ * the concerned ones in an index (watch_index.h). A struct watching is freed with its request. Each
+ * partition gets its own *verdict*: WELL (the answer covers it), ELSEWHERE (ask another replica) or
+ * TOO_OLD (this replica cannot continue from that place). The request as a whole fails only if it
+ * is malformed, denied or beyond its user's share, or if memory or room on the connection is short.
  *
  * A client that cannot reach a node names it in a request to any other, which *relays* the request.
  * The named node answers as it would answer the client, but knows no user. So the relay applies the
@@ -36,6 +36,7 @@
 #include "base/hash.h"
 #include "base/reference.h"
 #include "request/request_private.h"
+#include "request/watch_index.h"
 #include "store/changes.h"
 #include "wire/change_page.h"
 
@@ -45,6 +46,7 @@ enum {
     PAGE_BYTES_FIRST = 1024,        /* initial size of a page */
     WAIT_MAX_US = 10 * 1000 * 1000, /* bounds the life of a vanished client's request */
     PARTITION_BYTES = 128,          /* the most that a request needs for each partition */
+    WATCHES_SLACK = 32,             /* see judge_share */
     /* Raft shares the connection to a relay. No page is added while this much is queued on it. */
     RELAY_BACKLOG_BYTES = 8 << 20,
 };
@@ -65,6 +67,8 @@ struct watched {
 
 struct watching {
     struct list link; /* in requests->watching while the request waits, else zeroed */
+    struct watch_entry entry; /* in the index while it waits and no change has matched */
+    struct list due_link;     /* in requests_notify_watchers */
     struct request *request;
     const Cairn__V1__WatchRequest *asked;
     const struct changes *changes; /* NULL if no requested group has a current replica here */
@@ -113,6 +117,30 @@ static void move_places(struct watching *watching)
             watched->seen = 0;
         }
     }
+}
+
+/* Takes the watch out of the index, and passes the changes that the index has examined for it. */
+static void leave_index(struct watching *watching)
+{
+    struct watch_index *index = request_owner(watching->request)->watch_index;
+    if (!list_is_linked(&watching->entry.link)) {
+        return;
+    }
+    watch_index_remove(index, &watching->entry);
+    if (index->begun != watching->begun || index->at <= watching->at) {
+        return;
+    }
+    for (size_t i = 0; i < watching->asked->n_places; i++) {
+        const struct watch_mark *mark = &index->marks[watching->asked->places[i]->group];
+        struct watched *watched = &watching->watched[i];
+        if (mark->end > watching->at &&
+            (mark->index > watched->index ||
+             (mark->index == watched->index && mark->ordinal >= watched->seen))) {
+            watched->index = mark->index;
+            watched->seen = mark->ordinal + 1;
+        }
+    }
+    watching->at = index->at;
 }
 
 /* Whether this primary has told another replica to take over. If that transfer failed, it has no
@@ -318,6 +346,28 @@ static bool is_relay_backlogged(const struct request *request)
            request_room(request) < LIMIT_CONN_OUT_BYTES - RELAY_BACKLOG_BYTES;
 }
 
+static void wait_for_changes(struct watching *watching)
+{
+    struct requests *requests = request_owner(watching->request);
+    if (!requests->watch_index) {
+        requests->watch_index =
+            MEM_TRY_NEW(env_gate(requests->host.env, MEM_SCAN), struct watch_index);
+        if (!requests->watch_index) {
+            request_fail(watching->request, ERR_NO_MEMORY, NULL);
+            return;
+        }
+        watch_index_init(requests->watch_index);
+    }
+    if (!list_is_linked(&watching->link)) {
+        for (size_t i = 0; i < watching->asked->n_places; i++) {
+            CHECK(watching->watched[i].verdict == WELL); /* A1, A2 */
+        }
+        move_places(watching);
+        list_append(&requests->watching, &watching->link);
+    }
+    watch_index_add(requests->watch_index, &watching->entry, watching->changes);
+}
+
 /* Answers the request if there is something to report, and lets it wait otherwise. */
 static void poll_changes(struct watching *watching)
 {
@@ -325,6 +375,7 @@ static void poll_changes(struct watching *watching)
     struct buf page = { 0 };
     bool has_more = false;
     const char *text = NULL;
+    leave_index(watching);
     /* the user may have changed during the wait */
     int status = request_judge_asker(request, &text);
     if (status != 0) {
@@ -343,14 +394,27 @@ static void poll_changes(struct watching *watching)
         request_fail(request, ERR_BUSY, NULL);
     } else if (page.size > 0 || has_more || watching->has_news) {
         answer(watching, &page);
-    } else if (!list_is_linked(&watching->link)) {
-        for (size_t i = 0; i < watching->asked->n_places; i++) {
-            CHECK(watching->watched[i].verdict == WELL); /* A1, A2 */
-        }
-        move_places(watching);
-        list_append(&request_owner(request)->watching, &watching->link);
+    } else {
+        wait_for_changes(watching);
     }
     buf_fini(&page);
+}
+
+/* One write can concern thousands of a user's watches, so they take turns with other users. */
+static void poll_in_turn(struct request *request)
+{
+    struct pacing_work work;
+    if (pacing_may_scan(request, &work)) {
+        poll_changes(request->watching);
+        pacing_end_scan(&work);
+    }
+}
+
+static void note_due(void *due, struct watch_entry *entry)
+{
+    struct watching *watching = container_of(entry, struct watching, entry);
+    leave_index(watching);
+    list_append(due, &watching->due_link);
 }
 
 void requests_notify_watchers(struct requests *requests)
@@ -359,14 +423,13 @@ void requests_notify_watchers(struct requests *requests)
         return;
     }
     const struct watching *first = container_of(requests->watching.next, struct watching, link);
-    uint64_t end = changes_end(first->changes) + changes_begun(first->changes);
-    if (end == requests->watched) {
-        return;
-    }
-    requests->watched = end;
-    LIST_FOR_SAFE(at, &requests->watching)
-    {
-        poll_changes(container_of(at, struct watching, link));
+    struct list due, *link;
+    list_init(&due);
+    watch_index_advance(requests->watch_index, first->changes,
+                        requests->watched_users != requests->access.changes, note_due, &due);
+    requests->watched_users = requests->access.changes;
+    while ((link = list_take_first(&due))) {
+        poll_in_turn(container_of(link, struct watching, due_link)->request);
     }
 }
 
@@ -454,10 +517,25 @@ static void relay_lost(struct forward *forward)
     relay_fail(forward->request);
 }
 
+static void watch_drop(struct request *request)
+{
+    struct requests *requests = request_owner(request);
+    if (!request->watching) {
+        return;
+    }
+    if (list_is_linked(&request->watching->entry.link)) {
+        watch_index_remove(requests->watch_index, &request->watching->entry);
+    }
+    list_remove(&request->watching->link);
+    account_release(request->account, SHARE_WATCHES);
+    requests->watch_count--;
+}
+
 static const struct request_verb verb_relay = {
     .answered = relay_answered,
     .lost = relay_lost,
     .expire = relay_fail,
+    .drop = watch_drop,
 };
 
 static void relay(struct watching *watching)
@@ -523,6 +601,20 @@ static int judge_asked(struct request *request, const Cairn__V1__WatchRequest *a
     return is_some ? 0 : request_deny(request, "read", key.size > 0 ? key : prefix);
 }
 
+/* A running watch holds nothing between two requests, so a new one may have taken its place. It is
+ * therefore refused only somewhat beyond the limits, as after many have started at once. */
+static int judge_share(const struct request *request, bool is_new, struct err *err)
+{
+    const struct requests *requests = request_owner(request);
+    const struct share_limits *limits = &request->host->shares;
+    struct share_claim claim =
+        accounts_claim(requests, request->account, SHARE_WATCHES, requests->watch_count);
+    uint64_t slack = is_new ? 0 : share_each(limits, SHARE_WATCHES) / 64 + WATCHES_SLACK;
+    claim.held -= claim.held < slack ? claim.held : slack;
+    claim.used -= claim.used < slack ? claim.used : slack;
+    return share_judge(limits, &claim, err);
+}
+
 static void watch_start(struct request *request, const struct frame *frame)
 {
     request_set_kind(request, MEM_SCAN);
@@ -552,7 +644,19 @@ static void watch_start(struct request *request, const struct frame *frame)
         request_fail(request, status, NULL);
         return;
     }
+    struct err err;
+    if (judge_share(request, asked->at_once, &err) != 0) {
+        request_fail(request, err.code, err.text);
+        return;
+    }
+    request_owner(request)->watch_count++;
+    account_take(request->account, SHARE_WATCHES);
+    request_set_waiting(request);
     request->watching = watching;
+    watching->entry.is_key = asked->key.len > 0;
+    watching->entry.filter = watching->entry.is_key
+                                 ? span_of(asked->key.data, asked->key.len)
+                                 : span_of(asked->prefix.data, asked->prefix.len);
     uint64_t latest_us = request->started_us + WAIT_MAX_US;
     request->deadline_us = request->deadline_us < latest_us ? request->deadline_us : latest_us;
     if (asked->node_id != 0 && asked->node_id != request->host->node_id) {
@@ -577,6 +681,7 @@ static void watch_start(struct request *request, const struct frame *frame)
 static void watch_expire(struct request *request)
 {
     struct watching *watching = request->watching;
+    leave_index(watching);
     for (size_t i = 0; i < watching->asked->n_places; i++) {
         if (!is_current(groups_find(request->host->groups, watching->asked->places[i]->group))) {
             watching->watched[i].verdict = ELSEWHERE; /* A1 */
@@ -586,15 +691,9 @@ static void watch_expire(struct request *request)
     answer(watching, &none);
 }
 
-static void watch_drop(struct request *request)
-{
-    if (request->watching) {
-        list_remove(&request->watching->link);
-    }
-}
-
 const struct request_verb verb_watch = {
     .start = watch_start,
+    .look_again = poll_in_turn,
     .expire = watch_expire,
     .drop = watch_drop,
 };

@@ -18,8 +18,8 @@
 #include "wire/message.h"
 #include "wire/secret.h"
 
-enum { CLIENTS_MAX = 10000, PAUSED_OUT_BYTES = LIMIT_CONN_OUT_BYTES / 4 };
-enum { REVOKED_LOG_US = 10 * 1000 * 1000 };
+enum { PAUSED_OUT_BYTES = LIMIT_CONN_OUT_BYTES / 4 };
+enum { REVOKED_LOG_US = 10 * 1000 * 1000, SHARE_LOG_US = 10 * 1000 * 1000 };
 
 struct server {
     struct env *env;
@@ -29,6 +29,7 @@ struct server {
     struct list clients;
     size_t client_count;
     uint64_t next_revoked_log_us; /* until then, revoked certificates are refused silently */
+    uint64_t next_share_log_us;   /* the same for connections beyond a share */
 };
 
 struct client {
@@ -37,13 +38,14 @@ struct client {
     struct conn *conn;
     struct request_origin origin;
     struct principal principal;
+    struct request_client listed;
     bool is_greeted, is_paused, is_probed;
     bool may_become_node; /* its certificate is for a host at which no member is known yet */
 };
 
 static void consider_pause(struct client *client)
 {
-    bool is_full = client->origin.count >= LIMIT_CONN_REQUESTS ||
+    bool is_full = client->origin.count - client->origin.waiting >= LIMIT_CONN_REQUESTS ||
                    client->origin.bytes > LIMIT_CONN_REQUEST_BYTES ||
                    conn_out_bytes(client->conn) > PAUSED_OUT_BYTES;
     if (is_full != client->is_paused) {
@@ -86,6 +88,7 @@ static void client_free(struct client *client)
 {
     row_locks_disconnect(node_requests(client->server->node)->row_locks, &client->origin);
     request_origin_gone(&client->origin);
+    requests_remove_client(node_requests(client->server->node), &client->origin);
     list_remove(&client->link);
     client->server->client_count--;
     mem_free(client);
@@ -197,7 +200,7 @@ static void promote_if_member(struct client *client)
     if (conn_identity(client->conn, &identity) && identity.is_node) {
         client->may_become_node = false;
         client->principal.is_node = true;
-        client->principal.seen = 0;
+        client->principal.seen = client->origin.account_seen = 0;
     }
 }
 
@@ -215,6 +218,25 @@ static void log_revoked(const struct client *client, const char *reason)
     }
 }
 
+/* A client beyond its user's share is closed, because it would still hold a descriptor. */
+static bool admit(struct client *client, const struct frame *frame)
+{
+    struct err err;
+    if (requests_add_client(node_requests(client->server->node), &client->origin, &client->listed,
+                            &err) == 0) {
+        return true;
+    }
+    uint64_t now_us = env_now_us(client->server->env);
+    if (now_us >= client->server->next_share_log_us) {
+        client->server->next_share_log_us = now_us + SHARE_LOG_US;
+        LOG_WARN(client->server->logger, "client=%s refused: %s (%s)", conn_peer(client->conn),
+                 err.text, err_info(err.code)->name);
+    }
+    send_error(client, frame, FRAME_HELLO_OK, ERR_BUSY, err.text);
+    conn_close(client->conn);
+    return false;
+}
+
 static void on_hello(struct client *client, const struct frame *frame)
 {
     struct arena arena = { .gate = env_gate(client->server->env, MEM_CONN) };
@@ -227,6 +249,7 @@ static void on_hello(struct client *client, const struct frame *frame)
         take_principal(client, hello);
         client->origin.level = hello->level;
         client->origin.is_restorer = hello->is_restorer;
+        snprintf(client->listed.program, sizeof client->listed.program, "%s", hello->name);
     }
     bool is_admitted =
         is_node && node_admit_peer(client->server->node, client->conn, hello, frame->request_id);
@@ -258,7 +281,7 @@ static void on_hello(struct client *client, const struct frame *frame)
         LOG_WARN(client->server->logger, "client=%s refused: %s", conn_peer(client->conn),
                  err_info(status)->name);
         send_error(client, frame, FRAME_HELLO_OK, status, err_info(status)->text);
-    } else {
+    } else if (admit(client, frame)) {
         if (!client->is_greeted) {
             node_count_client(client->server->node, 1);
         }
@@ -320,9 +343,10 @@ static const struct conn_events client_events = { NULL, client_on_frame, client_
 static void on_accept(void *ctx, struct env_conn *raw)
 {
     struct server *server = ctx;
-    if (server->client_count >= CLIENTS_MAX) {
-        LOG_WARN(server->logger, "refused a connection: too many connections (the limit is %d)",
-                 CLIENTS_MAX);
+    size_t capacity = share_capacity(SHARE_CONNECTIONS, node_has_users(server->node));
+    if (server->client_count >= capacity) {
+        LOG_WARN(server->logger, "refused a connection: too many connections (the limit is %zu)",
+                 capacity);
         env_conn_close(server->env, raw);
         return;
     }

@@ -15,7 +15,7 @@
  *       24    8 request id: chosen by the asking side, repeated in the response
  *       32    4 deadline: ms left when sent, 0 = none
  *       36    4 CRC32C of message and payload
- *       40    8 trace id, 0 = none
+ *       40    8 trace id, 0 = none; between nodes, a request's user (request/share/accounts.h)
  *       48    8 epoch of the topology that the sender holds, 0 = none
  *       56    8 time: newest cluster time (HLC) that the sender knows, 0 = none
  *       64    4 zero (room for the principal's size of a forwarded request)

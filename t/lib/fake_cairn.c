@@ -676,6 +676,12 @@ int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *
     return CAIRN_UNSUPPORTED;
 }
 
+const char *cairn_user(const struct cairn *cairn, bool *is_admin)
+{
+    *is_admin = false;
+    return "";
+}
+
 struct cairn *fake_cairn_share(struct cairn *cairn)
 {
     struct cairn *other = NULL;

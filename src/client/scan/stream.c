@@ -961,7 +961,8 @@ static void scan_timer_fired(struct core *core, struct timer *timer)
 
 void stream_topology_came(struct core *core)
 {
-    core->streams_dirty = core->watches_dirty = true;
+    core->streams_dirty = true;
+    watches_mark_all(core);
 }
 
 void stream_refused(struct core *core, int status)

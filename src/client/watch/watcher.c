@@ -45,6 +45,9 @@
 
 enum {
     WAIT_US = 1000 * 1000, /* how long a request waits at a node; bounds the age of places */
+    /* A handle with very many watches lets each wait longer, so that it asks less often. */
+    WAIT_EACH_US = 1000,
+    WAIT_MAX_US = 4 * WAIT_US,
     SLACK_US = 300 * 1000, /* extra time, after which other nodes are asked */
     RETRY_MAX_US = 500 * 1000,
     NO_NODE = -1,
@@ -69,6 +72,7 @@ struct source {
     struct question question;
     struct timer timer;
     uint64_t due_us;     /* when the request counts as lost */
+    uint32_t wait_us;    /* how long it may wait at the node */
     uint64_t relayed_to; /* this node's id if the request goes through a relay, else 0 */
     uint32_t *parts; /* its partitions, as indexes into watch->parts */
     size_t part_count;
@@ -78,7 +82,9 @@ struct source {
 };
 
 struct core_watch {
-    struct cursor cursor; /* in core->watches */
+    struct cursor cursor;
+    bool is_listed; /* in core->dirty_watches, and not in core->watches */
+    bool is_dirty;  /* it has changed since it was last driven */
     struct buf filter;
     bool is_key, is_initial, meta_only;
     uint64_t rights;         /* hash of the user's grants, from WatchResponse */
@@ -107,13 +113,32 @@ static void source_send(struct core *core, struct question *question, uint64_t r
 static int source_answered(struct core *core, struct question *question, const struct frame *frame);
 static void source_timer_fired(struct core *core, struct timer *timer);
 
+/* Makes the next step drive the watch. A step costs nothing for each of the other watches. */
+static void mark(struct core_watch *watch)
+{
+    watch->is_dirty = true;
+    if (!watch->is_listed) {
+        watch->is_listed = true;
+        list_remove(&watch->cursor.node);
+        list_append(&watch->cursor.core->dirty_watches, &watch->cursor.node);
+    }
+}
+
+void watches_mark_all(struct core *core)
+{
+    LIST_FOR_SAFE(at, &core->watches)
+    {
+        mark(container_of(at, struct core_watch, cursor.node));
+    }
+}
+
 static void watch_fail(struct core_watch *watch, int status, const char *text)
 {
     struct core *core = watch->cursor.core;
     if (watch->cursor.status == 0) {
         watch->cursor.status = status;
         core_set_error(core, status, text ? text : core_trouble(core));
-        core->watches_dirty = true;
+        mark(watch);
     }
 }
 
@@ -121,7 +146,8 @@ static void watch_fail(struct core_watch *watch, int status, const char *text)
  * because a node that has just restarted may not know the users yet. */
 void watches_refused(struct core *core, int status)
 {
-    LIST_FOR(at, &core->watches)
+    watches_mark_all(core);
+    LIST_FOR(at, &core->dirty_watches)
     {
         struct core_watch *watch = container_of(at, struct core_watch, cursor.node);
         if (!watch->is_built) {
@@ -132,7 +158,8 @@ void watches_refused(struct core *core, int status)
 
 void watches_fail_all(struct core *core, int status)
 {
-    LIST_FOR(at, &core->watches)
+    watches_mark_all(core);
+    LIST_FOR(at, &core->dirty_watches)
     {
         watch_fail(container_of(at, struct core_watch, cursor.node), status, NULL);
     }
@@ -404,7 +431,7 @@ static void unassign(struct core_watch *watch, struct part *part)
     part->tried |= 1ull << part->node;
     part->node = NO_NODE;
     part->retry_us = 0;
-    watch->cursor.core->watches_dirty = true;
+    mark(watch);
 }
 
 /* The node cannot be used now: unassigns all its partitions. */
@@ -431,7 +458,7 @@ static void source_timer_fired(struct core *core, struct timer *timer)
                choose_link(core, (size_t)(source - source->watch->sources)) !=
                    source->question.link) {
         question_withdraw(&source->question); /* connecting takes too long: ask through a relay */
-        core->watches_dirty = true;
+        mark(source->watch);
     } else {
         timer_set(core, timer, source->due_us);
     }
@@ -449,7 +476,9 @@ static void source_ask(struct core *core, struct source *source)
         return;
     }
     source->relayed_to = 0;
-    source->due_us = core->now_us + WAIT_US + SLACK_US;
+    uint64_t wait_us = core->watch_count * WAIT_EACH_US;
+    source->wait_us = wait_us < WAIT_US ? WAIT_US : wait_us < WAIT_MAX_US ? wait_us : WAIT_MAX_US;
+    source->due_us = core->now_us + source->wait_us + SLACK_US * (source->wait_us / WAIT_US);
     if (link != core->node_links[node]) {
         source->relayed_to = core->topology->nodes[node].id;
         source->due_us += CHANGE_PAGE_RELAY_US;
@@ -491,7 +520,7 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_WATCH,
                            .request_id = request_id,
-                           .deadline_ms = WAIT_US / 1000 };
+                           .deadline_ms = source->wait_us / 1000 };
     link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
 }
 
@@ -614,7 +643,7 @@ static int source_answered(struct core *core, struct question *question, const s
 {
     struct source *source = container_of(question, struct source, question);
     struct core_watch *watch = source->watch;
-    core->watches_dirty = true;
+    mark(watch);
     timer_clear(core, &source->timer);
     if (frame && frame->status == 0) {
         int status = source_take(core, source, frame);
@@ -657,7 +686,7 @@ static bool is_late(const struct core_watch *watch)
 
 static void watch_timer_fired(struct core *core, struct timer *timer)
 {
-    core->watches_dirty = true;
+    mark(container_of(timer, struct core_watch, timer));
 }
 
 static void assign_all(struct core_watch *watch)
@@ -748,7 +777,7 @@ static bool has_buffered_page(const struct core_watch *watch)
 static void scan_has_more(void *arg, int status)
 {
     struct core_watch *watch = arg;
-    watch->cursor.core->watches_dirty = true;
+    mark(watch);
     watch->is_scan_fetched = false;
     cursor_notify(&watch->cursor);
 }
@@ -764,27 +793,43 @@ static bool has_news(const struct cursor *cursor)
 
 void watch_drive(struct core *core)
 {
-    if (!core->watches_dirty) {
-        return;
-    }
-    core->watches_dirty = false;
-    LIST_FOR(at, &core->watches)
+    LIST_FOR_SAFE(at, &core->dirty_watches)
     {
         struct core_watch *watch = container_of(at, struct core_watch, cursor.node);
+        watch->is_dirty = false;
         drive(watch);
-        core->watches_dirty = core->watches_dirty || cursor_is_due(&watch->cursor);
+        if (!watch->is_dirty && !cursor_is_due(&watch->cursor)) {
+            watch->is_listed = false;
+            list_remove(at);
+            list_append(&core->watches, at);
+        }
     }
 }
 
+/* A callback may close any watch, so the list is rotated instead of being walked. */
 int watch_callbacks(struct core *core)
 {
-    return core->watches_dirty ? cursor_notify_all(&core->watches) : 0;
+    int calls = 0;
+    while (!list_is_empty(&core->dirty_watches)) {
+        struct cursor *cursor = container_of(core->dirty_watches.next, struct cursor, node);
+        if (cursor->called_step == core->steps) {
+            break;
+        }
+        cursor->called_step = core->steps;
+        list_remove(&cursor->node);
+        list_append(&core->dirty_watches, &cursor->node);
+        if (cursor_is_due(cursor)) {
+            cursor_notify(cursor);
+            calls++;
+        }
+    }
+    return calls;
 }
 
 static int wake(struct cursor *cursor)
 {
     struct core_watch *watch = container_of(cursor, struct core_watch, cursor);
-    cursor->core->watches_dirty = true;
+    mark(watch);
     if (!watch->scan || watch->is_scan_fetched) {
         return 0;
     }
@@ -863,8 +908,8 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     watch->timeout_us =
         (uint64_t)(options->timeout_ms ? options->timeout_ms : core->timeout_ms) * 1000;
     watch->timer.fire = watch_timer_fired;
-    list_append(&core->watches, &watch->cursor.node);
-    core->watches_dirty = true;
+    core->watch_count++;
+    mark(watch);
     core->stats.requests++;
     *out = watch;
     return 0;
@@ -1010,7 +1055,7 @@ static int try_pages(struct core_watch *watch, struct cairn_change *change)
         if (has_page && source->rest.size == 0) { /* consumed, so the node can be asked again */
             drop_page(watch, source);
             take_places(source);
-            watch->cursor.core->watches_dirty = true;
+            mark(watch);
         }
         if (!source->memory) {
             watch->turn++; /* after each page, or a busy node would starve the others */
@@ -1039,7 +1084,7 @@ int core_watch_try(struct core_watch *watch, struct cairn_change *change)
     if (status == 0) {
         *change = (struct cairn_change){ .kind = CAIRN_CHANGE_READY };
         watch->is_ready = true;
-        watch->cursor.core->watches_dirty = true;
+        mark(watch);
         return 1;
     }
     return status;
@@ -1125,5 +1170,6 @@ void core_watch_close(struct core_watch *watch)
     timer_clear(core, &watch->timer);
     timers_release(core, 1);
     cursor_fini(&watch->cursor);
+    core->watch_count--;
     watch_free(watch);
 }

@@ -15,11 +15,17 @@ const char *api_history_detail(const struct cairn *cairn, int code, char out[API
     if (colon && is_about_catalog) {
         text = colon + 2;
     }
+    /* Another request on the handle may have failed since, for another reason. */
+    if (code == ERR_SHARE) {
+        text = strstr(text, ": user ");
+        text = text && strstr(text, " per user; ") ? text + 2 : "";
+    }
     size_t size = strnlen(text, API_DETAIL_BYTES - 1);
 
     /* Other messages may name the addresses of nodes. */
     if (size == 0 || (!is_about_catalog && code != ERR_USAGE && code != ERR_NO_HISTORY &&
-                      code != ERR_PURGED && code != ERR_LIMIT && code != ERR_UNSUPPORTED)) {
+                      code != ERR_PURGED && code != ERR_LIMIT && code != ERR_UNSUPPORTED &&
+                      code != ERR_SHARE)) {
         return NULL;
     }
     for (size_t i = 0; i < size; i++) { /* it may quote a key that is not UTF-8 */

@@ -98,6 +98,7 @@ void api_watch(struct api_call *call, const struct cairn_watch_options *options,
     struct watching *watching = MEM_NEW(struct watching); /* the arena would take 4 KiB */
 
     *watching = (struct watching){ .call = call, .format = format, .timer.fire = watching_tick };
+    callers_note_watch(call->exchange);
     call->state = watching;
     call->on_end = watching_fini;
     env_timer_start(call->exchange->door->env, &watching->timer, TICK_US);

@@ -147,6 +147,7 @@ static enum grpc_status status_of(int code)
         return GRPC_DEADLINE_EXCEEDED;
     case ERR_CANCELLED:
         return GRPC_CANCELLED;
+    case ERR_SHARE:
     case ERR_DISK_FULL:
     case ERR_STORE_FULL:
         return GRPC_RESOURCE_EXHAUSTED;

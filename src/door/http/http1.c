@@ -475,6 +475,7 @@ bool http1_begin(struct door_conn *conn)
     http->conn = conn;
     http->exchange = exchange;
     exchange->raw = conn->raw;
+    exchange->conn = conn;
     conn->state = http;
     conn->protocol = &http1_protocol;
     env_conn_allow_half_close(conn->door->env, conn->raw, http1_on_eof, http);

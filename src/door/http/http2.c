@@ -351,6 +351,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     stream->cost = STREAM_COST;
     exchange->is_http2 = true;
     exchange->raw = http->conn->raw;
+    exchange->conn = http->conn;
     stream->http = http;
     stream->exchange = exchange;
     stream->id = frame->hd.stream_id;

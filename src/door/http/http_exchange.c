@@ -64,6 +64,7 @@ void exchange_reset(struct exchange *exchange)
     CHECK(!exchange->is_running); /* I2 */
     exchange->door->buffered_bytes -= exchange->buffered;
     cairn_snapshot_detach(exchange->past);
+    callers_leave(exchange);
     principal_leave(exchange);
     free(exchange->owned);
     mem_free(exchange->claim);
@@ -77,6 +78,7 @@ void exchange_reset(struct exchange *exchange)
         .carrier = exchange->carrier,
         .carrier_ctx = exchange->carrier_ctx,
         .raw = exchange->raw,
+        .conn = exchange->conn,
         .text = exchange->text,
         .fields = exchange->fields,
         .field_capacity = exchange->field_capacity,

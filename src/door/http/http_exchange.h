@@ -99,8 +99,11 @@ struct exchange {
     const struct exchange_carrier *carrier; /* NULL after the client has disconnected */
     void *carrier_ctx;
     struct env_conn *raw;             /* the connection; valid while `carrier` is set */
+    struct door_conn *conn;           /* likewise */
+    struct door_caller *caller;       /* see callers.h; NULL until serve_head sets it */
+    bool is_watch;
     struct door_principal *principal; /* the sender; NULL until serve_head sets it */
-    struct list waiting;              /* link in principal->waiting or door->cluster.waiting */
+    struct list waiting;              /* link in principal->waiting or its cluster.waiting */
     struct list cancelled;            /* link for http2.c; freeing the exchange unlinks it */
     bool is_http2;
 

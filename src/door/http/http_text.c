@@ -52,6 +52,7 @@ const char *http_text_reason(int status)
         { 414, "URI Too Long" },
         { 415, "Unsupported Media Type" },
         { 416, "Range Not Satisfiable" },
+        { 429, "Too Many Requests" },
         { 431, "Request Header Fields Too Large" },
         { 500, "Internal Server Error" },
         { 501, "Not Implemented" },

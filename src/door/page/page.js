@@ -150,6 +150,31 @@ function drawNode(node, color, primaries, now) {
   return card;
 }
 
+// Sums each user's load over the nodes. A node reports only the users that the viewer may see.
+function drawUsers(cluster, now) {
+  const users = new Map();
+  for (const node of cluster.nodes) {
+    const earlier = before?.cluster.nodes.find((one) => one.name === node.name)?.users;
+    for (const user of node.users ?? []) {
+      const sum = users.get(user.name) ?? { requests: 0, writes: 0, scan_us: 0, watches: 0 };
+      const old = earlier?.find((one) => one.name === user.name);
+      for (const name of old ? ['requests', 'writes', 'scan_us'] : []) {
+        sum[name] += Math.max(0, user[name] - old[name]) / ((now - before.time) / 1000);
+      }
+      sum.watches += user.watches;
+      users.set(user.name, sum);
+    }
+  }
+  const weight = ([, sum]) => sum.requests + sum.writes + sum.scan_us / 10;
+  at('user-rows').replaceChildren(...[...users].sort((a, b) => weight(b) - weight(a)).map(([name, sum]) => {
+    const row = element('tr');
+    const cells = [perSecond(sum.requests), perSecond(sum.writes), Math.round(sum.scan_us / 1000) + ' ms/s', sum.watches.toLocaleString()];
+    row.append(element('td', name), ...cells.map((text) => element('td', text, 'number')));
+    return row;
+  }));
+  at('users').hidden = !users.size;
+}
+
 function drawTroubles(cluster) {
     const items = cluster.troubles.map((one) => {
         const advice = one.do[0].toUpperCase() + one.do.slice(1);
@@ -179,6 +204,7 @@ function drawCluster(cluster, now) {
   at('state').className = 'state ' + cluster.status;
   drawBackup(cluster);
   drawTroubles(cluster);
+  drawUsers(cluster, now);
   at('nodes').replaceChildren(...cluster.nodes.map((node) => drawNode(node, color.get(node.name), led.get(node.name) ?? 0, now)));
   at('partitions-text').textContent = cluster.partitions.length + ' partitions, each in the colour of its primary' +
     (cluster.partitions.length > PARTITIONS_DRAWN ? '; only the first ' + PARTITIONS_DRAWN + ' are shown' : '') + '.';

@@ -48,7 +48,7 @@ static bool watch_answer_refusal(struct exchange *exchange, const struct exchang
     static const char type[] = "text/event-stream";
     struct span accept = exchange_field(exchange, "accept");
 
-    if (refusal->status != 503 || !accept.data ||
+    if ((refusal->status != 503 && refusal->code != ERR_SHARE) || !accept.data ||
         !memmem(accept.data, accept.size, type, sizeof type - 1)) {
         return false;
     }

@@ -210,13 +210,18 @@ static bool take_acknowledgements(struct cache_leases *cache_leases, struct hold
 }
 
 static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest *asked,
-                       struct holder **out)
+                       struct holder **out, struct err *err)
 {
     struct cache_leases *cache_leases = request->host->cache_leases;
     struct holder *holder = cache_leases_find(cache_leases, asked->holder);
     uint64_t incarnation = asked->reign;
     if (holder && asked->sequence < holder->sequence) {
         return ERR_CANCELLED; /* it comes from an earlier connection */
+    }
+    if (!holder && !asked->ends &&
+        accounts_judge(request_owner(request), request->account, SHARE_LEASE_HOLDERS,
+                       cache_leases->holders.count, err) != 0) {
+        return err->code;
     }
     if (holder && holder->question) { /* the client has given up the waiting request */
         request_fail(request_of(holder), ERR_CANCELLED, NULL);
@@ -232,6 +237,13 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
     }
     if (status == 0) {
         (*out)->sequence = asked->sequence;
+    }
+    if (status == 0 && request->account && !(*out)->share) {
+        account_take(request->account, SHARE_LEASE_HOLDERS);
+        (*out)->share = &request->account->load.held[SHARE_LEASE_HOLDERS];
+    }
+    if (status == 0 && request->origin->client) {
+        request->origin->client->holder = asked->holder;
     }
     return status;
 }
@@ -249,9 +261,11 @@ static void renew_start(struct request *request, const struct frame *frame)
     }
     struct holder *holder = NULL;
     *request->renewal = (struct renewal){ .request = request, .wants_groups = asked->wants_groups };
-    status = status == 0 ? renew_lease(request, asked, &holder) : status;
+    struct err err;
+    err.code = 0;
+    status = status == 0 ? renew_lease(request, asked, &holder, &err) : status;
     if (status != 0) {
-        request_fail(request, status, text);
+        request_fail(request, status, err.code != 0 ? err.text : text);
         return;
     }
     request->renewal->question.holder = holder;

@@ -14,6 +14,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "base/level.h"
 #include "request/history/verb_history_private.h"
 
 enum {
@@ -27,6 +28,7 @@ int catalog_load(struct catalog *catalog, const struct request_host *host, struc
 {
     struct record record = { 0 };
     struct err err;
+    catalog->requests = container_of(host, struct requests, host);
     int status = store_get(replica_store(control), span_of_string(catalog_key), &record, &err);
     if (status == ERR_NOT_FOUND) {
         record = (struct record){ 0 };
@@ -170,6 +172,29 @@ static int judge_rule(const struct catalog *catalog, const HistoryRequest *asked
     return CATALOG_APPLIES;
 }
 
+size_t catalog_capacity(const struct catalog *catalog)
+{
+    const struct requests *requests = catalog->requests;
+    bool may_grow = requests->host.groups->topology->feature_level >= LEVEL_0_3;
+    return share_capacity(SHARE_NAMED_SNAPSHOTS, requests->access.is_on && may_grow);
+}
+
+static int judge_share(const struct catalog *catalog, const HistoryRequest *asked, size_t used,
+                       struct err *err)
+{
+    const struct requests *requests = catalog->requests;
+    const struct rights *rights = requests->access.rights;
+    const struct rights_user *user = rights ? rights_find_name(rights, asked->user) : NULL;
+    struct share_claim claim = { .kind = SHARE_NAMED_SNAPSHOTS,
+                                 .user = requests->access.is_on ? asked->user : NULL,
+                                 .is_privileged = asked->is_admin || (user && user->is_backup),
+                                 .used = used };
+    for (size_t i = 0; !claim.is_privileged && i < catalog->message->n_snapshots; i++) {
+        claim.held += strcmp(catalog->message->snapshots[i]->user, asked->user) == 0;
+    }
+    return share_judge(&requests->host.shares, &claim, err);
+}
+
 static int judge_create(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)
 {
     const NamedSnapshot *snapshot = catalog_find_snapshot(catalog, asked->name);
@@ -184,18 +209,19 @@ static int judge_create(const struct catalog *catalog, const HistoryRequest *ask
         return err_set(err, ERR_USAGE, "the name %s is reserved for the schedule %s", asked->name,
                        namer->name);
     }
-    if (catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX) {
-        return err_set(err, ERR_LIMIT, "a cluster can have %d named snapshots; remove one first",
-                       HISTORY_SNAPSHOTS_MAX);
+    size_t capacity = catalog_capacity(catalog), reserved = schedule_count_reserved(catalog);
+    if (catalog->message->n_snapshots >= capacity) {
+        return err_set(err, ERR_LIMIT, "a cluster can have %zu named snapshots; remove one first",
+                       capacity);
     }
-    size_t reserved = schedule_count_reserved(catalog);
-    if (catalog->message->n_snapshots + reserved >= HISTORY_SNAPSHOTS_MAX) {
+    if (catalog->message->n_snapshots + reserved >= capacity) {
         return err_set(err, ERR_LIMIT,
-                       "a cluster can have %d named snapshots, and the last %zu are reserved for "
+                       "a cluster can have %zu named snapshots, and the last %zu are reserved for "
                        "its schedules; remove one first",
-                       HISTORY_SNAPSHOTS_MAX, reserved);
+                       capacity, reserved);
     }
-    return CATALOG_APPLIES;
+    int status = judge_share(catalog, asked, catalog->message->n_snapshots + reserved, err);
+    return status != 0 ? status : CATALOG_APPLIES;
 }
 
 static int judge_remove(const struct catalog *catalog, const HistoryRequest *asked, struct err *err)

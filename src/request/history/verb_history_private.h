@@ -159,6 +159,7 @@ void link_collector_fini(struct link_collector *collector);
 struct catalog {
     struct arena arena;
     HistoryCatalog *message;
+    const struct requests *requests; /* of the node that has loaded it */
     uint64_t version; /* of its record; 0 if there is none */
     bool is_edited;   /* it differs from the record, and may borrow from requests */
 };
@@ -167,6 +168,8 @@ struct catalog {
  * ERR_NO_MEMORY or an error of the store. */
 int catalog_load(struct catalog *catalog, const struct request_host *host, struct replica *control);
 void catalog_fini(struct catalog *catalog);
+/* Returns how many named snapshots the cluster can have. */
+size_t catalog_capacity(const struct catalog *catalog);
 /* Returns a copy in the arena without the tokens and the skews, or NULL if out of memory. */
 HistoryCatalog *catalog_copy(const struct catalog *catalog, struct arena *arena);
 /* Returns the command that stores it if the record is unchanged, or NULL if out of memory. */

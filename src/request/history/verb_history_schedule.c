@@ -152,11 +152,11 @@ static int judge_room(const struct catalog *catalog, const SnapshotSchedule *old
         return err_set(err, ERR_LIMIT, "a cluster can have %d schedules; remove one first",
                        SCHEDULES_MAX);
     }
-    if (needed > HISTORY_SNAPSHOTS_MAX) { /* S5 */
+    if (needed > catalog_capacity(catalog)) { /* S5 */
         return err_set(err, ERR_LIMIT,
-                       "the cluster would need %zu named snapshots, and can have %d; keep fewer, "
+                       "the cluster would need %zu named snapshots, and can have %zu; keep fewer, "
                        "or remove some",
-                       needed, HISTORY_SNAPSHOTS_MAX);
+                       needed, catalog_capacity(catalog));
     }
     return CATALOG_APPLIES;
 }
@@ -315,7 +315,7 @@ static bool begin(struct history_admin *admin, const SnapshotSchedule *schedule,
     char name[POINT_NAME_BYTES_MAX + 1];
     format_name(schedule, date_us, name);
     if (catalog_find_snapshot(catalog, name) ||
-        catalog->message->n_snapshots >= HISTORY_SNAPSHOTS_MAX) {
+        catalog->message->n_snapshots >= catalog_capacity(catalog)) {
         return true; /* the name changes with the date, and S5 leaves room */
     }
     asked.name = arena_try_alloc(&catalog->arena, sizeof name);

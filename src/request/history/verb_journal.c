@@ -205,9 +205,14 @@ static void read_when_final(struct request *request)
         }
         return;
     }
+    struct pacing_work work;
+    if (!pacing_may_scan(request, &work)) {
+        return;
+    }
     Cairn__V1__JournalResponse page = CAIRN__V1__JOURNAL_RESPONSE__INIT;
     struct err err;
     int status = journal_page_read(request, journal->asked, replica_store(replica), &page, &err);
+    pacing_end_scan(&work);
     if (status == 0) {
         if (journal->asked->since != 0 && !is_internal_scope(journal->asked)) {
             history_spare(request_owner(request), replica_store(replica),

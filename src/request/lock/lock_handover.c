@@ -327,7 +327,7 @@ void row_locks_expire(struct row_locks *locks)
         report_owner(locks, container_of(link, struct row_lock_voucher, link)->owner, false);
     }
     locks->next_renewal_us = now + RENEW_US;
-    bool is_crowded = locks->table.count > LOCK_QUEUE_LOCKS_MAX / 4;
+    bool is_crowded = locks->table.count > SHARE_EACH_ROW_LOCKS / 4;
     LIST_FOR_SAFE(link, &locks->orphans)
     {
         struct row_lock *lock = container_of(link, struct row_lock, origin_link);

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/share/share.h"
 
 void lock_queue_fini(struct lock_queues *table)
 {
@@ -50,7 +51,7 @@ int lock_queue_add(struct lock_queues *table, struct mem_gate *gate, struct span
     struct lock_row *row = lock_queue_find_row(table, key);
     struct lock_owner *holder = lock_queue_find_owner(table, owner);
     *out = row ? find_lock(row, holder, number) : NULL;
-    if (*out || table->count >= LOCK_QUEUE_LOCKS_MAX) {
+    if (*out || table->count >= SHARE_TOTAL_ROW_LOCKS) {
         return *out ? 0 : ERR_LIMIT;
     }
     struct lock_row *new_row = row ? NULL : mem_try_zalloc(gate, sizeof *row + key.size);

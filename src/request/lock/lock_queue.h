@@ -7,10 +7,7 @@
 #include "base/hashchain.h"
 #include "base/list.h"
 
-enum {
-    LOCK_STRENGTH_MAX = 3,          /* see RowLock in client.proto */
-    LOCK_QUEUE_LOCKS_MAX = 2 << 20, /* about 600 MiB; further requests get ERR_LIMIT */
-};
+enum { LOCK_STRENGTH_MAX = 3 }; /* see RowLock in client.proto */
 
 struct lock_row {
     struct hashchain_node node;
@@ -30,6 +27,7 @@ struct row_lock {
     struct list origin_link; /* in its connection's list, or in row_locks->orphans */
     struct lock_row *row;
     struct lock_owner *owner;
+    struct account *account; /* NULL without users, and if another node has handed it over */
     uint32_t number, strength, group;
     uint32_t number_max;         /* no lock up to here in the owner's list has a greater number */
     uint64_t term;               /* in which it is valid; it does not affect locks of other terms */

@@ -83,6 +83,7 @@ void row_locks_remove(struct row_locks *locks, struct row_lock *lock)
     if (lock->request) {
         lock->request->row_lock = NULL;
     }
+    account_release(lock->account, SHARE_ROW_LOCKS);
     lock_queue_remove(&locks->table, lock);
 }
 

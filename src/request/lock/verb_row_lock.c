@@ -99,6 +99,7 @@ static void acquire(struct request *request, const Cairn__V1__RowLock *wanted, u
     if (!replica) {
         return;
     }
+    size_t used = requests->row_locks->table.count;
     int status = request_judge_read(request, key);
     if (status == 0) {
         status =
@@ -108,6 +109,17 @@ static void acquire(struct request *request, const Cairn__V1__RowLock *wanted, u
         request_fail(request, status,
                      status == ERR_LIMIT ? "the node holds too many row locks" : NULL);
         return;
+    }
+    struct err err;
+    if (requests->row_locks->table.count > used &&
+        accounts_judge(requests, request->account, SHARE_ROW_LOCKS, used, &err) != 0) {
+        row_locks_remove(requests->row_locks, lock);
+        request_fail(request, err.code, err.text);
+        return;
+    }
+    if (!lock->account) {
+        lock->account = request->account;
+        account_take(lock->account, SHARE_ROW_LOCKS);
     }
     if (lock->request) { /* this request repeats that one */
         lock->request->row_lock = NULL;

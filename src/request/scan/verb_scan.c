@@ -206,6 +206,7 @@ static void scan_start(struct request *request, const struct frame *frame)
         return;
     }
     request->scan->asked = asked;
+    request_name_key(request, span_of(asked->from.data, asked->from.len));
     struct err err;
     if (asked->query.len > 0 && take_query(request, &err) != 0) {
         request_fail(request, err.code, err.text);
@@ -1216,10 +1217,15 @@ static void scan_settle(struct request *request)
         request_fail(request, ERR_BUSY, NULL); /* the asker does not read */
         return;
     }
+    struct pacing_work work;
+    if (!pacing_may_scan(request, &work)) {
+        return;
+    }
     Cairn__V1__ScanResponse response = CAIRN__V1__SCAN_RESPONSE__INIT;
     struct buf payload = { 0 };
     struct err err;
     int status = make_page(request, &payload, &response, &err);
+    pacing_end_scan(&work);
     if (status < 0 && status != ERR_SNAPSHOT_LOST && !past_is_refusal(status)) {
         LOG_ERROR(request->host->logger, "scan failed: %s (%s)", err.text, err_info(status)->name);
     }

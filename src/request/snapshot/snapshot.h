@@ -36,6 +36,7 @@
 
 #include "store/snapshot/store_snapshot.h"
 
+struct account;
 struct replica;
 struct request;
 struct requests;
@@ -71,6 +72,12 @@ bool snapshots_need(const struct snapshots *snapshots, struct replica *replica, 
 /* Whether a snapshot known to this node is in use. With `lately`, also true if one was in use a
  * short while ago. */
 bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t now_us);
+/* Calls `visit` for each reader of the snapshots that this node has coordinated. `account` may be
+ * NULL, and `client` is an id as `cairn clients` shows it. */
+void snapshots_list_readers(const struct snapshots *snapshots,
+                            void (*visit)(void *arg, const struct account *account,
+                                          const char *client),
+                            void *arg);
 /* Returns this node's part of the snapshot, or NULL if it holds none. */
 struct store_snapshot *snapshot_local(const struct request *request, uint64_t id);
 

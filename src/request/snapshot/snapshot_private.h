@@ -51,5 +51,12 @@ void snapshot_hold_init(struct snapshots *snapshots);
 /* Resumes commits and discards the pins. */
 void snapshot_hold_end(struct snapshots *snapshots);
 void snapshots_forget_all(struct snapshots *snapshots);
+/* On the coordinator: records who the reader in `id` is, and counts it toward its share. */
+void snapshots_note_reader(struct snapshots *snapshots, uint64_t id, struct account *account,
+                           const char *client);
+/* Returns the id of a reader that this account has of an idle snapshot. If `account` is NULL,
+ * returns the id of any idle snapshot. Returns 0 if there is none. */
+uint64_t snapshots_find_idle(const struct snapshots *snapshots, const struct account *account,
+                             uint64_t now_us);
 
 #endif

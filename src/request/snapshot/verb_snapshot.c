@@ -15,6 +15,7 @@
  * round is a request of the node itself, in whose memory the round's state lives. A client does not
  * see a failed round. It waits for the next one, and gets ERR_BUSY if none succeeds before its
  * deadline. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/level.h"
@@ -32,6 +33,7 @@ enum {
     PAUSE_TIMES = 4, /* the pause, as a multiple of the hold's duration */
     PAUSE_LEAST_US = 2 * 1000,
     PAUSE_MOST_US = 1000 * 1000, /* well below a client's timeout */
+    SHARE_WAIT_US = 500 * 1000, /* for one of the user's own snapshots to be released */
     /* The deadline of a round's requests. The timers of the two phases expire before it. */
     ROUND_MS = (KEEP_US + (1 + KEEP_ROUND_TRIPS) * REQUEST_PAUSE_US_MAX) / 1000 + 500,
 };
@@ -43,6 +45,7 @@ static const char none_text[] =
 struct snapshot_opening {
     struct list link; /* in snapshots->openings, or in a round's readers */
     struct request *request;
+    char client[REQUEST_CLIENT_ID_BYTES];
 };
 
 struct snapshot_round {
@@ -150,6 +153,7 @@ static void succeed(struct request *request)
             notify_all(request, CAIRN__V1__PIN_REQUEST__STEP__DROP, response.id);
             request_fail(opener, refusal, text);
         } else {
+            snapshots_note_reader(snapshots, response.id, opener->account, opener->opening->client);
             request_answer(opener, 0, 0, &response.base, NULL, 0);
         }
     }
@@ -433,19 +437,60 @@ void snapshots_free(struct snapshots *snapshots)
 
 /* --- Clients */
 
+/* Returns 0 if the user may have another snapshot, or the error of accounts_judge. At the limit it
+ * first ends an idle one: the user's own at its share, and anybody's at the total. Without users
+ * only the total applies, which each node enforces at HOLD. */
+static int judge_share(struct request *request, struct err *err)
+{
+    const struct requests *requests = request_owner(request);
+    const struct snapshots *snapshots = requests->snapshots;
+    if (!requests->access.is_on) {
+        return 0;
+    }
+    int status =
+        accounts_judge(requests, request->account, SHARE_READ_SNAPSHOTS, snapshots->count, err);
+    const struct account *owner = status == ERR_SHARE ? request->account : NULL;
+    uint64_t idle =
+        status != 0 ? snapshots_find_idle(snapshots, owner, env_now_us(request->host->env)) : 0;
+    if (idle == 0) {
+        return status;
+    }
+    notify_all(request,
+               owner ? CAIRN__V1__PIN_REQUEST__STEP__DROP : CAIRN__V1__PIN_REQUEST__STEP__VOID,
+               idle);
+    return accounts_judge(requests, request->account, SHARE_READ_SNAPSHOTS, snapshots->count, err);
+}
+
+static void open_here(struct request *request)
+{
+    struct snapshots *snapshots = snapshots_of(request);
+    struct err err;
+    uint64_t waited_us = env_now_us(request->host->env) - request->started_us;
+    if (judge_share(request, &err) == 0) {
+        list_append(&snapshots->openings, &request->opening->link);
+        begin_round(snapshots);
+    } else if (waited_us < SHARE_WAIT_US &&
+               waited_us < (request->deadline_us - request->started_us) / 2) {
+        request_park(request);
+    } else {
+        request_fail(request, err.code, err.text);
+    }
+}
+
 /* Queues the request if this node is the coordinator, and forwards it otherwise. */
 static void open_snapshot(struct request *request)
 {
-    struct snapshots *snapshots = snapshots_of(request);
     uint32_t first = first_group(request->host);
     int status;
     if (is_coordinator(request->host)) {
-        list_append(&snapshots->openings, &request->opening->link);
-        begin_round(snapshots);
+        open_here(request);
         return;
     }
     struct peer_link *link = request_link_to(request, first, &status);
     Cairn__V1__SnapshotRequest message = CAIRN__V1__SNAPSHOT_REQUEST__INIT;
+    if (request->host->groups->topology->feature_level >= LEVEL_0_3) {
+        message.client = request->opening->client;
+    }
     if (status != 0) {
         request_fail_elsewhere(request, status, first);
     } else if (!link ||
@@ -479,6 +524,11 @@ static void snapshot_start(struct request *request, const struct frame *frame)
         return;
     }
     request->opening->request = request;
+    if (request->origin->is_node) {
+        snprintf(request->opening->client, REQUEST_CLIENT_ID_BYTES, "%s", asked->client);
+    } else {
+        request_client_id(request, request->opening->client);
+    }
     if (asked->id != 0) {
         give_back(request, asked->id);
     } else {

@@ -23,8 +23,18 @@ enum {
     16 * 1024,
 };
 
+/* Only the coordinator knows who the readers are. A snapshot counts once toward the share of each
+ * of their accounts. */
+struct snapshot_reader {
+    struct list link;
+    uint64_t id;
+    struct account *account;
+    char client[];
+};
+
 struct snapshot {
     struct list link;
+    struct list known_readers;
     uint64_t id, made_us, read_us;
     struct store_snapshot *store_snapshot; /* NULL if this node holds no part of it */
     uint32_t readers, left;
@@ -47,8 +57,69 @@ static struct snapshot *find(const struct snapshots *snapshots, uint64_t id)
     return NULL;
 }
 
+static struct snapshot_reader *find_reader(const struct snapshot *snapshot,
+                                           const struct account *account)
+{
+    LIST_FOR(link, &snapshot->known_readers)
+    {
+        struct snapshot_reader *reader = container_of(link, struct snapshot_reader, link);
+        if (reader->account == account) {
+            return reader;
+        }
+    }
+    return NULL;
+}
+
+static void forget_reader(struct snapshot *snapshot, struct snapshot_reader *reader)
+{
+    list_remove(&reader->link);
+    if (!find_reader(snapshot, reader->account)) {
+        account_release(reader->account, SHARE_READ_SNAPSHOTS);
+    }
+    mem_free(reader);
+}
+
+void snapshots_note_reader(struct snapshots *snapshots, uint64_t id, struct account *account,
+                           const char *client)
+{
+    struct snapshot *snapshot = find(snapshots, id);
+    size_t size = strlen(client) + 1;
+    struct mem_gate *gate = env_gate(snapshots->requests->host.env, MEM_REQUEST);
+    struct snapshot_reader *reader = snapshot ? mem_try_zalloc(gate, sizeof *reader + size) : NULL;
+    if (!reader) {
+        return;
+    }
+    if (!find_reader(snapshot, account)) {
+        account_take(account, SHARE_READ_SNAPSHOTS);
+    }
+    reader->id = id;
+    reader->account = account;
+    memcpy(reader->client, client, size);
+    list_append(&snapshot->known_readers, &reader->link);
+}
+
+void snapshots_list_readers(const struct snapshots *snapshots,
+                            void (*visit)(void *arg, const struct account *account,
+                                          const char *client),
+                            void *arg)
+{
+    LIST_FOR(link, &snapshots->known)
+    {
+        const struct snapshot *snapshot = container_of(link, struct snapshot, link);
+        LIST_FOR(at, &snapshot->known_readers)
+        {
+            const struct snapshot_reader *reader = container_of(at, struct snapshot_reader, link);
+            visit(arg, reader->account, reader->client);
+        }
+    }
+}
+
 static void forget(struct snapshots *snapshots, struct snapshot *snapshot)
 {
+    LIST_FOR_SAFE(link, &snapshot->known_readers)
+    {
+        forget_reader(snapshot, container_of(link, struct snapshot_reader, link));
+    }
     list_remove(&snapshot->link);
     snapshots->count--;
     store_snapshot_close(snapshot->store_snapshot);
@@ -112,23 +183,33 @@ bool snapshots_are_read(const struct snapshots *snapshots, bool lately, uint64_t
 
 /* --- Eviction, readers and lookup */
 
+uint64_t snapshots_find_idle(const struct snapshots *snapshots, const struct account *account,
+                             uint64_t now_us)
+{
+    const struct snapshot *idle = NULL;
+    LIST_FOR(link, &snapshots->known)
+    {
+        const struct snapshot *snapshot = container_of(link, struct snapshot, link);
+        if (!is_read(snapshot, now_us) && (!idle || snapshot->read_us < idle->read_us) &&
+            (!account || find_reader(snapshot, account))) {
+            idle = snapshot;
+        }
+    }
+    return !idle ? 0 : account ? find_reader(idle, account)->id : idle->id;
+}
+
 /* Makes room for one more snapshot by dropping an idle one. Returns false if all are in use. */
 static bool make_room(struct snapshots *snapshots, uint64_t now_us)
 {
-    struct snapshot *idle = NULL;
-    if (snapshots->count < LIMIT_SNAPSHOTS) {
+    if (snapshots->count <
+        share_capacity(SHARE_READ_SNAPSHOTS, snapshots->requests->access.is_on)) {
         return true;
     }
-    LIST_FOR(link, &snapshots->known)
-    {
-        struct snapshot *snapshot = container_of(link, struct snapshot, link);
-        idle = !idle || snapshot->read_us < idle->read_us ? snapshot : idle;
+    uint64_t idle = snapshots_find_idle(snapshots, NULL, now_us);
+    if (idle != 0) {
+        forget(snapshots, find(snapshots, idle));
     }
-    if (!idle || is_read(idle, now_us)) {
-        return false;
-    }
-    forget(snapshots, idle);
-    return true;
+    return idle != 0;
 }
 
 static void end_reader(struct snapshots *snapshots, uint64_t id)
@@ -139,6 +220,14 @@ static void end_reader(struct snapshots *snapshots, uint64_t id)
         return;
     }
     snapshot->has_ended[reader / 8] |= (uint8_t)(1u << reader % 8);
+    LIST_FOR_SAFE(link, &snapshot->known_readers)
+    {
+        struct snapshot_reader *known = container_of(link, struct snapshot_reader, link);
+        if (known->id == id) {
+            forget_reader(snapshot, known);
+            break;
+        }
+    }
     if (--snapshot->left == 0) {
         forget(snapshots, snapshot);
     }
@@ -388,6 +477,7 @@ static struct snapshot *remember(struct request *request, const Cairn__V1__PinRe
         return NULL;
     }
     snapshot->id = asked->id;
+    list_init(&snapshot->known_readers);
     snapshot->made_us = env_now_us(request->host->env);
     note_read(snapshots, snapshot, snapshot->made_us);
     snapshot->readers = snapshot->left = asked->readers;

@@ -713,6 +713,25 @@ static bool yields_to_rename(struct request *request)
     return false;
 }
 
+/* Whether it must wait for its user's turn. If not, it counts as one write for each partition. A
+ * staged transaction has done most of its work already. */
+static bool waits_for_turn(struct request *request)
+{
+    struct txn *txn = request->txn;
+    size_t bytes = 0;
+    if (!request->account || txn->is_staged) {
+        return false;
+    }
+    if (!pacing_may_write(request)) {
+        return true;
+    }
+    for (uint32_t i = 0; i < txn->step_count; i++) {
+        bytes += txn->prepares[i]->size;
+    }
+    txn->weight = pacing_begin_write(request, txn->step_count, bytes);
+    return false;
+}
+
 /* Begins the first steps, or parks the transaction while it holds no locks (V2 in reservations.h). */
 static void begin(struct request *request)
 {
@@ -720,6 +739,10 @@ static void begin(struct request *request)
     if (request_owner(request)->reservations.count > 0 && yields_to_rename(request)) {
         txn->next = begin;
         request_park(request);
+        return;
+    }
+    if (waits_for_turn(request)) {
+        txn->next = begin;
         return;
     }
     if (txn->step_count == 1 && !txn->is_staged) {
@@ -772,6 +795,10 @@ static void txn_start(struct request *request, const struct frame *frame)
                      : status == ERR_LIMIT ? limit
                                            : NULL);
         return;
+    }
+    struct batch_item first;
+    if (batch_next(&batch, &first)) {
+        request_name_key(request, first.key);
     }
     request->host->counters->txns++;
     begin(request);

@@ -61,6 +61,7 @@ struct txn {
     enum txn_phase phase;
     bool guards_xattrs; /* see files/xattr_guard.h */
     bool is_patient;
+    uint32_t weight;        /* see pacing_begin_write */
     struct txn_step *steps; /* one per group: home first, the others by descending number */
     uint32_t step_count;
     uint32_t open;          /* steps that are neither idle nor done */

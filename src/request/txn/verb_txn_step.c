@@ -613,6 +613,9 @@ void txn_drop(struct request *request)
     if (txn) {
         blob_unref(txn->own);
     }
+    if (txn && txn->weight != 0) {
+        pacing_end_write(request->account, txn->weight);
+    }
     request->txn = NULL;
 }
 

@@ -16,11 +16,12 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "base/share/share.h"
 #include "store/history/history_pattern.h"
 
 enum {
     HISTORY_RULES_MAX = 256,
-    HISTORY_SNAPSHOTS_MAX = 4096,
+    HISTORY_SNAPSHOTS_MAX = SHARE_TOTAL_NAMED_SNAPSHOTS, /* 4,096 below LEVEL_0_3 */
     HISTORY_VERSIONS_MAX = 100, /* each change costs this many searches to enforce the limit */
     HISTORY_OFFER_CHUNKS = 64, /* one bit each in the result */
     HISTORY_STEP_HEAD_BYTES = 25,

@@ -27,12 +27,13 @@
 
 #include "base/check.h"
 #include "base/limits.h"
+#include "base/share/share.h"
 
 enum {
     /* Keys that are merged or freed per step, which takes a fraction of a millisecond. */
     TIDY_KEYS = 1000,
     TIDY_US = 1000,
-    SNAPSHOTS_MAX = 2 * LIMIT_SNAPSHOTS, /* includes closed ones that are not merged yet */
+    SNAPSHOTS_MAX = 2 * SHARE_TOTAL_READ_SNAPSHOTS, /* with closed ones that are not merged yet */
 };
 
 struct snapshot_part {

@@ -262,6 +262,7 @@ int ctl_import(struct ctl *ctl);
 int ctl_status(struct ctl *ctl);
 int ctl_health(struct ctl *ctl);
 int ctl_top(struct ctl *ctl);
+int ctl_clients(struct ctl *ctl);
 int ctl_node_list(struct ctl *ctl);
 int ctl_partition_list(struct ctl *ctl);
 int ctl_topology_show(struct ctl *ctl);

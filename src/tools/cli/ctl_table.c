@@ -535,13 +535,15 @@ const struct ctl_command ctl_commands[] = {
     {
         .name = "snapshot remove",
         .group = group_history,
-        .summary = "remove a named snapshot",
-        .arguments = "NAME",
-        .arguments_min = 1,
+        .summary = "remove a named snapshot, or all that a user has created",
+        .arguments = "[NAME]",
         .arguments_max = 1,
         .run = ctl_snapshot_remove,
+        .options = {
+            { "of", 0, "USER", "remove all snapshots of this user, who need not exist any more" },
+        },
         .details = "Needs the snapshot's creator or an administrator.",
-        .examples = { "cairn snapshot remove before-upgrade" },
+        .examples = { "cairn snapshot remove before-upgrade", "cairn snapshot remove --of alice" },
     },
     {
         .name = "snapshot schedule",
@@ -1038,7 +1040,7 @@ const struct ctl_command ctl_commands[] = {
     {
         .name = "top",
         .group = group_status,
-        .summary = "show the load on each node, updated every second",
+        .summary = "show the load by node and by user, updated every second",
         .arguments = "",
         .run = ctl_top,
         .options = {
@@ -1049,9 +1051,33 @@ const struct ctl_command ctl_commands[] = {
         .details =
             "Shows for each node: gets, puts and other requests per second; the mean time of a "
             "request (MEAN) and the time of a log write (DISK) in milliseconds; the number of "
-            "partitions that it is primary for (PRIM); and its first problem, if any. Press q to "
-            "quit.",
+            "partitions that it is primary for (PRIM); and its first problem, if any. "
+            "Then, for each of the busiest users, over all nodes: requests and written keys per "
+            "second; the milliseconds per second spent on its scans; its requests per second that "
+            "waited for their turn or were refused; and the connections, watches and read "
+            "snapshots that it holds. Only an administrator sees other users. Press q to quit.",
         .examples = { "cairn top" },
+    },
+    {
+        .name = "clients",
+        .group = group_status,
+        .summary = "list the connections to all nodes, and what they hold",
+        .arguments = "",
+        .run = ctl_clients,
+        .options = {
+            { "of", 0, "USER", "list only this user's connections" },
+            { "close", 0, "ID", "close this connection instead" },
+        },
+        .details =
+            "Shows for each connection its unanswered requests (OPEN), watches, cache leases, "
+            "read snapshots (SNAPS) and row locks (LOCKS); those that hold most come first. "
+            "A program has a connection to each node that it uses. HTTP and gRPC clients have "
+            "lines of their own; the gateway's connections for them have the program \"http\". "
+            "Only an administrator sees other users, and may close a connection. Most programs "
+            "then connect again at once. To keep one out, replace its user's token with "
+            "`cairn user token`, or revoke its certificate.",
+        .examples = { "cairn clients", "cairn clients --of alice -o json",
+                      "cairn clients --close n1:42" },
     },
     {
         .name = "locate",

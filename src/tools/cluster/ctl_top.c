@@ -1,5 +1,5 @@
-/* `cairn top`: shows the load on each node. It samples the nodes' counters once a second and prints
- * the difference between the last two samples. The output fits 80 columns.
+/* `cairn top`: shows the load by node and by user. It samples the nodes' counters once a second
+ * and prints the difference between the last two samples. The output fits 80 columns.
  *
  * main calls ctl_top through the command table. On a terminal it runs until the user quits, shows a
  * failed sample as an error line, and restores the terminal's settings at the end. With --once, -o
@@ -15,10 +15,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/limits.h"
+#include "base/mem.h"
 #include "client/transport/sockets.h"
 #include "tools/cluster/ctl_cluster.h"
 
 enum { PERIOD_US = 1000 * 1000, COLUMNS = 80, NAME_COLUMNS = 10 };
+enum { USER_COLUMNS = 16, USERS_SHOWN = 10 };
 
 struct sample {
     json_t *cluster; /* NULL if the status could not be fetched */
@@ -72,6 +75,104 @@ static struct load load_of(const struct sample *now, const struct sample *before
     };
 }
 
+static const json_t *find_user(const json_t *users, const char *name)
+{
+    const json_t *user;
+    size_t i;
+    json_array_foreach(users, i, user)
+    {
+        if (strcmp(cluster_text(user, "name"), name) == 0) {
+            return user;
+        }
+    }
+    return NULL;
+}
+
+/* The figures of a user, in the order of the columns. The last two are only in JSON. */
+static const struct figure {
+    const char *name, *counter;
+    double unit; /* of a rate; 0: the counter is a gauge */
+} figures[] = {
+    { "requests_per_s", "requests", 1 },
+    { "writes_per_s", "writes", 1 },
+    { "scan_ms_per_s", "scan_us", 1000 },
+    { "waits_per_s", "waits", 1 },
+    { "refusals_per_s", "refusals", 1 },
+    { "connections", "connections", 0 },
+    { "watches", "watches", 0 },
+    { "read_snapshots", "read_snapshots", 0 },
+    { "lease_holders", "lease_holders", 0 },
+    { "row_locks", "row_locks", 0 },
+};
+enum { FIGURES = sizeof figures / sizeof *figures };
+
+/* Returns the figures of the users on one node, as an array of objects. */
+static json_t *users_of(const struct sample *now, const struct sample *before, const char *name)
+{
+    const json_t *old_node = before->cluster ? cluster_node(before->cluster, name) : NULL;
+    const json_t *user;
+    double seconds = (double)(now->at_us - before->at_us) / 1e6;
+    json_t *users = json_array();
+    size_t i;
+    json_array_foreach(json_object_get(cluster_node(now->cluster, name), "users"), i, user)
+    {
+        const json_t *old =
+            find_user(json_object_get(old_node, "users"), cluster_text(user, "name"));
+        json_t *out = json_pack("{s:s}", "name", cluster_text(user, "name"));
+        for (const struct figure *figure = figures; figure < figures + FIGURES; figure++) {
+            long long value = cluster_number(user, figure->counter);
+            long long more = old ? value - cluster_number(old, figure->counter) : 0;
+            json_object_set_new(out, figure->name,
+                                figure->unit == 0 ? json_integer(value)
+                                : more > 0        ? json_real((double)more / figure->unit / seconds)
+                                                  : json_real(0));
+        }
+        json_array_append_new(users, out);
+    }
+    return users;
+}
+
+struct user_sum {
+    char name[LIMIT_NAME_BYTES + 1];
+    double figures[FIGURES];
+};
+
+static double user_weight(const struct user_sum *sum)
+{
+    double weight = 0;
+    for (size_t i = 0; i < FIGURES; i++) { /* a millisecond weighs as much as 100 requests */
+        weight += sum->figures[i] * (figures[i].unit > 1 ? 100 : 1);
+    }
+    return weight;
+}
+
+static int compare_users(const void *left, const void *right)
+{
+    double a = user_weight(left), b = user_weight(right);
+    int order = (a < b) - (a > b);
+    return order ? order
+                 : strcmp(((const struct user_sum *)left)->name,
+                          ((const struct user_sum *)right)->name);
+}
+
+/* Adds a user's figures to its element of `sums`. */
+static void add_user(struct buf *sums, const json_t *user)
+{
+    const char *name = cluster_text(user, "name");
+    struct user_sum *sum = NULL;
+    for (size_t at = 0; at < sums->size && !sum; at += sizeof *sum) {
+        struct user_sum *other = (struct user_sum *)(sums->data + at);
+        sum = strcmp(other->name, name) == 0 ? other : NULL;
+    }
+    if (!sum) {
+        sum = memset(buf_extend(sums, sizeof *sum), 0, sizeof *sum);
+        snprintf(sum->name, sizeof sum->name, "%s", name);
+    }
+    for (size_t i = 0; i < FIGURES; i++) {
+        sum->figures[i] += json_number_value(json_object_get(user, figures[i].name));
+    }
+}
+
 /* --- Output */
 
 /* Prints a line, truncated to the screen's width because names can be long. */
@@ -110,6 +211,38 @@ static void print_node(const struct sample *now, const struct sample *before, co
     json_decref(troubles);
 }
 
+static void print_users(const struct sample *now, const struct sample *before,
+                        const struct screen *screen)
+{
+    const json_t *member, *user;
+    struct buf sums = { 0 };
+    size_t i, j;
+    json_array_foreach(json_object_get(now->cluster, "members"), i, member)
+    {
+        json_t *users = users_of(now, before, cluster_text(member, "name"));
+        json_array_foreach(users, j, user)
+        {
+            add_user(&sums, user);
+        }
+        json_decref(users);
+    }
+    struct user_sum *sorted = (struct user_sum *)sums.data;
+    size_t count = sums.size / sizeof *sorted;
+    if (count > 0) {
+        qsort(sorted, count, sizeof *sorted, compare_users);
+        print_line(screen, "%s", "");
+        print_line(screen, "%-*s %8s %8s %7s %7s %9s %5s %7s %5s", USER_COLUMNS, "USER", "REQS/s",
+                   "WRITES/s", "SCAN ms", "WAITS/s", "REFUSED/s", "CONNS", "WATCHES", "SNAPS");
+    }
+    for (i = 0; i < count && i < USERS_SHOWN; i++) {
+        const double *of = sorted[i].figures;
+        print_line(screen, "%-*.*s %8.0f %8.0f %7.0f %7.0f %9.0f %5.0f %7.0f %5.0f", USER_COLUMNS,
+                   USER_COLUMNS, sorted[i].name, of[0], of[1], of[2], of[3], of[4], of[5], of[6],
+                   of[7]);
+    }
+    buf_fini(&sums);
+}
+
 static void print_cluster(const struct sample *now, const struct sample *before,
                           const struct screen *screen)
 {
@@ -127,6 +260,7 @@ static void print_cluster(const struct sample *now, const struct sample *before,
     {
         print_node(now, before, cluster_text(member, "name"), screen);
     }
+    print_users(now, before, screen);
 }
 
 static json_t *node_json(const struct sample *now, const struct sample *before, const char *name)
@@ -144,6 +278,9 @@ static json_t *node_json(const struct sample *now, const struct sample *before, 
                                               load.gets, "puts_per_s", load.puts, "others_per_s",
                                               load.others, "mean_ms", load.mean_ms, "log_ms",
                                               load.log_ms, "primaries", load.primaries));
+    }
+    if (json_object_get(cluster_node(now->cluster, name), "users")) {
+        json_object_set_new(out, "users", users_of(now, before, name));
     }
     json_object_set_new(out, "troubles", list);
     return out;

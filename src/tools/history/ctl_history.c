@@ -425,8 +425,81 @@ int ctl_snapshot_list(struct ctl *ctl)
     return 0;
 }
 
+/* Removals in progress. The cluster makes those that arrive together in one change. */
+struct removals {
+    size_t open;
+    uint64_t removed;
+    int status;
+    char error[256];
+    struct cairn *cairn;
+};
+
+static void removal_done(void *arg, int status, struct cairn_history_report *report)
+{
+    struct removals *removals = arg;
+    removals->open--;
+    removals->removed += status == 0;
+    if (status != 0 && status != CAIRN_NOT_FOUND && removals->status == 0) {
+        removals->status = status;
+        snprintf(removals->error, sizeof removals->error, "%s", cairn_last_error(removals->cairn));
+    }
+    free(report);
+}
+
+static void remove_listed(struct removals *removals, const struct cairn_history_report *report,
+                          const char *user)
+{
+    enum { OPEN_MAX = 256, WAIT_US = 1000 * 1000 };
+    size_t next = 0;
+    while (removals->open > 0 || (next < report->snapshot_count && removals->status == 0)) {
+        if (next == report->snapshot_count || removals->open == OPEN_MAX || removals->status != 0) {
+            cairn_run(removals->cairn, WAIT_US);
+            continue;
+        }
+        const struct cairn_named_snapshot *snapshot = &report->snapshots[next++];
+        struct cairn_history_request request = { .verb = CAIRN_HISTORY_SNAPSHOT_REMOVE,
+                                                 .name = snapshot->name };
+        if (strcmp(snapshot->user, user) == 0) {
+            removals->open++;
+            int status = cairn_history_submit(removals->cairn, &request, removal_done, removals);
+            if (status != 0) {
+                removal_done(removals, status, NULL);
+            }
+        }
+    }
+}
+
+static int remove_snapshots_of(struct ctl *ctl, const char *user)
+{
+    struct cairn_history_request request = { .verb = CAIRN_HISTORY_LIST };
+    struct cairn_history_report *report;
+    struct removals removals = { .cairn = ctl_open(ctl) };
+    int status = cairn_history_call(removals.cairn, &request, &report);
+    if (status != 0) {
+        return ctl_fail_last(ctl, status);
+    }
+    remove_listed(&removals, report, user);
+    free(report);
+    char shown[100];
+    if (ctl_is_json(ctl)) {
+        ctl_print_json(json_pack("{s:I}", "removed_count", (json_int_t)removals.removed), false);
+    } else {
+        printf("removed %llu snapshot%s of %s\n", (unsigned long long)removals.removed,
+               removals.removed == 1 ? "" : "s",
+               ctl_escape(user, strlen(user), shown, sizeof shown));
+    }
+    return removals.status == 0 ? 0 : ctl_fail(removals.status, "%s", removals.error);
+}
+
 int ctl_snapshot_remove(struct ctl *ctl)
 {
+    const char *user = ctl_option(ctl, "of");
+    if ((user != NULL) == (ctl->argc > 0) || (user && user[0] == '\0')) {
+        return ctl_usage("snapshot remove needs either a NAME or --of USER");
+    }
+    if (user) {
+        return remove_snapshots_of(ctl, user);
+    }
     const char *name = ctl->argv[0];
     struct cairn_history_request request = { .verb = CAIRN_HISTORY_SNAPSHOT_REMOVE, .name = name };
     struct cairn_history_report *report;

@@ -502,13 +502,13 @@ static void test_many_connections(void **state)
 {
     struct fixture *fixture = *state;
 
-    for (int i = 0; i < LIMIT_HTTP_CONNS; i++) {
+    for (int i = 0; i < SHARE_EACH_HTTP_CONNECTIONS; i++) {
         fake_conn_open(&fixture->fake);
     }
     struct env_conn *more = fake_conn_open(&fixture->fake);
     fake_env_run(&fixture->fake);
     assert_true(fake_conn_is_closed(more));
-    assert_int_equal(fixture->door->conn_count, LIMIT_HTTP_CONNS);
+    assert_int_equal(fixture->door->conn_count, SHARE_EACH_HTTP_CONNECTIONS);
     assert_int_equal(fixture->door->counters.connections_refused, 1);
 }
 
