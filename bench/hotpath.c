@@ -21,7 +21,8 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "client/core.h"
-#include "node/node.h"
+#include "node/node_private.h"
+#include "proto/control.pb-c.h"
 #include "server/server.h"
 #include "sim/env/caller.h"
 #include "sim/env/env_sim.h"
@@ -434,7 +435,25 @@ static void run_nodes(struct cluster *cluster, const char *name, uint64_t for_us
     dump(name, operations);
 }
 
-static void run_all(struct cluster *cluster)
+/* Makes all clients one user, who is no administrator. */
+static void add_user(struct cluster *cluster)
+{
+    Cairn__Control__User user = CAIRN__CONTROL__USER__INIT, *item = &user;
+    Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
+    ProtobufCBinaryData prefix = { 6, (uint8_t *)"bench/" };
+    uint8_t packed[64];
+    user.name = "anonymous";
+    user.reads = user.writes = &prefix;
+    user.n_reads = user.n_writes = 1;
+    users.users = &item;
+    users.n_users = 1;
+    size_t size = cairn__control__users__pack(&users, packed);
+    for (uint32_t i = 0; i < NODES; i++) {
+        node_hear_users(server_node(cluster->nodes[i].server), span_of(packed, size), 1);
+    }
+}
+
+static void run_all(struct cluster *cluster, bool has_user)
 {
     static const struct phase preload = {
         "preload", CAIRN_PUT, 0, KEYS, PIPELINE_MAX, 256, -1, NONE
@@ -453,6 +472,9 @@ static void run_all(struct cluster *cluster)
     }
     run_phase(cluster, &preload);
     run_until(cluster, 5 * SECOND_US, NULL); /* flushed; each node leads what it is to lead */
+    if (has_user) {
+        add_user(cluster);
+    }
     CALLGRIND_START_INSTRUMENTATION;
     run_phase(cluster, &warm);
     for (size_t i = 0; i < sizeof phases / sizeof *phases; i++) {
@@ -540,8 +562,9 @@ static void run_more(struct cluster *cluster)
 int main(int argc, char **argv)
 {
     bool trains = argc == 2 && strcmp(argv[1], "--train") == 0;
-    if (argc > 1 && !trains) {
-        fail("usage: hotpath [--train]");
+    bool has_user = argc == 2 && strcmp(argv[1], "--user") == 0;
+    if (argc > 1 && !trains && !has_user) {
+        fail("usage: hotpath [--train | --user]");
     }
     struct cluster *cluster = MEM_NEW(struct cluster);
     const char *base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
@@ -550,10 +573,10 @@ int main(int argc, char **argv)
         fail("cannot create a directory for the stores");
     }
     init_cluster(cluster);
-    run_all(cluster);
+    run_all(cluster, has_user);
     if (trains) {
         run_more(cluster);
-    } else {
+    } else if (!has_user) { /* who may not add rules */
         run_with_rule(cluster, "backup/", "put-unkept", "flush-unkept");
         run_with_rule(cluster, "bench/", "put-kept", "flush-kept");
     }

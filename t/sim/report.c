@@ -56,6 +56,7 @@ void report_add(struct report *report, const struct world_report *run, double cp
                                   ? run->log_percent_max
                                   : report->log_percent_max;
     report->flushes_hung += run->flushes_hung;
+    report->waits += run->waits;
     report->validated += run->validated;
     report->invalidated += run->invalidated;
     report->slow_networks += run->slow_networks;
@@ -215,6 +216,7 @@ void report_print(const struct report *report)
     if (!world_program.live) {
         printf("distance: %lu slow networks noticed; %lu validated reads, %lu found invalid\n",
                report->slow_networks, report->validated, report->invalidated);
+        printf("shares: %lu requests waited for their turn\n", report->waits);
     }
     printf("clients: %lu operations (%.0f per simulated second): %lu ok, %lu refused by condition, "
            "%lu unknown, %lu not applied; "

@@ -19,6 +19,7 @@ struct report {
     } cells[FAULT_COUNT][WORKLOAD_COUNT];
     uint64_t uploads, chunks, calls, ok, refused, unknown, nothing, elections, committed, images, log_percent_max, flushes_hung, boots, jobs_cut, sectors_lost, sectors_torn, blocks_spoiled, names_lost;
     uint64_t validated, invalidated, slow_networks;
+    uint64_t waits; /* for a turn */
     uint64_t history[CHECKED_KINDS];
     uint64_t recovery_us_max, writable_us_max;
     struct report_three { /* of the runs with three nodes alone */

@@ -120,7 +120,7 @@ const char *world_bias_name(enum world_bias bias)
         "none",    "reigns", "leaders",   "images",   "scans",     "disks",  "cutoff",
         "logs",    "txns",   "snapshots", "watches",  "expiry",    "chunks", "kept",
         "lost",    "looks",  "restarts",  "members",  "handovers", "leaps",  "pins",
-        "rejoins", "ranges", "history",   "distance", "rowlocks"
+        "rejoins", "ranges", "history",   "distance", "rowlocks",  "shares"
     };
     return names[bias];
 }
@@ -900,6 +900,20 @@ static void live(struct world *world)
     }
 }
 
+/* Since each node's last start. */
+static uint64_t count_waits(const struct world *world)
+{
+    uint64_t waits = 0;
+    for (uint32_t i = 0; i < world->node_count; i++) {
+        struct share_load loads[SHARE_USERS_REPORTED];
+        struct server *server = world->nodes[i].server;
+        for (size_t left = server ? node_measure_users(server_node(server), loads) : 0; left > 0;) {
+            waits += loads[--left].counts.waits;
+        }
+    }
+    return waits;
+}
+
 void world_run(const struct world_options *options, struct world_report *report)
 {
     struct world *world = MEM_NEW(struct world);
@@ -918,6 +932,7 @@ void world_run(const struct world_options *options, struct world_report *report)
     report->virtual_us = world->schedule.now_us - BEGIN_US;
     report->nodes = world->node_count;
     report->calls = world->workload.stats.calls;
+    report->waits = count_waits(world);
     report->validated = world->workload.stats.validated;
     report->invalidated = world->workload.stats.invalidated;
     report->ok = world->workload.stats.ok;

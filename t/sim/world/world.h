@@ -73,6 +73,7 @@ enum world_bias {
     BIAS_HISTORY, /* by option, and in some runs beside others: history, with the faults of any run */
     BIAS_DISTANCE, /* in some runs: slow and distant nodes, transactions and validated reads */
     BIAS_ROW_LOCKS, /* by option only: nothing but row locks, with the faults of any run */
+    BIAS_SHARES, /* by option, and in some runs beside others: clients wait for their turn */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
@@ -118,6 +119,7 @@ struct world_report {
     uint64_t log_percent_max; /* of its budget that any log took */
     uint64_t flushes_hung; /* until the log was full, so that primaries were to be handed over */
     uint64_t validated, invalidated; /* tentative snapshots */
+    uint64_t waits;                  /* requests that waited for their turn */
     uint64_t slow_networks;          /* nodes that counted as slow when the links changed again */
     uint64_t uploads, chunks; /* of large values: that were begun; that are there in the end */
     uint64_t history[CHECKED_KINDS];

@@ -31,6 +31,7 @@ enum {
     CHUNKS_FACTOR = 4,     /* so many fewer operations there: each is several */
     SNAPSHOTS_PERCENT = 8, /* of those without a bias: BIAS_SNAPSHOTS */
     DISTANCE_PERCENT = 10, /* ... BIAS_DISTANCE, from RANGES_SEED on */
+    SHARES_PERCENT = 15,   /* of all runs from RANGES_SEED on: the clients are paced */
     DISTANCE_RATE = 1000,  /* about the most; more writes would leave few reads valid */
     RATE_LEAST = 450,      /* see draw_rate */
     RATE_MOST = 5000,
@@ -327,11 +328,29 @@ static void bend_run(struct world *world, struct random *draw)
     case BIAS_DISTANCE:
         bend_distance(world, draw);
         return;
+    case BIAS_SHARES:
+        world->mix |= 1U << WORKLOAD_MULTI | 1U << WORKLOAD_SET;
+        if (!world->options->fault_seconds) {
+            world->trouble_us = random_between(draw, 5, 10) * SECOND_US;
+        }
+        return;
     case BIAS_HISTORY:
         bend_history(world, draw);
         return;
     default:
         return;
+    }
+}
+
+/* Each client's host counts as a user, with shares so small that it often waits. */
+static void draw_shares(struct world *world)
+{
+    struct random draw = shape_stream(world, 24);
+    uint64_t like = world->options->like ? world->options->like : world->options->seed;
+    if (world->bias == BIAS_SHARES ||
+        (like >= RANGES_SEED && !world_program.live && random_percent(&draw, SHARES_PERCENT))) {
+        world->shares.each[SHARE_WRITES] = random_between(&draw, 1, 4);
+        world->shares.each[SHARE_SCAN_MS] = random_between(&draw, 10, 40);
     }
 }
 
@@ -384,6 +403,7 @@ static void draw_run(struct world *world)
         }
     }
     bend_run(world, draw);
+    draw_shares(world);
     LOG_INFO(&world->logger, "world: bias %s", world_bias_name(world->bias));
     world->grain_us =
         random_percent(draw, 30) ? 0 : 50u << random_below(draw, 6); /* to 1.6 ms: a busy loop */
@@ -460,7 +480,7 @@ static void draw_watchers(struct world *world)
         world->watch_bytes = HISTORY_RING_BYTES;
     }
     if (!random_percent(&draw, WATCHERS_PERCENT) && world->bias != BIAS_WATCHES && !has_only_restarts &&
-        world->bias != BIAS_EXPIRY) {
+        world->bias != BIAS_EXPIRY && world->bias != BIAS_SHARES) {
         return;
     }
     world->workload.is_watched = true;

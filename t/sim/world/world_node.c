@@ -193,6 +193,8 @@ static void run_start(struct schedule_event *event)
         .scrub_interval_ms = world->scrub_interval_ms,
         .image_chunk_bytes = world->image_chunk_bytes,
         .watch_bytes = world->watch_bytes,
+        .shares = world->shares,
+        .has_host_accounts = world->shares.each[SHARE_WRITES] != 0,
         .image_bytes_per_second = world->image_bytes_per_second,
         .move_bytes_per_second = world->image_bytes_per_second / 16,
         .keep_replaced_ms = WORKLOAD_KEEP_REPLACED_MS,

@@ -2,6 +2,7 @@
 #ifndef SIM_WORLD_PRIVATE_H
 #define SIM_WORLD_PRIVATE_H
 
+#include "base/share/share.h"
 #include "base/mem.h"
 #include "node/node_private.h"
 #include "server/server.h"
@@ -80,6 +81,7 @@ struct world {
     struct workload workload;
     struct watchers *watchers; /* NULL: this run has none */
     uint64_t watch_bytes;
+    struct share_limits shares; /* zeroed: the clients are not paced */
     struct world_ack acks[WORKLOAD_SESSIONS_MAX]; /* by session */
     struct logger logger;                         /* the world's and the clients' own lines */
     struct random draw;                           /* what the run is like */

@@ -1,0 +1,16 @@
+#!/usr/bin/perl
+# Shows that no request is lost, reordered or left hanging while the clients' writes, scans and
+# watches wait for their turn among faults, and that the runs do make them wait.
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command);
+
+my $sim = ($ENV{BUILD} // 'build') . '/t/sim';
+
+my ($exit, $out, $err) = run_command([$sim, qw(--bias shares --first 1 --seeds 3)], timeout => 600);
+is($exit, 0, 'seeds run without a violation') or diag $out, $err;
+my ($waits) = $out =~ /^shares: (\d+) requests waited/m;
+cmp_ok($waits, '>', 100, "$waits requests waited");
+
+done_testing;
