@@ -110,7 +110,7 @@ $(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)
 
 # Programs that system tests use, over the client library alone.
 CLIENT_PROGRAMS := $(BUILD)/t/writer $(BUILD)/t/failover $(BUILD)/t/history $(BUILD)/t/bank $(BUILD)/t/snapshots $(BUILD)/t/watchers \
-                   $(BUILD)/t/watch_resume $(BUILD)/t/ranges $(BUILD)/t/large_conditions $(BUILD)/t/file_ids \
+                   $(BUILD)/t/watch_resume $(BUILD)/t/tenant $(BUILD)/t/ranges $(BUILD)/t/large_conditions $(BUILD)/t/file_ids \
                    $(BUILD)/t/named_snapshots $(BUILD)/t/undo_race $(BUILD)/t/past_reads $(BUILD)/t/history_space
 $(CLIENT_PROGRAMS): $(BUILD)/t/%: $(BUILD)/obj/t/lib/%.o $(call links,$(CLIENT_LAYERS))
 	@mkdir -p $(@D)
