@@ -137,6 +137,8 @@ static void on_write_done(struct replica_write *write, int status,
         /* With a session the retry is harmless whatever became of the first try. */
         operation->maybe_applied = operation->maybe_applied || status == ERR_UNKNOWN_OUTCOME;
         operation->state = OPERATION_NEW;
+        /* Its user's queue is served in every turn, and would repeat the write without a pause. */
+        list_remove(&operation->request->turn_link);
         if (status == 0) {
             request_park_first(operation->request);
         } else {

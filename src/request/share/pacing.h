@@ -12,7 +12,8 @@
  * A verb asks pacing_may_… right before the work. If the answer is no, the request is queued, and
  * its verb's look_again is called in its turn. Its deadline applies as usual.
  *
- *   P1  A queue is served in order, and no new request passes it.
+ *   P1  A queue is served in order, and no new request passes it. A request with a write that must
+ *       be repeated loses its place.
  *   P2  Time alone drains a queue. Writes that stay unanswered stop counting, so a stalled
  *       partition cannot block the user's other writes.
  *   P3  A queued request does not count toward the requests at which its connection is paused. */
