@@ -12,10 +12,12 @@
 #include "base/check.h"
 #include "base/hlc.h"
 #include "base/level.h"
+#include "query/index_definition.h"
 #include "request/audit.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
+#include "request/usage/meter.h"
 #include "wire/gets_page.h"
 
 enum {
@@ -708,6 +710,8 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_txn VERB_NAME_kv
 #define VERB_NAME_outcome VERB_NAME_kv
 #define VERB_NAME_journal VERB_NAME_none
+#define VERB_NAME_usage VERB_NAME_none
+#define VERB_NAME_meter VERB_NAME_none
 #define VERB_NAME_stage VERB_NAME_kv
 #define VERB_NAME_snapshot VERB_NAME_kv
 #define VERB_NAME_validate VERB_NAME_none
@@ -717,6 +721,7 @@ static void log_slow(struct requests *requests, uint64_t now_us)
 #define VERB_NAME_active VERB_NAME_none
 #define VERB_NAME_watch VERB_NAME_none
 #define VERB_NAME_users VERB_NAME_none
+#define VERB_NAME_indexes VERB_NAME_none
 #define VERB_NAME_history VERB_NAME_none
 #define VERB_NAME_history_step VERB_NAME_none
 #define VERB_NAME_raise VERB_NAME_none
@@ -800,6 +805,10 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    meter_free(requests->meter);
+    requests->meter = NULL;
+    mem_free(requests->quotas);
+    requests->quotas = NULL;
     row_locks_free(requests->row_locks);
     requests->row_locks = NULL;
     history_admin_free(requests->history);
@@ -815,4 +824,9 @@ void requests_fini(struct requests *requests)
     requests_trim(requests);
     request_free_peers(requests);
     access_fini(&requests->access);
+    for (size_t i = 0; i < SETTING_KINDS; i++) {
+        buf_fini(&requests->settings[i].packed);
+    }
+    index_list_unref(requests->indexes);
+    requests->indexes = NULL;
 }

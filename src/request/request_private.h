@@ -133,7 +133,10 @@ struct request {
     struct acquisition *acquisition;
     struct lookup *lookup;
     struct row_lock *row_lock;
-    struct fence_listing *fence_listing;
+    union { /* by handler */
+        struct fence_listing *fence_listing;
+        struct usage_reading *usage;
+    };
     struct ordering *ordering;
     Cairn__V1__UsersRequest *users_change;
     union { /* by handler; verb_history_private.h */
@@ -164,8 +167,10 @@ struct request_peer {
     uint32_t unconfirmed_handovers; /* of row locks, on the present connection */
 };
 
+extern const struct request_verb verb_usage, verb_meter;
 extern const struct request_verb verb_history, verb_history_step, verb_journal, verb_row_lock;
 extern const struct request_verb verb_validate;
+extern const struct request_verb verb_indexes;
 extern const struct request_verb verb_clients, verb_active;
 extern const struct request_verb verb_kv, verb_scan, verb_txn, verb_outcome, verb_stage,
     verb_snapshot, verb_step, verb_pin, verb_topology, verb_status, verb_watch, verb_users,
@@ -333,6 +338,11 @@ void request_client_id(const struct request *request, char out[REQUEST_CLIENT_ID
 
 struct history_admin *history_admin_new(struct requests *requests);
 void history_admin_free(struct history_admin *admin); /* NULL allowed */
+
+/* --- index/verb_indexes.c */
+
+/* Adapts the result of that verb's get or put, before it is answered. */
+void indexes_finish(struct request *request, struct operation *operation);
 
 /* --- verb_users.c */
 

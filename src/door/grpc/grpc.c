@@ -150,6 +150,7 @@ static enum grpc_status status_of(int code)
     case ERR_SHARE:
     case ERR_DISK_FULL:
     case ERR_STORE_FULL:
+    case ERR_QUOTA:
         return GRPC_RESOURCE_EXHAUSTED;
     case ERR_CORRUPT:
         return GRPC_DATA_LOSS;
