@@ -841,7 +841,8 @@ static void txn_start(struct request *request, const struct frame *frame)
         return;
     }
     struct batch_item first;
-    if (batch_next(&batch, &first)) {
+    struct span items = batch;
+    if (batch_next(&items, &first)) {
         request_name_key(request, first.key);
     }
     request->host->counters->txns++;
