@@ -23,8 +23,9 @@
 #include "base/check.h"
 #include "base/mem.h"
 #include "client/core.h"
-#include "node/node.h"
+#include "node/node_private.h"
 #include "proto/client.pb-c.h"
+#include "proto/control.pb-c.h"
 #include "query/index_definition.h"
 #include "server/server.h"
 #include "sim/env/caller.h"
@@ -459,7 +460,25 @@ static void run_nodes(struct cluster *cluster, const char *name, uint64_t for_us
     dump(name, operations);
 }
 
-static void run_preload(struct cluster *cluster)
+/* Makes all clients one user, who is no administrator. */
+static void add_user(struct cluster *cluster)
+{
+    Cairn__Control__User user = CAIRN__CONTROL__USER__INIT, *item = &user;
+    Cairn__Control__Users users = CAIRN__CONTROL__USERS__INIT;
+    ProtobufCBinaryData prefix = { 6, (uint8_t *)"bench/" };
+    uint8_t packed[64];
+    user.name = "anonymous";
+    user.reads = user.writes = &prefix;
+    user.n_reads = user.n_writes = 1;
+    users.users = &item;
+    users.n_users = 1;
+    size_t size = cairn__control__users__pack(&users, packed);
+    for (uint32_t i = 0; i < NODES; i++) {
+        node_hear_users(server_node(cluster->nodes[i].server), span_of(packed, size), 1);
+    }
+}
+
+static void run_preload(struct cluster *cluster, bool has_user)
 {
     static const struct phase preload = {
         "preload", CAIRN_PUT, 0, KEYS, PIPELINE_MAX, 256, -1, NONE
@@ -470,6 +489,9 @@ static void run_preload(struct cluster *cluster)
     }
     run_phase(cluster, &preload);
     run_until(cluster, 5 * SECOND_US, NULL); /* flushed; each node leads what it is to lead */
+    if (has_user) {
+        add_user(cluster);
+    }
     CALLGRIND_START_INSTRUMENTATION;
     run_phase(cluster, &warm);
 }
@@ -634,9 +656,10 @@ static void run_more(struct cluster *cluster)
 int main(int argc, char **argv)
 {
     bool trains = argc == 2 && strcmp(argv[1], "--train") == 0;
+    bool has_user = argc == 2 && strcmp(argv[1], "--user") == 0;
     bool has_indexes = argc == 2 && strcmp(argv[1], "--indexes") == 0;
-    if (argc > 1 && !trains && !has_indexes) {
-        fail("usage: hotpath [--train | --indexes]");
+    if (argc > 1 && !trains && !has_indexes && !has_user) {
+        fail("usage: hotpath [--train | --indexes | --user]");
     }
     struct cluster *cluster = MEM_NEW(struct cluster);
     const char *base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
@@ -648,14 +671,15 @@ int main(int argc, char **argv)
     cluster->partitions = has_indexes ? LIMIT_PARTITIONS_MIN : 0;
     init_cluster(cluster);
     cluster->writes_json = has_indexes;
-    run_preload(cluster);
+    run_preload(cluster, has_user);
     if (has_indexes) {
         run_indexes(cluster);
-    } else if (trains) {
-        run_all(cluster);
-        run_more(cluster);
     } else {
         run_all(cluster);
+    }
+    if (trains) {
+        run_more(cluster);
+    } else if (!has_indexes && !has_user) { /* only administrators may add rules */
         run_with_rule(cluster, "backup/", "put-unkept", "flush-unkept");
         run_with_rule(cluster, "bench/", "put-kept", "flush-kept");
     }

@@ -316,6 +316,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .compact_after_ms = config->compact_after_ms,
         .compact_bytes = config->compact_bytes,
     };
+    CHECK(share_parse(config->shares, &out->shares, NULL) == 0); /* see config_check */
 }
 
 void config_copy(const struct config *config, struct config *out)

@@ -80,6 +80,11 @@ static void count_indexes(const struct store *store, struct counters *out)
     out->index_damages = store_indexes_damages(store);
 }
 
+size_t node_measure_users(const struct node *node, struct share_load out[SHARE_USERS_REPORTED])
+{
+    return accounts_report(&node->requests, out);
+}
+
 void node_measure(struct node *node, struct counters *counters, struct latencies *latencies)
 {
     node_count(node, counters);

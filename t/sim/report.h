@@ -21,6 +21,7 @@ struct report {
     uint64_t validated, invalidated, slow_networks;
     uint64_t queries, indexed_queries;
     uint64_t compactions, compactions_cut;
+    uint64_t waits; /* for a turn */
     uint64_t history[CHECKED_KINDS];
     uint64_t recovery_us_max, writable_us_max;
     struct report_three { /* of the runs with three nodes alone */

@@ -75,6 +75,7 @@ enum world_bias {
     BIAS_COMPACT, /* by option, and in some runs beside others: nodes compact, with the faults of any run */
     BIAS_ROW_LOCKS, /* by option only: nothing but row locks, with the faults of any run */
     BIAS_INDEXES,   /* by option only: nothing but indexes, with the faults of any run */
+    BIAS_SHARES, /* by option, and in some runs beside others: clients wait for their turn */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
@@ -122,6 +123,7 @@ struct world_report {
     uint64_t compactions, compactions_cut; /* that replaced a file; whose process ended first */
     uint64_t validated, invalidated; /* tentative snapshots */
     uint64_t queries, indexed_queries; /* compared with scans */
+    uint64_t waits;                  /* requests that waited for their turn */
     uint64_t slow_networks;          /* nodes that counted as slow when the links changed again */
     uint64_t uploads, chunks; /* of large values: that were begun; that are there in the end */
     uint64_t history[CHECKED_KINDS];
