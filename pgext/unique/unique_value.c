@@ -130,7 +130,8 @@ static int add_member_column(struct table *table, const struct cairn_field *fiel
         .declared = type_of_member(field),
         .typmod = has_scale ? (int32)(field->size << 16 | field->scale) + VARHDRSZ : -1,
     };
-    if (field->required && attnum != 0 && table_column(writer, attnum)->has_default) {
+    if (field->required && writer != NULL && attnum != 0 &&
+        table_column(writer, attnum)->has_default) {
         copy_default(column, writer, table_column(writer, attnum));
     }
     return table->column_count++;
@@ -152,7 +153,7 @@ static void add_field(struct unique_index *index, int at, const struct table *wr
             index->attnums[at] = writer->key_attnums[field->segment];
         }
     }
-    if (index->attnums[at] != 0) {
+    if (writer != NULL && index->attnums[at] != 0) {
         table->columns[index->columns[at]].name =
             pstrdup(table_column(writer, index->attnums[at])->name);
     }
