@@ -320,12 +320,16 @@ static int usage(void)
     fprintf(
         stderr,
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
-        "           [--cpu SECONDS] [--patience SECONDS] [--bias "
-        "none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]\n"
+        "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
-        "       sim --self-test\n");
+        "       sim --self-test\n"
+        "biases:");
+    for (enum world_bias bias = 0; bias < BIAS_COUNT; bias++) {
+        fprintf(stderr, " %s", world_bias_name(bias));
+    }
+    fputc('\n', stderr);
     return 2;
 }
 
