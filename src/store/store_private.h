@@ -95,6 +95,7 @@
 #include <stdatomic.h>
 
 #include "base/limits.h"
+#include "base/share/share.h"
 #include "store/changes.h"
 #include "store/expiry/expiry_table.h"
 #include "store/files/directory_index.h"
@@ -598,9 +599,10 @@ void store_expiry_begin(struct store_replica *replica);
 void store_snapshot_keep(struct store_replica *replica, const struct overlay_node *active, struct span key);
 /* The replica goes, or its content is replaced. */
 void store_snapshots_forget(struct store_replica *replica);
-/* Lists the overlays with the old records that a read snapshot sees, the first of which says most.
- * Returns 0 or ERR_SNAPSHOT_LOST. */
-enum { STORE_SNAPSHOT_LAYERS = 2 * LIMIT_SNAPSHOTS };
+/* Includes closed read snapshots that are not merged yet. */
+enum { STORE_SNAPSHOTS_MAX = 2 * SHARE_TOTAL_READ_SNAPSHOTS };
+/* Lists the overlays with the old records that a read snapshot sees, at most STORE_SNAPSHOTS_MAX.
+ * Earlier ones take precedence. Returns 0 or ERR_SNAPSHOT_LOST. */
 int store_snapshot_layers(struct store_snapshot *snapshot, const struct store_replica *replica,
                           const struct overlay **layers, unsigned *count, struct err *err);
 void store_snapshots_tidy(struct env_timer *timer);

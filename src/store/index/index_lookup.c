@@ -41,7 +41,7 @@ struct search {
     struct query_top top;
     /* Of the replica. */
     struct store_replica *replica;
-    const struct overlay *saved[STORE_SNAPSHOT_LAYERS];
+    const struct overlay *saved[STORE_SNAPSHOTS_MAX];
     unsigned saved_count;
 };
 

@@ -27,13 +27,11 @@
 
 #include "base/check.h"
 #include "base/limits.h"
-#include "base/share/share.h"
 
 enum {
     /* Keys that are merged or freed per step, which takes a fraction of a millisecond. */
     TIDY_KEYS = 1000,
     TIDY_US = 1000,
-    SNAPSHOTS_MAX = 2 * SHARE_TOTAL_READ_SNAPSHOTS, /* with closed ones that are not merged yet */
 };
 
 struct snapshot_part {
@@ -133,7 +131,7 @@ static void lose(struct store_snapshot *snapshot)
 static void keep_within_bounds(struct store *store)
 {
     while (store->moment_bytes > store->config.moment_bytes_max ||
-           store->moment_count > SNAPSHOTS_MAX) {
+           store->moment_count > STORE_SNAPSHOTS_MAX) {
         lose(container_of(store->moments.next, struct store_snapshot, link));
     }
     CHECK(list_is_empty(&store->moments) ||
@@ -536,8 +534,6 @@ bool store_snapshot_is_key_locked(const struct store_snapshot *snapshot,
     return store_snapshot_is_locked(snapshot, replica, key, span_of(next, key.size + 1));
 }
 
-_Static_assert((int)SNAPSHOTS_MAX <= (int)STORE_SNAPSHOT_LAYERS, "a layer for each snapshot");
-
 static unsigned list_layers(struct snapshot_part *part, const struct overlay **layers)
 {
     unsigned count = 0;
@@ -561,7 +557,7 @@ int store_snapshot_cursor(struct store_snapshot *snapshot, struct store_replica 
                           struct span from, struct span to, bool reverse, struct store_cursor **out,
                           struct err *err)
 {
-    const struct overlay *layers[SNAPSHOTS_MAX];
+    const struct overlay *layers[STORE_SNAPSHOTS_MAX];
     struct snapshot_part *part = find_part(snapshot, replica, err);
     if (!part) {
         return ERR_SNAPSHOT_LOST;
