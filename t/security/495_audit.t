@@ -64,6 +64,8 @@ logs([qw(history purge h1/secret)], 'history_purge user=root key="h1/secret"');
 logs([qw(history stop h1/ --yes)], 'history_stop user=root prefix="h1/"');
 logs([qw(snapshot schedule h2/ --name s --every 1h --keep 2)], 'schedule_set user=root force=no every_s=3600 keep=2 name="s" prefix="h2/"');
 logs([qw(snapshot unschedule s)], 'schedule_remove user=root force=no name="s"');
+logs([qw(index create h2/ age --name by_age)], 'index_create user=root name="by_age" prefix="h2/" unique=no');
+logs([qw(index remove h2/ by_age)], 'index_remove user=root name="by_age" prefix="h2/" unique=no');
 logs([qw(compact n1)], 'compact user=root');
 logs($_) for [qw(put k v)], [qw(user list)], [qw(history list)], [qw(topology plan n1=2)];
 

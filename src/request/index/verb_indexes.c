@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "query/index_definition.h"
+#include "request/audit.h"
 #include "request/request_private.h"
 
 typedef Cairn__V1__IndexesRequest IndexesRequest;
@@ -191,6 +192,17 @@ static int pack_changed(const struct index_list *list, const struct change *chan
     return status;
 }
 
+static void audit_change(struct request *request, const struct change *change)
+{
+    const struct index_definition *index = change->fresh ? change->fresh : change->old;
+    const char *action = !change->old    ? "index_create"
+                         : change->fresh ? "index_validate"
+                                         : "index_remove";
+    request_audit(request, action, "name=%s prefix=%s unique=%s",
+                  AUDIT_TEXT(span_of_string(index->name)), AUDIT_TEXT(index->prefix),
+                  index->is_unique ? "yes" : "no");
+}
+
 /* Every change of the list passes through here. */
 static void accept_change(struct request *request, const struct change *change)
 {
@@ -207,6 +219,7 @@ static void accept_change(struct request *request, const struct change *change)
     } else if (!change->old && packed.size > most) {
         request_fail(request, ERR_LIMIT, "the list of indexes is full; remove one first");
     } else {
+        audit_change(request, change);
         setting_replace(request, SETTING_INDEXES, buf_span(&packed),
                         requests->settings[SETTING_INDEXES].version);
     }
