@@ -472,9 +472,13 @@ static void add_user(struct cluster *cluster)
     user.n_reads = user.n_writes = 1;
     users.users = &item;
     users.n_users = 1;
-    size_t size = cairn__control__users__pack(&users, packed);
+    Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
+    hello.users = (ProtobufCBinaryData){ cairn__control__users__pack(&users, packed), packed };
+    hello.users_version = 1;
+    hello.tells_users = true;
+    struct peer_link link = { 0 };
     for (uint32_t i = 0; i < NODES; i++) {
-        node_hear_users(server_node(cluster->nodes[i].server), span_of(packed, size), 1);
+        node_hear_settings(server_node(cluster->nodes[i].server), &link, &hello);
     }
 }
 
