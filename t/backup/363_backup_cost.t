@@ -12,20 +12,20 @@ use warnings;
 use Test::More;
 use Digest::MD5;
 use File::Temp qw(tempdir);
-use HTTP::Tiny;
-use Cairn::Cluster qw(bin free_ports run_command wait_until);
+use JSON::PP qw(decode_json);
+use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Follow qw(one_cycle);
 use Cairn::Standby qw(must);
 
 my $folder = tempdir(CLEANUP => 1);
 my ($keys, $log_mib) = ($ENV{KEYS} // 2000, $ENV{LOG_MIB} // 16);
-my ($port) = free_ports(1);
 # valgrind has no room for a store of the default size.
-my $cluster = Cairn::Cluster->new(standalone => 1, args => [ qw(--partitions 16 --map-bytes 8GiB --http), "127.0.0.1:$port" ]);
+my $cluster = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16 --map-bytes 8GiB)]);
 
+# `cairn status` gives the counters of this moment, whereas /metrics can be a second old.
 sub metrics {
-    my $text = HTTP::Tiny->new(proxy => undef, http_proxy => undef)->get("http://127.0.0.1:$port/metrics")->{content};
-    return map { $_ => $text =~ /^cairn_$_(?:_total)?(?:\{.*\})? (\S+)$/m ? $1 : die "no metric $_" } @_;
+    my $counters = decode_json(must($cluster, qw(status -o json n1)))->{counters};
+    return map { $_ => $counters->{$_} // die "no counter $_" } @_;
 }
 
 sub store {
