@@ -22,7 +22,8 @@ static void leave_and_expect_the_last_topology(bool is_saving)
     struct node *node = MEM_NEW(struct node);
     struct buf saved = { 0 };
     int status = 0;
-    node->env = node->reads.env = &fake->env;
+    node->env = node->reads.env = node->requests.host.env = &fake->env;
+    pacing_init(&node->requests.pacing, &node->requests);
     node->config.data = "data";
     node->config.on_stopped = note_stop;
     node->config.ctx = &status;
