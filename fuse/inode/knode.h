@@ -19,10 +19,10 @@ struct knode {
     /* The reply that returned it last: the directory's knode, the name, and the inode's turn. */
     uint64_t parent, name_hash, turn, returned_us;
     uint64_t attributes_until_us; /* the kernel may cache them until then; 0: it does not */
+    uint64_t timed_until_us;      /* the latest timeout of a name, even if revoked; 0: none */
     uint64_t untimed_until_us;    /* it gets no entry timeout until then */
     uint64_t avoided_until_us;    /* lookups return another knode until then */
     bool is_dead;                 /* the kernel has marked this directory as removed */
-    bool was_timed;               /* a request may come by a name from the kernel's cache */
 
     /* ops/refusal.c */
     uint64_t refused_us;           /* the first of its recent refusals; or 0 */

@@ -170,9 +170,11 @@ double cache_grant(struct cache *cache, struct knode *knode, struct dentry *dent
         knode->attributes_until_us = entry->grant.until_us;
     }
     if (seconds > 0 && dentry != NULL && is_quiet(cache, entry)) { /* G3 */
-        knode->was_timed = true;
         dentry->timed_us = clock_now_us();
         dentry->timed_until_us = entry->grant.until_us;
+        if (entry->grant.until_us > knode->timed_until_us) {
+            knode->timed_until_us = entry->grant.until_us;
+        }
         dentry->is_reset = dentry->is_revoked = false;
     }
     return seconds;

@@ -101,7 +101,9 @@ static struct data *find_seen(const struct attr *self)
     const struct description *meant = own != NULL ? own : pages_owner(knode);
     bool is_by_path = has_cached_name(knode);
     if (meant != NULL && meant->data->role == DATA_DRAFT) {
-        is_by_path = meant->holders.opener != caller && (is_by_path || is_looked_up);
+        /* The caller may have passed a cached name that has expired since. */
+        bool was_cached = self->op.started_us < knode->timed_until_us + WALK_US;
+        is_by_path = meant->holders.opener != caller && (was_cached || is_looked_up);
     }
     if (meant != NULL && !is_by_path) {
         return meant->data;
