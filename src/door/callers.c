@@ -130,8 +130,8 @@ bool callers_enter(struct exchange *exchange)
     struct door_principal *principal = exchange->principal;
     struct err err;
 
-    if (judge(exchange, SHARE_HTTP_REQUESTS, principal ? principal->exchanges - 1 : 0,
-              door->in_flight, &err) != 0) {
+    if (judge(exchange, SHARE_HTTP_REQUESTS, principal ? principal->in_flight : 0, door->in_flight,
+              &err) != 0) {
         return refuse(exchange, &err);
     }
     if (!principal) {

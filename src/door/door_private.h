@@ -45,6 +45,7 @@ struct door_principal {
         struct list unanswered;
     } writers[DOOR_WRITERS];
     size_t exchanges; /* number of exchanges that use this principal */
+    size_t in_flight; /* those of them with a running handler */
     uint64_t used_us;
     /* For principal_check: the time and result of the last check of the credentials, and the
      * exchanges that wait for the check in progress. */

@@ -167,6 +167,9 @@ static void run(struct exchange *exchange)
 {
     exchange->is_running = true;
     exchange->door->in_flight++;
+    if (exchange->principal) {
+        exchange->principal->in_flight++;
+    }
     if (exchange->handler->is_for_users) {
         principal_check(exchange);
     } else {

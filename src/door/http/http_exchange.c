@@ -307,6 +307,9 @@ size_t exchange_field_count(const struct exchange *exchange, const char *name)
 static void handler_done(struct exchange *exchange)
 {
     exchange->door->in_flight -= exchange->is_running;
+    if (exchange->principal) {
+        exchange->principal->in_flight -= exchange->is_running;
+    }
     exchange->is_running = false;
     exchange_pause_body(exchange, false); /* the carrier discards the rest */
 }
