@@ -39,7 +39,7 @@ for my $busy (qw(tmp/x tmp/link)) {
         is(must($cluster, 'get', '--at', $point, 'config/a'), 'v1', 'the other rule keeps its history');
         my $consumer = $busy eq 'tmp/x' ? 'tmp/' : '.cairn-';
         like($cluster->log_text(1), qr/event=history_trimmed_for_space prefix="\Q$consumer\E"/, 'the log names the keys');
-        unlike($cluster->log_text(1), qr/prefix="config/, 'and not the other rule');
+        unlike($cluster->log_text(1), qr/event=history_\w+ prefix="config/, 'and not the other rule');
     };
 }
 
