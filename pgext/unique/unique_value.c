@@ -26,12 +26,15 @@ enum { KIND_OTHER = 'x', PART_HEAD_BYTES = 10, SCALE_MAX = 18 };
 enum { VALUE_BYTES_MAX = 8191 }; /* as in PostgreSQL's own indexes */
 enum { EPOCH_DAYS = POSTGRES_EPOCH_JDATE - UNIX_EPOCH_JDATE };
 
-/* --- The index as a table */
+/* --- The index as a table
+ *
+ * Its columns have the widest types that give equal values the same form. A row that does not fit
+ * them is not constrained, and ALTER TABLE can widen the writer's columns at any time. */
 
 static Oid type_of_letter(char letter)
 {
     static const char letters[] = "silbgdzhA";
-    static const Oid types[] = { INT2OID, INT4OID,        INT8OID,  BOOLOID, UUIDOID,
+    static const Oid types[] = { INT8OID, INT8OID,        INT8OID,  BOOLOID, UUIDOID,
                                  DATEOID, TIMESTAMPTZOID, BYTEAOID, BYTEAOID };
     const char *found = strchr(letters, letter);
 
@@ -42,7 +45,7 @@ static Oid type_of_member(const struct cairn_field *field)
 {
     static const Oid types[] = {
         [CAIRN_FIELD_BOOLEAN] = BOOLOID,
-        [CAIRN_FIELD_INTEGER] = INT8OID,
+        [CAIRN_FIELD_INTEGER] = NUMERICOID,
         [CAIRN_FIELD_DECIMAL] = NUMERICOID,
         [CAIRN_FIELD_TEXT] = TEXTOID,
         [CAIRN_FIELD_UUID] = UUIDOID,
@@ -96,7 +99,7 @@ static void copy_default(struct column *column, const struct table *writer, stru
     Oid output, input, parameter;
 
     if (isnull || !(from->type == column->type || from->type == VARCHAROID ||
-                    (segment_type_is_integer(from->type) && column->type == INT8OID))) {
+                    (segment_type_is_integer(from->type) && column->type == NUMERICOID))) {
         return;
     }
     getTypeOutputInfo(from->declared, &output, &is_varlena);
@@ -114,8 +117,7 @@ static int add_member_column(struct table *table, const struct cairn_field *fiel
 {
     AttrNumber attnum = find_member(writer, field->path);
     struct column *column = &table->columns[table->column_count];
-    bool has_scale = field->type == CAIRN_FIELD_DECIMAL && field->size > 0 &&
-                     field->size <= NUMERIC_MAX_PRECISION;
+    bool has_scale = field->type == CAIRN_FIELD_DECIMAL && field->size > 0;
 
     if (find_member(table, field->path) != 0) {
         return find_member(table, field->path) - 1;
@@ -128,7 +130,7 @@ static int add_member_column(struct table *table, const struct cairn_field *fiel
         .is_path = strchr(field->path, '.') != NULL,
         .type = type_of_member(field),
         .declared = type_of_member(field),
-        .typmod = has_scale ? (int32)(field->size << 16 | field->scale) + VARHDRSZ : -1,
+        .typmod = has_scale ? (int32)(NUMERIC_MAX_PRECISION << 16 | field->scale) + VARHDRSZ : -1,
     };
     if (field->required && writer != NULL && attnum != 0 &&
         table_column(writer, attnum)->has_default) {
@@ -159,6 +161,36 @@ static void add_field(struct unique_index *index, int at, const struct table *wr
     }
 }
 
+/* Returns NULL unless the writer's rows have keys of another shape. Indexed segments keep the
+ * index's types, which decide the form of the value. */
+static struct table *describe_writer_keys(const struct unique_index *index,
+                                          const struct table *writer)
+{
+    const struct cairn_index *definition = &index->definition;
+    char shape[KEY_SHAPE_SIZE];
+    struct table *keys;
+
+    if (!has_prefix_of(writer, &index->table) || writer->format != FORMAT_JSON ||
+        !table_key_shape(writer, shape)) {
+        return NULL;
+    }
+    for (size_t i = 0; i < definition->field_count; i++) {
+        if (definition->fields[i].source == CAIRN_FROM_KEY) {
+            if (writer->key_count != index->table.key_count) {
+                return NULL;
+            }
+            shape[definition->fields[i].segment] = definition->shape[definition->fields[i].segment];
+        }
+    }
+    if (strcmp(shape, definition->shape) == 0) {
+        return NULL;
+    }
+    keys = palloc(sizeof *keys);
+    *keys = index->table;
+    add_key_columns(keys, shape);
+    return keys;
+}
+
 struct unique_index *unique_index_new(const struct cairn_index *definition,
                                       const struct table *writer)
 {
@@ -180,6 +212,7 @@ struct unique_index *unique_index_new(const struct cairn_index *definition,
                              .prefix_size = (int)definition->prefix_size,
                              .on_invalid = INVALID_IS_NULL };
     add_key_columns(table, index->definition.shape);
+    index->writer_keys = describe_writer_keys(index, writer);
     for (int i = 0; i < (int)definition->field_count; i++) {
         add_field(index, i, writer);
     }
@@ -196,6 +229,15 @@ struct decoded {
     bool isnull[KEY_SHAPE_SIZE + CAIRN_INDEX_FIELDS_MAX];
 };
 
+static bool decode_key(const struct unique_index *index, const char *key, int size, Datum *values)
+{
+    const char *problem;
+
+    return index->table.key_count == 0 || key_decode(&index->table, key, size, values, &problem) ||
+           (index->writer_keys != NULL &&
+            key_decode(index->writer_keys, key, size, values, &problem));
+}
+
 /* Returns false if the index does not constrain the row. */
 static bool decode(struct unique_index *index, const char *key, int key_size, const char *document,
                    int size, struct decoded *out)
@@ -203,11 +245,10 @@ static bool decode(struct unique_index *index, const char *key, int key_size, co
     const struct table *table = &index->table;
     const struct column *current;
     Bitmapset *refused = NULL;
-    const char *problem;
 
     if (key_size < table->prefix_size || memcmp(key, table->prefix, table->prefix_size) != 0 ||
         key[key_size - 1] == '/' || row_is_excluded(table, key, key_size) ||
-        (table->key_count > 0 && !key_decode(table, key, key_size, out->values, &problem))) {
+        !decode_key(index, key, key_size, out->values)) {
         return false;
     }
     for (int i = 0; i < table->column_count; i++) {
@@ -291,12 +332,6 @@ static void append_datum(StringInfo out, Oid type, Datum value)
     switch (type) {
     case BOOLOID:
         append_part(out, CAIRN_DATUM_BOOLEAN, 0, DatumGetBool(value));
-        break;
-    case INT2OID:
-        append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt16(value));
-        break;
-    case INT4OID:
-        append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt32(value));
         break;
     case INT8OID:
         append_part(out, CAIRN_DATUM_NUMBER, 0, DatumGetInt64(value));

@@ -14,6 +14,7 @@ struct unique_index {
     struct cairn_index definition; /* a copy */
     /* Has a column for each key segment and each indexed member, and the writer's name and relid. */
     struct table table;
+    struct table *writer_keys; /* the writer's key columns, if they have other types; or NULL */
     int columns[CAIRN_INDEX_FIELDS_MAX]; /* for each field: its position in table.columns */
     /* For each field: the writer's column for it, or 0. */
     AttrNumber attnums[CAIRN_INDEX_FIELDS_MAX];
@@ -27,7 +28,8 @@ struct unique_value {
 };
 
 /* Allocates in the current memory context. `writer` supplies the names for messages, the values of
- * absent members and the option `exclude`. It may be NULL. */
+ * absent members and the option `exclude`. Its rows are constrained even if their keys do not have
+ * the index's shape. It may be NULL. */
 extern struct unique_index *unique_index_new(const struct cairn_index *definition,
                                              const struct table *writer);
 

@@ -201,6 +201,20 @@ subtest 'other tables and interfaces' => sub {
     is($there->ask("UPDATE u SET n = 1 WHERE id = 92; UPDATE u SET email = 'ann3' WHERE id = 92"), '', 'SQL can change it and repair it');
 };
 
+subtest 'ALTER TYPE' => sub {
+    table('wide', 'email text, n int, price numeric(3, 1), m int', map { "ON wide ($_)" } qw(email n price), 'm, id');
+    both('ALTER TABLE wide ALTER id TYPE bigint, ALTER n TYPE numeric, ALTER price TYPE numeric(12, 1), ALTER m TYPE bigint');
+    for ([ email => "'a'" ], [ n => 1.5 ], [ price => 1234567.1 ]) {
+        my ($column, $value) = @$_;
+        same("INSERT INTO wide (id, $column) VALUES (3000000000, $value)", qr/^$/);
+        same("INSERT INTO wide (id, $column) VALUES ($_, $value)", $duplicate) for 1, 3000000001;
+        same('DELETE FROM wide');
+    }
+    both('DROP INDEX wide_m_id_idx; ALTER TABLE wide ALTER id TYPE text');
+    same("INSERT INTO wide (id, email) VALUES ('x', 'a')", qr/^$/);
+    same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
+};
+
 subtest 'rights and options' => sub {
     $there->ask('CREATE ROLE clerk; GRANT USAGE ON SCHEMA there TO clerk; GRANT INSERT ON u TO clerk');
     my $hidden = $there->ask("SET ROLE clerk; INSERT INTO u VALUES (95, 'ann', 0); RESET ROLE");
