@@ -90,10 +90,12 @@ void index_alter_retyped(Oid relid, AttrNumber attnum)
     table_close(relation, NoLock);
     foreach (cell, list_indexes(relid)) {
         const struct cairn_index *index = lfirst(cell);
+        const AttrNumber *attnums = index_cache_map(table, index)->attnums;
 
         for (size_t i = 0; i < index->field_count; i++) {
             if (has_same_source(&index->fields[i], column) &&
-                !serves(index, &index->fields[i], table, column)) {
+                (!serves(index, &index->fields[i], table, column) ||
+                 (index->is_unique && attnums[i] != attnum))) {
                 warn(relid, index, psprintf("It has the old type of column \"%s\".", column->name));
                 break;
             }

@@ -9,6 +9,7 @@
 
 #include "access/xact.h"
 #include "utils/hsearch.h"
+#include "utils/lsyscache.h"
 #include "utils/plancache.h"
 #include "utils/timestamp.h"
 
@@ -112,19 +113,31 @@ void index_cache_check(struct connection *connection, Oid relid)
     }
 }
 
+/* Drops what only limits the values, and does not decide which of them are equal. */
+static struct cairn_field without_limit(struct cairn_field field)
+{
+    field.size = field.type == CAIRN_FIELD_DECIMAL && field.size > 0; /* whether it rounds */
+    field.type = field.type == CAIRN_FIELD_INTEGER ? CAIRN_FIELD_DECIMAL : field.type;
+    return field;
+}
+
 static bool shows_field(const struct table *table, const struct column *column,
                         const struct cairn_field *field)
 {
-    struct cairn_field own;
+    struct cairn_field own, indexed = without_limit(*field);
 
-    return translate_column(table, column, &own) && translate_fields_are_alike(&own, field);
+    if (!translate_column(table, column, &own) ||
+        (OidIsValid(column->collation) && !get_collation_isdeterministic(column->collation))) {
+        return false;
+    }
+    own = without_limit(own);
+    return translate_fields_are_alike(&own, &indexed);
 }
 
 struct table_index *index_cache_map(const struct table *table, const struct cairn_index *definition)
 {
     struct table_index *index = palloc0(sizeof *index);
     struct cairn_index *copy = &index->definition;
-    char shape[KEY_SHAPE_SIZE];
     bool has_same_keys;
 
     *copy = *definition;
@@ -133,8 +146,7 @@ struct table_index *index_cache_map(const struct table *table, const struct cair
     copy->shape = pstrdup(definition->shape);
     copy->prefix = memcpy(palloc0(copy->prefix_size + 1), definition->prefix, copy->prefix_size);
     index->is_own = copy->prefix_size == (size_t)table->prefix_size;
-    has_same_keys =
-        index->is_own && table_key_shape(table, shape) && strcmp(shape, copy->shape) == 0;
+    has_same_keys = index->is_own && (size_t)table->key_count == strlen(copy->shape);
     for (size_t i = 0; i < copy->field_count; i++) {
         struct cairn_field *field = &copy->fields[i];
 

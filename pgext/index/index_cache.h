@@ -13,7 +13,7 @@
 struct table_index {
     struct cairn_index definition;
     bool is_own; /* it has the table's prefix, and not a shorter one */
-    /* For each field, the column that shows it with the same type, or 0 if there is none. */
+    /* For each field, the column that shows it and has the same equality, or 0 if there is none. */
     AttrNumber attnums[CAIRN_INDEX_FIELDS_MAX];
 };
 

@@ -210,6 +210,13 @@ subtest 'ALTER TYPE' => sub {
         same("INSERT INTO wide (id, $column) VALUES ($_, $value)", $duplicate) for 1, 3000000001;
         same('DELETE FROM wide');
     }
+    same("INSERT INTO wide (id, n, price, m) VALUES (1, 2, 3, 4), (1, 2, 3, 4) ON CONFLICT ($_) DO NOTHING RETURNING id; DELETE FROM wide", qr/^1$/)
+        for 'n', 'price', 'm, id';
+    is($there->ask("SELECT columns FROM cairn_indexes WHERE name = 'wide_m_id_idx'"), "{m,id}\n", 'the view names the wider columns');
+    SKIP: {
+        skip 'PostgreSQL has no ICU', 1 if $there->ask("CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)") ne '';
+        like($there->ask('BEGIN; ALTER TABLE wide ALTER email TYPE text COLLATE any_case; ROLLBACK'), qr/"wide_email_idx" no longer matches/, 'another equality gets a warning');
+    }
     both('DROP INDEX wide_m_id_idx; ALTER TABLE wide ALTER id TYPE text');
     same("INSERT INTO wide (id, email) VALUES ('x', 'a')", qr/^$/);
     same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
