@@ -165,6 +165,40 @@ bool unique_is_dropped(struct unique_constraint *constraint)
     return constraint->is_dropped;
 }
 
+/* --- Other connections
+ *
+ * Roles with different credentials have separate write buffers. They share the transaction's locks,
+ * so a value's lock does not keep them from both writing it. */
+
+struct claim_search {
+    const struct unique_constraint *constraint;
+    const struct write *write;
+    bool is_found;
+};
+
+static void search_connection(struct connection *other, void *arg)
+{
+    struct claim_search *search = arg;
+    const struct connection *own = search->constraint->locks.connection;
+    struct unique_constraint *twin =
+        other != own && other->endpoints_hash == own->endpoints_hash
+            ? find_constraint(other, search->constraint->index->definition.id)
+            : NULL;
+    const struct unique_value *value =
+        twin != NULL ? unique_write_value(search->constraint, search->write) : NULL;
+
+    search->is_found |= value != NULL && unique_is_claimed(twin, value);
+}
+
+static bool is_claimed_elsewhere(const struct unique_constraint *constraint,
+                                 const struct write *write)
+{
+    struct claim_search search = { constraint, write };
+
+    connection_each(search_connection, &search);
+    return search.is_found;
+}
+
 /* --- Writes that need no check */
 
 uint16 unique_unchanged(const struct connection *connection, const char *key, int key_size,
@@ -187,8 +221,12 @@ uint16 unique_unchanged(const struct connection *connection, const char *key, in
 
 void unique_settle_newest(struct unique_constraint *constraint)
 {
+    struct write *write = write_buffer_top(constraint->locks.connection->buffer);
+
     unique_claim_writes(constraint);
-    write_buffer_top(constraint->locks.connection->buffer)->unique_settled |= constraint->bit;
+    if (!is_claimed_elsewhere(constraint, write)) {
+        write->unique_settled |= constraint->bit;
+    }
 }
 
 /* --- Duplicates */
@@ -296,7 +334,8 @@ static struct write *check_batch(struct unique_constraint *constraint, struct wr
         unique_probe_all(constraint, probes, probe_count, true);
     }
     for (int i = 0; i < probe_count; i++) {
-        if (is_duplicate(constraint, &probes[i])) {
+        if (is_claimed_elsewhere(constraint, probes[i].except->newest) ||
+            is_duplicate(constraint, &probes[i])) {
             return probes[i].except->newest;
         }
     }

@@ -122,6 +122,12 @@ static const struct write_key *find_claimant(struct unique_constraint *constrain
     return NULL;
 }
 
+bool unique_is_claimed(struct unique_constraint *constraint, const struct unique_value *value)
+{
+    unique_claim_writes(constraint);
+    return find_claimant(constraint, &(struct unique_probe){ .value = value }) != NULL;
+}
+
 /* --- Probes */
 
 static text *find_holder(struct unique_constraint *constraint, const struct unique_probe *probe)

@@ -41,6 +41,9 @@ extern bool unique_write_is_open(const struct unique_constraint *constraint,
                                  const struct write *write);
 /* Makes the values of the newest writes known to unique_probe_holder. */
 extern void unique_claim_writes(struct unique_constraint *constraint);
+/* Returns true if the transaction has given the value to a row, through this connection. */
+extern bool unique_is_claimed(struct unique_constraint *constraint,
+                              const struct unique_value *value);
 
 /* Locks and looks up many values together, in the current memory context. Call unique_lock_expect
  * first. Without `waits`, it stops at the first busy lock. Returns how many it has looked up. */

@@ -222,6 +222,15 @@ subtest 'ALTER TYPE' => sub {
     same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
 };
 
+subtest 'two roles with different credentials in one transaction' => sub {
+    table('two', 'email text', 'ON two (email)');
+    $there->ask("CREATE ROLE second SUPERUSER; CREATE USER MAPPING FOR second SERVER cairn OPTIONS (token 'other')");
+    my $begin = "BEGIN; INSERT INTO two VALUES (1, 'a'); SET LOCAL ROLE second";
+    like($there->ask("$begin; INSERT INTO two VALUES (2, 'a') $_; COMMIT"), $duplicate, "one value is refused $_") for '', 'ON CONFLICT (email) DO NOTHING';
+    $there->ask("$begin; INSERT INTO two VALUES (2, 'b'); COMMIT");
+    is($there->ask('TABLE two ORDER BY id'), "1|a\n2|b\n", 'two values are stored');
+};
+
 subtest 'rights and options' => sub {
     $there->ask('CREATE ROLE clerk; GRANT USAGE ON SCHEMA there TO clerk; GRANT INSERT ON u TO clerk');
     my $hidden = $there->ask("SET ROLE clerk; INSERT INTO u VALUES (95, 'ann', 0); RESET ROLE");
