@@ -196,6 +196,9 @@ subtest 'other tables and interfaces' => sub {
     is($there->ask(q{UPDATE kv SET value = '{"email": "ann"}' WHERE key = 'u/91'; DELETE FROM kv WHERE key = 'u/90~'}), '', 'unless it finds no row');
     $cluster->cairn(qw(put r/100), '{"a": "500"}');
     like($there->ask('INSERT INTO r (id, a) VALUES (101, 500)'), $duplicate, 'a value that only PostgreSQL can convert');
+    $cluster->cairn('put', "u/$_", '{"email": "ann"}') for qw(92~ 092 92/x);
+    like(($cluster->cairn(qw(index check u/)))[1], qr/^no duplicates/, 'stray files are no duplicates');
+    $cluster->cairn('del', "u/$_") for qw(92~ 092 92/x);
     $cluster->cairn(qw(put u/92), '{"email": "ann"}');
     is(join(' ', ($cluster->cairn(qw(index check u/)))[ 0, 1 ]), "4 u_email\tu/2\tu/92\n", 'a put makes a duplicate, which `cairn index check` finds');
     is($there->ask("UPDATE u SET n = 1 WHERE id = 92; UPDATE u SET email = 'ann3' WHERE id = 92"), '', 'SQL can change it and repair it');

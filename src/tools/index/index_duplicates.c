@@ -44,15 +44,40 @@ static void make_program(const struct index_definition *index, struct query_prog
     }
 }
 
-/* A shape has false negatives, so this only counts the key's parts. */
+static bool is_integer(struct span part)
+{
+    size_t first = part.size > 1 && part.data[0] == '-', at = first;
+    while (at < part.size && part.data[at] >= '0' && part.data[at] <= '9') {
+        at++;
+    }
+    return at == part.size && at > first && (part.data[first] != '0' || part.size == 1);
+}
+
+/* key_has_shape has false negatives for integers, texts, dates and times, but not for the rest. */
+static bool may_be_segment(struct span part, char letter)
+{
+    return strchr("sil", letter) != NULL
+               ? is_integer(part)
+               : strchr("bhg", letter) == NULL || key_has_shape(part, (char[]){ letter, '\0' });
+}
+
+/* A stray file, such as an editor's backup of a row, is not a row. */
 static bool is_row(const struct index_definition *index, struct span key)
 {
-    size_t parts = 1;
-    for (size_t i = index->prefix.size; i < key.size; i++) {
-        parts += key.data[i] == '/';
+    const char *letter = index->shape;
+    if (key.data[key.size - 1] == '/' || strchr("UA", *letter) != NULL) {
+        return key.data[key.size - 1] != '/';
     }
-    return key.data[key.size - 1] != '/' &&
-           (strchr("UA", index->shape[0]) != NULL || parts == strlen(index->shape));
+    for (size_t start = index->prefix.size, end = start; end <= key.size; end++) {
+        if (end == key.size || key.data[end] == '/') {
+            if (*letter == '\0' ||
+                !may_be_segment(span_of(key.data + start, end - start), *letter++)) {
+                return false;
+            }
+            start = end + 1;
+        }
+    }
+    return *letter == '\0';
 }
 
 /* Sets search->value. Returns QUERY_NO if the index does not constrain the record. */
