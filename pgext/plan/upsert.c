@@ -16,8 +16,8 @@
 #include "optimizer/optimizer.h"
 #include "parser/parsetree.h"
 
-/* Returns the Vars of the conflict target, or NIL if it has an expression, a collation, an operator
- * class or a WHERE clause. */
+/* Returns the Vars of the conflict target, or NIL if it has an expression, a collation or an operator
+ * class. Its WHERE clause does not matter, because Cairn has no partial indexes. */
 static List *columns_of(const OnConflictExpr *conflict)
 {
     List *columns = NIL;
@@ -32,7 +32,7 @@ static List *columns_of(const OnConflictExpr *conflict)
         }
         columns = lappend(columns, element->expr);
     }
-    return conflict->arbiterWhere == NULL ? columns : NIL;
+    return columns;
 }
 
 void upsert_hide_target(Query *query)

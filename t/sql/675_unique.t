@@ -89,6 +89,7 @@ subtest 'ON CONFLICT' => sub {
     same("INSERT INTO u VALUES (49, 'ann', 1) ON CONFLICT (email) DO UPDATE SET email = 'bob'", $duplicate);
     same("INSERT INTO u VALUES (49, 'jo', 1), (50, 'jo', 2) ON CONFLICT (email) DO UPDATE SET email = 'jo2'", qr/^$/);
     same("INSERT INTO u VALUES (2, 'new', 1), (51, 'ann', 1), (52, 'lee', 1), (53, 'lee', 1) ON CONFLICT DO NOTHING", qr/^$/);
+    same("INSERT INTO u VALUES (54, 'ann', 1) ON CONFLICT (email) WHERE n > 0 DO NOTHING", qr/^$/);
     same("INSERT INTO u VALUES (54, 'ann', 1) ON CONFLICT ($_) DO NOTHING", qr/42P10/) for 'n', 'id, email';
     same('TABLE u ORDER BY id');
 };
