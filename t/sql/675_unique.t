@@ -89,6 +89,7 @@ subtest 'ON CONFLICT' => sub {
     same("INSERT INTO u VALUES (49, 'ann', 1) ON CONFLICT (email) DO UPDATE SET email = 'bob'", $duplicate);
     same("INSERT INTO u VALUES (49, 'jo', 1), (50, 'jo', 2) ON CONFLICT (email) DO UPDATE SET email = 'jo2'", qr/^$/);
     same("INSERT INTO u VALUES (2, 'new', 1), (51, 'ann', 1), (52, 'lee', 1), (53, 'lee', 1) ON CONFLICT DO NOTHING", qr/^$/);
+    same("INSERT INTO u VALUES (54, 'ann', 1) ON CONFLICT (email) WHERE n > 0 DO NOTHING", qr/^$/);
     same("INSERT INTO u VALUES (54, 'ann', 1) ON CONFLICT ($_) DO NOTHING", qr/42P10/) for 'n', 'id, email';
     same('TABLE u ORDER BY id');
 };
@@ -196,9 +197,42 @@ subtest 'other tables and interfaces' => sub {
     is($there->ask(q{UPDATE kv SET value = '{"email": "ann"}' WHERE key = 'u/91'; DELETE FROM kv WHERE key = 'u/90~'}), '', 'unless it finds no row');
     $cluster->cairn(qw(put r/100), '{"a": "500"}');
     like($there->ask('INSERT INTO r (id, a) VALUES (101, 500)'), $duplicate, 'a value that only PostgreSQL can convert');
+    $cluster->cairn('put', "u/$_", '{"email": "ann"}') for qw(92~ 092 92/x);
+    like(($cluster->cairn(qw(index check u/)))[1], qr/^no duplicates/, 'stray files are no duplicates');
+    $cluster->cairn('del', "u/$_") for qw(92~ 092 92/x);
     $cluster->cairn(qw(put u/92), '{"email": "ann"}');
     is(join(' ', ($cluster->cairn(qw(index check u/)))[ 0, 1 ]), "4 u_email\tu/2\tu/92\n", 'a put makes a duplicate, which `cairn index check` finds');
     is($there->ask("UPDATE u SET n = 1 WHERE id = 92; UPDATE u SET email = 'ann3' WHERE id = 92"), '', 'SQL can change it and repair it');
+};
+
+subtest 'ALTER TYPE' => sub {
+    table('wide', 'email text, n int, price numeric(3, 1), m int', map { "ON wide ($_)" } qw(email n price), 'm, id');
+    both('ALTER TABLE wide ALTER id TYPE bigint, ALTER n TYPE numeric, ALTER price TYPE numeric(12, 1), ALTER m TYPE bigint');
+    for ([ email => "'a'" ], [ n => 1.5 ], [ price => 1234567.1 ]) {
+        my ($column, $value) = @$_;
+        same("INSERT INTO wide (id, $column) VALUES (3000000000, $value)", qr/^$/);
+        same("INSERT INTO wide (id, $column) VALUES ($_, $value)", $duplicate) for 1, 3000000001;
+        same('DELETE FROM wide');
+    }
+    same("INSERT INTO wide (id, n, price, m) VALUES (1, 2, 3, 4), (1, 2, 3, 4) ON CONFLICT ($_) DO NOTHING RETURNING id; DELETE FROM wide", qr/^1$/)
+        for 'n', 'price', 'm, id';
+    is($there->ask("SELECT columns FROM cairn_indexes WHERE name = 'wide_m_id_idx'"), "{m,id}\n", 'the view names the wider columns');
+    SKIP: {
+        skip 'PostgreSQL has no ICU', 1 if $there->ask("CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)") ne '';
+        like($there->ask('BEGIN; ALTER TABLE wide ALTER email TYPE text COLLATE any_case; ROLLBACK'), qr/"wide_email_idx" no longer matches/, 'another equality gets a warning');
+    }
+    both('DROP INDEX wide_m_id_idx; ALTER TABLE wide ALTER id TYPE text');
+    same("INSERT INTO wide (id, email) VALUES ('x', 'a')", qr/^$/);
+    same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
+};
+
+subtest 'two roles with different credentials in one transaction' => sub {
+    table('two', 'email text', 'ON two (email)');
+    $there->ask("CREATE ROLE second SUPERUSER; CREATE USER MAPPING FOR second SERVER cairn OPTIONS (token 'other')");
+    my $begin = "BEGIN; INSERT INTO two VALUES (1, 'a'); SET LOCAL ROLE second";
+    like($there->ask("$begin; INSERT INTO two VALUES (2, 'a') $_; COMMIT"), $duplicate, "one value is refused $_") for '', 'ON CONFLICT (email) DO NOTHING';
+    $there->ask("$begin; INSERT INTO two VALUES (2, 'b'); COMMIT");
+    is($there->ask('TABLE two ORDER BY id'), "1|a\n2|b\n", 'two values are stored');
 };
 
 subtest 'rights and options' => sub {
