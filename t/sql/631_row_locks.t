@@ -7,6 +7,7 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(run_command wait_until);
 use Cairn::Postgres;
+use List::Util qw(min);
 use Test::More;
 
 # A node that a busy machine stalls must not count as failed, because a failover may lose locks.
@@ -37,11 +38,15 @@ SQL
     is($one->ask("COMMIT; $locks"), "0\n", 'COMMIT releases it');
 };
 
+# A session also reads the list of indexes, at a table's first use and every ten seconds. So each
+# statement runs several times, and the lowest count is its own.
 subtest 'round trips' => sub {
     my $trips = sub {
         my ($statement) = @_;
-        my @counts = split /\n/, $one->ask("SELECT round_trips FROM cairn_connections; $statement; SELECT round_trips FROM cairn_connections");
-        return $counts[-1] - $counts[0];
+        return min map {
+            my @counts = split /\n/, $one->ask("SELECT round_trips FROM cairn_connections; $statement; SELECT round_trips FROM cairn_connections");
+            $counts[-1] - $counts[0];
+        } 1 .. 3;
     };
     is($trips->('UPDATE t SET v = v WHERE id = 1'), 2, 'UPDATE by key reads once and writes');
     is($trips->('UPDATE t SET v = v WHERE id = 1 AND v = 0'), 2, 'also with another condition');

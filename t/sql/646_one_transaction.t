@@ -45,6 +45,9 @@ END \$\$;
 CREATE FUNCTION trips() RETURNS numeric LANGUAGE sql AS 'SELECT sum(round_trips) FROM cairn_connections';
 SQL
 
+# After this step, the session does not read the list of indexes again for ten seconds.
+my $read_indexes = 'DO $$ BEGIN PERFORM FROM cairn_indexes; END $$';
+
 my %sessions = map { $_ => $postgres->session } qw(A B);
 
 # Runs the steps on fresh tables t and n of the schema, each with the rows (1, 10) and (2, 20). A step
@@ -141,7 +144,7 @@ subtest 'snapshots' => sub {
     both('also with a scan of one key', '30', 'SELECT v + transfer() + stable(2) FROM t WHERE id = 1');
     both("also in an expression of PL/pgSQL: $_", '', "DO 'BEGIN ASSERT $_(1) + transfer() + $_(2) = 30; END'") for qw(stable stable_sql);
     both('a VOLATILE function takes its own', '35', 'SELECT volatile(1) + transfer() + volatile(2)');
-    ours('but needs none for one key', '10 10 1', 'SELECT volatile(1)', 'UPDATE n SET v = trips()', 'SELECT volatile(1)', 'SELECT trips() - v FROM n WHERE id = 1');
+    ours('but needs none for one key', '10 10 1', $read_indexes, 'SELECT volatile(1)', 'UPDATE n SET v = trips()', 'SELECT volatile(1)', 'SELECT trips() - v FROM n WHERE id = 1');
     both('the next statement takes a new one', '10 0 5', 'BEGIN; SELECT stable(1); SELECT transfer(); SELECT stable(1)');
     both('a cursor takes it at DECLARE', '10 20 10 5',
         'BEGIN; DECLARE scan CURSOR FOR SELECT v FROM t ORDER BY id; DECLARE point CURSOR FOR SELECT v FROM t WHERE id = 1',
