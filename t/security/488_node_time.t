@@ -17,6 +17,7 @@ my $site    = Cairn::Tenants->new(nodes => 3, args => [ '--partitions', $is_full
 my $samples = $is_full ? 400 : 15;
 $site->cluster->wait_settled if $is_full;
 
+sleep 2;    # the administrator who added the users counts as active for a second
 is($site->run('alice', 'fill', $is_full ? 20000 : 3000)->{failed}, 0, 'alice writes her records');
 is($site->counted('alice', 'waits'), 0, 'none of which waits, while she is alone');
 my $idle = $site->run('bob', 'probe', $samples);
