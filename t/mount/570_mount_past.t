@@ -7,10 +7,12 @@ use warnings;
 use lib 't/lib';
 use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
+use Cairn::Timing qw(timing_ok);
 use Fcntl;
 use File::Temp qw(tempdir);
 use POSIX ();
 use Test::More;
+use Time::HiRes ();
 
 plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
 
@@ -154,10 +156,12 @@ subtest 'a listing pins its point' => sub {
     cairn(qw(snapshot create pinned pin/));
     for (['pinned', 0], ['pinned', 1001], ['now', 0]) {
         my ($point, $uid) = @$_;
-        my $before = $requests->();
+        my ($before, $start) = ($requests->(), Time::HiRes::time());
         is(sh("setpriv --reuid=$uid ls -l " . $shared->path("pin/.cairn-snap/$point/many") . ' | wc -l'),
             "1001\n", "ls -l of $point, as uid $uid");
-        cmp_ok($requests->() - $before, '<', 500, 'takes far fewer requests than there are files');
+        # A listing pins `now` for only a second after each of its pages.
+        my $judge = $point eq 'now' && Time::HiRes::time() - $start > 1 ? \&timing_ok : \&cmp_ok;
+        $judge->($requests->() - $before, '<', 500, "ls -l of $point takes far fewer requests than there are files");
     }
 
     my $top = $shared->path('pin/.cairn-snap/pinned');
