@@ -19,6 +19,11 @@ $site->cluster->wait_settled if $is_full;
 
 is($site->run('alice', 'fill', $is_full ? 20000 : 3000)->{failed}, 0, 'alice writes her records');
 is($site->counted('alice', 'waits'), 0, 'none of which waits, while she is alone');
+
+my $scan_us = $site->counted('alice', 'scan_us');
+is($site->json(qw(alice du -d 0))->[0]{keys}, $is_full ? 20000 : 3000, 'she measures them');
+cmp_ok($site->counted('alice', 'scan_us'), '>', $scan_us, 'which counts as her scan time');
+
 my $idle = $site->run('bob', 'probe', $samples);
 note "idle: put $idle->{put_us} us, get $idle->{get_us} us";
 

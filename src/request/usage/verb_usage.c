@@ -3,7 +3,7 @@
  * The partition's primary answers after a linearizable read, once the transactions that were
  * prepared before it have been settled. Other nodes forward the request with the user's name. The
  * pages are not part of a snapshot, and nodes keep nothing between them, so any primary can
- * continue.
+ * continue. A page is paid from the user's share of scan time (share/pacing.h).
  *
  * A request about quotas takes the same way to the primary of the control group, where
  * quota_admin.c serves it. */
@@ -37,10 +37,16 @@ static void answer_page(struct request *request, struct store_replica *store)
         quota_admin_serve(request, asked, user, store);
         return;
     }
+    struct pacing_work work;
+    if (!pacing_may_scan(request, &work)) {
+        return;
+    }
     Cairn__V1__UsageResponse response = CAIRN__V1__USAGE_RESPONSE__INIT;
     struct buf page = { 0 };
     struct err err;
-    if (usage_rows_make(request, asked, user, store, &page, &response, &err) == 0) {
+    int status = usage_rows_make(request, asked, user, store, &page, &response, &err);
+    pacing_end_scan(&work);
+    if (status == 0) {
         struct conn_piece piece = { buf_span(&page), NULL };
         request_answer(request, 0, 0, &response.base, &piece, page.size > 0);
     } else {
@@ -175,8 +181,11 @@ static void usage_answered(struct forward *forward, const struct frame *frame)
 static void usage_expire(struct request *request)
 {
     const struct usage_reading *reading = request->usage;
-    request_fail(request, reading->is_confirmed ? ERR_LOCKED : ERR_UNAVAILABLE,
-                 reading->is_confirmed ? NULL : request_tell_reach(request, reading->group));
+    if (!reading->is_confirmed) {
+        request_fail(request, ERR_UNAVAILABLE, request_tell_reach(request, reading->group));
+    } else {
+        request_fail(request, list_is_linked(&request->turn_link) ? ERR_BUSY : ERR_LOCKED, NULL);
+    }
 }
 
 static void usage_drop(struct request *request)
