@@ -101,4 +101,10 @@ for my $command ([qw(inspect --help)], [qw(help inspect)]) {
     like($out, qr/^usage: cairn .*inspect FILE/, 'explains the command');
 }
 
+for my $option (qw(--help -h)) {
+    ($exit, $out, $err) = run_command([bin('cairn'), 'quota', $option]);
+    is("$exit $err", '0 ', "cairn quota $option");
+    like($out, qr/^usage: cairn [^\n]*quota set.*^usage: cairn [^\n]*quota remove/ms, 'explains each subcommand');
+}
+
 done_testing;

@@ -373,6 +373,12 @@ static int parse_command(struct parse *parse, struct ctl *ctl)
         found = ctl_find_command(pair);
         words = 2;
     }
+    if (!found && words == 2 &&
+        (strcmp(parse->in[1], "--help") == 0 || strcmp(parse->in[1], "-h") == 0)) {
+        parse->in[1] = parse->in[0]; /* `cairn quota --help` means `cairn help quota` */
+        found = ctl_find_command("help");
+        words = 1;
+    }
     if (!found) {
         int exit_code = ctl_refuse_planned(pair);
         return exit_code ? exit_code : ctl_unknown_command(word);
