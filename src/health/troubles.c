@@ -368,7 +368,8 @@ static void add_majority(json_t *troubles, const json_t *cluster, const char *na
 }
 
 static const char store_advice[] =
-    "delete keys, snapshots or history, or restart it with a larger --map-bytes";
+    "delete keys, snapshots or history, or restart it with a larger --map-bytes; "
+    "`cairn du` shows what fills it";
 
 static void add_flags(json_t *troubles, const char *name, const json_t *counters)
 {

@@ -91,6 +91,6 @@ for (1 .. 20) {
 is($exit, 5, 'a full store refuses: exit 5');
 like($err, qr/ERR_STORE_FULL/, 'by name, not as unknown') or diag $err;
 wait_until('health to tell', sub { ($small->cairn('health'))[0] == 5 });
-like(($small->cairn('health'))[1], qr/^n1: store full; delete keys/m, 'health says what to do');
+like(($small->cairn('health'))[1], qr/^n1: store full; delete keys.*`cairn du`/m, 'health says what to do');
 
 done_testing;
