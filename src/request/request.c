@@ -494,14 +494,15 @@ static void refuse_frame(const struct request_host *host, struct request_origin 
     origin->respond(origin, &frame, NULL, 0);
 }
 
-/* Whether the verb makes its user active (share/pacing.h). Long polls and monitoring do not. */
-static bool is_activity(uint16_t verb)
+/* Whether the verb makes its user active (share/pacing.h). Long polls and monitoring do not. The
+ * client's own node decides, because it also forwards reads of settings as plain reads. */
+static bool is_activity(const struct request_origin *origin, uint16_t verb)
 {
     const uint64_t mask = 1ull << VERB_GET | 1ull << VERB_PUT | 1ull << VERB_DELETE |
                           1ull << VERB_SETATTR | 1ull << VERB_MULTI | 1ull << VERB_SCAN |
                           1ull << VERB_GETS | 1ull << VERB_TXN | 1ull << VERB_STAGE |
                           1ull << VERB_LOOK | 1ull << VERB_LOG;
-    return verb < 64 ? mask >> verb & 1 : verb == VERB_ACTIVE;
+    return origin->is_node ? verb == VERB_ACTIVE : verb < 64 && (mask >> verb & 1);
 }
 
 /* Returns the account for the requests of a frame, in a cluster that has users. */
@@ -517,7 +518,7 @@ static struct account *find_account(struct requests *requests, struct request_or
     } else if (!account || origin->account_seen != requests->access.changes) {
         account = accounts_identify(requests, origin);
     }
-    if (account && is_activity(frame->verb)) {
+    if (account && is_activity(origin, frame->verb)) {
         pacing_note_active(pacing, account, now_us);
         if ((account != pacing->told[0] || now_us >= pacing->told_until_us) && !origin->is_node) {
             pacing_announce(pacing, account, now_us);

@@ -17,6 +17,8 @@ my $site    = Cairn::Tenants->new(nodes => 3, args => [ '--partitions', $is_full
 my $samples = $is_full ? 400 : 15;
 $site->cluster->wait_settled if $is_full;
 
+# Administration makes nobody active, also if a node forwards it to the control group's primary.
+$site->must(qw(root user list --endpoints), $_) for split /,/, $site->cluster->endpoints;
 is($site->run('alice', 'fill', $is_full ? 20000 : 3000)->{failed}, 0, 'alice writes her records');
 is($site->counted('alice', 'waits'), 0, 'none of which waits, while she is alone');
 
