@@ -30,6 +30,9 @@ run_command([ 'curl', '-sS', '-T', '-', "$at/v1/kv?key=bytes/%00%FF" ], input =>
 sub click { $browser->js("[...document.querySelectorAll('button, a')].find((one) => one.textContent === " . JSON::PP->new->allow_nonref->encode($_[0]) . ').click()') }
 sub rows  { $browser->js('[...document.querySelectorAll("#entries tr td:first-child")].map((cell) => cell.textContent)') }
 
+$browser->open($at =~ s{//}{//ann\@}r . '/');
+ok($browser->wait_for('nodes', 'document.querySelectorAll(".node").length === 3'), 'the URL may name a user');
+
 $browser->open("$at/");
 $browser->wait_for('the state', 'document.getElementById("state").textContent === "healthy"');
 is($browser->js('document.querySelectorAll(".node").length'), 3, 'three nodes');

@@ -129,7 +129,7 @@ async function loadChanges(page) {
   const request = ++latestList;
   const { directory, key } = selection;
   const scope = key === null ? 'prefix=' + directory : 'key=' + key;
-  const answer = await fetch('/v1/history?limit=' + PAGE_CHANGES + '&' + scope + '&page=' + page)
+  const answer = await fetch(location.origin + '/v1/history?limit=' + PAGE_CHANGES + '&' + scope + '&page=' + page)
     .then((response) => response.json())
     .catch((error) => ({ title: error.message }));
   if (request !== latestList) return;

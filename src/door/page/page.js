@@ -105,7 +105,8 @@ export function when(text) {
 }
 
 export async function fetchOk(path, options) {
-  const answer = await fetch(path, options);
+  // A browser refuses a relative URL if the page's own has a user name and token in it.
+  const answer = await fetch(location.origin + path, options);
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
     throw new Error(problem.detail ?? problem.title ?? 'status ' + answer.status);
