@@ -8,9 +8,10 @@
 #include "base/check.h"
 #include "base/units.h"
 #include "request/usage/quota_list.h"
+#include "request/usage/quota_replaced.h"
 #include "store/txn/txn_table.h"
 
-enum { PACKED_WEIGHT_BYTES = 20, TEXT_BYTES = ACCESS_TEXT_BYTES + 160 };
+enum { PACKED_WEIGHT_BYTES = 20, TEXT_BYTES = ACCESS_TEXT_BYTES + 200 };
 
 /* --- The quotas of a key */
 
@@ -129,6 +130,23 @@ static const char *refuse(struct request *request, const struct quota_item *item
     return text;
 }
 
+/* The same for a quota with too many replaced values. */
+static const char *refuse_upload(struct request *request, const struct quota_item *item)
+{
+    char *text = request_try_alloc(request, TEXT_BYTES);
+    char prefix[ACCESS_TEXT_BYTES], limit[32];
+    request->host->counters->quota_refusals++;
+    if (!text) {
+        return "see REPLACED in `cairn du`";
+    }
+    units_format_bytes(item->quota.max_bytes, limit);
+    snprintf(text, TEXT_BYTES,
+             "replaced large values under \"%s\" take more than twice its quota of %s; try again "
+             "later: they are freed after --keep-replaced",
+             access_escape_quoted(item->quota.prefix, prefix), limit);
+    return text;
+}
+
 /* --- One key */
 
 /* A value that alone is larger than a quota is refused at once, without waiting for the meter. */
@@ -146,6 +164,19 @@ static const char *judge_put(struct request *request, struct store_replica *stor
         }
     }
     return NULL;
+}
+
+/* Judges a large value before its first chunk. An upload that has begun may finish, because
+ * aborting it would only add to the replaced values. */
+static const char *judge_new_upload(struct request *request, struct store_replica *store,
+                                    const struct batch_item *write, uint64_t size)
+{
+    const char *refusal = judge_put(request, store, write, size, false);
+    const struct quota_item *item =
+        refusal ? NULL : quota_replaced_find_excess(request_owner(request), write->key);
+    struct quota_weight weight;
+    return item && weigh(store, write, size, false, &weight) ? refuse_upload(request, item)
+                                                             : refusal;
 }
 
 /* Unpacking verifies the checksum. This spares that for writes that no quota can refuse. */
@@ -177,11 +208,14 @@ const char *quota_guard_key(struct request *request, struct store_replica *store
     if (command.type == COMMAND_UPLOAD) {
         bool gives_up = get_u32(command.value.data + UPLOAD_BYTES - 4) == 0;
         uint64_t size = get_u64(command.value.data + REFERENCE_UPLOAD_BYTES + 4);
-        return gives_up ? NULL : judge_put(request, store, &write, size, false);
+        bool is_new = get_u32(command.value.data + REFERENCE_UPLOAD_BYTES) == 0;
+        return gives_up ? NULL
+               : is_new ? judge_new_upload(request, store, &write, size)
+                        : judge_put(request, store, &write, size, false);
     }
     struct batch_item final = { .kind = BATCH_PUT, .key = quota_announced_key(&write) };
     if (final.key.size > 0) { /* the client has put both keys into one partition */
-        return judge_put(request, store, &final, get_u64(command.value.data), false);
+        return judge_new_upload(request, store, &final, get_u64(command.value.data));
     }
     bool is_free = is_marker(&write) && !(write.attributes.mask & ATTRIBUTE_MODE); /* Q2 */
     return is_free ? NULL : judge_put(request, store, &write, size_of(&write), is_append);

@@ -1,5 +1,6 @@
 /* A node's copy of the setting "quotas" (request/settings.h), unpacked for searching. It is
- * immutable, and replaced as a whole, so nothing may point into it beyond one turn. */
+ * replaced as a whole, so nothing may point into it beyond one turn. Only quota_replaced.c changes
+ * it, to keep its sums there. */
 #ifndef REQUEST_QUOTA_LIST_H
 #define REQUEST_QUOTA_LIST_H
 
@@ -10,12 +11,14 @@ struct quota_item {
     struct quota quota;
     const struct quota_item *parent; /* the longest other prefix of its prefix, or NULL */
     unsigned state;                  /* quota_state */
+    uint64_t replaced_bytes;         /* in this node's replicas, when they were last summed */
 };
 
 struct quota_list {
     uint64_t prefixes_hash; /* equal for lists with the same prefixes */
     size_t count, exceeded_count, nearly_full_count;
-    struct span marks; /* of the exceeded quotas (base/quota.h) */
+    struct span marks;          /* of the exceeded quotas (base/quota.h) */
+    uint64_t replaced_until_us; /* the items' replaced_bytes may be used until then */
     struct quota_item items[];
 };
 

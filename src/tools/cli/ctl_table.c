@@ -1430,7 +1430,8 @@ const struct ctl_command ctl_commands[] = {
             "Creates or changes a quota. While a limit is exceeded, writes that would add to the "
             "prefix fail with ERR_QUOTA; reads, deletes and renames within the prefix work. The "
             "nodes measure the usage about once a second, so a fast writer can overshoot. History "
-            "and replaced values do not count. Only an administrator may change quotas.",
+            "does not count. New large values are also refused while replaced ones take more than "
+            "twice the limit on bytes. Only an administrator may change quotas.",
         .examples = { "cairn quota set home/ann/ --bytes 10GiB --keys 1000000",
                       "cairn quota set home/ann/ --keys none" },
     },
