@@ -47,6 +47,8 @@ subtest 'bad input' => sub {
     like(said(qw(quota set), 'x' x 600, qw(--keys 1)), qr/^2 .*ERR_KEY_TOO_LONG/, 'a long prefix');
     like(said(qw(quota remove a/)), qr/^3 .*a\/ has no quota/, 'removing what is not there');
     is_deeply(quotas(), {}, 'none of these sets anything');
+    like(said(qw(quota set a/* --keys 1)), qr/^0 .*wildcards are not expanded.*did you mean "a\/"/, 'a wildcard gets a warning');
+    must($cluster, qw(quota remove a/*));
 };
 
 # b/ is over its bytes, k/ over its keys, k/in/ lies in that, and near/ is nearly full.
@@ -134,6 +136,10 @@ subtest 'a mount' => sub {
 
 subtest 'HTTP and gRPC' => sub {
     like((run_command([ qw(curl -si -X PUT -d x), "http://127.0.0.1:$http[0]/v1/kv/b/new" ]))[1], qr/^HTTP\S* 507.*ERR_QUOTA/s, 'status 507');
+    like((run_command([ qw(curl -s -X PUT --data-binary @-), "http://127.0.0.1:$http[0]/v1/kv/$_->[0]/new" ], input => 'x' x $_->[1]))[1],
+        qr/"the quota of \\"$_->[0]\/\\" is/, "which names the quota of $_->[0]/") for [ k => 1 ], [ b => 9 * $MiB ];
+    like((run_command([ qw(curl -s -d), '{"writes": [{"key": "k/new", "value": "x"}]}', "http://127.0.0.1:$http[0]/v1/txn" ]))[1],
+        qr/"the quota of \\"k\/\\" is/, 'also for a transaction');
     my $message = pack 'C C/a C C/a', 0x0a, 'b/new', 0x12, 'x';
     my @curl    = (qw(curl -si --http2-prior-knowledge --data-binary @- -H), 'content-type: application/grpc');
     like((run_command([ @curl, "http://127.0.0.1:$http[0]/cairn.v1.KV/Put" ], input => pack 'C N/a', 0, $message))[1], qr/grpc-status: 8\b/, 'RESOURCE_EXHAUSTED');

@@ -102,7 +102,7 @@ void api_fail(struct api_call *call, int code)
         fail_with(call, ERR_UNAVAILABLE,
                   "the request's snapshot was lost, probably because a node stopped; repeat the "
                   "request");
-    } else if (code == ERR_SHARE) {
+    } else if (code == ERR_SHARE || code == ERR_QUOTA) {
         char detail[API_DETAIL_BYTES];
         fail_with(call, code, api_history_detail(call->cairn, code, detail));
     } else {

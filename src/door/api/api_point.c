@@ -20,12 +20,17 @@ const char *api_history_detail(const struct cairn *cairn, int code, char out[API
         text = strstr(text, ": user ");
         text = text && strstr(text, " per user; ") ? text + 2 : "";
     }
+    if (code == ERR_QUOTA) { /* the two texts of request/usage/quota_guard.c */
+        const char *start = strstr(text, ": the quota of \"");
+        start = start ? start : strstr(text, ": replaced large values under \"");
+        text = start ? start + 2 : "";
+    }
     size_t size = strnlen(text, API_DETAIL_BYTES - 1);
 
     /* Other messages may name the addresses of nodes. */
     if (size == 0 || (!is_about_catalog && code != ERR_USAGE && code != ERR_NO_HISTORY &&
                       code != ERR_PURGED && code != ERR_LIMIT && code != ERR_UNSUPPORTED &&
-                      code != ERR_SHARE)) {
+                      code != ERR_SHARE && code != ERR_QUOTA)) {
         return NULL;
     }
     for (size_t i = 0; i < size; i++) { /* it may quote a key that is not UTF-8 */

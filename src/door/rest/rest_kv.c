@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/limits.h"
 #include "base/units.h"
+#include "door/api/api.h"
 #include "door/door_private.h"
 #include "door/http/http_text.h"
 #include "door/rest/rest.h"
@@ -268,8 +269,12 @@ const struct exchange_handler rest_kv_read = { .run = read_run,
 
 void rest_fail_write(struct exchange *exchange, int code)
 {
-    char detail[256];
+    char detail[API_DETAIL_BYTES];
 
+    if (code == ERR_QUOTA) {
+        exchange_fail(exchange, code, api_history_detail(exchange->principal->cairn, code, detail));
+        return;
+    }
     if (code != ERR_VALUE_TOO_LARGE) {
         exchange_fail(exchange, code, NULL);
         return;
