@@ -84,7 +84,9 @@ static bool own_texts(struct query_groups *groups, const struct query_group *gro
 {
     for (uint32_t i = 0; i < count; i++) {
         struct span *text = &cells[i].value.text;
-        if (text->size == 0 || (group && text->data == group->cells[i].value.text.data)) {
+        /* An empty text is not copied, so a later one from its source can have its address. */
+        if (text->size == 0 || (group && group->cells[i].value.text.size > 0 &&
+                                text->data == group->cells[i].value.text.data)) {
             continue;
         }
         uint8_t *copy = allocate(groups, text->size);

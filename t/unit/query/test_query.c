@@ -158,6 +158,28 @@ static void bad_programs_are_refused(void **state)
     }
 }
 
+static void a_maximum_outlives_its_source(void **state)
+{
+    const struct query_program program = {
+        .field_count = 1,
+        .fields = { { .type = QUERY_TYPE_TEXT } },
+        .aggregate_count = 1,
+        .aggregates = { { .function = QUERY_MAX } },
+    };
+    static const char *const texts[] = { "", "z", "a" };
+    struct query_groups groups;
+    uint8_t reused[2];
+    query_groups_init(&groups, &program, NULL);
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
+        memcpy(reused, texts[i], strlen(texts[i]) + 1);
+        struct query_value value = { .kind = QUERY_TEXT,
+                                     .text = span_of(reused, strlen(texts[i])) };
+        assert_true(query_groups_add_row(&groups, &value));
+    }
+    assert_true(span_equal(groups.first->cells[0].value.text, span_of_string("z")));
+    query_groups_fini(&groups);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -165,6 +187,7 @@ int main(void)
         cmocka_unit_test(errors_point_at_the_place),
         cmocka_unit_test(nesting_is_limited),
         cmocka_unit_test(bad_programs_are_refused),
+        cmocka_unit_test(a_maximum_outlives_its_source),
     };
     return cmocka_run_group_tests_name("query", tests, NULL, NULL);
 }
