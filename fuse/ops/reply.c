@@ -100,10 +100,12 @@ void reply_fill_entry(struct mount *mount, struct knode *knode, struct dentry *d
         .entry_timeout = dentry != NULL && !dentry->is_reset ? seconds : 0,
     };
     describe(mount, knode->inode, data, &out->attr);
-    /* The kernel must keep new rights, so they come with the old size. No program sees that size,
-     * because the next use asks again. */
+    /* The kernel must keep new rights, so they come with the size that it has. A smaller one would
+     * cut an open reader's splice, which does not ask. */
     if (pages_would_show_padding(knode, data) && !has_same_rights(knode, &out->attr)) {
-        out->attr.st_size = (off_t)knode->padding_size - 1;
+        bool has_passed = !knode->has_other_size && knode->size >= knode->padding_size;
+        off_t kept = (off_t)(has_passed ? knode->size : knode->padding_size - 1);
+        out->attr.st_size = kept < out->attr.st_size ? kept : out->attr.st_size;
         out->attr_timeout = 0;
     }
     show(mount, knode, data, &out->attr);
