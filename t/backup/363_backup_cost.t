@@ -6,7 +6,7 @@
 #   LOG_MIB=N     the size of the log (16)
 #   CALLGRIND=1   also compares the instructions of the node and the command; needs valgrind
 #
-# The full sizes are KEYS=300000 LOG_MIB=1024.
+# The full sizes are KEYS=300000 LOG_MIB=1016, which leaves the log room to grow below 1 GiB.
 use strict;
 use warnings;
 use Test::More;
