@@ -224,10 +224,12 @@ static int renew_lease(struct request *request, const Cairn__V1__PromiseRequest 
     if (holder && asked->sequence < holder->sequence) {
         return ERR_CANCELLED; /* it comes from an earlier connection */
     }
-    if (!holder && !asked->ends &&
-        accounts_judge(request_owner(request), request->account, SHARE_LEASE_HOLDERS,
-                       cache_leases->holders.count, err) != 0) {
-        return err->code;
+    if (!holder && !asked->ends) {
+        int refusal = accounts_judge(request_owner(request), request->account, SHARE_LEASE_HOLDERS,
+                                     cache_leases->holders.count, err);
+        if (refusal != 0) {
+            return refusal;
+        }
     }
     if (holder && holder->question) { /* the client has given up the waiting request */
         request_fail(request_of(holder), ERR_CANCELLED, NULL);
