@@ -460,7 +460,7 @@ static void run_nodes(struct cluster *cluster, const char *name, uint64_t for_us
     dump(name, operations);
 }
 
-/* Makes all clients one user, who is no administrator. */
+/* Makes all clients one user without administrator rights. */
 static void add_user(struct cluster *cluster)
 {
     Cairn__Control__User user = CAIRN__CONTROL__USER__INIT, *item = &user;

@@ -2,7 +2,7 @@
  *
  * A session reads the list again after REFRESH_MS, and when a session of its own server has created
  * or dropped an index. So the list can be outdated, which may cost a query time but never changes
- * its result. Whoever needs the current list calls index_cache_refresh first. */
+ * its result. To get the current list, call index_cache_refresh first. */
 #ifndef PGEXT_INDEX_CACHE_H
 #define PGEXT_INDEX_CACHE_H
 

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows for each resource that a user who takes all she can gets an error with her name and the
 # limit, that another user and the administrator still get theirs, and that one command names her.
-# Also shows that a user who is no administrator learns nothing about the others. The shares are
+# Also shows that a non-administrator learns nothing about the others. The shares are
 # made small with --shares.
 use strict;
 use warnings;

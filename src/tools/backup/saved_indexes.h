@@ -1,6 +1,6 @@
 /* The definitions of indexes in a backup: the member "indexes" of its settings (ctl_settings.h).
  *
- * A backup holds no entries of an index, so the nodes build it anew. A unique index is restored as it
+ * A backup holds no entries of an index, so the nodes rebuild it. A unique index is restored as it
  * was, without a check of the rows. The functions return 0 or a status. */
 #ifndef TOOLS_SAVED_INDEXES_H
 #define TOOLS_SAVED_INDEXES_H
