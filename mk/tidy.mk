@@ -21,10 +21,12 @@ TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -I$(shell $(PG_CONFIG) --includedir
 # for the whole tree, so .ci/run passes a smaller number.
 TIDY_NODES ?= 225000
 
+# Each file gets its own process. The analyzer of clang 14 remembers functions such as va_start by an
+# address that is valid only in the first file, and mistakes other functions for them in later files.
 .PHONY: tidy
 tidy: $(PROTO_H) ## run clang-tidy and shellcheck on the files added after release 98c23db
 	@git cat-file -e $(LINTED_SINCE) || { echo "make tidy: needs the history back to $(LINTED_SINCE)" >&2; exit 1; }
 	@mk/deps.sh lint
-	@printf '%s\n' $(NEW_C) | xargs -n 4 -P 2 sh -c 'clang-tidy --quiet "$$@" -- $(TIDY_FLAGS) 2>/dev/null' tidy
+	@printf '%s\n' $(NEW_C) | xargs -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy
 	@$(if $(NEW_SHELL),shellcheck $(NEW_SHELL))
 	@echo "$(words $(NEW_C)) C files and $(words $(NEW_SHELL)) shell scripts are clean"
