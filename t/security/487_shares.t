@@ -128,6 +128,10 @@ subtest 'row locks' => sub {
     like($alice->{refusal}, qr/^ERR_SHARE: .*user alice is at the limit of 7 row locks per user/, 'and no more');
     my $bob = $site->begin('bob', 'locks', 2);
     is_deeply($site->held('row_locks'), { alice => 7, bob => 2 }, 'bob gets his, and `cairn clients` shows both');
+    $site->end($alice);
+    wait_until('her connection to end', sub { !$site->held('row_locks')->{alice} });
+    $alice = $site->begin('alice', 'locks', 7);
+    is($alice->{held}, 7, 'the locks of a closed connection make room for her new ones');
     $site->end($_) for $alice, $bob;
 };
 

@@ -65,7 +65,15 @@ subtest 'an UPDATE' => sub {
     like(run_large('DELETE FROM t'), qr/ERROR:  54000/, 'a second lock on each row is more than the node holds');
     $large->ask('ROLLBACK TO s');
     is_deeply([grep { !is_locked($_) } @samples], [], 'the first locks remain');
-    is(run_large('COMMIT'), '', 'their holder commits');
+
+    # A client gives up a connection after three seconds without an answer.
+    $cluster->pause(1);
+    $large->send('SELECT v FROM t WHERE id = -1');
+    sleep 5;
+    $cluster->resume(1);
+    is($large->receive, '', 'the holder outlasts a stall of the node');
+    sleep 2;    # the node looks for expired locks once a second
+    is(run_large('COMMIT'), '', 'and commits, because nobody has taken its locks');
     is($other->ask("SELECT v FROM t WHERE id = $ROWS FOR UPDATE"), "1\n", 'and releases them');
 };
 $_->close for $large, $watcher, $other;

@@ -12,8 +12,9 @@
  *   connected ──handed over──▶ protected ──not renewed──▶ revocable ──wanted, or old──▶ removed
  *       └──────────────the connection closes─────────────────▲
  *
- * A revocable lock blocks nobody, but its owner can still commit if nobody has taken it. Any
- * message here may be lost: a lock then ends early, which its owner notices, or late. */
+ * A revocable lock blocks nobody, but its owner can still commit if nobody has needed its key or
+ * its room in the table. Any message here may be lost: a lock then ends early, which its owner
+ * notices, or late. */
 #include "request/lock/row_locks_private.h"
 
 #include "wire/conn.h"
@@ -65,7 +66,7 @@ void lock_handover_broadcast(struct row_locks *locks, const Cairn__V1__RowLockRe
 static void make_orphan(struct row_locks *locks, struct row_lock *lock, bool is_protected)
 {
     list_remove(&lock->origin_link);
-    list_append(&locks->orphans, &lock->origin_link);
+    list_append(is_protected ? &locks->orphans : &locks->revocable, &lock->origin_link);
     lock->is_orphan = true;
     lock->is_revocable = !is_protected;
     lock->protected_until_us = now_us(locks) + (is_protected ? PROTECTED_US : 0);
@@ -245,6 +246,7 @@ void lock_handover_receive(struct row_locks *locks, const Cairn__V1__RowLockRequ
     uint64_t term = group->term != 0 ? group->term : message->term;
     for (size_t i = 0; i < message->n_locks; i++) {
         struct row_lock *lock;
+        row_locks_make_room(locks, NULL);
         if (row_locks_add(locks, message->group, term, message->locks[i], &lock) != 0) {
             continue;
         }
@@ -327,13 +329,19 @@ void row_locks_expire(struct row_locks *locks)
         report_owner(locks, container_of(link, struct row_lock_voucher, link)->owner, false);
     }
     locks->next_renewal_us = now + RENEW_US;
-    bool is_crowded = locks->table.count > SHARE_EACH_ROW_LOCKS / 4;
     LIST_FOR_SAFE(link, &locks->orphans)
     {
         struct row_lock *lock = container_of(link, struct row_lock, origin_link);
-        lock->is_revocable = now >= lock->protected_until_us;
-        if (now >= lock->protected_until_us + (is_crowded ? 0 : REVOCABLE_US)) {
-            row_locks_remove(locks, lock);
+        if (now >= lock->protected_until_us) {
+            make_orphan(locks, lock, false);
         }
+    }
+    LIST_FOR_SAFE(link, &locks->revocable)
+    {
+        struct row_lock *lock = container_of(link, struct row_lock, origin_link);
+        if (now < lock->protected_until_us + REVOCABLE_US) {
+            break;
+        }
+        row_locks_remove(locks, lock);
     }
 }

@@ -12,6 +12,7 @@ struct row_locks *row_locks_new(struct requests *requests)
     struct row_locks *locks = MEM_NEW(struct row_locks);
     locks->requests = requests;
     list_init(&locks->orphans);
+    list_init(&locks->revocable);
     list_init(&locks->vouchers);
     list_init(&locks->detector.reports);
     return locks;
@@ -77,6 +78,19 @@ int row_locks_add(struct row_locks *locks, uint32_t group, uint64_t term,
         lock->token = lock->index = 0;
     }
     return 0;
+}
+
+void row_locks_make_room(struct row_locks *locks, const struct account *account)
+{
+    struct err err;
+    if (list_is_empty(&locks->revocable) ||
+        accounts_judge(locks->requests, account, SHARE_ROW_LOCKS, locks->table.count, &err) == 0) {
+        return;
+    }
+    LIST_FOR_SAFE(link, &locks->revocable)
+    {
+        row_locks_remove(locks, container_of(link, struct row_lock, origin_link));
+    }
 }
 
 void row_locks_remove(struct row_locks *locks, struct row_lock *lock)

@@ -29,7 +29,8 @@ struct row_locks {
     struct requests *requests;
     struct lock_queues table;
     struct hashtab groups; /* struct lock_group by number */
-    struct list orphans;   /* locks without a connection */
+    struct list orphans;   /* protected locks without a connection */
+    struct list revocable; /* the other locks without one, oldest first */
     struct list vouchers;  /* struct row_lock_voucher */
     struct deadlock_detector detector;
     uint64_t sequence; /* counts the uses */
@@ -44,6 +45,8 @@ struct lock_group *row_locks_group(struct row_locks *locks, uint32_t number);
  * `term`. */
 int row_locks_add(struct row_locks *locks, uint32_t group, uint64_t term,
                   const Cairn__V1__RowLock *message, struct row_lock **out);
+/* Removes the revocable locks if the account (NULL: the node) could not take another lock. */
+void row_locks_make_room(struct row_locks *locks, const struct account *account);
 void row_locks_remove(struct row_locks *locks, struct row_lock *lock);
 /* Removes the owner's locks with numbers from `first` to `last`. Returns whether others had locks
  * or requests on the same keys. */

@@ -99,6 +99,7 @@ static void acquire(struct request *request, const Cairn__V1__RowLock *wanted, u
     if (!replica) {
         return;
     }
+    row_locks_make_room(requests->row_locks, request->account);
     size_t used = requests->row_locks->table.count;
     int status = request_judge_read(request, key);
     if (status == 0) {
