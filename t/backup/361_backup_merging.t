@@ -75,6 +75,10 @@ for my $layer (@kept) {
 }
 is($reached, $step, 'the last one is the present');
 
+my $mixed = copy('mixed');
+like(said($source, 'backup', $mixed, qw(--keep 1)), qr/\A1 .*has layers of `backup --follow`/s, '--keep refuses the directory');
+is(scalar(listed($mixed)), @kept + 1, 'after its backup, and removes no layer');
+
 # --- Damage
 my ($base) = (sort glob "$directory/000001-*.values")[-1] =~ m{([^/]+)$};
 my ($range) = $base =~ /^(\d+-\d+)/;

@@ -21,6 +21,13 @@ static void choose_retained(const struct backup_set *set, size_t keep, bool *sta
 
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
 {
+    for (size_t i = 0; i < set->count; i++) {
+        if (set->layers[i].err.code == 0 && set->layers[i].head.is_followed) {
+            return err_set(err, ERR_FAILED,
+                           "the directory has layers of `backup --follow`, which --keep would "
+                           "count as backups; use another directory for --keep");
+        }
+    }
     if (set->backup_count / 2 < keep) {
         return 0;
     }

@@ -12,7 +12,8 @@
 /* Keeps the `keep` backups with the newest data, and the one that was taken last. The directory
  * must be locked and `set` must be current; it is stale afterwards. A retained backup that follows
  * a removed one is rewritten as a full one, which copies all its values. To limit that cost,
- * nothing is removed until there are 2 * keep backups. */
+ * nothing is removed until there are 2 * keep backups. A directory with layers of
+ * `backup --follow` is refused, because its own policy decides what stays (backup_tiers.h). */
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err);
 
 #endif
