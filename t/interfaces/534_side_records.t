@@ -105,6 +105,7 @@ subtest 'more refused deletes than a session has numbers' => sub {
 
 subtest 'a node dies' => sub {
     make(map {"f/$_"} 1 .. 100);
+    sql("ALTER SERVER cairn OPTIONS (row_locks 'local')");    # the node would take row locks with it
     my $session = $postgres->session;
     $session->ask('BEGIN; TRUNCATE f');
     $cluster->pause(3);
