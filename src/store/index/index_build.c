@@ -22,7 +22,7 @@ struct task {
     struct store_index *index; /* NULL for a removal */
     struct store_name name;
     MDB_dbi records;
-    enum { TASK_OPEN, TASK_DONE, TASK_BROKEN, TASK_RECORDS_DAMAGED } outcome;
+    enum { TASK_OPEN, TASK_DONE, TASK_BROKEN, TASK_RECORDS_DAMAGED, TASK_ENTRIES_DAMAGED } outcome;
     struct index_size size;
 };
 
@@ -46,18 +46,22 @@ static bool has_budget(const struct index_job *job)
     return job->entries_left > 0 && job->bytes_left > 0;
 }
 
-/* Moves the cursor to a build's first entry. Returns LMDB's code. */
+/* Moves the cursor to a build's first entry, or for a sweep to any. Returns LMDB's code. */
 static int find_first_entry(MDB_cursor *cursor, uint32_t number)
 {
     struct index_key room;
     MDB_val key = index_key_of(&room, number, span_of(NULL, 0)), value;
+    if (number == INDEX_SWEEP) {
+        return mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
+    }
     int rc = mdb_cursor_get(cursor, &key, &value, MDB_SET_RANGE);
     return rc == 0 && !index_key_is_of(key, number) ? MDB_NOTFOUND : rc;
 }
 
 /* --- On the flush thread. These functions return LMDB's codes. */
 
-/* The state goes last, so that a restart finds the rest. It is made invalid at once. */
+/* The state goes last, so that a restart finds the rest. It is made invalid at once. A sweep has
+ * no state, and follows the removal of all others. */
 static int remove_some(struct index_job *job, struct task *task, MDB_cursor *entries)
 {
     MDB_txn *txn = mdb_cursor_txn(entries);
@@ -71,7 +75,9 @@ static int remove_some(struct index_job *job, struct task *task, MDB_cursor *ent
         task->outcome = TASK_DONE;
         return index_state_delete(txn, job->meta, task->number);
     }
-    return rc == 0 ? index_state_write(txn, job->meta, task->number, NULL) : rc;
+    return rc == 0 && task->number != INDEX_SWEEP
+               ? index_state_write(txn, job->meta, task->number, NULL)
+               : rc;
 }
 
 /* Reads the state, or makes the first one. Returns false if the build cannot go on. */
@@ -130,6 +136,10 @@ static int add_records(struct index_job *job, struct task *task, MDB_cursor *rec
         job->entries_left--;
         job->bytes_left -= (int64_t)value.mv_size;
         rc = index_item_add(entries, task->number, &item, &state->size);
+        if (rc == INDEX_DAMAGED) {
+            task->outcome = TASK_ENTRIES_DAMAGED;
+            return 0;
+        }
         rc = rc == 0 ? mdb_cursor_get(records, &key, &value, MDB_NEXT) : rc;
     }
     state->is_complete =
@@ -153,7 +163,9 @@ static int build_some(struct index_job *job, struct task *task, MDB_cursor *entr
         mdb_cursor_close(records);
     }
     task->size = state.size;
-    return rc == 0 ? index_state_write(txn, job->meta, task->number, &state) : rc;
+    return rc == 0 ? index_state_write(txn, job->meta, task->number,
+                                       task->outcome != TASK_ENTRIES_DAMAGED ? &state : NULL)
+                   : rc;
 }
 
 static int write_step(struct index_job *job)
@@ -204,10 +216,10 @@ static void step_free(struct store_job *store_job)
 }
 
 /* The job's tasks are the first of the garbage. What damage keeps from being removed stays until
- * the next start. */
+ * the next start. So does the rest: a sweep must not take the entries of a valid state. */
 static void settle_removals(struct store_indexes *indexes, const struct index_job *job)
 {
-    size_t done = job->status == ERR_CORRUPT ? job->count : 0;
+    size_t done = job->status == ERR_CORRUPT ? indexes->garbage_count : 0;
     while (job->status == 0 && done < job->count && job->tasks[done].outcome == TASK_DONE) {
         done++;
     }
@@ -231,6 +243,9 @@ static void settle_build(struct store *store, const struct task *task)
         replica->indexes[position].is_ready = task->outcome == TASK_DONE;
         if (task->outcome == TASK_BROKEN) {
             store_index_rebuild(replica, position, NULL);
+            store->indexes->retry_us = env_now_us(store->config.env) + STORE_RETRY_US;
+        } else if (task->outcome == TASK_ENTRIES_DAMAGED) {
+            store_indexes_rebuild_all(replica, position, "a build met a damaged entry");
             store->indexes->retry_us = env_now_us(store->config.env) + STORE_RETRY_US;
         } else if (task->outcome == TASK_RECORDS_DAMAGED) {
             store_judge(replica, ERR_CORRUPT, false, "building an index met a damaged record");

@@ -16,17 +16,33 @@ static int take_node(struct index_cursor *cursor, const struct overlay_node *nod
     return cursor->has_found;
 }
 
-static int take_pair(struct index_cursor *cursor, int rc, MDB_val key, MDB_val value)
+/* Like mdb_cursor_get, and checks the pair, even if it is of another build. */
+static int move(struct index_cursor *cursor, MDB_val *key, MDB_val *value, MDB_cursor_op op)
 {
     struct err err;
+    int rc = mdb_cursor_get(cursor->lmdb, key, value, op);
+    if (rc != 0) {
+        return rc;
+    }
+    return store_leaf_check(&cursor->leaf, &cursor->replica->store->map, *key, *value, &err) == 0 &&
+                   index_pair_is_intact(*key, *value)
+               ? 0
+               : INDEX_DAMAGED;
+}
+
+static bool is_less(MDB_val a, MDB_val b)
+{
+    return span_compare(span_of_val(a), span_of_val(b)) < 0;
+}
+
+static int take_pair(struct index_cursor *cursor, int rc, MDB_val key, MDB_val value)
+{
     cursor->has_found = rc == 0 && index_key_is_of(key, cursor->build->number);
     if (!cursor->has_found) {
         return rc == 0 || rc == MDB_NOTFOUND ? 0 : ERR_CORRUPT;
     }
-    return store_leaf_check(&cursor->leaf, &cursor->replica->store->map, key, value, &err) == 0 &&
-                   index_pair_split(key, value, &cursor->found)
-               ? 1
-               : ERR_CORRUPT;
+    cursor->stored_key = key;
+    return index_pair_split(key, value, &cursor->found) ? 1 : ERR_CORRUPT;
 }
 
 static int step(struct index_cursor *cursor)
@@ -35,7 +51,28 @@ static int step(struct index_cursor *cursor)
     if (cursor->layer != INDEX_LAYER_LMDB) {
         return take_node(cursor, overlay_next(cursor->node));
     }
-    int rc = mdb_cursor_get(cursor->lmdb, &key, &value, MDB_NEXT);
+    int rc = move(cursor, &key, &value, MDB_NEXT);
+    return take_pair(cursor, rc == 0 && !is_less(cursor->stored_key, key) ? INDEX_DAMAGED : rc, key,
+                     value);
+}
+
+/* X5: reads the pairs on both sides of `wanted`, and ends on one of them. */
+static int jump_stored(struct index_cursor *cursor, MDB_val wanted, bool is_before)
+{
+    MDB_val key = wanted, value = { 0 };
+    int rc = move(cursor, &key, &value, MDB_SET_RANGE);
+    bool has_after = rc == 0;
+    if (has_after ? is_less(key, wanted) : rc != MDB_NOTFOUND) {
+        return take_pair(cursor, INDEX_DAMAGED, key, value);
+    }
+    rc = move(cursor, &key, &value, has_after ? MDB_PREV : MDB_LAST);
+    if (rc == 0 ? !is_less(key, wanted) : rc != MDB_NOTFOUND) {
+        return take_pair(cursor, INDEX_DAMAGED, key, value);
+    }
+    if (!is_before) {
+        rc = has_after ? mdb_cursor_get(cursor->lmdb, &key, &value, rc == 0 ? MDB_NEXT : MDB_FIRST)
+                       : MDB_NOTFOUND;
+    }
     return take_pair(cursor, rc, key, value);
 }
 
@@ -49,12 +86,7 @@ static int jump(struct index_cursor *cursor, struct span at, bool is_before)
                                            : overlay_at_or_after(overlay, at));
     }
     struct index_key room;
-    MDB_val key = index_key_of(&room, cursor->build->number, at), value = { 0 };
-    int rc = mdb_cursor_get(cursor->lmdb, &key, &value, MDB_SET_RANGE);
-    if (is_before && (rc == 0 || rc == MDB_NOTFOUND)) {
-        rc = mdb_cursor_get(cursor->lmdb, &key, &value, rc == 0 ? MDB_PREV : MDB_LAST);
-    }
-    return take_pair(cursor, rc, key, value);
+    return jump_stored(cursor, index_key_of(&room, cursor->build->number, at), is_before);
 }
 
 /* --- Runs */

@@ -11,7 +11,7 @@ struct flush_part {
     const struct overlay *entries; /* NULL: none */
     bool has_keys;                 /* the flush changes a key with its prefix */
     /* As of the last attempt to write the replica. */
-    enum { PART_NOT_STORED, PART_KEPT, PART_BROKEN } outcome;
+    enum { PART_NOT_STORED, PART_KEPT, PART_BROKEN, PART_DAMAGED } outcome;
     struct index_state state;
 };
 
@@ -127,8 +127,8 @@ int index_flush_replace(struct index_flush *flush, struct span key, struct span 
             continue;
         }
         int rc = remove_entry(flush, part, key, old, log_index);
-        if (rc == MDB_NOTFOUND) {
-            part->outcome = PART_BROKEN;
+        if (rc == MDB_NOTFOUND || rc == INDEX_DAMAGED) {
+            part->outcome = rc == MDB_NOTFOUND ? PART_BROKEN : PART_DAMAGED;
         } else if (rc != 0) {
             return judge(flush, rc);
         }
@@ -149,6 +149,10 @@ static int add_entries(struct index_flush *flush, struct flush_part *part)
         }
     }
     flush->changes += part->state.size.entries - before;
+    if (rc == INDEX_DAMAGED) {
+        part->outcome = PART_DAMAGED;
+        return 0;
+    }
     return rc;
 }
 
@@ -159,10 +163,10 @@ int index_flush_end(struct index_flush *flush, MDB_txn *txn, uint64_t applied, s
     int rc = 0;
     for (size_t i = 0; i < flush->count && rc == 0; i++) {
         struct flush_part *part = &flush->parts[i];
-        if (part->outcome == PART_KEPT) {
-            rc = add_entries(flush, part);
+        rc = part->outcome == PART_KEPT ? add_entries(flush, part) : 0;
+        if (rc == 0 && part->outcome == PART_KEPT) {
             part->state.applied = applied;
-            rc = rc == 0 ? index_state_write(txn, flush->meta, part->number, &part->state) : rc;
+            rc = index_state_write(txn, flush->meta, part->number, &part->state);
             all_bytes += 2 * part->state.size.bytes; /* pages are at least half full */
         }
     }
@@ -184,6 +188,8 @@ void index_flush_settle(const struct index_flush *flush, struct store_replica *r
         struct replica_index *build = &replica->indexes[position];
         if (part->outcome == PART_BROKEN) {
             store_index_rebuild(replica, position, "a flush could not update it");
+        } else if (part->outcome == PART_DAMAGED) {
+            store_indexes_rebuild_all(replica, position, "a flush met a damaged entry");
         } else if (part->outcome == PART_KEPT && part->state.is_complete) {
             build->size = part->state.size;
         }

@@ -1,8 +1,10 @@
 /* The items of the database `index`. An item is one record's entry:
  *
  *   key                                                  value
- *   number 4, entry, INDEX_SHORT_KEY, the record's key   the entry's size 2
- *   number 4, entry, INDEX_LONG_KEY, hash 8, serial 4    the entry's size 2, the record's key
+ *   number 4, entry, INDEX_SHORT_KEY, the record's key   head
+ *   number 4, entry, INDEX_LONG_KEY, hash 8, serial 4    head, the record's key
+ *
+ * The head is a CRC32C of the key and of all that follows it (4), and the entry's size (2).
  *
  * The second form is for keys that do not fit LMDB's limit together with their entry. Its serial
  * number tells keys with equal hashes apart. */
@@ -10,7 +12,8 @@
 
 #include "base/hash.h"
 
-enum { SIZE_BYTES = 2, HASH_BYTES = 8, SERIAL_BYTES = 4, LMDB_NODE_BYTES = 10 };
+enum { CHECKSUM_BYTES = 4, HEAD_BYTES = CHECKSUM_BYTES + 2 };
+enum { HASH_BYTES = 8, SERIAL_BYTES = 4, LMDB_NODE_BYTES = 10 };
 
 _Static_assert(INDEX_NUMBER_BYTES + INDEX_ENTRY_BYTES + 1 + HASH_BYTES + SERIAL_BYTES <=
                    LIMIT_KEY_BYTES,
@@ -32,11 +35,27 @@ bool index_key_is_of(MDB_val key, uint32_t number)
     return key.mv_size >= INDEX_NUMBER_BYTES && get_u32(key.mv_data) == __builtin_bswap32(number);
 }
 
+static uint32_t checksum(MDB_val key, MDB_val value)
+{
+    return hash_crc32c(hash_crc32c(0, key.mv_data, key.mv_size),
+                       (const uint8_t *)value.mv_data + CHECKSUM_BYTES,
+                       value.mv_size - CHECKSUM_BYTES);
+}
+
+bool index_pair_is_intact(MDB_val key, MDB_val value)
+{
+    return key.mv_size <= LIMIT_KEY_BYTES && value.mv_size >= HEAD_BYTES &&
+           value.mv_size <= HEAD_BYTES + LIMIT_KEY_BYTES &&
+           get_u32(value.mv_data) == checksum(key, value);
+}
+
 bool index_pair_split(MDB_val key, MDB_val value, struct index_item *out)
 {
     struct span bytes = span_of((const uint8_t *)key.mv_data + INDEX_NUMBER_BYTES,
                                 key.mv_size - INDEX_NUMBER_BYTES);
-    size_t size = value.mv_size >= SIZE_BYTES ? get_u16(value.mv_data) : SIZE_MAX;
+    size_t size = value.mv_size >= HEAD_BYTES
+                      ? get_u16((const uint8_t *)value.mv_data + CHECKSUM_BYTES)
+                      : SIZE_MAX;
     if (size > INDEX_ENTRY_BYTES || size + 1 >= bytes.size || bytes.data[size] > INDEX_LONG_KEY) {
         return false;
     }
@@ -45,7 +64,7 @@ bool index_pair_split(MDB_val key, MDB_val value, struct index_item *out)
     out->key =
         bytes.data[size] == INDEX_SHORT_KEY
             ? span_of(bytes.data + size + 1, bytes.size - size - 1)
-            : span_of((const uint8_t *)value.mv_data + SIZE_BYTES, value.mv_size - SIZE_BYTES);
+            : span_of((const uint8_t *)value.mv_data + HEAD_BYTES, value.mv_size - HEAD_BYTES);
     return out->key.size > 0 && out->key.size <= LIMIT_KEY_BYTES;
 }
 
@@ -56,7 +75,7 @@ static bool is_long(const struct index_item *item)
 
 static uint64_t stored_bytes(const struct index_item *item)
 {
-    return LMDB_NODE_BYTES + INDEX_NUMBER_BYTES + item->bytes.size + SIZE_BYTES +
+    return LMDB_NODE_BYTES + INDEX_NUMBER_BYTES + item->bytes.size + HEAD_BYTES +
            (is_long(item) ? HASH_BYTES + SERIAL_BYTES : 0);
 }
 
@@ -89,31 +108,65 @@ int index_item_find(MDB_cursor *cursor, uint32_t number, const struct index_item
 {
     struct index_key room;
     MDB_val key = index_key_of(&room, number, item->bytes), value;
-    return is_long(item) ? find_long(cursor, number, item, &room, &key)
-                         : mdb_cursor_get(cursor, &key, &value, MDB_SET);
+    int rc = is_long(item) ? find_long(cursor, number, item, &room, &key)
+                           : mdb_cursor_get(cursor, &key, &value, MDB_SET);
+    rc = rc == 0 ? mdb_cursor_get(cursor, &key, &value, MDB_GET_CURRENT) : rc;
+    return rc == 0 && !index_pair_is_intact(key, value) ? INDEX_DAMAGED : rc;
+}
+
+/* Moves to the next or the previous pair, which must be intact and on that side of `own`. */
+static int check_neighbor(MDB_cursor *cursor, MDB_val own, MDB_cursor_op op)
+{
+    MDB_val key, value;
+    int rc = mdb_cursor_get(cursor, &key, &value, op);
+    if (rc != 0) {
+        return rc;
+    }
+    if (!index_pair_is_intact(key, value)) {
+        return INDEX_DAMAGED;
+    }
+    int order = span_compare(span_of_val(key), span_of_val(own));
+    return (op == MDB_PREV ? order < 0 : order > 0) ? 0 : INDEX_DAMAGED;
+}
+
+/* X5, for the pair that was just put. */
+static int check_place(MDB_cursor *cursor, MDB_val own)
+{
+    MDB_val key, value;
+    int rc = check_neighbor(cursor, own, MDB_PREV);
+    if (rc == 0 || rc == MDB_NOTFOUND) {
+        rc = mdb_cursor_get(cursor, &key, &value, rc == 0 ? MDB_NEXT : MDB_FIRST);
+    }
+    rc = rc == 0 ? check_neighbor(cursor, own, MDB_NEXT) : rc;
+    return rc == MDB_NOTFOUND ? 0 : rc;
 }
 
 int index_item_add(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
                    struct index_size *size)
 {
     struct index_key room;
-    uint8_t bytes[SIZE_BYTES + LIMIT_KEY_BYTES];
-    MDB_val key = index_key_of(&room, number, item->bytes), value = { SIZE_BYTES, bytes };
-    put_u16(bytes, (uint16_t)item->entry.size);
+    uint8_t bytes[HEAD_BYTES + LIMIT_KEY_BYTES];
+    MDB_val key = index_key_of(&room, number, item->bytes), value = { HEAD_BYTES, bytes };
+    put_u16(bytes + CHECKSUM_BYTES, (uint16_t)item->entry.size);
     if (is_long(item)) {
         int rc = find_long(cursor, number, item, &room, &key);
         if (rc != MDB_NOTFOUND) {
             return rc;
         }
-        memcpy(bytes + SIZE_BYTES, item->key.data, item->key.size);
+        memcpy(bytes + HEAD_BYTES, item->key.data, item->key.size);
         value.mv_size += item->key.size;
     }
+    put_u32(bytes, checksum(key, value));
     int rc = mdb_cursor_put(cursor, &key, &value, MDB_NOOVERWRITE);
-    if (rc == 0) {
-        size->entries++;
-        size->bytes += stored_bytes(item);
+    if (rc == MDB_KEYEXIST) {
+        return index_pair_is_intact(key, value) ? 0 : INDEX_DAMAGED;
     }
-    return rc == MDB_KEYEXIST ? 0 : rc;
+    if (rc != 0) {
+        return rc;
+    }
+    size->entries++;
+    size->bytes += stored_bytes(item);
+    return check_place(cursor, key);
 }
 
 int index_item_remove(MDB_cursor *cursor, uint32_t number, const struct index_item *item,

@@ -299,13 +299,16 @@ static int walk_layer(struct search *search, struct index_cursor *cursor)
 }
 
 /* X1, for the state that the reader sees. The frozen generation hides whether its flush is in
- * it. */
-static bool is_stored(const struct store_replica *replica, const struct replica_index *build)
+ * it. A damaged state starts a rebuild. */
+static bool check_state(struct store_replica *replica, size_t position)
 {
     struct index_state state;
-    return index_state_read(replica->store->reader, replica->store->meta, build->number, &state) ==
-               0 &&
-           state.is_complete &&
+    int rc = index_state_read(replica->store->reader, replica->store->meta,
+                              replica->indexes[position].number, &state);
+    if (rc == MDB_INVALID) {
+        store_index_rebuild(replica, position, "a lookup could not read its state");
+    }
+    return rc == 0 && state.is_complete &&
            (state.applied == replica->flushed || state.applied == replica->frozen_applied);
 }
 
@@ -313,7 +316,7 @@ static int walk_replica(struct search *search, struct store_replica *replica, si
                         MDB_cursor *lmdb)
 {
     const struct replica_index *build = &replica->indexes[position];
-    int status = is_stored(replica, build) ? 0 : ERR_NOT_FOUND;
+    int status = check_state(replica, position) ? 0 : ERR_NOT_FOUND;
     search->replica = replica;
     if (status == 0 && search->lookup->snapshot) {
         status = store_snapshot_layers(search->lookup->snapshot, replica, search->saved,
@@ -332,7 +335,7 @@ static int walk_replica(struct search *search, struct store_replica *replica, si
         status = walk_saved(search, i);
     }
     if (search->is_damaged) {
-        store_index_rebuild(replica, position, "a lookup could not read it");
+        store_indexes_rebuild_all(replica, position, "a lookup met a damaged entry");
         return ERR_NOT_FOUND;
     }
     return status;

@@ -29,7 +29,12 @@
  *   X3  An entry is *current* if it belongs to the newest record of its key. Each record has one
  *       current entry in the three layers together. Lookups ignore all others.
  *   X4  A build that fails in any way is given up, and replaced by one with a new number. That
- *       never makes applying or a flush fail. */
+ *       never makes applying or a flush fail.
+ *   X5  A damaged key can mislead LMDB's search, and so hide intact items. But a search always ends
+ *       between two items. If both are intact, and lie on the right sides of the wanted key, the
+ *       place is right. Lookups and additions check that.
+ *   X6  A damaged item may belong to any build, and no search by number is sure to find it. So all
+ *       builds are given up, and a *sweep* empties the database before any new one begins. */
 #ifndef STORE_INDEX_PRIVATE_H
 #define STORE_INDEX_PRIVATE_H
 
@@ -39,6 +44,9 @@
 enum { INDEX_NUMBER_BYTES = 4, INDEX_NODE_BYTES = INDEX_ENTRY_BYTES + 1 + LIMIT_KEY_BYTES };
 
 enum { INDEX_SHORT_KEY, INDEX_LONG_KEY }; /* the byte after an item's entry */
+
+enum { INDEX_SWEEP = 0 };    /* in `garbage`: X6. No build has this number. */
+enum { INDEX_DAMAGED = -1 }; /* beside LMDB's codes: a check of X5 has failed */
 
 _Static_assert((int)INDEX_NODE_BYTES <= (int)OVERLAY_KEY_MAX, "an overlay's limit");
 
@@ -124,6 +132,8 @@ bool store_index_meets(const struct store_index *index, const struct overlay *re
 size_t store_index_find_build(const struct store_replica *replica, uint32_t number);
 /* X4. If `damage` is not NULL, it is logged and counted. */
 void store_index_rebuild(struct store_replica *replica, size_t position, const char *damage);
+/* X6. The arguments name the build that has met the damage. */
+void store_indexes_rebuild_all(struct store_replica *replica, size_t position, const char *damage);
 /* Gives up the stored indexes that no replica has claimed. */
 void store_indexes_drop_unclaimed(struct store_indexes *indexes);
 struct index_item index_node_split(const struct overlay_node *node);
@@ -157,11 +167,13 @@ struct index_key {
 /* Prepends the number to as many of the bytes as fit. */
 MDB_val index_key_of(struct index_key *room, uint32_t number, struct span bytes);
 bool index_key_is_of(MDB_val key, uint32_t number);
+/* Whether a pair of any build has the right checksum. */
+bool index_pair_is_intact(MDB_val key, MDB_val value);
 /* After index_key_is_of. Returns false if the pair is malformed. */
 bool index_pair_split(MDB_val key, MDB_val value, struct index_item *out);
 
-/* These take an item as an overlay has it, and return LMDB's code. Adding an item that exists
- * changes nothing. Removing one that does not gives MDB_NOTFOUND. */
+/* These take an item as an overlay has it, and return LMDB's code or INDEX_DAMAGED. Adding an item
+ * that exists changes nothing. Removing one that does not gives MDB_NOTFOUND. */
 int index_item_find(MDB_cursor *cursor, uint32_t number, const struct index_item *item);
 int index_item_add(MDB_cursor *cursor, uint32_t number, const struct index_item *item,
                    struct index_size *size);
@@ -186,6 +198,7 @@ struct index_cursor {
     bool has_found;
     struct index_item found;
     const struct overlay_node *node;
+    MDB_val stored_key; /* of `found`, in LMDB */
     struct store_leaf leaf;
 };
 

@@ -11,6 +11,7 @@ struct scrub_part {
     struct store_index *index;
     uint32_t number;
     bool is_damaged;
+    bool has_damaged_item; /* X6 */
 };
 
 struct index_scrub {
@@ -128,8 +129,10 @@ static bool subtract_entry(struct index_scrub *scrub, struct scrub_part *part)
 {
     struct index_item item;
     struct err err;
-    part->is_damaged |= store_map_check(scrub->map, scrub->key, &err) != 0 ||
-                        store_map_check(scrub->map, scrub->value, &err) != 0;
+    part->has_damaged_item = store_map_check(scrub->map, scrub->key, &err) != 0 ||
+                             store_map_check(scrub->map, scrub->value, &err) != 0 ||
+                             !index_pair_is_intact(scrub->key, scrub->value);
+    part->is_damaged |= part->has_damaged_item;
     if (part->is_damaged || !index_key_is_of(scrub->key, part->number)) {
         return false;
     }
@@ -177,7 +180,9 @@ void index_scrub_settle(const struct index_scrub *scrub, struct store_replica *r
 {
     for (size_t i = 0; scrub && i < scrub->at; i++) {
         size_t position = store_index_find_build(replica, scrub->parts[i].number);
-        if (scrub->parts[i].is_damaged && position != SIZE_MAX) {
+        if (scrub->parts[i].has_damaged_item && position != SIZE_MAX) {
+            store_indexes_rebuild_all(replica, position, "a scrub met a damaged entry");
+        } else if (scrub->parts[i].is_damaged && position != SIZE_MAX) {
             store_index_rebuild(replica, position,
                                 "a scrub found that it differs from the records");
         }

@@ -2,7 +2,7 @@
  *
  *   offset size field
  *        0    4 CRC32C of the key and of all that follows
- *        4    4 format (1)
+ *        4    4 format (2), which also covers the items
  *        8    4 group, 12: 8 replica, 20: 4 generation
  *       24    8 fingerprint of the definition
  *       32    8 applied: the log index of the records to which it corresponds
@@ -13,7 +13,7 @@
 
 #include "base/hash.h"
 
-enum { FORMAT = 1, KIND = 'i', KEY_BYTES = 1 + INDEX_NUMBER_BYTES, HEAD_BYTES = 57 };
+enum { FORMAT = 2, KIND = 'i', KEY_BYTES = 1 + INDEX_NUMBER_BYTES, HEAD_BYTES = 57 };
 
 static MDB_val state_key(uint8_t *room, uint32_t number)
 {

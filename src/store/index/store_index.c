@@ -194,6 +194,24 @@ void store_index_rebuild(struct store_replica *replica, size_t position, const c
     replica->indexes[position] = begin_build(replica, index);
 }
 
+void store_indexes_rebuild_all(struct store_replica *replica, size_t position, const char *damage)
+{
+    struct store *store = replica->store;
+    store->indexes->damages++;
+    LOG_WARN(store->logger,
+             "event=index_damaged part=%u index=%" PRIu64 " %s; the node rebuilds all its indexes",
+             replica->group, store->indexes->slots[position].index->definition.id, damage);
+    store_indexes_drop_unclaimed(store->indexes);
+    LIST_FOR(link, &store->replicas)
+    {
+        struct store_replica *each = container_of(link, struct store_replica, link);
+        for (size_t i = 0; each->indexes && i < store->indexes->count; i++) {
+            store_index_rebuild(each, i, NULL);
+        }
+    }
+    give_up(store->indexes, INDEX_SWEEP);
+}
+
 /* --- Changing the definitions. `origins` has the old position of each new slot, or SIZE_MAX. */
 
 static void redefine_replica(struct store_replica *replica, const struct index_slot *slots,

@@ -180,7 +180,7 @@ static void expect_exact(struct world *world, const char *when)
 static void damage_entry(struct world *world, struct store *store, uint32_t number)
 {
     struct index_key room, wrong;
-    uint8_t copy[2 + LIMIT_KEY_BYTES];
+    uint8_t copy[2 * LIMIT_KEY_BYTES];
     MDB_val key = index_key_of(&room, number, span_of(NULL, 0)), value;
     MDB_txn *txn;
     MDB_cursor *cursor;

@@ -7,6 +7,9 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <unistd.h>
 
 #include "sim/checkers/index_model.h"
 #include "store/index/index_private.h"
@@ -302,18 +305,18 @@ static void make_queue(struct story *story, unsigned rows)
     build(story);
 }
 
-/* Looks up WHERE a = 1 ORDER BY id LIMIT `top`, or without an order if that is 0. */
-static int find_open(struct story *story, uint32_t top, struct index_lookup *out)
+/* Looks up WHERE a = `a` ORDER BY id LIMIT `top`, or without an order if that is 0. */
+static int find_rows(struct story *story, int a, uint32_t top, struct index_lookup *out)
 {
     const struct index_definition *index = &story->definitions[QUEUE_INDEX];
-    struct query_value one = { .kind = QUERY_NUMBER, .number = 1 };
+    struct query_value value = { .kind = QUERY_NUMBER, .number = a };
     struct query_program program;
     struct arena arena = { 0 };
     struct index_match match;
     struct index_ranges ranges;
     struct err err;
     index_definition_program(index, &program);
-    program.steps[program.step_count++] = (struct query_step){ QUERY_EQ, 0, &one, 1 };
+    program.steps[program.step_count++] = (struct query_step){ QUERY_EQ, 0, &value, 1 };
     program.orders[0].field = 1;
     program.order_count = top > 0;
     program.top = top;
@@ -335,7 +338,7 @@ static int find_open(struct story *story, uint32_t top, struct index_lookup *out
 static struct index_lookup expect_first_open(struct story *story, const char *key)
 {
     struct index_lookup lookup;
-    assert_int_equal(find_open(story, 1, &lookup), 0);
+    assert_int_equal(find_rows(story, 1, 1, &lookup), 0);
     assert_int_equal(lookup.count, 1);
     assert_true(span_equal(lookup.candidates[0].key, span_of_string(key)));
     index_lookup_fini(&lookup);
@@ -346,7 +349,7 @@ static struct index_lookup expect_first_open(struct story *story, const char *ke
 static void expect_lookup_fails(struct story *story, uint32_t top, int status)
 {
     struct index_lookup lookup;
-    assert_int_equal(find_open(story, top, &lookup), status);
+    assert_int_equal(find_rows(story, 1, top, &lookup), status);
     index_lookup_fini(&lookup);
     store_turn_end(story->fixture.store);
 }
@@ -459,6 +462,111 @@ static void a_scrub_or_a_flush_finds_a_lost_entry(void **state)
     expect_rebuilt(story, 2);
 }
 
+/* --- Damaged bytes. Row N has a = 2 * N, and the rows fill three leaves. */
+
+enum { DISTINCT_ROWS = 200 };
+
+static void make_distinct(struct story *story)
+{
+    for (unsigned id = 1; id <= DISTINCT_ROWS; id++) {
+        put_row(story, id, 2 * (int)id);
+    }
+    fixture_flush(&story->fixture);
+    toggle(story, QUEUE_INDEX);
+    build(story);
+}
+
+/* Inverts bits in the file, in a byte of the key or the value of the stored item number `at`. */
+static void flip(struct story *story, unsigned at, size_t offset, uint8_t bits)
+{
+    struct store *store = story->fixture.store;
+    MDB_txn *txn;
+    MDB_cursor *cursor;
+    MDB_val key, value;
+    const char *directory;
+    char path[PATH_MAX];
+    assert_int_equal(mdb_txn_begin(store->env, NULL, MDB_RDONLY, &txn), 0);
+    assert_int_equal(mdb_cursor_open(txn, store->indexes->dbi, &cursor), 0);
+    for (unsigned i = 0; i <= at; i++) {
+        assert_int_equal(mdb_cursor_get(cursor, &key, &value, MDB_NEXT), 0);
+    }
+    const uint8_t *byte = (const uint8_t *)key.mv_data + offset % (key.mv_size + value.mv_size);
+    uint8_t flipped = *byte ^ bits;
+    assert_int_equal(mdb_env_get_path(store->env, &directory), 0);
+    snprintf(path, sizeof path, "%s/data.mdb", directory);
+    int fd = open(path, O_WRONLY);
+    assert_int_equal(pwrite(fd, &flipped, 1, (off_t)((uintptr_t)byte - store->map.begin)), 1);
+    close(fd);
+    mdb_cursor_close(cursor);
+    mdb_txn_abort(txn);
+}
+
+/* Returns false if a lookup has given up. Each one before it must have found its row. */
+static bool finds_all_rows(struct story *story, unsigned first)
+{
+    int status = 0;
+    for (unsigned i = 0; i < DISTINCT_ROWS && status == 0; i++) {
+        unsigned id = (first + i) % DISTINCT_ROWS + 1;
+        struct index_lookup lookup;
+        char key[16];
+        snprintf(key, sizeof key, MODEL_PREFIX "%u", id);
+        status = find_rows(story, 2 * (int)id, 0, &lookup);
+        assert_true(status == ERR_NOT_FOUND ||
+                    (status == 0 && lookup.count == 1 &&
+                     span_equal(lookup.candidates[0].key, span_of_string(key))));
+        index_lookup_fini(&lookup);
+        store_turn_end(story->fixture.store);
+    }
+    return status == 0;
+}
+
+static void expect_swept(struct story *story, uint64_t damages, size_t entries)
+{
+    assert_int_equal(store_indexes_damages(story->fixture.store), damages);
+    build(story);
+    assert_true(finds_all_rows(story, 0));
+    assert_int_equal(stored_entries(story), entries);
+}
+
+static void a_damaged_byte_hides_no_row(void **state)
+{
+    struct story *story = *state;
+    if (!store_knows_page_layout()) {
+        skip();
+    }
+    make_distinct(story);
+    for (unsigned round = 1; round <= 40; round++) { /* each byte of an item */
+        unsigned at = (unsigned)random_below(&story->random, DISTINCT_ROWS);
+        flip(story, at, round, (uint8_t)(1 << random_below(&story->random, 8)));
+        assert_false(finds_all_rows(story, (unsigned)random_below(&story->random, DISTINCT_ROWS)));
+        expect_swept(story, round, DISTINCT_ROWS);
+    }
+
+    flip(story, 100, 0, 0x80); /* it seems to be of another build */
+    assert_int_equal(fixture_scrub(&story->fixture, 1000), 0);
+    expect_swept(story, 41, DISTINCT_ROWS);
+
+    flip(story, 100, 0, 0x80); /* the new entry belongs beside it */
+    put_row(story, 1000, 2 * 101 + 1);
+    fixture_flush(&story->fixture);
+    expect_swept(story, 42, DISTINCT_ROWS + 1);
+}
+
+static void a_lookup_finds_a_damaged_state(void **state)
+{
+    struct story *story = *state;
+    struct store *store = story->fixture.store;
+    MDB_txn *txn;
+    make_queue(story, 10);
+    assert_int_equal(mdb_txn_begin(store->env, NULL, 0, &txn), 0);
+    assert_int_equal(
+        index_state_write(txn, store->meta, story->fixture.replica->indexes[0].number, NULL), 0);
+    assert_int_equal(mdb_txn_commit(txn), 0);
+    store_reader_reset(store);
+    expect_lookup_fails(story, 1, ERR_NOT_FOUND);
+    expect_rebuilt(story, 1);
+}
+
 static void a_write_without_memory_for_its_entry_is_applied(void **state)
 {
     struct story *story = *state;
@@ -509,6 +617,8 @@ int main(void)
         STORY(a_build_waits_for_a_flush_and_continues_after_a_restart),
         STORY(an_index_that_missed_a_flush_is_rebuilt),
         STORY(a_scrub_or_a_flush_finds_a_lost_entry),
+        STORY(a_damaged_byte_hides_no_row),
+        STORY(a_lookup_finds_a_damaged_state),
         STORY(a_write_without_memory_for_its_entry_is_applied),
         STORY(an_index_takes_space_and_returns_it),
     };
