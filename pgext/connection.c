@@ -16,6 +16,9 @@
 #include "pgext/row/segment.h"
 #include "pgext/write/write_buffer.h"
 
+#include "client/file_access.h"
+#include "client/index/indexes_copy.h"
+
 #include "access/xact.h"
 #include "common/hashfn.h"
 #include "common/string.h"
@@ -274,6 +277,15 @@ void connection_each(void (*visit)(struct connection *connection, void *arg), vo
     for (struct connection *each = connections; each != NULL; each = each->next) {
         visit(each, arg);
     }
+}
+
+bool connection_shares_cluster(const struct connection *a, const struct connection *b)
+{
+    char a_id[FILE_ACCESS_CLUSTER_BYTES], b_id[FILE_ACCESS_CLUSTER_BYTES];
+
+    file_access_cluster(a->handle, a_id);
+    file_access_cluster(b->handle, b_id);
+    return a->endpoints_hash == b->endpoints_hash || (a_id[0] != '\0' && strcmp(a_id, b_id) == 0);
 }
 
 static void end_one(struct connection *connection, void *arg)
@@ -892,14 +904,24 @@ static TimestampTz deadline_after(int timeout_ms)
     return timeout_ms > 0 ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms) : 0;
 }
 
-int connection_index_list(struct connection *connection, int timeout_ms,
+int connection_index_list(struct connection *connection, struct cairn_index_list **out)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_index_list(connection->handle, out);
+    library_leave(connection);
+    return status;
+}
+
+int connection_index_copy(struct connection *connection, uint64 known, int timeout_ms,
                           struct cairn_index_list **out)
 {
     int status;
 
     library_enter(connection);
     connection->wait_until = deadline_after(timeout_ms);
-    status = cairn_index_list(connection->handle, out);
+    status = indexes_copy_list(connection->handle, known, out);
     connection->wait_until = 0;
     library_leave(connection);
     return status;

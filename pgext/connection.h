@@ -65,6 +65,9 @@ extern void connection_invalidate(int cache_id, uint32 hash_value);
 extern struct connection *connection_get(Oid server_id, Oid user_id);
 /* Calls `visit` for every connection, open or closed. */
 extern void connection_each(void (*visit)(struct connection *connection, void *arg), void *arg);
+/* Returns true if two open connections lead to one cluster. If their endpoints differ, that is known
+ * only after a node has answered each of them. */
+extern bool connection_shares_cluster(const struct connection *a, const struct connection *b);
 extern void connection_transaction_end(void);
 /* Returns true if nothing is using the handle. */
 extern bool connection_is_idle(const struct connection *connection);
@@ -161,8 +164,10 @@ extern int connection_history(struct connection *connection,
                               const struct cairn_history_report **out);
 extern int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
                            const struct cairn_undo_report **out);
-/* These three return the status and never raise an error. A timeout of 0 is the server's. */
-extern int connection_index_list(struct connection *connection, int timeout_ms,
+/* These four return the status and never raise an error. A timeout of 0 is the server's. The second
+ * is like indexes_copy_list. */
+extern int connection_index_list(struct connection *connection, struct cairn_index_list **out);
+extern int connection_index_copy(struct connection *connection, uint64 known, int timeout_ms,
                                  struct cairn_index_list **out);
 extern int connection_index_create(struct connection *connection, const struct cairn_index *index,
                                    uint64_t *id);

@@ -1,58 +1,179 @@
+/* index_alter.c: compares the columns that each index has before and after a statement.
+ *
+ * It does not look at the subcommands, so it covers all of them and their combinations. Both states
+ * are read from the catalog: table_describe can show only the present, and refuses a half-defined
+ * table. A statement that changes nothing on which an index depends sends no request. */
 #include "pgext/index/index_alter.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_fit.h"
-#include "pgext/index/index_tables.h"
 #include "pgext/plan/node_condition.h"
+#include "pgext/schema/catalog.h"
 
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/reloptions.h"
 #include "access/table.h"
+#include "catalog/pg_foreign_table.h"
+#include "commands/defrem.h"
 #include "miscadmin.h"
+#include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 
-/* Returns the table's indexes as struct cairn_index, borrowed from the cache. */
-static List *list_indexes(Oid relid)
+/* --- A table, as far as indexes depend on it */
+
+/* Returns copies of the catalog's rows whose first column is `relid`. */
+static List *read_rows(Relation catalog, Oid index_id, Oid relid, Snapshot snapshot)
 {
-    const struct table_place *table = index_tables_place(relid);
-    struct connection *connection = connection_get(table->server_id, GetUserId());
-    const struct cairn_index_list *list;
-    List *indexes = NIL;
+    List *rows = NIL;
+    ScanKeyData key;
+    SysScanDesc scan;
+    HeapTuple row;
 
-    if (GetDatabaseEncoding() != PG_UTF8) {
-        return NIL;
+    ScanKeyInit(&key, 1, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(relid));
+    scan = systable_beginscan(catalog, index_id, true, snapshot, 1, &key);
+    while ((row = systable_getnext(scan)) != NULL) {
+        rows = lappend(rows, heap_copytuple(row));
     }
-    index_cache_check(connection, relid);
-    list = index_cache_peek(connection);
-    for (size_t i = 0; i < list->count; i++) {
-        if (index_tables_match(table, &list->items[i])) {
-            indexes = lappend(indexes, (void *)&list->items[i]);
+    systable_endscan(scan);
+    return rows;
+}
+
+static List *options_of(Relation catalog, HeapTuple row, AttrNumber attnum)
+{
+    bool is_null;
+    Datum array = heap_getattr(row, attnum, RelationGetDescr(catalog), &is_null);
+
+    return is_null ? NIL : untransformRelOptions(array);
+}
+
+static const char *option_or(const List *options, const char *name, const char *otherwise)
+{
+    DefElem *option = catalog_find_option(options, name);
+
+    return option != NULL ? defGetString(option) : otherwise;
+}
+
+/* For a key column, key_number is its option at first. */
+static struct column read_column(Form_pg_attribute attribute, const List *options)
+{
+    const char *key = option_or(options, "key", NULL);
+    const char *role = key != NULL ? "key" : option_or(options, "role", "field");
+    struct column column = { .name = NameStr(attribute->attname),
+                             .field = option_or(options, "field", NameStr(attribute->attname)),
+                             .key_number = key != NULL ? (int)strtol(key, NULL, 10) : 0,
+                             .declared = attribute->atttypid,
+                             .typmod = attribute->atttypmod,
+                             .collation = attribute->attcollation,
+                             .missing = option_or(options, "missing", NULL) };
+
+    column.role = strcmp(role, "key") == 0     ? ROLE_KEY
+                  : strcmp(role, "field") == 0 ? ROLE_FIELD
+                                               : ROLE_NONE;
+    column.is_path = strchr(column.field, '.') != NULL;
+    return column;
+}
+
+static void number_keys(struct table *table)
+{
+    int *numbers = palloc0(sizeof *numbers * (table->column_count + 1));
+
+    for (int i = 0; i < table->column_count; i++) {
+        for (int k = 0; k < table->column_count && table->columns[i].role == ROLE_KEY; k++) {
+            int order = table->columns[k].key_number - table->columns[i].key_number;
+
+            numbers[i] += table->columns[k].role == ROLE_KEY && (order != 0 ? order < 0 : k < i);
         }
     }
-    return indexes;
+    for (int i = 0; i < table->column_count; i++) {
+        table->columns[i].key_number = numbers[i];
+        table->key_count += table->columns[i].role == ROLE_KEY;
+    }
 }
 
-static void warn(Oid relid, const struct cairn_index *index, const char *detail)
+static void read_columns(struct table *table, Snapshot snapshot)
 {
-    ereport(WARNING, (errmsg("index \"%s\" no longer matches the columns of foreign table \"%s\"",
-                             index->name, get_rel_name(relid)),
-                      errdetail("%s", detail),
-                      errhint("Drop the index, and create it again if you still need it.")));
-}
-
-void index_alter_member_lost(Oid relid, const char *member)
-{
+    Relation catalog = table_open(AttributeRelationId, AccessShareLock);
+    List *rows = read_rows(catalog, AttributeRelidNumIndexId, table->relid, snapshot);
     ListCell *cell;
 
-    foreach (cell, list_indexes(relid)) {
-        const struct cairn_index *index = lfirst(cell);
+    table->columns = palloc0(sizeof *table->columns * list_length(rows));
+    foreach (cell, rows) {
+        HeapTuple row = lfirst(cell);
+        Form_pg_attribute attribute = (Form_pg_attribute)GETSTRUCT(row);
 
-        for (size_t i = 0; i < index->field_count; i++) {
-            if (index->fields[i].source == CAIRN_FROM_MEMBER &&
-                strcmp(index->fields[i].path, member) == 0) {
-                warn(relid, index, psprintf("It still indexes the JSON member \"%s\".", member));
-                break;
-            }
+        table->column_count = Max(table->column_count, attribute->attnum);
+        if (attribute->attnum > 0 && !attribute->attisdropped) {
+            *table_column(table, attribute->attnum) =
+                read_column(attribute, options_of(catalog, row, Anum_pg_attribute_attfdwoptions));
         }
     }
+    table_close(catalog, AccessShareLock);
+    number_keys(table);
 }
+
+/* `snapshot` is NULL for the present. Returns NULL if the table does not exist in it. */
+static struct table *read_table(Oid relid, Snapshot snapshot)
+{
+    Relation catalog = table_open(ForeignTableRelationId, AccessShareLock);
+    List *rows = read_rows(catalog, ForeignTableRelidIndexId, relid, snapshot);
+    struct table *table = NULL;
+
+    if (rows != NIL) {
+        HeapTuple row = linitial(rows);
+        const List *options = options_of(catalog, row, Anum_pg_foreign_table_ftoptions);
+
+        table = palloc0(sizeof *table);
+        table->relid = relid;
+        table->server_id = ((Form_pg_foreign_table)GETSTRUCT(row))->ftserver;
+        table->name = get_rel_name(relid);
+        table->prefix = option_or(options, "prefix", "");
+        table->prefix_size = (int)strlen(table->prefix);
+        table->format =
+            strcmp(option_or(options, "format", "raw"), "json") == 0 ? FORMAT_JSON : FORMAT_RAW;
+        read_columns(table, snapshot);
+    }
+    table_close(catalog, AccessShareLock);
+    return table;
+}
+
+static bool has_new_missing(const struct column *old, const struct column *new)
+{
+    return new->missing != NULL &&
+           (old->missing == NULL || strcmp(old->missing, new->missing) != 0);
+}
+
+static bool is_column_changed(const struct column *old, const struct column *new)
+{
+    return old->role != ROLE_NONE &&
+           (old->role != new->role || old->key_number != new->key_number ||
+            (old->role == ROLE_FIELD && strcmp(old->field, new->field) != 0) ||
+            old->declared != new->declared || old->typmod != new->typmod ||
+            old->collation != new->collation || has_new_missing(old, new));
+}
+
+static bool is_changed(const struct table *old, const struct table *new)
+{
+    bool differs = strcmp(old->prefix, new->prefix) != 0 || old->format != new->format ||
+                   old->key_count != new->key_count;
+
+    CHECK(old->column_count <= new->column_count); /* a dropped column keeps its number */
+    for (int i = 0; i < old->column_count; i++) {
+        differs |= is_column_changed(&old->columns[i], &new->columns[i]);
+    }
+    return differs;
+}
+
+/* --- What an index does for a table */
+
+struct binding {
+    bool covers;      /* the index has the table's rows */
+    int hidden_parts; /* the key parts that the index has, and that lie in the table's prefix */
+    /* For each field: the column that has its member or key part, or 0. */
+    AttrNumber attnums[CAIRN_INDEX_FIELDS_MAX];
+    bool is_served[CAIRN_INDEX_FIELDS_MAX]; /* conditions on that column can use the index */
+    bool is_alike[CAIRN_INDEX_FIELDS_MAX];  /* it has the same equality as the field */
+};
 
 /* An index also serves a column of a wider type, such as bigint for integer. */
 static bool serves(const struct cairn_index *index, const struct cairn_field *indexed,
@@ -73,32 +194,192 @@ static bool serves(const struct cairn_index *index, const struct cairn_field *in
     return translate_column(table, column, &field) && index_fit_of(&single, &query).score > 0;
 }
 
-static bool has_same_source(const struct cairn_field *field, const struct column *column)
+static bool has_source(const struct cairn_field *field, const struct column *column,
+                       int hidden_parts)
 {
     return field->source == CAIRN_FROM_KEY
-               ? column->role == ROLE_KEY && (int)field->segment == column->key_number
+               ? column->role == ROLE_KEY &&
+                     (int)field->segment == hidden_parts + column->key_number
                : column->role == ROLE_FIELD && strcmp(field->path, column->field) == 0;
 }
 
-void index_alter_retyped(Oid relid, AttrNumber attnum)
+static struct binding bind_index(const struct table *table, const struct cairn_index *index)
 {
-    Relation relation = table_open(relid, NoLock);
-    const struct table *table = table_describe(relation);
-    const struct column *column = table_column(table, attnum);
-    ListCell *cell;
+    struct binding binding = { 0 };
+    const AttrNumber *alike;
+    bool has_same_keys;
 
-    table_close(relation, NoLock);
-    foreach (cell, list_indexes(relid)) {
-        const struct cairn_index *index = lfirst(cell);
-        const AttrNumber *attnums = index_cache_map(table, index)->attnums;
+    if (table->format != FORMAT_JSON || index->prefix_size > (size_t)table->prefix_size ||
+        memcmp(index->prefix, table->prefix, index->prefix_size) != 0) {
+        return binding;
+    }
+    for (const char *at = table->prefix + index->prefix_size; *at != '\0'; at++) {
+        binding.hidden_parts += *at == '/';
+    }
+    has_same_keys = binding.hidden_parts + table->key_count == (int)strlen(index->shape);
+    binding.covers = has_same_keys || index->shape[0] == '\0' ||
+                     index->prefix_size == (size_t)table->prefix_size;
+    alike = index_cache_map(table, index)->attnums;
+    for (size_t i = 0; i < index->field_count && binding.covers; i++) {
+        const struct cairn_field *field = &index->fields[i];
 
-        for (size_t i = 0; i < index->field_count; i++) {
-            if (has_same_source(&index->fields[i], column) &&
-                (!serves(index, &index->fields[i], table, column) ||
-                 (index->is_unique && attnums[i] != attnum))) {
-                warn(relid, index, psprintf("It has the old type of column \"%s\".", column->name));
-                break;
+        for (int at = 0; at < table->column_count; at++) {
+            if ((has_same_keys || field->source == CAIRN_FROM_MEMBER) &&
+                has_source(field, &table->columns[at], binding.hidden_parts)) {
+                binding.attnums[i] = (AttrNumber)(at + 1);
+                binding.is_served[i] = serves(index, field, table, &table->columns[at]);
+                binding.is_alike[i] = alike[i] == at + 1;
             }
         }
+    }
+    return binding;
+}
+
+/* --- What the statement has done to it */
+
+struct loss {
+    const char *detail; /* NULL if nothing is lost */
+    bool is_refused;    /* the index is unique, and the table could get duplicates */
+    bool is_rename;
+};
+
+static struct loss find_field_loss(const struct table *old, const struct table *new,
+                                   const struct cairn_index *index, size_t at,
+                                   const struct binding *before, const struct binding *after)
+{
+    const struct cairn_field *field = &index->fields[at];
+    const struct column *was = table_column(old, before->attnums[at]);
+    const struct column *is = table_column(new, before->attnums[at]);
+    bool has_other_equality = index->is_unique && before->is_alike[at] && !after->is_alike[at];
+
+    if (after->attnums[at] != before->attnums[at]) {
+        bool is_dropped = is->name == NULL;
+
+        return (struct loss){ field->source == CAIRN_FROM_KEY
+                                  ? psprintf("It indexes part %u of keys with %d parts.",
+                                             field->segment + 1, (int)strlen(index->shape))
+                                  : psprintf("It indexes the JSON member \"%s\".", field->path),
+                              index->is_unique && !is_dropped,
+                              !is_dropped && strcmp(was->name, is->name) != 0 };
+    }
+    if (has_other_equality || (before->is_served[at] && !after->is_served[at])) {
+        return (struct loss){ psprintf("It has the old type of column \"%s\".", is->name),
+                              has_other_equality };
+    }
+    if (index->is_unique && has_new_missing(was, is)) {
+        return (struct loss){
+            psprintf("Rows without a member for column \"%s\" would get a new value.", is->name),
+            true
+        };
+    }
+    return (struct loss){ 0 };
+}
+
+static struct loss find_loss(const struct table *old, const struct table *new,
+                             const struct cairn_index *index)
+{
+    struct binding before = bind_index(old, index), after = bind_index(new, index);
+    struct loss loss = { 0 };
+    bool has_columns = false;
+
+    for (size_t i = 0; i < index->field_count && after.covers; i++) {
+        struct loss own = before.attnums[i] != 0
+                              ? find_field_loss(old, new, index, i, &before, &after)
+                              : (struct loss){ 0 };
+
+        loss = loss.detail == NULL || (own.is_refused && !loss.is_refused) ? own : loss;
+    }
+    for (size_t i = 0; i < index->field_count; i++) {
+        has_columns |= before.attnums[i] != 0;
+    }
+    if (before.covers && !after.covers &&
+        (has_columns || index->prefix_size == (size_t)old->prefix_size)) {
+        loss.detail = psprintf("It indexes the JSON rows with the prefix \"%.*s\".",
+                               (int)index->prefix_size, (const char *)index->prefix);
+        loss.is_refused = index->is_unique && has_columns;
+    }
+    return loss;
+}
+
+/* Returns true if `other` now does for the table what `index` did before, as when the table has
+ * moved to a prefix that has the same index. */
+static bool replaces(const struct table *old, const struct table *new,
+                     const struct cairn_index *index, const struct cairn_index *other)
+{
+    struct binding before = bind_index(old, index), after = bind_index(new, other);
+    bool is_same = other != index && other->is_valid && after.covers &&
+                   other->field_count == index->field_count &&
+                   (!index->is_unique ||
+                    (other->is_unique && other->are_nulls_equal == index->are_nulls_equal));
+
+    for (size_t i = 0; is_same && i < index->field_count; i++) {
+        AttrNumber attnum = before.attnums[i];
+
+        is_same = attnum != 0 && after.attnums[i] == attnum && after.is_served[i] &&
+                  (!index->is_unique ||
+                   (after.is_alike[i] &&
+                    !has_new_missing(table_column(old, attnum), table_column(new, attnum))));
+    }
+    return is_same;
+}
+
+static struct loss judge(const struct table *old, const struct table *new,
+                         const struct cairn_index_list *list, const struct cairn_index *index)
+{
+    struct loss loss = find_loss(old, new, index);
+
+    for (size_t i = 0; loss.detail != NULL && i < list->count; i++) {
+        loss = replaces(old, new, index, &list->items[i]) ? (struct loss){ 0 } : loss;
+    }
+    return loss;
+}
+
+static void report(const struct table *table, const struct cairn_index *index, struct loss loss)
+{
+    if (loss.is_refused) {
+        ereport(ERROR,
+                (errcode(ERRCODE_DEPENDENT_OBJECTS_STILL_EXIST),
+                 errmsg("cannot alter foreign table \"%s\" in this way, because unique index "
+                        "\"%s\" would no longer apply to it",
+                        table->name, index->name),
+                 errdetail("%s", loss.detail),
+                 loss.is_rename
+                     ? errhint("Give the table the option keep_fields 'true' first. A renamed "
+                               "column then keeps its member and its indexes.")
+                     : errhint("Drop the index first, and create it again afterwards.")));
+    }
+    if (loss.detail != NULL) {
+        ereport(WARNING,
+                (errmsg("index \"%s\" no longer matches the columns of foreign table \"%s\"",
+                        index->name, table->name),
+                 errdetail("%s", loss.detail),
+                 errhint("Drop the index, and create it again if you still need it.")));
+    }
+}
+
+void index_alter_check(Oid relid)
+{
+    Snapshot snapshot = RegisterSnapshot(GetActiveSnapshot());
+    const struct table *old = read_table(relid, snapshot), *new = read_table(relid, NULL);
+    const struct cairn_index_list *list;
+    struct connection *connection;
+    int status;
+
+    UnregisterSnapshot(snapshot);
+    if (GetDatabaseEncoding() != PG_UTF8 || old == NULL || old->format != FORMAT_JSON ||
+        !is_changed(old, new)) {
+        return;
+    }
+    connection = connection_get(new->server_id, GetUserId());
+    status = index_cache_ask_node(connection);
+    if (status != 0) {
+        ereport(WARNING, (errmsg("could not check the indexes of foreign table \"%s\": %s",
+                                 new->name, cairn_error(status)->text),
+                          errhint("Check in the view cairn_indexes that they still have their "
+                                  "columns.")));
+    }
+    list = index_cache_peek(connection);
+    for (size_t i = 0; i < list->count; i++) {
+        report(new, &list->items[i], judge(old, new, list, &list->items[i]));
     }
 }

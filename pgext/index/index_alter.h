@@ -1,15 +1,15 @@
-/* index_alter.h: warns when ALTER TABLE has detached a column from an index.
+/* index_alter.h: notices when ALTER TABLE has detached a table from one of its indexes.
  *
- * An index names members and types, not columns, and other servers may still use it. So ALTER TABLE
- * never changes one. These functions stay silent if the cluster does not answer. */
+ * An index names a prefix, members and types, not columns, and other servers may still use it. So
+ * ALTER TABLE never changes one. */
 #ifndef PGEXT_INDEX_ALTER_H
 #define PGEXT_INDEX_ALTER_H
 
 #include "pgext/cairn_fdw.h"
 
-/* Call when a column has stopped showing this member. */
-extern void index_alter_member_lost(Oid relid, const char *member);
-/* Call when a column has got another type. */
-extern void index_alter_retyped(Oid relid, AttrNumber attnum);
+/* Call at the end of a statement that has altered the table, while its snapshot is active. Raises
+ * an error if a unique index would no longer constrain its columns. Warns of other indexes, of a
+ * dropped column, and if the cluster does not answer. */
+extern void index_alter_check(Oid relid);
 
 #endif

@@ -56,12 +56,11 @@ const struct cairn_index_list *index_cache_peek(const struct connection *connect
     return cache->list != NULL ? cache->list : &empty;
 }
 
-static int read_list(struct connection *connection, int timeout_ms)
+/* Takes the result of a read, and returns its status. */
+static int take_list(struct connection *connection, int status, struct cairn_index_list *list)
 {
     struct cache *cache = cache_of(connection);
-    struct cairn_index_list *list = NULL;
     bool is_first = cache->list == NULL && cache->time == 0;
-    int status = connection_index_list(connection, timeout_ms, &list);
 
     cache->time = GetCurrentTimestamp();
     if (status == 0) {
@@ -77,7 +76,19 @@ static int read_list(struct connection *connection, int timeout_ms)
 
 int index_cache_refresh(struct connection *connection)
 {
-    return read_list(connection, 0);
+    struct cairn_index_list *list = NULL;
+    int status = connection_index_list(connection, &list);
+
+    return take_list(connection, status, list);
+}
+
+int index_cache_ask_node(struct connection *connection)
+{
+    struct cairn_index_list *list = NULL;
+    int status =
+        connection_index_copy(connection, index_cache_peek(connection)->version, TIMEOUT_MS, &list);
+
+    return take_list(connection, status, list);
 }
 
 /* Returns true if the table was watched already. */
@@ -109,7 +120,7 @@ void index_cache_check(struct connection *connection, Oid relid)
     TimestampTz time = cache_of(connection)->time, now = GetCurrentStatementStartTimestamp();
 
     if ((!watch(relid) && time < now) || TimestampDifferenceExceeds(time, now, REFRESH_MS)) {
-        (void)read_list(connection, TIMEOUT_MS);
+        (void)index_cache_ask_node(connection);
     }
 }
 

@@ -1,8 +1,9 @@
 /* index_cache.h: the cluster's definitions of indexes, and the columns that they stand for.
  *
  * A session reads the list again after REFRESH_MS, and when a session of its own server has created
- * or dropped an index. So the list can be outdated, which may cost a query time but never changes
- * its result. To get the current list, call index_cache_refresh first. */
+ * or dropped an index. It then takes one node's copy, so it does not wait for the control group.
+ * The list can be outdated, which may cost a query time but never changes its result. To get the
+ * current list, call index_cache_refresh first. */
 #ifndef PGEXT_INDEX_CACHE_H
 #define PGEXT_INDEX_CACHE_H
 
@@ -23,10 +24,12 @@ extern List *index_cache_get(struct connection *connection, const struct table *
 /* Reads the list again if it is due, and then has cached plans made again if it has changed. */
 extern void index_cache_check(struct connection *connection, Oid relid);
 
-/* Reads the list now. Returns the status, and raises only the errors of interrupts. */
+/* These two read the list now, from the control group or from one node's copy. They return the
+ * status, and raise only the errors of interrupts. */
 extern int index_cache_refresh(struct connection *connection);
+extern int index_cache_ask_node(struct connection *connection);
 /* Returns the list as it was last read; at first an empty one of version 0. It is valid until the
- * next call of one of the three functions above. */
+ * next call of one of the four functions above. */
 extern const struct cairn_index_list *index_cache_peek(const struct connection *connection);
 /* Returns a copy of one definition, with the table's columns. */
 extern struct table_index *index_cache_map(const struct table *table,

@@ -173,6 +173,7 @@ static void remove_index(const struct target *target)
     if (status != 0) {
         connection_raise(connection, status, NULL);
     }
+    (void)index_cache_refresh(connection); /* a node's copy may still have the index */
     note_change(target->table->relid, "DROP INDEX");
 }
 

@@ -250,7 +250,6 @@ static void rename_column(Form_pg_attribute column, const char *old_name)
                      "table option keep_fields 'true' does that for every rename.",
                      catalog_table_name(column->attrelid), quote_identifier(name),
                      quote_literal_cstr(old_name))));
-    index_alter_member_lost(column->attrelid, old_name);
 }
 
 /* The keys stay as they are, and a key with another number of parts is not a row. */
@@ -313,7 +312,6 @@ static void report_dropped(Oid relid, const char *name)
              errhint("A new column named \"%s\" would show them, unless it has another \"field\" "
                      "option. To erase them, set the column to NULL before you drop it.",
                      field != NULL ? defGetString(field) : name)));
-    index_alter_member_lost(relid, field != NULL ? defGetString(field) : name);
 }
 
 static void name_missing(void *description)
@@ -566,7 +564,6 @@ static void after_alter(Oid relid, const List *subcommands)
     foreach (cell, checks.retyped) {
         validate_type(lfirst(cell), &checks.constraints);
         report_new_type(lfirst(cell));
-        index_alter_retyped(relid, ((Form_pg_attribute)lfirst(cell))->attnum);
     }
     foreach (cell, checks.not_null) {
         validate_not_null(lfirst(cell));
@@ -576,13 +573,16 @@ static void after_alter(Oid relid, const List *subcommands)
     }
 }
 
-static void after_command(const CollectedCommand *command, bool is_create)
+/* Returns the tables that the command has altered. */
+static List *after_command(const CollectedCommand *command, bool is_create)
 {
     const RenameStmt *rename = (const RenameStmt *)command->parsetree;
+    List *altered = NIL;
     ListCell *cell;
 
     if (command->type == SCT_AlterTable && !is_create) {
-        foreach (cell, find_tables(command->d.alterTable.objectId)) {
+        altered = find_tables(command->d.alterTable.objectId);
+        foreach (cell, altered) {
             after_alter(lfirst_oid(cell), command->d.alterTable.subcmds);
         }
     } else if (command->type == SCT_Simple &&
@@ -592,16 +592,45 @@ static void after_command(const CollectedCommand *command, bool is_create)
                 warn_of_sequences(lfirst_oid(cell), NULL);
             } else if (IsA(rename, RenameStmt) && rename->renameType == OBJECT_COLUMN) {
                 rename_column(get_column(lfirst_oid(cell), rename->newname), rename->subname);
+                altered = lappend_oid(altered, lfirst_oid(cell));
             }
         }
+    }
+    return altered;
+}
+
+/* Setting an option runs this trigger again, on a table that is not finished. So only the outermost
+ * call checks the indexes. A dump gives the columns their options one by one, too. */
+static void after_statement(const SPITupleTable *commands, bool is_create)
+{
+    static int depth;
+    List *volatile altered = NIL;
+    ListCell *cell;
+
+    depth++;
+    PG_TRY();
+    {
+        for (uint64 i = 0; i < commands->numvals; i++) {
+            bool is_null;
+            Datum command = SPI_getbinval(commands->vals[i], commands->tupdesc, 1, &is_null);
+
+            altered = list_concat_unique_oid(
+                altered,
+                after_command((const CollectedCommand *)DatumGetPointer(command), is_create));
+        }
+    }
+    PG_FINALLY();
+    {
+        depth--;
+    }
+    PG_END_TRY();
+    foreach (cell, depth == 0 && !dump_is_restored() ? altered : NIL) {
+        index_alter_check(lfirst_oid(cell));
     }
 }
 
 Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
 {
-    SPITupleTable *commands;
-    bool is_null;
-
     if (!CALLED_AS_EVENT_TRIGGER(fcinfo)) {
         ereport(ERROR, (errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
                         errmsg("cairn_fdw_ddl_end() can only be called as an event trigger")));
@@ -614,13 +643,8 @@ Datum cairn_fdw_ddl_end(PG_FUNCTION_ARGS)
             SPI_OK_SELECT) {
         elog(ERROR, "could not list the commands of the statement");
     }
-    commands = SPI_tuptable;
-    for (uint64 i = 0; i < commands->numvals; i++) {
-        Datum command = SPI_getbinval(commands->vals[i], commands->tupdesc, 1, &is_null);
-
-        after_command((const CollectedCommand *)DatumGetPointer(command),
-                      ((EventTriggerData *)fcinfo->context)->tag == CMDTAG_CREATE_FOREIGN_TABLE);
-    }
+    after_statement(SPI_tuptable,
+                    ((EventTriggerData *)fcinfo->context)->tag == CMDTAG_CREATE_FOREIGN_TABLE);
     SPI_finish();
     PG_RETURN_VOID();
 }

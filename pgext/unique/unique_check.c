@@ -167,8 +167,9 @@ bool unique_is_dropped(struct unique_constraint *constraint)
 
 /* --- Other connections
  *
- * Roles with different credentials have separate write buffers. They share the transaction's locks,
- * so a value's lock does not keep them from both writing it. */
+ * Roles with different credentials have separate write buffers, and so have two foreign servers for
+ * one cluster. They share the transaction's locks, so a value's lock does not keep them from both
+ * writing it. A write is checked after a lookup, so the later of two checks knows both clusters. */
 
 struct claim_search {
     const struct unique_constraint *constraint;
@@ -181,7 +182,7 @@ static void search_connection(struct connection *other, void *arg)
     struct claim_search *search = arg;
     const struct connection *own = search->constraint->locks.connection;
     struct unique_constraint *twin =
-        other != own && other->endpoints_hash == own->endpoints_hash
+        other != own && other->buffer != NULL && connection_shares_cluster(own, other)
             ? find_constraint(other, search->constraint->index->definition.id)
             : NULL;
     const struct unique_value *value =
@@ -440,7 +441,13 @@ uint64 *unique_declaration(const struct connection *connection, MemoryContext co
 
 bool unique_follow_definitions(struct connection *connection, char **conflict)
 {
-    if (index_cache_refresh(connection) != 0 || !follow_cache(connection)) {
+    /* While the control group is down, no index is created, and the nodes have the older ones. */
+    int status = index_cache_refresh(connection) == 0 ? 0 : index_cache_ask_node(connection);
+
+    if (status != 0) {
+        connection_raise(connection, status, NULL);
+    }
+    if (!follow_cache(connection)) {
         return false;
     }
     check_all(connection, 0, conflict);

@@ -85,7 +85,8 @@ subtest 'CREATE INDEX and DROP INDEX' => sub {
 
 subtest 'ALTER TABLE' => sub {
     my $lost = qr/WARNING.*index "small_a_idx" no longer matches/;
-    like(messages("BEGIN; ALTER TABLE small $_"), $lost, "$_ warns") for 'RENAME a TO c', 'DROP a', 'ALTER a TYPE text';
+    like(messages("BEGIN; ALTER TABLE small $_"), $lost, "$_ warns") for 'RENAME a TO c', 'DROP a', 'ALTER a TYPE text',
+        "ALTER a OPTIONS (ADD field 'c')", "OPTIONS (SET prefix 'other/')";
     unlike(messages("BEGIN; ALTER TABLE small $_"), qr/index/, "$_ does not")
         for 'ALTER a TYPE bigint', 'RENAME b TO c', "OPTIONS (keep_fields 'true'); ALTER TABLE small RENAME a TO c";
     like(messages("LOAD 'cairn_fdw'; ALTER TABLE small ADD CONSTRAINT u UNIQUE (a)"), qr/HINT:  Use CREATE UNIQUE INDEX/,
@@ -173,4 +174,11 @@ subtest 'a canceled build' => sub {
 wait_until('another server to use the index', sub { $far->ask('EXECUTE q; EXPLAIN EXECUTE q') =~ /Cairn Index/ });
 pass("another server's prepared statement finds the index by itself");
 $far->close;
+
+# With one node of three, no read of the control group can succeed.
+subtest 'the control group has no majority' => sub {
+    $cluster->kill9($_) for 2, 3;
+    my $plan = $postgres->value("ALTER FOREIGN TABLE t OPTIONS (ADD rows '$ROWS'); EXPLAIN SELECT id FROM t WHERE email = 'u1'");
+    like($plan, qr/Cairn Index: t_email_idx/, "a new session plans with a node's own list");
+};
 done_testing;

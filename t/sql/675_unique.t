@@ -219,11 +219,47 @@ subtest 'ALTER TYPE' => sub {
     is($there->ask("SELECT columns FROM cairn_indexes WHERE name = 'wide_m_id_idx'"), "{m,id}\n", 'the view names the wider columns');
     SKIP: {
         skip 'PostgreSQL has no ICU', 1 if $there->ask("CREATE COLLATION any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false)") ne '';
-        like($there->ask('BEGIN; ALTER TABLE wide ALTER email TYPE text COLLATE any_case; ROLLBACK'), qr/"wide_email_idx" no longer matches/, 'another equality gets a warning');
+        like($there->ask('BEGIN; ALTER TABLE wide ALTER email TYPE text COLLATE any_case; ROLLBACK'), qr/2BP01.*"wide_email_idx"/, 'another equality is refused');
     }
     both('DROP INDEX wide_m_id_idx; ALTER TABLE wide ALTER id TYPE text');
     same("INSERT INTO wide (id, email) VALUES ('x', 'a')", qr/^$/);
     same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
+};
+
+subtest 'an ALTER that would detach a unique index' => sub {
+    my $options = "SERVER cairn OPTIONS (prefix 'PREFIX', format 'json')";
+    my $columns = "team int OPTIONS (key '1'), id int OPTIONS (key '2'), email text, n int";
+    $there->ask("CREATE FOREIGN TABLE $_ ($columns) " . $options =~ s{PREFIX}{$_/}r . "; CREATE UNIQUE INDEX ${_}_email ON $_ (team, email)") for qw(al copied);
+    $there->ask("CREATE FOREIGN TABLE part (id int OPTIONS (key '1'), email text) " . $options =~ s{PREFIX}{al/7/}r);
+    $there->ask("INSERT INTO al VALUES (1, 1, 'a', 0)");
+    my $alter = sub { $there->ask("BEGIN; ALTER FOREIGN TABLE $_[0]; ROLLBACK") };
+    like($alter->($_), qr/2BP01: cannot alter.*"al_email".*HINT:  Drop the index first/s, "$_ is refused") for
+        "al ALTER email OPTIONS (ADD field 'mail')", "al ALTER email OPTIONS (ADD role 'document')", "al ALTER email OPTIONS (ADD missing 'a')",
+        "al OPTIONS (SET prefix 'other/')", 'al OPTIONS (DROP prefix)', "al OPTIONS (SET format 'raw')", 'al ALTER team TYPE text',
+        "al ALTER team OPTIONS (SET key '3')", 'al ALTER team OPTIONS (DROP key)', "al ALTER n OPTIONS (ADD key '3')", 'al DROP id',
+        "al ALTER email OPTIONS (ADD field 'n'), ALTER n OPTIONS (ADD field 'email')", "part ALTER email OPTIONS (ADD field 'mail')";
+    like($alter->('al RENAME email TO mail'), qr/2BP01.*HINT:  Give the table the option keep_fields/s, 'so is a rename');
+    like($alter->('al DROP email'), qr/WARNING.*"al_email" no longer matches/, 'dropping its column warns');
+    unlike($alter->($_), qr/ERROR|index/, "$_ is allowed") for
+        "al ALTER email OPTIONS (ADD field 'email')", "al ALTER n OPTIONS (ADD field 'm')", 'al RENAME team TO club', "al ADD x int DEFAULT 1",
+        "al OPTIONS (SET prefix 'copied/')", "part OPTIONS (SET prefix 'al/8/')";
+    is($there->ask("ALTER TABLE al OPTIONS (keep_fields 'true'); ALTER TABLE al RENAME email TO mail"), '', "the hint's remedy works");
+    like($there->ask("INSERT INTO al VALUES (1, 2, 'a', 0)"), $duplicate, 'and keeps the index');
+    is($there->ask("DROP INDEX al_email; ALTER TABLE al ALTER mail OPTIONS (SET field 'mail')"), '', 'so does dropping it');
+};
+
+subtest 'two servers for one cluster in one transaction' => sub {
+    my $endpoints = join ',', ($cluster->endpoints) x 2;
+    table('one', 'email text', 'ON one (email)');
+    $there->ask("CREATE SERVER alias FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '$endpoints', timeout '60s', commit_timeout '60s');"
+        . "CREATE SCHEMA alias; CREATE FOREIGN TABLE alias.one (id int OPTIONS (key '1'), email text) SERVER alias OPTIONS (prefix 'one/', format 'json')");
+    like($there->ask($_), $duplicate, $_) for
+        "BEGIN; INSERT INTO one VALUES (1, 'a'); INSERT INTO alias.one VALUES (2, 'a'); COMMIT",
+        "BEGIN; INSERT INTO alias.one VALUES (1, 'a'); INSERT INTO one VALUES (2, 'a') ON CONFLICT (email) DO NOTHING; COMMIT",
+        "WITH first AS (INSERT INTO one VALUES (1, 'a') RETURNING email) INSERT INTO alias.one SELECT 2, email FROM first";
+    $there->ask("BEGIN; INSERT INTO one VALUES (1, 'a'); INSERT INTO alias.one VALUES (2, 'b'); COMMIT");
+    is($there->ask('TABLE one ORDER BY id'), "1|a\n2|b\n", 'only different values are stored');
+    $there->ask('DROP SERVER alias CASCADE');
 };
 
 subtest 'two roles with different credentials in one transaction' => sub {

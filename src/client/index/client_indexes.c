@@ -8,6 +8,7 @@
 
 #include "client/client_private.h"
 #include "client/core_private.h"
+#include "client/index/indexes_copy.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 
@@ -63,13 +64,20 @@ static int ask(struct cairn *cairn, const IndexesRequest *request, struct index_
     return status;
 }
 
-int indexes_read(struct cairn *cairn, struct index_list **out)
+/* verb_indexes.c explains `list_version`. */
+static int read_list(struct cairn *cairn, uint64_t list_version, struct index_list **out)
 {
     IndexesRequest request = CAIRN__V1__INDEXES_REQUEST__INIT;
+    request.list_version = list_version;
     int status = ask(cairn, &request, out);
     return status == ERR_NOT_FOUND || status == ERR_UNSUPPORTED
                ? index_list_unpack(span_of(NULL, 0), out, NULL)
                : status;
+}
+
+int indexes_read(struct cairn *cairn, struct index_list **out)
+{
+    return read_list(cairn, 0, out);
 }
 
 static int change(struct cairn *cairn, IndexesRequest *request)
@@ -219,10 +227,10 @@ static bool publish(const struct index_definition *index, struct arena *arena,
     return true;
 }
 
-int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out)
+static int read_public(struct cairn *cairn, uint64_t list_version, struct cairn_index_list **out)
 {
     struct public_list *result = MEM_TRY_NEW(NULL, struct public_list);
-    int status = result ? indexes_read(cairn, &result->list) : ERR_NO_MEMORY;
+    int status = result ? read_list(cairn, list_version, &result->list) : ERR_NO_MEMORY;
     if (status != 0) {
         mem_free(result);
         return status;
@@ -240,6 +248,16 @@ int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out)
     result->public = (struct cairn_index_list){ list->version, items, list->count };
     *out = &result->public;
     return 0;
+}
+
+int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out)
+{
+    return read_public(cairn, 0, out);
+}
+
+int indexes_copy_list(struct cairn *cairn, uint64_t known, struct cairn_index_list **out)
+{
+    return read_public(cairn, known + 1, out);
 }
 
 void cairn_index_list_free(struct cairn_index_list *list)

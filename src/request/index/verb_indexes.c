@@ -5,6 +5,10 @@
  * and the client repeats the request. A change names the version of the list that the client has
  * read, so that it is never judged by an older one, and so that a repetition is recognized.
  *
+ * A listing normally reads the control group. If its `list_version` is not 0, that is one more than
+ * the oldest version which the client accepts. The node then answers from its own copy, unless that
+ * is older.
+ *
  * Creating an index needs the rights to read and to write its whole prefix. Its owner or an
  * administrator may validate and remove it. A user sees the indexes that cover a key which the user
  * may read or write. */
@@ -83,6 +87,22 @@ void indexes_finish(struct request *request, struct operation *operation)
         operation->status = ERR_BUSY;
     } else if (operation->status == 0 && operation->has_record) {
         operation->status = hide_others(request, &operation->record.value);
+    }
+}
+
+static void list_indexes(struct request *request, uint64_t list_version)
+{
+    const struct index_list *list = request_owner(request)->indexes;
+    if (list_version == 0 || (list ? list->version : 0) < list_version - 1) {
+        setting_read(request, SETTING_INDEXES);
+        return;
+    }
+    struct conn_piece piece = { list ? buf_span(&list->packed) : span_of(NULL, 0), NULL };
+    int status = list ? hide_others(request, &piece.bytes) : 0;
+    if (status != 0) {
+        request_fail(request, status, NULL);
+    } else {
+        request_answer(request, 0, 0, NULL, &piece, list ? 1 : 0);
     }
 }
 
@@ -260,7 +280,7 @@ static void indexes_start(struct request *request, const struct frame *frame)
     } else if (request->host->groups->topology->feature_level < LEVEL_0_3) {
         request_fail(request, ERR_UNSUPPORTED, "indexes need Cairn 0.3.0 or later on all nodes");
     } else if (asked->action == CAIRN__V1__INDEXES_REQUEST__ACTION__LIST) {
-        setting_read(request, SETTING_INDEXES);
+        list_indexes(request, asked->list_version);
     } else if (plan_change(request, asked, &fresh, &change, &err) != 0) {
         request_fail(request, err.code, err.text[0] ? err.text : NULL);
     } else if (change.old || change.fresh) {
