@@ -7,6 +7,7 @@
 #include "pgext/index/index_cache.h"
 #include "pgext/index/index_fit.h"
 #include "pgext/plan/node_condition.h"
+#include "pgext/row/text.h"
 #include "pgext/schema/catalog.h"
 
 #include "access/genam.h"
@@ -54,13 +55,22 @@ static const char *option_or(const List *options, const char *name, const char *
     return option != NULL ? defGetString(option) : otherwise;
 }
 
+static const char *to_cluster(const char *text)
+{
+    int size;
+
+    return GetDatabaseEncoding() != PG_SQL_ASCII ? text_to_cluster(text, (int)strlen(text), &size)
+                                                 : text;
+}
+
 /* For a key column, key_number is its option at first. */
 static struct column read_column(Form_pg_attribute attribute, const List *options)
 {
     const char *key = option_or(options, "key", NULL);
     const char *role = key != NULL ? "key" : option_or(options, "role", "field");
     struct column column = { .name = NameStr(attribute->attname),
-                             .field = option_or(options, "field", NameStr(attribute->attname)),
+                             .field = to_cluster(
+                                 option_or(options, "field", NameStr(attribute->attname))),
                              .key_number = key != NULL ? (int)strtol(key, NULL, 10) : 0,
                              .declared = attribute->atttypid,
                              .typmod = attribute->atttypmod,
@@ -127,7 +137,7 @@ static struct table *read_table(Oid relid, Snapshot snapshot)
         table->relid = relid;
         table->server_id = ((Form_pg_foreign_table)GETSTRUCT(row))->ftserver;
         table->name = get_rel_name(relid);
-        table->prefix = option_or(options, "prefix", "");
+        table->prefix = to_cluster(option_or(options, "prefix", ""));
         table->prefix_size = (int)strlen(table->prefix);
         table->format =
             strcmp(option_or(options, "format", "raw"), "json") == 0 ? FORMAT_JSON : FORMAT_RAW;
@@ -366,8 +376,7 @@ void index_alter_check(Oid relid)
     int status;
 
     UnregisterSnapshot(snapshot);
-    if (GetDatabaseEncoding() != PG_UTF8 || old == NULL || old->format != FORMAT_JSON ||
-        !is_changed(old, new)) {
+    if (old == NULL || old->format != FORMAT_JSON || !is_changed(old, new)) {
         return;
     }
     connection = connection_get(new->server_id, GetUserId());

@@ -248,8 +248,11 @@ static const char *choose_name(const struct table *table, const IndexStmt *state
     return name;
 }
 
-static void report_existing(const IndexStmt *statement, const char *name)
+static void report_existing(struct connection *connection, const struct table *table,
+                            const IndexStmt *statement, const char *name)
 {
+    const struct cairn_index *existing;
+
     if (!statement->if_not_exists) {
         ereport(ERROR,
                 (errcode(ERRCODE_DUPLICATE_TABLE), errmsg("relation \"%s\" already exists", name),
@@ -258,6 +261,14 @@ static void report_existing(const IndexStmt *statement, const char *name)
     }
     ereport(NOTICE, (errcode(ERRCODE_DUPLICATE_TABLE),
                      errmsg("relation \"%s\" already exists, skipping", name)));
+    existing =
+        index_tables_find(index_tables_place(table->relid), index_cache_peek(connection), name);
+    if (existing != NULL && !existing->is_valid) {
+        ereport(WARNING,
+                (errmsg("the existing rows have not been checked for unique index \"%s\"", name),
+                 errhint("Unless another session is still creating the index, drop it and create "
+                         "it again.")));
+    }
 }
 
 /* --- Creating */
@@ -325,7 +336,7 @@ bool index_create(const struct table *table, const IndexStmt *statement)
                  : connection_index_create(connection, &index, &index.id);
     index_cache_invalidate(InvalidOid);
     if (status == CAIRN_EXISTS) {
-        report_existing(statement, index.name);
+        report_existing(connection, table, statement, index.name);
         return false;
     }
     if (status != 0) {

@@ -25,14 +25,17 @@ static List *constraints_of(const struct connection *connection)
     return connection->buffer != NULL ? *write_buffer_uniques(connection->buffer) : NIL;
 }
 
-static struct unique_constraint *find_constraint(const struct connection *connection, uint64 id)
+/* With NULL, any variant will do. */
+static struct unique_constraint *find_constraint(const struct connection *connection, uint64 id,
+                                                 const char *variant)
 {
     ListCell *cell;
 
     foreach (cell, constraints_of(connection)) {
         struct unique_constraint *constraint = lfirst(cell);
 
-        if (constraint->index->definition.id == id) {
+        if (constraint->index->definition.id == id &&
+            (variant == NULL || strcmp(constraint->variant, variant) == 0)) {
             return constraint;
         }
     }
@@ -51,6 +54,7 @@ static struct unique_constraint *add_constraint(struct connection *connection,
     int number = list_length(*constraints);
 
     constraint->index = unique_index_new(definition, writer);
+    constraint->variant = unique_index_variant(definition, writer);
     constraint->locks = (struct unique_locks){ connection, constraint->index };
     constraint->bit = number < (int)sizeof constraint->bit * BITS_PER_BYTE ? 1 << number : 0;
     *constraints = lappend(*constraints, constraint);
@@ -63,28 +67,63 @@ static bool starts_alike(const struct cairn_index *definition, const char *bytes
     return memcmp(definition->prefix, bytes, Min(definition->prefix_size, (size_t)size)) == 0;
 }
 
-/* Returns a write to a key under the index, or NULL. */
-static const struct write *find_write(struct write_buffer *buffer,
-                                      const struct cairn_index *definition)
+/* Returns the tables through which keys under the index have been written. */
+static List *find_writers(struct write_buffer *buffer, const struct cairn_index *definition)
 {
-    const struct write_key *key =
-        write_buffer_first_at_least(buffer, definition->prefix, (int)definition->prefix_size);
+    List *relids = NIL;
 
-    while (key != NULL && key->newest == NULL) {
-        key = key->next[0];
+    for (const struct write_key *key =
+             write_buffer_first_at_least(buffer, definition->prefix, (int)definition->prefix_size);
+         key != NULL && starts_alike(definition, key->bytes, key->size); key = key->next[0]) {
+        for (const struct write *write = key->newest; write != NULL; write = write->older) {
+            relids = list_append_unique_oid(relids, write->relid);
+        }
     }
-    return key != NULL && starts_alike(definition, key->bytes, key->size) ? key->newest : NULL;
+    return relids;
 }
 
-static void add_for_write(struct connection *connection, const struct cairn_index *definition,
-                          const struct write *write)
+/* Adds constraints for the writes that were made before the index was known. Returns false if there
+ * are none. */
+static bool add_for_writes(struct connection *connection, const struct cairn_index *definition)
 {
-    Relation relation = try_relation_open(write->relid, AccessShareLock);
+    List *relids = find_constraint(connection, definition->id, NULL) == NULL
+                       ? find_writers(connection->buffer, definition)
+                       : NIL;
+    ListCell *cell;
 
-    add_constraint(connection, definition, relation != NULL ? table_describe(relation) : NULL);
-    if (relation != NULL) {
-        relation_close(relation, AccessShareLock);
+    foreach (cell, relids) {
+        Relation relation = try_relation_open(lfirst_oid(cell), AccessShareLock);
+        const struct table *writer = relation != NULL ? table_describe(relation) : NULL;
+
+        if (find_constraint(connection, definition->id, unique_index_variant(definition, writer)) ==
+            NULL) {
+            add_constraint(connection, definition, writer);
+        }
+        if (relation != NULL) {
+            relation_close(relation, AccessShareLock);
+        }
     }
+    return relids != NIL;
+}
+
+static struct unique_constraint *constraint_for(struct connection *connection,
+                                                const struct cairn_index *definition,
+                                                const struct table *writer)
+{
+    char *variant = unique_index_variant(definition, writer);
+    struct unique_constraint *constraint;
+
+    add_for_writes(connection, definition);
+    constraint = find_constraint(connection, definition->id, variant);
+    if (constraint == NULL) {
+        const struct write *top = write_buffer_top(connection->buffer);
+
+        constraint = add_constraint(connection, definition, writer);
+        constraint->checked_serial =
+            top != NULL ? top->serial : 0; /* they have their own variant */
+    }
+    pfree(variant);
+    return constraint;
 }
 
 static bool is_listed(const struct cairn_index_list *list, uint64 id)
@@ -113,14 +152,7 @@ static bool follow_cache(struct connection *connection)
         has_more |= was_dropped && !constraint->is_dropped; /* the user's rights have changed */
     }
     for (size_t i = 0; i < list->count; i++) {
-        const struct cairn_index *definition = &list->items[i];
-        const struct write *write;
-
-        if (definition->is_unique && find_constraint(connection, definition->id) == NULL &&
-            (write = find_write(connection->buffer, definition)) != NULL) {
-            add_for_write(connection, definition, write);
-            has_more = true;
-        }
+        has_more |= list->items[i].is_unique && add_for_writes(connection, &list->items[i]);
     }
     return has_more;
 }
@@ -149,10 +181,7 @@ List *unique_begin(struct connection *connection, const struct table *table, boo
         const struct cairn_index *definition = &list->items[i];
 
         if (definition->is_unique && starts_alike(definition, table->prefix, table->prefix_size)) {
-            struct unique_constraint *known = find_constraint(connection, definition->id);
-
-            found = lappend(found,
-                            known != NULL ? known : add_constraint(connection, definition, table));
+            found = lappend(found, constraint_for(connection, definition, table));
         }
     }
     return found;
@@ -181,14 +210,20 @@ static void search_connection(struct connection *other, void *arg)
 {
     struct claim_search *search = arg;
     const struct connection *own = search->constraint->locks.connection;
-    struct unique_constraint *twin =
-        other != own && other->buffer != NULL && connection_shares_cluster(own, other)
-            ? find_constraint(other, search->constraint->index->definition.id)
-            : NULL;
-    const struct unique_value *value =
-        twin != NULL ? unique_write_value(search->constraint, search->write) : NULL;
+    ListCell *cell;
 
-    search->is_found |= value != NULL && unique_is_claimed(twin, value);
+    if (other == own || other->buffer == NULL || !connection_shares_cluster(own, other)) {
+        return;
+    }
+    foreach (cell, constraints_of(other)) {
+        struct unique_constraint *twin = lfirst(cell);
+        const struct unique_value *value =
+            twin->index->definition.id == search->constraint->index->definition.id
+                ? unique_write_value(search->constraint, search->write)
+                : NULL;
+
+        search->is_found |= value != NULL && unique_is_claimed(twin, value);
+    }
 }
 
 static bool is_claimed_elsewhere(const struct unique_constraint *constraint,
@@ -415,6 +450,9 @@ void unique_check_statement(struct connection *connection)
 void unique_check_commit(struct connection *connection, void *arg)
 {
     if (connection->buffer != NULL && write_buffer_count(connection->buffer) > 0) {
+        if (connection->options.has_local_locks) { /* no node will refuse an outdated list */
+            index_cache_check(connection, write_buffer_top(connection->buffer)->relid);
+        }
         follow_cache(connection);
         check_all(connection, 0, NULL);
     }

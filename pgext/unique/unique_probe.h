@@ -14,9 +14,11 @@
 
 #include "utils/hsearch.h"
 
-/* A unique index in one transaction. It lives as long as the write buffer. */
+/* A unique index in one transaction. It lives as long as the write buffer. If the written tables
+ * disagree on which keys are rows, the index has one of these for each variant. */
 struct unique_constraint {
     struct unique_index *index;
+    const char *variant; /* unique_index_variant */
     struct unique_locks locks;
     bool is_dropped;
     uint16 bit;            /* in write.unique_settled; 0 if the transaction has too many indexes */

@@ -25,6 +25,7 @@ static void close_scan(void *arg)
     if (open->scan != NULL) {
         connection_scan_close(open->connection, open->scan);
     }
+    open->connection->scans--;
 }
 
 static void scan(struct connection *connection, struct unique_index *index,
@@ -53,6 +54,7 @@ static void scan(struct connection *connection, struct unique_index *index,
     open->connection = connection;
     open->callback = (MemoryContextCallback){ .func = close_scan, .arg = open };
     MemoryContextRegisterResetCallback(context, &open->callback);
+    connection->scans++; /* after an error in COMMIT, the context outlives the transaction's end */
     open->scan = connection_scan_query(connection, &options, &query);
     while (connection_scan_next(connection, open->scan, &entry) > 0) {
         struct unique_value *value = unique_value_of(index, entry.key, (int)entry.key_size,

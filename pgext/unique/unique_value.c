@@ -222,6 +222,35 @@ struct unique_index *unique_index_new(const struct cairn_index *definition,
     return index;
 }
 
+char *unique_index_variant(const struct cairn_index *definition, const struct table *writer)
+{
+    struct table indexed = { .prefix = definition->prefix,
+                             .prefix_size = (int)definition->prefix_size };
+    char shape[KEY_SHAPE_SIZE];
+    StringInfoData variant;
+    ListCell *cell;
+
+    initStringInfo(&variant);
+    if (has_prefix_of(writer, &indexed)) {
+        if (writer->format == FORMAT_JSON && table_key_shape(writer, shape) &&
+            strcmp(shape, definition->shape) != 0) {
+            appendStringInfo(&variant, "keys/%s ", shape);
+        }
+        foreach (cell, writer->excluded) {
+            appendStringInfo(&variant, "exclude/%s ", (const char *)lfirst(cell));
+        }
+    }
+    for (size_t i = 0; writer != NULL && i < definition->field_count; i++) {
+        AttrNumber attnum = find_member(writer, definition->fields[i].path);
+
+        if (definition->fields[i].required && attnum != 0 &&
+            table_column(writer, attnum)->has_default) {
+            appendStringInfo(&variant, "default/%u ", writer->relid);
+        }
+    }
+    return variant.data;
+}
+
 /* --- Decoding */
 
 struct decoded {

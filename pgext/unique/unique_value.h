@@ -32,6 +32,9 @@ struct unique_value {
  * the index's shape. It may be NULL. */
 extern struct unique_index *unique_index_new(const struct cairn_index *definition,
                                              const struct table *writer);
+/* Returns a text that is the same for two writers if unique_index_new gives their rows the same
+ * values. It is empty for most. */
+extern char *unique_index_variant(const struct cairn_index *definition, const struct table *writer);
 
 /* Returns the row's value, in the current memory context. Returns NULL if the index does not
  * constrain the row: its key has another form, or a field is NULL or does not fit its type. */

@@ -108,6 +108,9 @@ subtest 'types, several columns and NULLS NOT DISTINCT' => sub {
     same('INSERT INTO v (id, b, i) VALUES (100, true, 1), (101, false, 1), (102, NULL, NULL), (103, true, NULL)', qr/^$/);
     same("INSERT INTO v (id, b, i) VALUES (104, $_)", $duplicate) for 'true, 1', 'NULL, NULL', 'true, NULL', 'NULL, 1';
     same('INSERT INTO v (id, b, i) VALUES (104, true, 1), (105, true, 7) ON CONFLICT (i, b) DO NOTHING RETURNING id', qr/^105$/);
+    table('big', 'email text, text text', 'ON big (email)');
+    same("INSERT INTO big VALUES (1, 'a', repeat('x', 1500000))", qr/^$/);
+    same("INSERT INTO big VALUES (2, 'a', '')", $duplicate);
     like($there->ask("INSERT INTO u VALUES (60, repeat('x', 9000), 0)"), qr/54000/, 'a value that is too large');
 };
 
@@ -224,6 +227,8 @@ subtest 'ALTER TYPE' => sub {
     both('DROP INDEX wide_m_id_idx; ALTER TABLE wide ALTER id TYPE text');
     same("INSERT INTO wide (id, email) VALUES ('x', 'a')", qr/^$/);
     same("INSERT INTO wide (id, email) VALUES ('y', 'a')", $duplicate);
+    like($there->ask("BEGIN; INSERT INTO kv VALUES ('note', ''); INSERT INTO wide (id, email) VALUES ('y', 'a'); COMMIT"),
+        $duplicate, 'also after a write through another table');
 };
 
 subtest 'an ALTER that would detach a unique index' => sub {
@@ -277,6 +282,9 @@ subtest 'rights and options' => sub {
     ok($hidden =~ $duplicate && $hidden !~ /DETAIL/, 'a role that may not read the column gets no detail') or diag $hidden;
     $there->ask("ALTER SERVER cairn OPTIONS (row_locks 'local')");
     like($there->ask("INSERT INTO u VALUES (95, 'new', 0)"), qr/0A000.*needs row locks/, "row_locks 'local' is refused");
+    table('late', 'email text');
+    like($there->ask("BEGIN; INSERT INTO late VALUES (1, 'a'), (2, 'a'); CREATE UNIQUE INDEX ON late (email); COMMIT"),
+        qr/0A000.*needs row locks/, 'also for an index that is newer than the writes');
     $there->ask('ALTER SERVER cairn OPTIONS (DROP row_locks)');
 
     my $folder = $cluster->folder;
