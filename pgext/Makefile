@@ -59,11 +59,10 @@ $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
 # The client library's own symbols must not meet PostgreSQL's (both have lists, hashes, logs): what our objects ask for is linked into one
-# object first, and every symbol in it is made local, except the public cairn_ ones and the INTERNAL ones that we call.
-INTERNAL := index_match index_match_score indexes_copy_list file_access_cluster
+# object first, and every symbol in it is made local, except the public cairn_ ones and those that index/index_fit.c calls.
 $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
-	@$(LD) -r -o $@.all $$($(NM) -u $(OBJECTS) | awk '$$2 ~ /^cairn_/ { print "-u", $$2 }' | sort -u) $(INTERNAL:%=-u %) $(CAIRN_LIB)
-	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $(INTERNAL:%=--keep-global-symbol=%) $@.all $@
+	@$(LD) -r -o $@.all $$($(NM) -u $(OBJECTS) | awk '$$2 ~ /^(cairn_|index_match)/ { print "-u", $$2 }' | sort -u) $(CAIRN_LIB)
+	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' --keep-global-symbol='index_match*' $@.all $@
 	@rm -f $@.all
 
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map

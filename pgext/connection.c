@@ -16,9 +16,6 @@
 #include "pgext/row/segment.h"
 #include "pgext/write/write_buffer.h"
 
-#include "client/file_access.h"
-#include "client/index/indexes_copy.h"
-
 #include "access/xact.h"
 #include "common/hashfn.h"
 #include "common/string.h"
@@ -281,11 +278,7 @@ void connection_each(void (*visit)(struct connection *connection, void *arg), vo
 
 bool connection_shares_cluster(const struct connection *a, const struct connection *b)
 {
-    char a_id[FILE_ACCESS_CLUSTER_BYTES], b_id[FILE_ACCESS_CLUSTER_BYTES];
-
-    file_access_cluster(a->handle, a_id);
-    file_access_cluster(b->handle, b_id);
-    return a->endpoints_hash == b->endpoints_hash || (a_id[0] != '\0' && strcmp(a_id, b_id) == 0);
+    return a->endpoints_hash == b->endpoints_hash || cairn_same_cluster(a->handle, b->handle);
 }
 
 static void end_one(struct connection *connection, void *arg)
@@ -921,7 +914,7 @@ int connection_index_copy(struct connection *connection, uint64 known, int timeo
 
     library_enter(connection);
     connection->wait_until = deadline_after(timeout_ms);
-    status = indexes_copy_list(connection->handle, known, out);
+    status = cairn_index_list_stale(connection->handle, known, out);
     connection->wait_until = 0;
     library_leave(connection);
     return status;

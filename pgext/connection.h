@@ -165,7 +165,7 @@ extern int connection_history(struct connection *connection,
 extern int connection_undo(struct connection *connection, const struct cairn_undo_options *options,
                            const struct cairn_undo_report **out);
 /* These four return the status and never raise an error. A timeout of 0 is the server's. The second
- * is like indexes_copy_list. */
+ * is like cairn_index_list_stale. */
 extern int connection_index_list(struct connection *connection, struct cairn_index_list **out);
 extern int connection_index_copy(struct connection *connection, uint64 known, int timeout_ms,
                                  struct cairn_index_list **out);

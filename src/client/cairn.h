@@ -223,6 +223,9 @@ int cairn_check(struct cairn *cairn, void (*done)(void *arg, int status), void *
 /* Returns the name of the user that the last cairn_check found, and sets *is_admin. The name is ""
  * if that check failed or the cluster has no users. It is valid until the next check ends. */
 const char *cairn_user(const struct cairn *cairn, bool *is_admin);
+/* Returns whether two handles are known to lead to one cluster. That needs a node's answer to each
+ * of them. It does not block. */
+bool cairn_same_cluster(const struct cairn *a, const struct cairn *b);
 
 /* Returns whether the user may write the key, according to cached grants. It does not block. It
  * lets a program that buffers writes refuse them early; the nodes still check every request. From
@@ -1221,6 +1224,9 @@ struct cairn_index_list {
 /* Returns the indexes that cover a key which the user may read or write, oldest first. A cluster
  * that is too old for indexes has an empty list. */
 int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out);
+/* The same from one node's copy, which may lack the newest changes. `known` is the version that the
+ * caller already has, or 0. Only a node whose copy is older than that waits for the control group. */
+int cairn_index_list_stale(struct cairn *cairn, uint64_t known, struct cairn_index_list **out);
 void cairn_index_list_free(struct cairn_index_list *list); /* NULL allowed */
 /* Defines an index, which the nodes then build in the background, and sets *id unless that is NULL.
  * The user must be allowed to read and write the whole prefix. Returns CAIRN_EXISTS if the prefix has

@@ -111,6 +111,12 @@ bool file_access_is_standby(const struct cairn *cairn)
            cairn->core->heard_epoch <= topology->epoch;
 }
 
+bool cairn_same_cluster(const struct cairn *a, const struct cairn *b)
+{
+    return a->core->has_cluster && b->core->has_cluster &&
+           memcmp(a->core->cluster_id, b->core->cluster_id, sizeof a->core->cluster_id) == 0;
+}
+
 void file_access_cluster(const struct cairn *cairn, char out[FILE_ACCESS_CLUSTER_BYTES])
 {
     const struct core *core = cairn->core;

@@ -8,7 +8,6 @@
 
 #include "client/client_private.h"
 #include "client/core_private.h"
-#include "client/index/indexes_copy.h"
 #include "proto/client.pb-c.h"
 #include "wire/frame.h"
 
@@ -255,7 +254,7 @@ int cairn_index_list(struct cairn *cairn, struct cairn_index_list **out)
     return read_public(cairn, 0, out);
 }
 
-int indexes_copy_list(struct cairn *cairn, uint64_t known, struct cairn_index_list **out)
+int cairn_index_list_stale(struct cairn *cairn, uint64_t known, struct cairn_index_list **out)
 {
     return read_public(cairn, known + 1, out);
 }
