@@ -434,11 +434,11 @@ static void check_all(struct connection *connection, int level, char **conflict)
         if (duplicate == NULL || unique_is_dropped(constraint)) {
             continue;
         }
-        if (conflict == NULL || !write_oldest(duplicate->key)->is_upsert) {
-            raise_duplicate(constraint, duplicate);
+        if (conflict != NULL && write_oldest(duplicate->key)->is_upsert) {
+            *conflict = "A unique index was created while the transaction ran.";
+            return;
         }
-        *conflict = "A unique index was created while the transaction ran.";
-        return;
+        raise_duplicate(constraint, duplicate);
     }
 }
 
