@@ -276,6 +276,11 @@ void connection_each(void (*visit)(struct connection *connection, void *arg), vo
     }
 }
 
+bool connection_shares_cluster(const struct connection *a, const struct connection *b)
+{
+    return a->endpoints_hash == b->endpoints_hash || cairn_same_cluster(a->handle, b->handle);
+}
+
 static void end_one(struct connection *connection, void *arg)
 {
     write_buffer_forget(connection, NULL);
@@ -892,14 +897,24 @@ static TimestampTz deadline_after(int timeout_ms)
     return timeout_ms > 0 ? TimestampTzPlusMilliseconds(GetCurrentTimestamp(), timeout_ms) : 0;
 }
 
-int connection_index_list(struct connection *connection, int timeout_ms,
+int connection_index_list(struct connection *connection, struct cairn_index_list **out)
+{
+    int status;
+
+    library_enter(connection);
+    status = cairn_index_list(connection->handle, out);
+    library_leave(connection);
+    return status;
+}
+
+int connection_index_copy(struct connection *connection, uint64 known, int timeout_ms,
                           struct cairn_index_list **out)
 {
     int status;
 
     library_enter(connection);
     connection->wait_until = deadline_after(timeout_ms);
-    status = cairn_index_list(connection->handle, out);
+    status = cairn_index_list_stale(connection->handle, known, out);
     connection->wait_until = 0;
     library_leave(connection);
     return status;
