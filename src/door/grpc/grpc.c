@@ -8,6 +8,7 @@
 #include "base/base64.h"
 #include "base/check.h"
 #include "base/limits.h"
+#include "door/api/api.h"
 #include "door/door_private.h"
 #include "door/http/http_text.h"
 #include "proto/grpc.pb-c.h"
@@ -203,7 +204,11 @@ void grpc_fail(struct grpc_call *call, int code, const char *text)
 {
     const struct cairn_error_info *info = cairn_error(code);
     enum grpc_status status = status_of(code);
+    char detail[API_DETAIL_BYTES];
 
+    if (!text && (code == ERR_QUOTA || code == ERR_SHARE) && call->exchange->principal) {
+        text = api_history_detail(call->exchange->principal->cairn, code, detail);
+    }
     text = text ? text : exchange_default_detail(code);
     text = text ? text : info->text;
     add_details(&call->exchange->trailers, code, text);
