@@ -184,6 +184,15 @@ groups:
           runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
           entry: "exceeded: no new data there"
 
+      - alert: CairnQuotaReplacedValues
+        expr: max by (job) (cairn_quotas_replaced_exceeded) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} quotas have too many replaced values, and refuse large values"
+          runbook: docs/operations/troubleshooting.md#troubles-in-cairn-health
+          entry: "too many replaced values"
+
       # One node at a time reports the schedules and the backups.
       - alert: CairnSnapshotScheduleLate
         expr: max by (job) (cairn_snapshot_schedules_late) > 0

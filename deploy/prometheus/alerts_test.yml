@@ -322,6 +322,19 @@ tests:
         exp_samples:
           - { labels: '{alertname="CairnQuotaExceeded"}', value: 1 }
 
+  - name: CairnQuotaReplacedValues
+    interval: 1m
+    input_series:
+      - *one_is_up
+      - { series: 'cairn_quotas_replaced_exceeded{job="bad", instance="n1"}', values: 0 1x9 }
+      - { series: 'cairn_quotas_replaced_exceeded{job="good", instance="n1"}', values: 0 1 0x8 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CairnQuotaReplacedValues"}', value: 1 }
+
   - name: CairnSnapshotScheduleLate
     interval: 1m
     input_series:

@@ -6,10 +6,11 @@
  *        8    8 limit on keys; the same
  *       16    8 bytes in use
  *       24    8 keys in use
- *       32    1 1 if all partitions have been measured, else 0
- *       33    1 number of linked inodes
- *       34    2 size of the prefix
- *       36    … the inodes' numbers, 8 bytes each and ascending; the prefix
+ *       32    8 bytes of replaced values
+ *       40    1 1 if all partitions have been measured, else 0
+ *       41    1 number of linked inodes
+ *       42    2 size of the prefix
+ *       44    … the inodes' numbers, 8 bytes each and ascending; the prefix
  *
  * Nothing here allocates, except that quota_pack extends the caller's buffer. */
 #ifndef BASE_QUOTA_H
@@ -23,15 +24,15 @@
 
 #define QUOTA_NONE UINT64_MAX
 
-enum { QUOTA_HEAD_BYTES = 36, QUOTA_INODES_MAX = 16 };
+enum { QUOTA_HEAD_BYTES = 44, QUOTA_INODES_MAX = 16 };
 
 struct quota {
     struct span prefix;
     uint64_t max_bytes, max_keys;
-    uint64_t used_bytes, used_keys; /* lower bounds, unless is_measured */
+    uint64_t used_bytes, used_keys, replaced_bytes; /* lower bounds, unless is_measured */
     bool is_measured;
-    /* While the limit on bytes is exceeded: the linked inodes that have a name with the prefix and
-     * were changed last. They may not grow either. */
+    /* While there are too many bytes or replaced bytes: the linked inodes that have a name with the
+     * prefix and were changed last. The refusal applies to them too. */
     struct span inodes;
 };
 
@@ -39,8 +40,15 @@ enum quota_state {
     QUOTA_BYTES_EXCEEDED = 1,
     QUOTA_KEYS_EXCEEDED = 2,
     QUOTA_EXCEEDED = QUOTA_BYTES_EXCEEDED | QUOTA_KEYS_EXCEEDED,
-    QUOTA_NEARLY_FULL = 4, /* 90% of a limit are in use, and none is exceeded */
+    QUOTA_NEARLY_FULL = 4,       /* 90% of a limit are in use, and none is exceeded */
+    QUOTA_REPLACED_EXCEEDED = 8, /* only new large values are refused */
 };
+
+/* Twice the limit, so that a prefix that has overshot can delete everything and start again. */
+static inline bool quota_has_too_many_replaced(uint64_t replaced_bytes, uint64_t max_bytes)
+{
+    return replaced_bytes / 2 > max_bytes;
+}
 
 static inline bool quota_is_nearly_full(uint64_t used, uint64_t max)
 {
@@ -52,6 +60,9 @@ static inline unsigned quota_state(const struct quota *quota)
 {
     unsigned state = (quota->used_bytes > quota->max_bytes ? QUOTA_BYTES_EXCEEDED : 0) |
                      (quota->used_keys > quota->max_keys ? QUOTA_KEYS_EXCEEDED : 0);
+    if (quota_has_too_many_replaced(quota->replaced_bytes, quota->max_bytes)) {
+        state |= QUOTA_REPLACED_EXCEEDED;
+    }
     bool is_near = quota_is_nearly_full(quota->used_bytes, quota->max_bytes) ||
                    quota_is_nearly_full(quota->used_keys, quota->max_keys);
     return state == 0 && is_near ? QUOTA_NEARLY_FULL : state;
@@ -69,9 +80,10 @@ static inline bool quota_pack(const struct quota *quota, struct mem_gate *gate, 
     put_u64(head + 8, quota->max_keys);
     put_u64(head + 16, quota->used_bytes);
     put_u64(head + 24, quota->used_keys);
-    head[32] = quota->is_measured;
-    head[33] = (uint8_t)(quota->inodes.size / 8);
-    put_u16(head + 34, (uint16_t)quota->prefix.size);
+    put_u64(head + 32, quota->replaced_bytes);
+    head[40] = quota->is_measured;
+    head[41] = (uint8_t)(quota->inodes.size / 8);
+    put_u16(head + 42, (uint16_t)quota->prefix.size);
     buf_append_span(out, quota->inodes);
     buf_append_span(out, quota->prefix);
     return true;
@@ -88,6 +100,7 @@ static inline bool quota_next(struct reader *list, struct quota *out)
     out->max_keys = reader_u64(list);
     out->used_bytes = reader_u64(list);
     out->used_keys = reader_u64(list);
+    out->replaced_bytes = reader_u64(list);
     out->is_measured = reader_u8(list) != 0;
     size_t inode_count = reader_u8(list), prefix_size = reader_u16(list);
     out->inodes = reader_span(list, 8 * inode_count);
@@ -107,6 +120,22 @@ static inline struct span quota_announced_key(const struct batch_item *write)
                      value.size > 8 && value.size <= 8 + LIMIT_KEY_BYTES &&
                      span_has_prefix(write->key, span_of_string(INTERNAL_UPLOAD));
     return announces ? span_of(value.data + 8, value.size - 8) : span_of(NULL, 0);
+}
+
+/* A temporary key is INTERNAL_UPLOAD, 32 random digits and a slash. It may go on with the key for
+ * which its value is meant, cut to fit, and another slash. Its chunks are then charged to that key,
+ * even if the transaction fails. */
+enum {
+    QUOTA_CHARGED_AT = sizeof INTERNAL_UPLOAD + 32,
+    QUOTA_CHARGED_BYTES_MAX = LIMIT_KEY_BYTES - QUOTA_CHARGED_AT - 1,
+};
+
+/* Returns the part of a temporary key that names the charged key. Returns any other key as it is. */
+static inline struct span quota_charged_key(struct span key)
+{
+    return key.size > QUOTA_CHARGED_AT + 1 && span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))
+               ? span_of(key.data + QUOTA_CHARGED_AT, key.size - QUOTA_CHARGED_AT - 1)
+               : key;
 }
 
 /* *Marks* tell a mount which quotas are exceeded, without naming other users' prefixes. Each has

@@ -286,6 +286,19 @@ static void add_quotas(json_t *troubles, const json_t *cluster, const char *coun
     }
 }
 
+static void add_replaced_quotas(json_t *troubles, const json_t *cluster)
+{
+    long long count = greatest_counter(cluster, "quotas_replaced_exceeded");
+    if (count > 0) {
+        char text[TROUBLES_TEXT_BYTES];
+        snprintf(text, sizeof text, "%lld %s too many replaced values: no new large values there",
+                 count, count == 1 ? "quota has" : "quotas have");
+        troubles_add(troubles, NULL, text,
+                     "`cairn quota list` says which; rewrite large values there less often and "
+                     "wait for --keep-replaced, or raise the limit with `cairn quota set`");
+    }
+}
+
 /* --- Backups */
 
 long long troubles_backup_age_ms(const json_t *cluster)
@@ -611,6 +624,7 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     add_short_rules(troubles, cluster);
     add_late_schedules(troubles, cluster);
     add_quotas(troubles, cluster, "quotas_exceeded", "exceeded: no new data there");
+    add_replaced_quotas(troubles, cluster);
     add_quotas(troubles, cluster, "quotas_nearly_full", "at least 90% full");
     add_silent_backups(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {

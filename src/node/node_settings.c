@@ -39,12 +39,16 @@ static int take_quotas(struct node *node, struct span packed, uint64_t version, 
     }
     struct counters *counters = &node->counters;
     size_t count = list ? list->count : 0, exceeded = list ? list->exceeded_count : 0;
-    if (count != counters->quotas || exceeded != counters->quotas_exceeded) {
-        LOG_INFO(node->logger, "event=quotas count=%zu exceeded=%zu version=%" PRIu64, count,
-                 exceeded, version);
+    size_t replaced = list ? list->replaced_exceeded_count : 0;
+    if (count != counters->quotas || exceeded != counters->quotas_exceeded ||
+        replaced != counters->quotas_replaced_exceeded) {
+        LOG_INFO(node->logger,
+                 "event=quotas count=%zu exceeded=%zu replaced_exceeded=%zu version=%" PRIu64,
+                 count, exceeded, replaced, version);
     }
     counters->quotas = count;
     counters->quotas_exceeded = exceeded;
+    counters->quotas_replaced_exceeded = replaced;
     counters->quotas_nearly_full = list ? list->nearly_full_count : 0;
     mem_free(node->requests.quotas);
     node->requests.quotas = list;

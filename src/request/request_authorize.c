@@ -6,6 +6,7 @@
  * with request_refuse_asker. Each function returns 0 or an error with which the caller fails the
  * request; a denial is also counted and logged. The text of a denial and the bounds from
  * request_narrow are stored in the request's memory. */
+#include "base/quota.h"
 #include "request/request_private.h"
 #include "request/files/tickets.h"
 
@@ -52,7 +53,7 @@ int request_refuse_write(struct request *request, const struct batch_item *write
 {
     if (!rights_allow(request->origin->principal->user, RIGHTS_WRITE, write->key) &&
         !tickets_allow_write(request, write)) {
-        return request_deny(request, "write", write->key);
+        return request_deny(request, "write", quota_charged_key(write->key));
     }
     if (!tickets_allow_references(request, write)) {
         return request_deny(request, "link", write->key);

@@ -336,6 +336,24 @@ bool changes_may_match(const struct changes *changes, uint32_t number, uint64_t 
     return false;
 }
 
+void changes_visit_attributes(const struct changes *changes, uint32_t number, uint64_t index,
+                              void (*visit)(void *ctx, struct span key, const struct attributes *),
+                              void *ctx)
+{
+    if (number >= changes->group_count) {
+        return;
+    }
+    const struct group_state *group = &changes->groups[number];
+    for (const struct slot *slot = slot_of_group(changes, group, group->last);
+         slot && slot->index > index; slot = slot_of_group(changes, group, slot->before)) {
+        struct attributes attributes;
+        if (slot->has_attributes) {
+            memcpy(&attributes, slot->rest, sizeof attributes);
+            visit(ctx, span_of(slot->rest + sizeof attributes, slot->key_size), &attributes);
+        }
+    }
+}
+
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at)
 {
     return group < changes->group_count && changes->groups[group].last > at;

@@ -79,6 +79,11 @@ bool changes_seek(const struct changes *changes, uint32_t group, uint64_t index,
  * Also returns true if some of those changes are not in the ring. */
 bool changes_may_match(const struct changes *changes, uint32_t group, uint64_t index,
                        bool (*matches)(void *ctx, struct span key), void *ctx);
+/* Calls `visit` for each of the group's changes in the ring that has attributes and an index above
+ * `index`, the newest first. */
+void changes_visit_attributes(const struct changes *changes, uint32_t group, uint64_t index,
+                              void (*visit)(void *ctx, struct span key, const struct attributes *),
+                              void *ctx);
 /* Whether the group has a change at or after offset `at`. */
 bool changes_are_behind(const struct changes *changes, uint32_t group, uint64_t at);
 /* Returns in *out the first change that remains at or after *at, and advances *at. Its key and

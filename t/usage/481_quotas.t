@@ -108,7 +108,7 @@ subtest 'transactions' => sub {
     refused('a delete of an absent key earns nothing', txn('delete k/none', 'put k/x 1'));
     refused('one that is staged', txn(map { "put b/new$_ " . 'x' x $MiB } 1 .. 5));
     refused('one with a large value', txn('put b/new ' . 'x' x (9 * $MiB)));
-    is(decode_json(must($cluster, qw(du -d 0 -o json .cairn-locks/)))->[0]{total_bytes}, 0, 'before it is uploaded');
+    is(decode_json(must($cluster, qw(du -d 0 -o json), $_))->[0]{total_bytes}, 0, "before it is uploaded: $_") for qw(.cairn-locks/ b/new);
     refused('an undo that brings a key back', qw(undo --last b/gone));
     allowed('a rename', txn('delete b/two', 'put b/three 0123456789'));
     allowed('a move out of the prefix', txn('delete k/3', 'put free/3 x'));
@@ -142,7 +142,12 @@ subtest 'HTTP and gRPC' => sub {
         qr/"the quota of \\"k\/\\" is/, 'also for a transaction');
     my $message = pack 'C C/a C C/a', 0x0a, 'b/new', 0x12, 'x';
     my @curl    = (qw(curl -si --http2-prior-knowledge --data-binary @- -H), 'content-type: application/grpc');
-    like((run_command([ @curl, "http://127.0.0.1:$http[0]/cairn.v1.KV/Put" ], input => pack 'C N/a', 0, $message))[1], qr/grpc-status: 8\b/, 'RESOURCE_EXHAUSTED');
+    for ([ 'cairn.v1.KV/Put', $message ], [ 'api.Cluster/Set', pack 'C C/a', 0x0a, $message ]) {
+        my ($method, $request) = @$_;
+        my $answer = (run_command([ @curl, "http://127.0.0.1:$http[0]/$method" ], input => pack 'C N/a', 0, $request))[1];
+        like($answer, qr/grpc-status: 8\b/, "$method: RESOURCE_EXHAUSTED");
+        like($answer, qr/grpc-message: the quota of "b\/" is 1 MiB/, 'which names the quota');
+    }
 };
 
 subtest 'SQL' => sub {
@@ -198,7 +203,9 @@ subtest 'making room' => sub {
     wait_until('the mount to know', sub { write_bytes($mount->path('b/file'), 'x') eq '1' });
     must($cluster, qw(quota set near/ --bytes none));
     is_deeply([ @{ quotas()->{'near/'} }{qw(max_bytes max_keys)} ], [ undef, 50 ], 'one limit can be lifted alone');
-    unlike(troubles(), qr/quota/, 'health says no more');
+    wait_until('the deleted values to count', sub { quotas()->{'b/'}{state} eq 'replaced' });
+    must($cluster, qw(quota set b/ --bytes 20MiB));
+    ok(wait_until('health', sub { troubles() !~ /quota/ }), 'health says no more');
     is($mount->unmount, 0, 'umount');
 };
 

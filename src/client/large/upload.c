@@ -11,6 +11,8 @@
 
 #include "base/hash.h"
 #include "base/internal_key.h"
+#include "base/level.h"
+#include "base/quota.h"
 #include "base/reference.h"
 #include "client/core_private.h"
 #include "client/files/names.h"
@@ -27,7 +29,9 @@ struct upload {
     struct core *core;
     struct upload_options options;
     struct name_key inode; /* the final key, if the caller's is a hard link */
-    char key[sizeof INTERNAL_UPLOAD + 32 + 1];
+    struct span charged;   /* the start of the caller's key (base/quota.h); may be empty */
+    char key[LIMIT_KEY_BYTES + 1];
+    size_t key_size;
     bool is_inode;  /* `key` is that of a linked inode */
     bool may_exist; /* `key` may be stored */
     uint64_t request;
@@ -74,7 +78,7 @@ static struct cairn_request request_of(const struct upload *upload, enum cairn_v
 {
     struct cairn_request request = { .verb = verb,
                                      .key = upload->key,
-                                     .key_size = strlen(upload->key),
+                                     .key_size = upload->key_size,
                                      .timeout_ms = upload->options.timeout_ms };
     if (verb == CAIRN_PUT) { /* P1 */
         request.attributes.mask = CAIRN_ATTR_TTL | CAIRN_ATTR_FLAGS;
@@ -199,7 +203,8 @@ static void on_created(void *arg, struct cairn_result *result)
     struct upload *upload = arg;
     upload->request = 0;
     upload->may_exist = result->status == 0 || result->status == ERR_UNKNOWN_OUTCOME;
-    if (result->status == ERR_DENIED && !upload->is_inode) {
+    if (result->status == ERR_DENIED && !upload->is_inode &&
+        upload->core->topology->feature_level < LEVEL_0_3) {
         upload->is_inode = true;
         create_key(upload);
         return;
@@ -220,10 +225,17 @@ static void draw_key(struct upload *upload)
     uint64_t high = hash_key(core->upload_seed[0], span_of(&number, sizeof number));
     uint64_t low = hash_key(core->upload_seed[1], span_of(&number, sizeof number));
     if (upload->is_inode) {
-        internal_key_format((struct internal_id){ INTERNAL_CONTENT, high }, upload->key);
-    } else {
-        snprintf(upload->key, sizeof upload->key, INTERNAL_UPLOAD "%016" PRIx64 "%016" PRIx64 "/",
-                 high, low);
+        struct internal_id id = { INTERNAL_CONTENT, high };
+        upload->key_size = internal_key_format(id, upload->key).size;
+        return;
+    }
+    snprintf(upload->key, sizeof upload->key, INTERNAL_UPLOAD "%016" PRIx64 "%016" PRIx64 "/", high,
+             low);
+    upload->key_size = QUOTA_CHARGED_AT;
+    if (upload->charged.size > 0) {
+        memcpy(upload->key + upload->key_size, upload->charged.data, upload->charged.size);
+        upload->key_size += upload->charged.size;
+        upload->key[upload->key_size++] = '/';
     }
 }
 
@@ -295,6 +307,11 @@ int upload_start(struct core *core, const struct upload_options *options, struct
     }
     upload->core = core;
     upload->options = *options;
+    if (!internal_key_is_inside(options->key)) {
+        size_t size = options->key.size;
+        upload->charged = span_of(options->key.data,
+                                  size < QUOTA_CHARGED_BYTES_MAX ? size : QUOTA_CHARGED_BYTES_MAX);
+    }
     uint32_t timeout_ms = options->timeout_ms ? options->timeout_ms : core->timeout_ms;
     int status =
         core_want_topology(core, on_topology, upload, timeout_ms, core->now_us, &upload->request);
@@ -319,7 +336,7 @@ bool upload_is_for_link(const struct upload *upload)
 
 struct span upload_key(const struct upload *upload)
 {
-    return span_of_string(upload->key);
+    return span_of(upload->key, upload->key_size);
 }
 
 struct span upload_reference(const struct upload *upload)

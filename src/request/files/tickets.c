@@ -363,12 +363,26 @@ static bool is_plain_marker(const struct batch_item *write)
             (attributes->mask == ATTRIBUTE_FLAGS && attributes->flags == RECORD_DIRECTORY));
 }
 
+/* A user must not charge chunks to another's quota. The name may have been cut within a grant. */
+static bool may_charge(const struct rights_user *user, struct span temporary_key)
+{
+    struct span charged = quota_charged_key(temporary_key);
+    for (size_t i = 0; charged.size == QUOTA_CHARGED_BYTES_MAX && i < user->of[RIGHTS_WRITE].count;
+         i++) {
+        if (span_has_prefix(user->of[RIGHTS_WRITE].items[i].prefix, charged)) {
+            return true;
+        }
+    }
+    return charged.size == temporary_key.size || rights_allow(user, RIGHTS_WRITE, charged);
+}
+
 bool tickets_allow_write(const struct request *request, const struct batch_item *write)
 {
     enum internal_kind kind = internal_key_parse(write->key).kind;
     if (may_upload(request, write->key)) { /* a quota's refusal would reveal the final key's size */
         struct span final = quota_announced_key(write);
-        return final.size == 0 || rights_allow(user_of(request), RIGHTS_WRITE, final);
+        return (final.size == 0 || rights_allow(user_of(request), RIGHTS_WRITE, final)) &&
+               (write->kind == BATCH_DELETE || may_charge(user_of(request), write->key));
     }
     if (kind == INTERNAL_NONE || !secret_of(request) ||
         (kind != INTERNAL_CONTENT && !is_plain_marker(write))) {

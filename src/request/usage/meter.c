@@ -15,6 +15,7 @@
 #include "proto/usage.pb-c.h"
 #include "request/request_private.h"
 #include "request/usage/meter_totals.h"
+#include "request/usage/quota_replaced.h"
 
 enum {
     TIMEOUT_MS = 1000,
@@ -29,7 +30,7 @@ enum {
 struct reading {
     struct meter_total total;
     bool is_complete;     /* M2 */
-    unsigned last_change; /* the bits of QUOTA_EXCEEDED that the last round would have changed */
+    unsigned last_change; /* the refusals that the last round would have changed, as state bits */
 };
 
 struct meter {
@@ -38,7 +39,7 @@ struct meter {
     struct env_timer timer;
     uint64_t prefixes_hash;
     size_t quota_count, partition_count; /* without the control group */
-    struct meter_cell *cells;
+    struct meter_figures figures;
     uint64_t *read_at; /* by partition: the log index up to which its cells are current, or 0 */
     struct meter_total *totals;
     struct reading *readings;
@@ -76,9 +77,12 @@ static struct quota update(struct quota quota, const struct meter_total *total, 
     quota.used_bytes =
         is_complete || total->bytes > quota.used_bytes ? total->bytes : quota.used_bytes;
     quota.used_keys = is_complete || total->keys > quota.used_keys ? total->keys : quota.used_keys;
+    if (is_complete || total->replaced_bytes > quota.replaced_bytes) {
+        quota.replaced_bytes = total->replaced_bytes;
+    }
     quota.is_measured |= is_complete;
     if (is_complete) {
-        bool is_exceeded = quota_state(&quota) & QUOTA_BYTES_EXCEEDED;
+        bool is_exceeded = quota_state(&quota) & (QUOTA_BYTES_EXCEEDED | QUOTA_REPLACED_EXCEEDED);
         quota.inodes = span_of(total->inodes, is_exceeded ? 8 * total->inode_count : 0);
     }
     return quota;
@@ -106,7 +110,8 @@ static bool take_totals(struct meter *meter)
         const struct quota_item *item = &meter->requests->quotas->items[i];
         struct reading *reading = &meter->readings[i];
         struct quota quota = update(item->quota, &meter->totals[i], is_complete);
-        unsigned change = (quota_state(&quota) ^ item->state) & QUOTA_EXCEEDED;
+        unsigned change =
+            (quota_state(&quota) ^ item->state) & (QUOTA_EXCEEDED | QUOTA_REPLACED_EXCEEDED);
         if ((change & ~reading->last_change) == 0) {
             reading->total = meter->totals[i];
             reading->is_complete = is_complete;
@@ -156,8 +161,7 @@ static void end_round(struct meter *meter)
         memset(meter->read_at, 0, meter->partition_count * sizeof *meter->read_at);
     }
     if (!meter->is_summed) {
-        meter->is_summed = meter_totals_sum(meter->cells, meter->partition_count,
-                                            meter->quota_count, gate_of(requests), meter->totals);
+        meter->is_summed = meter_totals_sum(&meter->figures, gate_of(requests), meter->totals);
     }
     meter->is_confirming = meter->is_summed && !take_totals(meter) && !meter->is_confirming;
     uint64_t pause_us = meter->is_confirming             ? PAUSE_US_CONFIRMING
@@ -173,6 +177,19 @@ static void end_round(struct meter *meter)
 }
 
 /* --- Pages */
+
+/* Remembers inodes that have or had a name under the quota. Returns false if out of memory. */
+static bool add_former_links(struct meter *meter, size_t index, struct span numbers)
+{
+    struct buf *young = &meter->figures.former[index].young;
+    if (!buf_try_reserve(young, gate_of(meter->requests), numbers.size)) {
+        return false;
+    }
+    buf_append_span(young, numbers);
+    meter->has_links = true;
+    meter->is_summed = false;
+    return true;
+}
 
 /* Returns false if out of memory. */
 static bool take_part(struct meter *meter, const Cairn__V1__MeterPart *part, bool is_finished)
@@ -190,7 +207,13 @@ static bool take_part(struct meter *meter, const Cairn__V1__MeterPart *part, boo
     meter->pause_us += (part->keys + part->links.len / 8) * PAUSE_US_PER_KEY;
     if (is_finished) {
         struct meter_cell *cell =
-            &meter->cells[meter->partition * (meter->quota_count + 1) + part->index];
+            &meter->figures.cells[meter->partition * (meter->quota_count + 1) + part->index];
+        struct span before = buf_span(&cell->links);
+        if (part->index < meter->quota_count && before.size > 0 &&
+            !span_equal(before, buf_span(&sum->links)) &&
+            !add_former_links(meter, part->index, before)) {
+            return false;
+        }
         buf_fini(&cell->links);
         *cell = *sum;
         *sum = (struct meter_cell){ 0 };
@@ -199,8 +222,35 @@ static bool take_part(struct meter *meter, const Cairn__V1__MeterPart *part, boo
     return true;
 }
 
+/* Takes a report of replaced values. Returns false if out of memory. */
+static bool take_report(struct meter *meter, struct span report)
+{
+    struct reader reader = reader_of(report);
+    struct buf *charges = &meter->figures.replaced[meter->partition];
+    meter->pause_us += reader_u64(&reader) * PAUSE_US_PER_KEY;
+    struct span now = reader_span(&reader, reader.left);
+    if (span_equal(now, buf_span(charges))) {
+        return true;
+    }
+    struct buf copy = { 0 };
+    if (now.size > 0 && !buf_try_reserve(&copy, gate_of(meter->requests), now.size)) {
+        return false;
+    }
+    buf_append_span(&copy, now);
+    bool has_memory = true;
+    for (struct quota_charge charge; has_memory && quota_charge_next(&now, &charge);) {
+        if (charge.quota < meter->quota_count && charge.bytes == 0) {
+            has_memory = add_former_links(meter, charge.quota, span_of(&charge.inode, 8));
+        }
+    }
+    buf_fini(has_memory ? charges : &copy);
+    *charges = has_memory ? copy : *charges;
+    meter->is_summed = false;
+    return has_memory;
+}
+
 /* Returns whether the partition has a further page. */
-static bool take_page(struct meter *meter, const Cairn__V1__MeterResponse *page)
+static bool take_page(struct meter *meter, const Cairn__V1__MeterResponse *page, struct span report)
 {
     bool has_more = page->from.len > 0;
     for (size_t i = 0; i < page->n_parts; i++) {
@@ -210,7 +260,9 @@ static bool take_page(struct meter *meter, const Cairn__V1__MeterResponse *page)
     }
     meter->first_applied = meter->first_applied ? meter->first_applied : page->applied;
     if (!has_more) {
-        meter->read_at[meter->partition] = meter->first_applied;
+        if (report.size == 0 || take_report(meter, report)) {
+            meter->read_at[meter->partition] = meter->first_applied;
+        }
         return false;
     }
     buf_clear(&meter->from);
@@ -223,10 +275,10 @@ static bool take_page(struct meter *meter, const Cairn__V1__MeterResponse *page)
 }
 
 /* `page` is NULL after a failure (M1). The timer lets other work run between two pages. */
-static void go_on(struct meter *meter, const Cairn__V1__MeterResponse *page)
+static void go_on(struct meter *meter, const Cairn__V1__MeterResponse *page, struct span report)
 {
     meter->pause_us += PAUSE_US_PER_PAGE;
-    if (!page || !take_page(meter, page)) {
+    if (!page || !take_page(meter, page, report)) {
         meter->partition++;
         meter->first_applied = meter->index = 0;
         buf_clear(&meter->from);
@@ -242,9 +294,12 @@ static void on_response(struct request_origin *origin, const struct frame *frame
     struct meter *meter = container_of(origin, struct meter, origin);
     struct arena arena = { .gate = gate_of(meter->requests) };
     ProtobufCAllocator allocator = message_allocator(&arena);
-    go_on(meter, frame->status == 0 ? message_unpack(&cairn__v1__meter_response__descriptor,
-                                                     &allocator, frame->message)
-                                    : NULL);
+    const Cairn__V1__MeterResponse *page =
+        frame->status == 0
+            ? message_unpack(&cairn__v1__meter_response__descriptor, &allocator, frame->message)
+            : NULL;
+    CHECK(count <= 1);
+    go_on(meter, page, count == 1 ? pieces[0].bytes : span_of(NULL, 0));
     arena_fini(&arena);
 }
 
@@ -255,7 +310,7 @@ static size_t on_room(struct request_origin *origin)
 
 static void on_abandon(struct request_origin *origin)
 {
-    go_on(container_of(origin, struct meter, origin), NULL);
+    go_on(container_of(origin, struct meter, origin), NULL, span_of(NULL, 0));
 }
 
 static void ask_page(struct meter *meter)
@@ -307,14 +362,14 @@ static struct meter *meter_new(struct requests *requests)
         .prefixes_hash = requests->quotas->prefixes_hash,
         .quota_count = quotas,
         .partition_count = partitions,
-        .cells = mem_try_zalloc(gate, partitions * (quotas + 1) * sizeof *meter->cells),
         .read_at = mem_try_zalloc(gate, partitions * sizeof *meter->read_at),
         .totals = mem_try_zalloc(gate, quotas * sizeof *meter->totals),
         .readings = mem_try_zalloc(gate, quotas * sizeof *meter->readings),
     };
     request_origin_init(&meter->origin, on_response, on_room, on_abandon);
     meter->origin.is_node = true;
-    if (!meter->cells || !meter->read_at || !meter->totals || !meter->readings) {
+    if (!meter_figures_init(&meter->figures, partitions, quotas, gate) || !meter->read_at ||
+        !meter->totals || !meter->readings) {
         meter_free(meter);
         return NULL;
     }
@@ -329,12 +384,9 @@ void meter_free(struct meter *meter)
     }
     env_timer_stop(meter->requests->host.env, &meter->timer);
     request_origin_gone(&meter->origin);
-    for (size_t i = 0; meter->cells && i < meter->partition_count * (meter->quota_count + 1); i++) {
-        buf_fini(&meter->cells[i].links);
-    }
+    meter_figures_fini(&meter->figures);
     buf_fini(&meter->unfinished.links);
     buf_fini(&meter->from);
-    mem_free(meter->cells);
     mem_free(meter->read_at);
     mem_free(meter->totals);
     mem_free(meter->readings);

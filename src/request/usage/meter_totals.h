@@ -11,15 +11,35 @@ struct meter_cell {
     struct buf links; /* as in MeterPart */
 };
 
+/* The inodes that had a name under one quota, 8 bytes each. The replaced values of a deleted inode
+ * count for those quotas. An entry stays for two sums, because a round may see the link go before it
+ * sees the inode go. After that it stays while the inode is deleted and has replaced values. */
+struct meter_former_links {
+    struct buf young, old;
+};
+
+struct meter_figures {
+    size_t partition_count, quota_count;
+    struct meter_cell *cells; /* quota_count + 1 in a row for each partition; the last has inodes */
+    struct buf *replaced;     /* by partition: the charges of its last report (quota_replaced.h) */
+    struct meter_former_links *former; /* by quota */
+};
+
 struct meter_total {
     uint64_t keys, bytes; /* a linked inode counts once, however many names it has */
+    uint64_t replaced_bytes;
     size_t inode_count;
     uint64_t inodes[QUOTA_INODES_MAX]; /* those that were changed last, in ascending order */
 };
 
-/* Each partition has quota_count + 1 cells in a row; the last has its inodes. Fills one total for
- * each quota. Returns false, with the totals unchanged, if out of memory. */
-bool meter_totals_sum(const struct meter_cell *cells, size_t partition_count, size_t quota_count,
-                      struct mem_gate *gate, struct meter_total *totals);
+/* Returns false if out of memory. The caller must call meter_figures_fini in either case. */
+bool meter_figures_init(struct meter_figures *figures, size_t partition_count, size_t quota_count,
+                        struct mem_gate *gate);
+void meter_figures_fini(struct meter_figures *figures);
+
+/* Fills one total for each quota, and ages the former links. Returns false, with nothing changed,
+ * if out of memory. */
+bool meter_totals_sum(struct meter_figures *figures, struct mem_gate *gate,
+                      struct meter_total *totals);
 
 #endif

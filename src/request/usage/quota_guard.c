@@ -39,7 +39,8 @@ static const struct quota_item *next_quota(const struct quota_list *list, struct
         return last ? last->parent : quota_list_find(list, key);
     }
     uint64_t number = internal_key_parse(key).number;
-    const struct quota_item *end = list->items + (list->exceeded_count > 0 ? list->count : 0);
+    bool has_inodes = list->exceeded_count + list->replaced_exceeded_count > 0;
+    const struct quota_item *end = list->items + (has_inodes ? list->count : 0);
     for (const struct quota_item *item = last ? last + 1 : list->items; item < end; item++) {
         if (has_inode(item, number)) {
             return item;
@@ -137,7 +138,7 @@ static const char *refuse_upload(struct request *request, const struct quota_ite
     char prefix[ACCESS_TEXT_BYTES], limit[32];
     request->host->counters->quota_refusals++;
     if (!text) {
-        return "see REPLACED in `cairn du`";
+        return "see `cairn quota list`";
     }
     units_format_bytes(item->quota.max_bytes, limit);
     snprintf(text, TEXT_BYTES,
@@ -167,16 +168,19 @@ static const char *judge_put(struct request *request, struct store_replica *stor
 }
 
 /* Judges a large value before its first chunk. An upload that has begun may finish, because
- * aborting it would only add to the replaced values. */
+ * aborting it would only add to the replaced values. An upload for a hard link is first tried under
+ * the link's own key, so it is refused there, whether or not the quota lists its inode. */
 static const char *judge_new_upload(struct request *request, struct store_replica *store,
                                     const struct batch_item *write, uint64_t size)
 {
+    struct requests *requests = request_owner(request);
+    struct span key = quota_charged_key(write->key);
     const char *refusal = judge_put(request, store, write, size, false);
-    const struct quota_item *item =
-        refusal ? NULL : quota_replaced_find_excess(request_owner(request), write->key);
-    struct quota_weight weight;
-    return item && weigh(store, write, size, false, &weight) ? refuse_upload(request, item)
-                                                             : refusal;
+    const struct quota_item *item = NULL;
+    while (!refusal && (item = next_quota(requests->quotas, key, item))) {
+        refusal = quota_replaced_is_exceeded(requests, item) ? refuse_upload(request, item) : NULL;
+    }
+    return refusal;
 }
 
 /* Unpacking verifies the checksum. This spares that for writes that no quota can refuse. */
@@ -215,7 +219,7 @@ const char *quota_guard_key(struct request *request, struct store_replica *store
     }
     struct batch_item final = { .kind = BATCH_PUT, .key = quota_announced_key(&write) };
     if (final.key.size > 0) { /* the client has put both keys into one partition */
-        return judge_new_upload(request, store, &final, get_u64(command.value.data));
+        return judge_put(request, store, &final, get_u64(command.value.data), false);
     }
     bool is_free = is_marker(&write) && !(write.attributes.mask & ATTRIBUTE_MODE); /* Q2 */
     return is_free ? NULL : judge_put(request, store, &write, size_of(&write), is_append);

@@ -54,6 +54,7 @@ int quota_list_unpack(struct span packed, struct quota_list **out, struct err *e
                                      .state = quota_state(&quota) };
         list->prefixes_hash = hash_key(list->prefixes_hash + 1, quota.prefix);
         list->nearly_full_count += item->state == QUOTA_NEARLY_FULL;
+        list->replaced_exceeded_count += (item->state & QUOTA_REPLACED_EXCEEDED) != 0;
         if (item->state & QUOTA_EXCEEDED) {
             quota_pack_mark(&quota, marks + list->exceeded_count++ * QUOTA_MARK_BYTES);
         }

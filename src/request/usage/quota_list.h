@@ -11,14 +11,14 @@ struct quota_item {
     struct quota quota;
     const struct quota_item *parent; /* the longest other prefix of its prefix, or NULL */
     unsigned state;                  /* quota_state */
-    uint64_t replaced_bytes;         /* in this node's replicas, when they were last summed */
+    uint64_t replaced_here_bytes;    /* in this node's replicas, when they were last summed */
 };
 
 struct quota_list {
     uint64_t prefixes_hash; /* equal for lists with the same prefixes */
-    size_t count, exceeded_count, nearly_full_count;
+    size_t count, exceeded_count, nearly_full_count, replaced_exceeded_count;
     struct span marks;          /* of the exceeded quotas (base/quota.h) */
-    uint64_t replaced_until_us; /* the items' replaced_bytes may be used until then */
+    uint64_t replaced_until_us; /* the items' replaced_here_bytes may be used until then */
     struct quota_item items[];
 };
 

@@ -1,16 +1,42 @@
-/* Bounds the replaced large values under a quota's prefix, which the meter does not count.
+/* Counts the *replaced values* under the quotas: all chunks that no present value of a key holds.
  *
- * Each node sums the notes (store/large/store_large.c) of all its replicas, whether or not it is
- * their primary. So it needs no messages, and a fast writer cannot outrun it. */
+ *   a note of chunks to free     its bytes (store/large/store_large.c)
+ *   an unfinished upload         half of what it has reserved, since it doubles that when it is full
+ *   a temporary key              its value, which waits for a transaction (client/large/upload.h)
+ *
+ * They are counted twice. Each node sums those in all its replicas, so a fast writer cannot outrun
+ * it. The meter sums those of the whole cluster from the primaries' reports. Only the meter knows the
+ * names of linked inodes, and only its figures are shown. Either sum can refuse an upload. */
 #ifndef REQUEST_QUOTA_REPLACED_H
 #define REQUEST_QUOTA_REPLACED_H
 
 #include "request/request_private.h"
 #include "request/usage/quota_list.h"
 
-/* Returns a quota of the key whose replaced values take more than twice its limit on bytes, or
- * NULL. Twice, so that a prefix that has overshot can delete everything and start again. Call it
- * only if the node has quotas. */
-const struct quota_item *quota_replaced_find_excess(struct requests *requests, struct span key);
+/* Whether a quota of the node's list has too many replaced values, by either sum. */
+bool quota_replaced_is_exceeded(struct requests *requests, const struct quota_item *item);
+
+/* A report is the number of items that were read (8 bytes), and then charges: quota 4, inode 8,
+ * bytes 8. A charge means one of three things:
+ *
+ *   quota               inode     bytes
+ *   an index            0         those replaced under this quota, without linked inodes
+ *   QUOTA_CHARGE_INODE  a number  those replaced of this inode, which may be deleted
+ *   an index            a number  0: the inode has got a name under this quota */
+#define QUOTA_CHARGE_INODE UINT32_MAX
+enum { QUOTA_CHARGE_BYTES = 20 };
+
+struct quota_charge {
+    uint32_t quota;
+    uint64_t inode, bytes;
+};
+
+/* Appends the report for one partition, with the names that were created after the log index
+ * `since`. Returns 0 or ERR_NO_MEMORY. */
+int quota_replaced_report(const struct request *request, struct store_replica *store,
+                          uint32_t group, uint64_t since, struct buf *out);
+
+/* Unpacks the next charge. Returns false at the end. */
+bool quota_charge_next(struct span *charges, struct quota_charge *out);
 
 #endif

@@ -2,6 +2,7 @@
 #include "request/usage/usage_rows.h"
 
 #include "base/hash.h"
+#include "base/quota.h"
 #include "request/usage/key_walk.h"
 #include "store/history/store_history.h"
 #include "store/txn/txn_table.h"
@@ -134,7 +135,7 @@ static int add_replaced(struct rows *rows, const struct list *items, struct err 
         int status = store_large_usage(
             rows->walk.store, container_of(link, struct large_item, link), &key, &bytes, err);
         if (status == 0) {
-            add_old(rows, USAGE_REPLACED, key, bytes);
+            add_old(rows, USAGE_REPLACED, quota_charged_key(key), bytes);
         } else if (status != ERR_NOT_FOUND) { /* L4 in store_large.c */
             return status;
         }

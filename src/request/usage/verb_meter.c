@@ -2,11 +2,13 @@
  *
  * The primary answers from what it has applied, without confirming that it still leads. It leaves
  * out the quotas under which its ring of recent changes shows no change since the meter's last
- * visit. A request never waits for a primary, because the meter comes back in its next round. */
+ * visit. The last page's payload reports the replaced values (quota_replaced.h), unless nothing has
+ * been applied since. A request never waits for a primary, because the meter comes back in its next
+ * round. */
 #include "proto/usage.pb-c.h"
 #include "request/request_private.h"
 #include "request/usage/key_walk.h"
-#include "request/usage/quota_list.h"
+#include "request/usage/quota_replaced.h"
 #include "store/changes.h"
 
 struct metering {
@@ -138,11 +140,18 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
     response.applied = store_replica_applied(store);
     response.from = (ProtobufCBinaryData){ metering.walk.next.size,
                                            (uint8_t *)(uintptr_t)metering.walk.next.data };
+    struct buf report = { 0 };
+    if (status == 0 &&
+        asked->since != response.applied) { /* the last page of a changed partition */
+        status = quota_replaced_report(request, store, asked->group, asked->since, &report);
+    }
     if (status < 0) {
         request_fail(request, status, NULL);
     } else {
-        request_answer(request, 0, 0, &response.base, NULL, 0);
+        struct conn_piece piece = { buf_span(&report), NULL };
+        request_answer(request, 0, 0, &response.base, &piece, report.size > 0);
     }
+    buf_fini(&report);
 }
 
 static void meter_start(struct request *request, const struct frame *frame)
@@ -175,7 +184,9 @@ static void meter_start(struct request *request, const struct frame *frame)
 
 static void meter_answered(struct forward *forward, const struct frame *frame)
 {
-    request_answer_packed(forward->request, frame->status, 0, frame->message, NULL, 0);
+    struct conn_piece piece = { frame->payload, NULL };
+    request_answer_packed(forward->request, frame->status, 0, frame->message, &piece,
+                          frame->payload.size > 0);
 }
 
 static void meter_expire(struct request *request)

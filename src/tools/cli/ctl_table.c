@@ -1441,7 +1441,9 @@ const struct ctl_command ctl_commands[] = {
         .summary = "list the quotas and their usage",
         .arguments = "",
         .run = ctl_quota_list,
-        .details = "Users other than administrators see the quotas that apply to their keys.",
+        .details = "The state `replaced` means that new large values are refused, because replaced "
+                   "ones take more than twice the limit on bytes. Users other than administrators "
+                   "see the quotas that apply to their keys.",
         .examples = { "cairn quota list" },
     },
     {

@@ -11,10 +11,11 @@ enum { CELL_BYTES = 24 };
 static const char *state_name(const struct quota *quota)
 {
     unsigned state = quota_state(quota);
-    return state & QUOTA_EXCEEDED       ? "exceeded"
-           : !quota->is_measured        ? "measuring"
-           : state == QUOTA_NEARLY_FULL ? "nearly full"
-                                        : "ok";
+    return state & QUOTA_EXCEEDED            ? "exceeded"
+           : state & QUOTA_REPLACED_EXCEEDED ? "replaced"
+           : !quota->is_measured             ? "measuring"
+           : state == QUOTA_NEARLY_FULL      ? "nearly full"
+                                             : "ok";
 }
 
 /* QUOTA_NONE also stands for a figure that is not known yet. */
@@ -53,19 +54,30 @@ static const char *format_keys(uint64_t keys, char out[CELL_BYTES])
 
 static void print_header(void)
 {
-    printf("%10s %10s %10s %10s  %-11s  %s\n", "BYTES", "MAX BYTES", "KEYS", "MAX KEYS", "STATE",
-           "PREFIX");
+    printf("%10s %10s %10s %10s %10s  %-11s  %s\n", "BYTES", "MAX BYTES", "REPLACED", "KEYS",
+           "MAX KEYS", "STATE", "PREFIX");
 }
 
 static void print_quota(const struct quota *quota)
 {
-    char cells[4][CELL_BYTES], prefix[PAST_KEY_TEXT_BYTES];
-    printf("%10s %10s %10s %10s  %-11s  %s\n",
+    char cells[5][CELL_BYTES], prefix[PAST_KEY_TEXT_BYTES];
+    printf("%10s %10s %10s %10s %10s  %-11s  %s\n",
            format_bytes(usage_of(quota, quota->used_bytes), cells[0]),
            format_bytes(quota->max_bytes, cells[1]),
-           format_keys(usage_of(quota, quota->used_keys), cells[2]),
-           format_keys(quota->max_keys, cells[3]), state_name(quota),
+           format_bytes(usage_of(quota, quota->replaced_bytes), cells[2]),
+           format_keys(usage_of(quota, quota->used_keys), cells[3]),
+           format_keys(quota->max_keys, cells[4]), state_name(quota),
            past_prefix(quota->prefix.data, quota->prefix.size, prefix));
+}
+
+static void explain_replaced(const struct quota *quota)
+{
+    char prefix[PAST_KEY_TEXT_BYTES];
+    if (quota_state(quota) & QUOTA_REPLACED_EXCEEDED) {
+        printf("note: %s takes no new large values, because its replaced values take more than "
+               "twice MAX BYTES; wait for --keep-replaced, or raise the limit\n",
+               past_prefix(quota->prefix.data, quota->prefix.size, prefix));
+    }
 }
 
 int ctl_quota_list(struct ctl *ctl)
@@ -91,6 +103,11 @@ int ctl_quota_list(struct ctl *ctl)
         past_json_end(ctl, count);
     } else if (count == 0) {
         puts("no quotas; an administrator can set one with `cairn quota set PREFIX --bytes 10GiB`");
+    } else {
+        reader = reader_of(buf_span(&list));
+        for (struct quota quota; quota_next(&reader, &quota);) {
+            explain_replaced(&quota);
+        }
     }
     buf_fini(&list);
     return 0;
@@ -154,6 +171,7 @@ int ctl_quota_set(struct ctl *ctl)
     } else {
         print_header();
         print_quota(&quota);
+        explain_replaced(&quota);
     }
     return 0;
 }
