@@ -63,6 +63,9 @@ subtest 'three nodes' => sub {
     fill($cluster);
     $cluster->stop(3);
     is(($cluster->cairn(qw(--timeout 60s del --prefix gone/)))[0], 0, 'and deleted while n3 is down');
+    my ($exit, undef, $err) = $cluster->cairn(qw(--timeout 300ms compact n3));
+    like("$exit $err", qr/^5 cairn: cannot compact n3: the node does not answer \(.+\); start it or check the network/, 'a dead node is named as such');
+    unlike($err, qr/primary|applied/, 'without the words for writes');
     wait_until("advice for n$_", sub { metric($cluster, $_, 'store_compaction_advised') == 1 }) for 1, 2;
     sleep 0.8;    # --compact-after passes
     unlike($cluster->log_text($_), qr/compaction_started/, "n$_ is needed for a majority, and waits") for 1, 2;

@@ -18,6 +18,11 @@ enum {
     LINE_MS = 10000,       /* between such lines, if stderr is no terminal */
 };
 
+static bool is_unreachable(int status)
+{
+    return status == ERR_UNAVAILABLE || status == ERR_CONNECT || status == ERR_TIMEOUT;
+}
+
 /* Retries until --timeout while the node cannot be reached. */
 static int ask(struct ctl *ctl, const char *name, enum compaction_action action,
                struct compaction_report *out)
@@ -25,8 +30,7 @@ static int ask(struct ctl *ctl, const char *name, enum compaction_action action,
     long long end_ms = process_now_ms() + ctl->timeout_ms;
     int status;
     while ((status = compaction_ask(ctl_open(ctl), name, action, out)) != 0 &&
-           (status == ERR_UNAVAILABLE || status == ERR_CONNECT || status == ERR_TIMEOUT) &&
-           process_now_ms() < end_ms) {
+           is_unreachable(status) && process_now_ms() < end_ms) {
         usleep(POLL_US);
     }
     return status;
@@ -48,9 +52,32 @@ static void show_progress(const char *name, const struct compaction_report *repo
     }
 }
 
-static int fail_request(struct ctl *ctl, const char *name, int status)
+/* The library's message begins with a standard text, which speaks of primaries and of writes. */
+static const char *link_trouble(struct ctl *ctl, int status)
 {
-    return ctl_fail(status, "cannot compact %s: %s", name, cairn_last_error(ctl_open(ctl)));
+    const char *text = cairn_last_error(ctl_open(ctl)), *standard = cairn_error(status)->text;
+    size_t size = strlen(standard);
+    return strncmp(text, standard, size) != 0 ? text
+           : text[size] == ':'                ? text + size + 2
+                                              : "no answer within --timeout";
+}
+
+/* `has_begun`: the node has accepted the request, and the command was waiting for the end. */
+static int fail_request(struct ctl *ctl, const char *name, int status, bool has_begun)
+{
+    bool cancels = ctl_flag(ctl, "cancel");
+    const char *action = has_begun ? "follow the compaction of"
+                         : cancels ? "cancel the compaction of"
+                                   : "compact";
+    if (!is_unreachable(status)) {
+        return ctl_fail(status, "cannot %s %s: %s", action, name, cairn_last_error(ctl_open(ctl)));
+    }
+    return ctl_fail(status, "cannot %s %s: the node does not answer (%s); %s", action, name,
+                    link_trouble(ctl, status),
+                    has_begun || cancels
+                        ? "if it has stopped, so has its compaction, and no data is lost; "
+                          "otherwise check the network and run the command again"
+                        : "start it or check the network, and run the command again");
 }
 
 /* Waits until the compaction in *report has ended. Returns an exit code. */
@@ -68,7 +95,7 @@ static int wait_for_end(struct ctl *ctl, const char *name, struct compaction_rep
     }
     progress_end(&progress);
     if (status != 0) {
-        return fail_request(ctl, name, status);
+        return fail_request(ctl, name, status, true);
     }
     if (report->boot_id != boot_id) {
         return ctl_fail(CAIRN_FAILED,
@@ -97,7 +124,8 @@ static int compact(struct ctl *ctl, const char *name, json_t *results)
 {
     struct compaction_report report;
     int status = ask(ctl, name, COMPACTION_START, &report);
-    int exit_code = status ? fail_request(ctl, name, status) : wait_for_end(ctl, name, &report);
+    int exit_code =
+        status ? fail_request(ctl, name, status, false) : wait_for_end(ctl, name, &report);
     if (exit_code == 0 && report.status != 0) {
         exit_code = ctl_fail(report.status, "cannot compact %s: %s; its store is unchanged", name,
                              report.text);
@@ -119,8 +147,7 @@ static int cancel(struct ctl *ctl, const char *name)
     struct compaction_report report;
     int status = ask(ctl, name, COMPACTION_CANCEL, &report);
     if (status != 0) {
-        return ctl_fail(status, "cannot cancel the compaction of %s: %s", name,
-                        cairn_last_error(ctl_open(ctl)));
+        return fail_request(ctl, name, status, false);
     }
     return report.is_active ? wait_for_end(ctl, name, &report) : 0;
 }
