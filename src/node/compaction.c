@@ -139,6 +139,9 @@ static void cancel(struct node *node, int code, const char *text)
     struct err err;
     if (node->compaction.state == COMPACTION_RUNNING) {
         store_compaction_cancel(node->store, code, text);
+        if (code != ERR_BUSY) { /* the attempt may already be giving way, and must be the last */
+            node->compaction.attempts = ATTEMPTS_MAX;
+        }
     } else if (node->compaction.state != COMPACTION_IDLE) {
         err_set(&err, code, "%s", text);
         end(node, &err);
@@ -149,6 +152,18 @@ static bool is_flushed(const struct node *node)
 {
     return store_counters(node->store)->flushes >= node->compaction.flushes ||
            (store_active_operations(node->store) == 0 && !store_is_flushing(node->store));
+}
+
+static void wait_for_flush(struct node *node)
+{
+    struct err err;
+    if (store_compaction_check_flush(node->store, &err) != 0) {
+        end(node, &err);
+    } else if (!is_flushed(node)) {
+        node->flush_is_wanted |= !store_is_flushing(node->store);
+    } else if (store_can_compact(node->store)) {
+        enter(node, COMPACTION_QUEUED);
+    }
 }
 
 static void wait_for_turn(struct node *node, uint64_t now_us)
@@ -176,10 +191,7 @@ void compaction_tick(struct node *node)
             look_at_space(node, now_us);
         }
     } else if (node->compaction.state == COMPACTION_FLUSHING) {
-        node->flush_is_wanted |= !is_flushed(node) && !store_is_flushing(node->store);
-        if (is_flushed(node) && store_can_compact(node->store)) {
-            enter(node, COMPACTION_QUEUED);
-        }
+        wait_for_flush(node);
     } else if (node->compaction.state == COMPACTION_QUEUED) {
         wait_for_turn(node, now_us);
     } else if (find_rival(node)) {
@@ -208,6 +220,9 @@ static const char *describe(const struct node *node)
         return find_rival(node) ? "waiting for another node's compaction" : "starting";
     case COMPACTION_RUNNING:
         break;
+    }
+    if (find_rival(node)) {
+        return "giving way to another node's compaction";
     }
     return store_compaction_phase(node->store) == STORE_COMPACTION_COPYING ? "copying"
                                                                            : "catching up";

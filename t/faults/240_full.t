@@ -184,6 +184,20 @@ SKIP: {
     ok($full->is_running(1), 'of the same process');
     is(lost($full, 'c', $keys, 10000), 0, 'and all is there');
     is($full->stop(1), 0, 'it stops in order');
+
+    # More is in memory than the reserve holds when something else fills the disk, so the flush that precedes a compaction cannot end.
+    mkdir "$room/stuck" and system('rm', '-r', "$room/n1") == 0 or die "$!";
+    my $stuck = Cairn::Cluster->new(standalone => 1, folder => "$room/stuck", args => [qw(--partitions 16 --flush-idle-ms 1h --reserve-bytes 4MiB)]);
+    push @clusters, $stuck;
+    ($keys) = fill($stuck, 'f', 10000, 6);
+    eat("$room/ballast", 300 << 20);
+    ($exit, undef, $err) = $stuck->cairn('compact', { timeout => 30 });
+    like("$exit $err", qr/^5 .*cannot compact n1: a flush found no space; free some on the disk first.*ERR_DISK_FULL/s, 'a compaction does not wait for such a flush');
+    system('mount', '-o', 'remount,size=500m', $room) == 0 or die 'remount';
+    wait_until('writes to work again', sub { put_works($stuck) });
+    ($exit, undef, $err) = $stuck->cairn('compact');
+    is($exit, 0, 'it works when there is room') or diag $err;
+    is(lost($stuck, 'f', $keys, 10000), 0, 'and all is there');
 }
 
 done_testing;

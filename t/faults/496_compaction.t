@@ -123,6 +123,22 @@ subtest 'compaction under load' => sub {
     is(data_digest(), $expected, 'the data is unchanged');
 };
 
+subtest 'a cancel while the node gives way' => sub {
+    my %commands;
+    for my $n (2, 1) {    # n1 starts too, because n2 is stopped
+        $cluster->shim($n, compaction => $WAIT_IN_COPY);
+        $commands{$n} = spawn("both$n", cairn_command('compact', "n$n"));
+        wait_until("n$n to copy", sub { files($n) =~ /compact/ }, $patience);
+        kill $n == 2 ? 'STOP' : 'CONT', $cluster->pid(2);
+    }
+    my $loser = wait_until('one to give way', sub { (grep { output("both$_") =~ /^n$_: giving way/m } 1, 2)[0] }, 60);
+    my $cancel = spawn('cancel', cairn_command(qw(compact --cancel), "n$loser"));
+    wait_until('the request to cancel', sub { $cluster->log_text($loser) =~ /action=compact_cancel/ });
+    $cluster->shim($_, compaction => 0) for 1, 2;
+    isnt(reap($commands{$loser}), 0, 'it does not try again');
+    is(reap($_), 0, 'the other commands succeed') for $commands{ 3 - $loser }, $cancel;
+};
+
 for my $step (sort { $steps{$a} <=> $steps{$b} } keys %steps) {
     subtest "n3 is killed $step" => sub {
         my $writer = spawn('writer', ($ENV{BUILD} // 'build') . '/t/writer', $cluster->endpoints, "kill$steps{$step}/", 10_000_000, 1, 60000);

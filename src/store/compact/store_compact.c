@@ -314,12 +314,22 @@ static void swap(struct store *store, struct compaction *compaction)
 
 /* --- Deciding what comes next */
 
+int store_compaction_check_flush(const struct store *store, struct err *err)
+{
+    if (store->full == 0) {
+        return 0;
+    }
+    return err_set(err, store->full, "a flush found no space; %s first",
+                   store->full == ERR_DISK_FULL ? "free some on the disk" : "raise --map-bytes");
+}
+
 static void look_for_obstacle(struct store *store)
 {
+    struct err err;
     if (!store_can_compact(store)) { /* C4 */
         store_compaction_cancel(store, ERR_BUSY, "a replica was moved or repaired on this node");
-    } else if (store->full != 0) {
-        store_compaction_cancel(store, store->full, "a flush found no space");
+    } else if (store_compaction_check_flush(store, &err) != 0) {
+        store_compaction_cancel(store, err.code, err.text);
     } else if (store_pinned(store) != STORE_PINNED_LITTLE || store->wants_larger_map) {
         store_compaction_cancel(store, ERR_BUSY, "writes needed the pages that it kept in use");
     }

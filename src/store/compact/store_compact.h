@@ -15,6 +15,8 @@ enum store_compaction_phase {
 
 /* Whether a compaction can begin now: no replica is being received or removed. */
 bool store_can_compact(const struct store *store);
+/* Returns 0, or the error of a flush that is waiting for space. No compaction can succeed then. */
+int store_compaction_check_flush(const struct store *store, struct err *err);
 /* Begins one. It leaves spare_bytes free on the disk. When it has ended, `done` is called with
  * err->code 0 or with the reason; the store then has the new file or the old one. ERR_BUSY means
  * that it gave way to other work, and may be tried again. `done` is not called after store_close. */
