@@ -65,6 +65,7 @@ subtest 'connections' => sub {
 
     my ($id) = map { $_->{id} } grep { $_->{program} eq 'tenant' } @{ $site->json(qw(root clients --of alice)) };
     like(($site->as('bob', qw(clients --close), $id))[2], qr/only an administrator.*ERR_DENIED/, 'he may not close hers');
+    ok(wait_until('the denial', sub { $cluster->log_text(1) =~ /event=denied .*client_close/ }), 'which is logged');
     is_deeply($site->json(qw(root clients --close), $id), { closed => $id }, 'root may');
     wait_until('it to be gone', sub { !grep { $_->{id} eq $id } @{ $site->json('root', 'clients') } });
     like($cluster->log_text(1), qr/event=audit action=client_close user=root .*result=ok client=$id owner="alice" address=127/, 'which is audited');

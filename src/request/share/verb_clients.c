@@ -239,7 +239,8 @@ static void close_client(struct request *request, const char *id)
     const struct gateway_clients *gateway = &request->host->gateway;
     struct closing closing = { .request = request, .id = id };
     if (!request_is_by_admin(request)) {
-        request_fail(request, ERR_DENIED, "only an administrator may close a client");
+        request_fail(request, request_deny(request, "client_close", span_of_string(id)),
+                     "only an administrator may close a client");
         return;
     }
     LIST_FOR(link, &request_owner(request)->clients)
