@@ -487,8 +487,9 @@ static void on_changes(void *arg, int status)
 
 static void begin(struct viewer *watch)
 {
-    /* prefixes of the workloads' keys */
-    static const char *const prefixes[] = { "", "", "r", "t", "s", "counter", "txn/", "zzz" };
+    /* prefixes of the workloads' keys; one of them is a whole key */
+    static const char *const prefixes[] = { "",  "",        "r",    "register/0",
+                                            "s", "counter", "txn/", "zzz" };
     struct watchers *all = watch->all;
     struct random *random = &all->random;
     hashtab_fini(&watch->versions);
