@@ -250,6 +250,11 @@ static bool begin_operation(struct request *request, struct operation *operation
     if (status == 0 && !operation->is_control && operation->space != CAIRN__V1__SPACE__CHUNKS) {
         status = kv_is_read(operation) || !from ? judge_read(request, operation)
                                                 : judge_write(request, from, value);
+        /* The sender of a transaction cannot tell for which of its keys an upload was denied. */
+        if (status == ERR_DENIED &&
+            span_has_prefix(operation->key, span_of_string(INTERNAL_UPLOAD))) {
+            operation->text = request->refused;
+        }
     }
     if (status != 0) {
         operation->has_record = false;
