@@ -130,7 +130,7 @@ enum {
     QUOTA_CHARGED_BYTES_MAX = LIMIT_KEY_BYTES - QUOTA_CHARGED_AT - 1,
 };
 
-/* Returns the part of a temporary key that names the charged key. Returns any other key as it is. */
+/* Returns the part of a temporary key that names the charged key. Returns any other key as is. */
 static inline struct span quota_charged_key(struct span key)
 {
     return key.size > QUOTA_CHARGED_AT + 1 && span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))

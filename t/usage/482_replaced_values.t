@@ -91,12 +91,14 @@ subtest 'what a dead client has left' => sub {
         my $pid = open my $in, '|-', bin('cairn'), '--endpoints', $cluster->endpoints, qw(--timeout 60s put alice/x) or die "$!";
         print $in 'x' x (14 * $MiB);
         $in->flush;
-        my $sum = 27 + 8 * $count;
-        ok(await_line('alice/', qr/ $sum MiB /), 'and so does an unfinished upload');
+        wait_until('its upload', sub { decode_json(must($cluster, qw(du -d 0 -o json alice/)))->[0]{replaced_bytes} == $count * 16 * $MiB });
         kill 'KILL', $pid;
         close $in;
     }
+    ok(await_line('alice/', qr/ 43 MiB /), 'and so do unfinished uploads');
     like(said(qw(put alice/dump), $large), $refusal, 'together they cause a refusal');
+    must($cluster, qw(del --prefix .cairn-locks/upload-));
+    is(decode_json(must($cluster, qw(du -d 0 -o json .cairn-locks/)))->[0]{keys}, 0, 'the temporary keys can be removed');
 };
 
 subtest 'users' => sub {

@@ -12,8 +12,8 @@ struct meter_cell {
 };
 
 /* The inodes that had a name under one quota, 8 bytes each. The replaced values of a deleted inode
- * count for those quotas. An entry stays for two sums, because a round may see the link go before it
- * sees the inode go. After that it stays while the inode is deleted and has replaced values. */
+ * count for those quotas. An entry stays for two sums, because a round may see the link go before
+ * the inode. After that it stays while the inode is deleted and has replaced values. */
 struct meter_former_links {
     struct buf young, old;
 };

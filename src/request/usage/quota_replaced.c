@@ -11,6 +11,8 @@ enum {
     FEW_ITEMS = 256,
     REUSE_US_PER_ITEM = 20,
     REUSE_US_MAX = 10 * 1000 * 1000,
+    /* Most uploads end sooner, and have written far less than they have reserved. */
+    STALLED_MS = 5000,
     /* Beyond this size, a report leaves out further inodes, and beyond twice this size, names. */
     REPORT_BYTES = 1 << 20,
 };
@@ -20,21 +22,18 @@ enum {
 struct survey {
     struct key_walk walk;
     void (*charge)(struct survey *survey, struct span key, uint64_t bytes);
+    uint64_t now_ms;
     uint64_t count; /* of the items that were read */
 };
 
-static void survey_items(struct survey *survey, const struct list *items, uint64_t divisor)
+static void survey_item(struct survey *survey, const struct large_item *item, uint64_t divisor)
 {
-    LIST_FOR(link, items)
-    {
-        const struct large_item *item = container_of(link, struct large_item, link);
-        struct span key;
-        uint64_t bytes;
-        struct err err;
-        survey->count++;
-        if (store_large_usage(survey->walk.store, item, &key, &bytes, &err) == 0 && key.size > 0) {
-            survey->charge(survey, quota_charged_key(key), bytes / divisor);
-        }
+    struct span key;
+    uint64_t bytes;
+    struct err err;
+    survey->count++;
+    if (store_large_usage(survey->walk.store, item, &key, &bytes, &err) == 0 && key.size > 0) {
+        survey->charge(survey, quota_charged_key(key), bytes / divisor);
     }
 }
 
@@ -55,8 +54,17 @@ static void survey_replica(struct survey *survey, struct store_replica *store)
     uint8_t room[LIMIT_KEY_BYTES];
     struct err err;
     survey->walk = (struct key_walk){ .store = store, .visit = visit_temporary_key };
-    survey_items(survey, &store_replica_txns(store)->notes, 1);
-    survey_items(survey, &store_replica_txns(store)->uploads, 2);
+    LIST_FOR(link, &store_replica_txns(store)->notes)
+    {
+        survey_item(survey, container_of(link, struct large_item, link), 1);
+    }
+    LIST_FOR(link, &store_replica_txns(store)->uploads)
+    {
+        const struct large_item *upload = container_of(link, struct large_item, link);
+        if (upload->seen_ms != 0 && survey->now_ms >= upload->seen_ms + STALLED_MS) {
+            survey_item(survey, upload, 2);
+        }
+    }
     (void)key_walk_range(&survey->walk, prefix, key_walk_end(prefix, room), &err);
 }
 
@@ -79,8 +87,8 @@ static void update_sums(struct requests *requests)
 {
     struct quota_list *list = requests->quotas;
     const struct groups *groups = requests->host.groups;
-    struct summing summing = { .survey.charge = charge_here, .list = list };
     uint64_t now_us = env_now_us(requests->host.env);
+    struct summing summing = { { .charge = charge_here, .now_ms = now_us / 1000 }, list };
     if (now_us < list->replaced_until_us) {
         return;
     }
@@ -189,12 +197,18 @@ int quota_replaced_report(const struct request *request, struct store_replica *s
 {
     const struct quota_list *list = request_owner(request)->quotas;
     struct mem_gate *gate = env_gate(request->host->env, MEM_SCAN);
-    struct reporting reporting = { .survey.charge = charge_in_report,
-                                   .list = list,
-                                   .gate = gate,
-                                   .out = out,
-                                   .sums = mem_try_zalloc(gate, list->count * sizeof(uint64_t)) };
     CHECK(out->size == 0);
+    if (since == store_replica_applied(store) &&
+        list_is_empty(&store_replica_txns(store)->uploads)) {
+        return 0;
+    }
+    struct reporting reporting = {
+        .survey = { .charge = charge_in_report, .now_ms = env_now_us(request->host->env) / 1000 },
+        .list = list,
+        .gate = gate,
+        .out = out,
+        .sums = mem_try_zalloc(gate, list->count * sizeof(uint64_t)),
+    };
     if (!reporting.sums || !buf_try_reserve(out, gate, 8)) {
         mem_free(reporting.sums);
         return ERR_NO_MEMORY;

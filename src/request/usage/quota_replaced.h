@@ -1,12 +1,13 @@
 /* Counts the *replaced values* under the quotas: all chunks that no present value of a key holds.
  *
  *   a note of chunks to free     its bytes (store/large/store_large.c)
- *   an unfinished upload         half of what it has reserved, since it doubles that when it is full
+ *   an unfinished upload         half of its reservation, which doubles when it is used up; only
+ *                                if that reservation is 5 seconds old
  *   a temporary key              its value, which waits for a transaction (client/large/upload.h)
  *
  * They are counted twice. Each node sums those in all its replicas, so a fast writer cannot outrun
- * it. The meter sums those of the whole cluster from the primaries' reports. Only the meter knows the
- * names of linked inodes, and only its figures are shown. Either sum can refuse an upload. */
+ * it. The meter sums those of the whole cluster from the primaries' reports. Only the meter knows
+ * the names of linked inodes, and only its figures are shown. Either sum can refuse an upload. */
 #ifndef REQUEST_QUOTA_REPLACED_H
 #define REQUEST_QUOTA_REPLACED_H
 
@@ -32,7 +33,7 @@ struct quota_charge {
 };
 
 /* Appends the report for one partition, with the names that were created after the log index
- * `since`. Returns 0 or ERR_NO_MEMORY. */
+ * `since`. Appends nothing if the report of that index still holds. Returns 0 or ERR_NO_MEMORY. */
 int quota_replaced_report(const struct request *request, struct store_replica *store,
                           uint32_t group, uint64_t since, struct buf *out);
 

@@ -2,8 +2,8 @@
  *
  * The primary answers from what it has applied, without confirming that it still leads. It leaves
  * out the quotas under which its ring of recent changes shows no change since the meter's last
- * visit. The last page's payload reports the replaced values (quota_replaced.h), unless nothing has
- * been applied since. A request never waits for a primary, because the meter comes back in its next
+ * visit. The last page's payload reports the replaced values (quota_replaced.h), unless they are
+ * unchanged. A request never waits for a primary, because the meter comes back in its next
  * round. */
 #include "proto/usage.pb-c.h"
 #include "request/request_private.h"
@@ -141,8 +141,7 @@ static void answer_page(struct request *request, const Cairn__V1__MeterRequest *
     response.from = (ProtobufCBinaryData){ metering.walk.next.size,
                                            (uint8_t *)(uintptr_t)metering.walk.next.data };
     struct buf report = { 0 };
-    if (status == 0 &&
-        asked->since != response.applied) { /* the last page of a changed partition */
+    if (status == 0) { /* the last page */
         status = quota_replaced_report(request, store, asked->group, asked->since, &report);
     }
     if (status < 0) {
