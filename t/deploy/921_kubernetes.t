@@ -341,6 +341,10 @@ is(($pods[-1]->run(@{ $container->{lifecycle}{preStop}{exec}{command} }))[0], 0,
     like(join(' ', rollout(0)), qr/^1 .*updateStrategy is RollingUpdate/, 'rollout does not compete with Kubernetes');
 }
 
+# A backup and a full quota add lines to `cairn health` that must not stop a rollout.
+$pods[0]->run('sh', '-ec', 'cairn put full/a x; cairn quota set full/ --keys 1; cairn backup /var/lib/cairn/backup');
+wait_until('health to show both', sub { ($pods[0]->run(qw(cairn health)))[1] =~ /^1 quota is .*^last backup: /ms }, 60);
+
 # Kubernetes itself would begin with cairn-2, and so stop the majority.
 $pods[0]->signal('KILL')->wait_exit;
 change_manifest(CAIRN_LOG_LEVEL => 'misspelt');
@@ -354,6 +358,7 @@ change_manifest(CAIRN_LOG_LEVEL => 'info');
 ($exit, $output) = rollout(120);
 is($exit, 0, 'a corrected manifest is rolled out') or diag $output;
 like("@deleted", qr/^cairn-0 (cairn-2 cairn-1|cairn-1 cairn-2)$/, 'each pod is replaced once, the one that is down first');
+is(($pods[0]->run(qw(cairn --timeout 30s quota remove full/)))[0], 0, 'a full quota was no obstacle');
 is(($pods[$_]->run(qw(cairn --timeout 30s get), "while/$_"))[1], 'away', "cairn-$_ serves at its new address") for 0 .. 2;
 like(($pods[0]->run(qw(cairn topology show)))[1], qr/^node cairn-1 .* zone=zone-1 /m, "a node takes its zone from the pod's label");
 
