@@ -67,7 +67,7 @@ await_exceeded(2);
 
 subtest 'reports' => sub {
     my $quotas = quotas();
-    is_deeply($quotas->{'near/'}, { prefix => 'near/', bytes => 95_000, max_bytes => 100_000, keys => 1, max_keys => 50, state => 'nearly full' }, 'a quota');
+    is_deeply($quotas->{'near/'}, { prefix => 'near/', bytes => 95_000, max_bytes => 100_000, keys => 1, max_keys => 50, replaced_bytes => 0, state => 'nearly full' }, 'a quota');
     is(join(',', map { $quotas->{$_}{state} } qw(b/ k/ k/in/)), 'exceeded,exceeded,ok', 'the states');
     for my $prefix (qw(b/ k/)) {
         my $du = decode_json(must($cluster, qw(du -d 0 -o json), $prefix))->[0];

@@ -37,6 +37,8 @@ static json_t *quota_json(const struct quota *quota)
     json_object_set_new(object, "max_bytes", number_json(quota->max_bytes));
     json_object_set_new(object, "keys", number_json(usage_of(quota, quota->used_keys)));
     json_object_set_new(object, "max_keys", number_json(quota->max_keys));
+    json_object_set_new(object, "replaced_bytes",
+                        number_json(usage_of(quota, quota->replaced_bytes)));
     json_object_set_new(object, "state", json_string(state_name(quota)));
     return object;
 }
