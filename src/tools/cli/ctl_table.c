@@ -945,7 +945,8 @@ const struct ctl_command ctl_commands[] = {
         .details =
             "Takes a consistent snapshot while the cluster keeps serving, and stores what has "
             "changed since the last backup in DIR. A backup covers values, modes, owners, times, "
-            "expiry, fencing tokens, users, history rules and snapshot schedules, but no history "
+            "expiry, fencing tokens, users, history rules, snapshot schedules, quotas and the "
+            "definitions of indexes, but no history "
             "and no named snapshots. The command reports the size of the values and the bytes "
             "written to disk. An interrupted run leaves the earlier backups intact.\n\n"
             "With --follow, each backup reads only the keys that have changed, and old backups "
@@ -1018,7 +1019,7 @@ const struct ctl_command ctl_commands[] = {
             { "into", 0, "NEW",
               "restore the keys with the prefix NEW in place of PREFIX; only NEW must be empty" },
             { "settings", 0, NULL,
-              "also add the missing indexes, history rules and snapshot schedules with PREFIX, "
+              "also add the missing indexes, history rules, schedules and quotas with PREFIX, "
               "with --into, or into the cluster that was backed up" },
             { "users", 0, NULL,
               "also restore users into a cluster that has users: adds the missing ones, even "
@@ -1044,7 +1045,7 @@ const struct ctl_command ctl_commands[] = {
             "The cluster may have any number of nodes and partitions. With PREFIX, only the keys "
             "that begin with it are restored. Users are restored if the cluster has none and no "
             "PREFIX is given, or with --users. A restore of all keys into another cluster also "
-            "restores the history rules and snapshot schedules. The indexes within PREFIX come "
+            "restores the history rules, schedules and quotas. The indexes within PREFIX come "
             "with their keys, except in a --merge into the cluster that was backed up. Fencing "
             "tokens are restored, but "
             "never lowered. Keys get new versions, so a version obtained before the restore never "
