@@ -1,8 +1,8 @@
 /* The requests that a standby cluster refuses (docs/internals/standby.md).
  *
  * As with permissions, the node that receives a client's request decides, and requests between
- * nodes are not checked again, except those for a read snapshot. The *restorer* is a client that
- * says so in its hello. It must be an administrator.
+ * nodes are not checked again, except those for a read snapshot or for history. The *restorer* is a
+ * client that says so in its hello. It must be an administrator.
  *
  *   role       the restorer        other clients
  *   loading    reads and writes    wait: ERR_BUSY, on which clients of every release retry
@@ -42,11 +42,12 @@ static bool is_of_client(const struct request *request)
     return request->origin && !request->origin->is_node;
 }
 
-/* A node that forwards a request for a read snapshot may not have heard of the load. */
+/* A node that forwards a request for a snapshot may not have heard of the load. Even if it has, it
+ * cannot withdraw the request, and a named snapshot would then be finished during the load. */
 static bool must_wait(const struct request *request)
 {
     if (request->origin && request->origin->is_node) {
-        return request->verb == VERB_SNAPSHOT;
+        return request->verb == VERB_SNAPSHOT || request->verb == VERB_HISTORY;
     }
     return is_of_client(request) && !request->origin->is_restorer &&
            !is_served_while_loading(request->verb);
