@@ -44,8 +44,8 @@ void merger_pass(const char *directory, const struct tiers *tiers, int64_t befor
     }
     struct tiers_merge merge = { .first = set.count };
     while (!*is_stopped && tiers_find_merge(tiers, &set, merge.first, &merge)) {
-        /* A new full layer would restart the delay, and the earlier ones might never be removed. */
-        if (merge.is_full && backup_merge_is_recent(&set, merge.first, before_us)) {
+        /* A new layer would restart the delay, and the earlier ones might never be removed. */
+        if (merge.recurs && backup_merge_is_recent(&set, merge.first, before_us)) {
             continue;
         }
         if (backup_merge(&set, merge.first, merge.last, merge.is_full, is_stopped, &err) != 0) {

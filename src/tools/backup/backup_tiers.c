@@ -144,7 +144,7 @@ static bool find_expired(const struct tiers *tiers, const struct backup_set *set
     if (set->layers[last].end.snapshot_us + age_us > now_us) {
         return false;
     }
-    *out = (struct tiers_merge){ reach_back(set, last, 0), last, true };
+    *out = (struct tiers_merge){ reach_back(set, last, 0), last, .is_full = true, .recurs = true };
     return out->first < last &&
            set->layers[out->first + 1].end.snapshot_us + age_us + grace_us(tiers) <= now_us;
 }
@@ -167,10 +167,12 @@ bool tiers_find_merge(const struct tiers *tiers, const struct backup_set *set, s
             return true;
         }
         uint64_t since_us = find_period(tiers, layer->end.snapshot_us, now_us);
-        if (since_us == UINT64_MAX && newest - last > tiers->young_max) {
-            since_us = now_us - tiers->items[0].age_us; /* the dates stand still */
+        bool stands_still = since_us == UINT64_MAX && newest - last > tiers->young_max;
+        if (stands_still) { /* the dates do, because a clock is behind */
+            since_us = now_us - tiers->items[0].age_us;
         }
-        *out = (struct tiers_merge){ reach_back(set, last, since_us), last, false };
+        *out =
+            (struct tiers_merge){ reach_back(set, last, since_us), last, .recurs = stands_still };
         /* A full layer would be copied for every tier. It stays until it has expired. */
         for (size_t i = out->first; i < last; i++) {
             out->first = set->layers[i].head.is_full ? i + 1 : out->first;

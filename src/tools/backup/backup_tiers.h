@@ -47,6 +47,7 @@ uint64_t tiers_now_us(const struct backup_set *set);
 struct tiers_merge {
     size_t first, last;
     bool is_full;
+    bool recurs; /* the next merge like it will replace its result, and may be due at once */
 };
 
 /* Finds the newest merge that is due among the layers below index `limit`. Returns false if there

@@ -367,6 +367,29 @@ static void full_layers_do_not_pile_up(void **state)
     }
 }
 
+/* While a clock is behind, each cycle makes the newest merged layer due again. */
+static void dates_that_stand_still_pile_up_no_files(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tiers tiers;
+    struct backup_set set;
+    assert_int_equal(tiers_parse("all:4h,1d:30d", 8 * hour_us, &tiers, NULL), 0);
+    for (uint32_t at = 1; at <= 40; at++) {
+        size_t copies = 0;
+        add_layer(fixture, at, start_us + at);
+        run_pass(fixture, &tiers, at % 8 == 0);
+        read_set(fixture, &set);
+        for (size_t i = 0; i < set.replaced_count; i++) {
+            copies += set.replaced[i].name.first == 2; /* the first one after the full layer */
+        }
+        assert_in_range(copies, 0, 1);
+        assert_in_range(set.count, 1, tiers.young_max + 8 + 3);
+        assert_true(at < 40 || set.layers[1].head.first == 2);
+        expect_backup(fixture, &set, set.backups[set.backup_count - 1], 0);
+        backup_set_fini(&set);
+    }
+}
+
 static void a_walk_needs_bounded_memory(void **state)
 {
     struct fixture *fixture = *state;
@@ -511,6 +534,7 @@ int main(void)
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(full_layers_do_not_pile_up),
+        WITH_FILES(dates_that_stand_still_pile_up_no_files),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
         WITH_FILES(seven_digits_bring_the_guard),
