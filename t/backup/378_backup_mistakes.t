@@ -55,4 +55,15 @@ for my $options ([], ['--follow']) {
         "a denied backup @$options names the right that it needs");
 }
 
+# Only a cluster with users has room for so many snapshots, and the users arrive last.
+my @root = ('--token-file', "$folder/root.token");
+must($source, @root, qw(snapshot schedule --every 1h --keep 1000 --name), "many$_") for 1 .. 5;
+must($source, @root, qw(quota set a/ --keys 7));
+must($source, @root, 'backup', "$folder/many");
+my $open = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+$follower = Cairn::Standby->start($open, 'restore', "$folder/many", '--follow');
+$follower->wait_applied(1);
+like(said($open, 'restore', "$folder/many", '--promote'), qr/\A0 promoted.*schedule many5 was not restored: .*can have 4096.*quota a\/.*users/s,
+    'a schedule without room does not stop a promotion');
+
 done_testing;

@@ -247,8 +247,10 @@ static int restore_setting(struct ctl *ctl, const struct settings_kind *kind, co
                  status == CAIRN_DENIED ? "that needs an administrator"
                                         : "a node is too old for it");
         status = 0;
-    } else if (kind == index_kind && (status == CAIRN_LIMIT || status == CAIRN_USAGE)) {
-        ctl_warn("the index %s was not restored: %s", name, cairn_last_error(ctl_open(ctl)));
+    } else if ((kind == index_kind && (status == CAIRN_LIMIT || status == CAIRN_USAGE)) ||
+               (kind->create == create_schedule && status == CAIRN_LIMIT)) {
+        ctl_warn("the %s %s was not restored: %s", kind->noun, name,
+                 cairn_last_error(ctl_open(ctl)));
         status = 0;
     }
     mem_free(key);
