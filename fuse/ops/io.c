@@ -404,7 +404,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     self->op.is_close = self->is_page;
     if (error == EAGAIN) {
         self->write.bytes = self->bytes = mem_alloc(size);
-        memcpy(self->bytes + write.done, bytes + write.done, size - write.done);
+        memcpy(self->bytes, bytes, size); /* a draft that begins meanwhile needs all of them */
     }
     if (!is_ready) {
         op_data(&self->op, data, DATA_REFRESH, write_loaded);

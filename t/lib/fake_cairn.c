@@ -87,6 +87,7 @@ struct cairn {
     int event_fd;
     uint32_t timeout_ms;
     unsigned delay_ms;
+    uint64_t blocked_offset;
     unsigned fail_skip, fail_count;
     int fail_code;
     bool fail_applied;
@@ -1357,6 +1358,11 @@ void fake_cairn_delay_ms(struct cairn *cairn, unsigned delay_ms)
     cairn->delay_ms = delay_ms;
 }
 
+void fake_cairn_block_writes(struct cairn *cairn, uint64_t offset)
+{
+    cairn->blocked_offset = offset;
+}
+
 void fake_cairn_hook(struct cairn *cairn,
                      void (*hook)(void *ctx, const struct cairn_request *request), void *ctx)
 {
@@ -1571,6 +1577,11 @@ int cairn_content_try_resize(struct cairn_content *content, uint64_t size)
 int64_t cairn_content_try_write(struct cairn_content *content, uint64_t offset, const void *data,
                                 size_t size)
 {
+    uint64_t blocked = content->cairn->blocked_offset;
+    if (blocked != 0 && offset >= blocked) {
+        return CAIRN_BUSY;
+    }
+    size = blocked != 0 && offset + size > blocked ? (size_t)(blocked - offset) : size;
     int status =
         offset + size > content->size ? cairn_content_try_resize(content, offset + size) : 0;
     if (status != 0) {
@@ -1600,10 +1611,12 @@ int cairn_content_submit(struct cairn_content *content, const struct cairn_reque
     return cairn_submit(content->cairn, &request, done, arg, NULL);
 }
 
-/* Nothing here is ever waited for. */
+/* Nothing else here is ever waited for. */
 void cairn_content_fetch(struct cairn_content *content, void (*moved)(void *arg), void *arg)
 {
-    abort();
+    if (content->cairn->blocked_offset == 0) {
+        abort();
+    }
 }
 
 /* --- Files with several names: this cluster is of before them. */

@@ -15,6 +15,10 @@ void fake_cairn_fail(struct cairn *cairn, unsigned skip, unsigned count, int cod
  * CAIRN_TIMEOUT instead. Blocking calls don't wait, but time out in the same case. */
 void fake_cairn_delay_ms(struct cairn *cairn, unsigned delay_ms);
 
+/* Writes to this handle's contents stop at this offset with CAIRN_BUSY, as if a chunk had to leave
+ * first; 0: nowhere. Nothing calls the writer back. */
+void fake_cairn_block_writes(struct cairn *cairn, uint64_t offset);
+
 /* Calls back before every operation of this handle, just before it is applied: tests put another client's change there. */
 void fake_cairn_hook(struct cairn *cairn,
                      void (*hook)(void *ctx, const struct cairn_request *request), void *ctx);

@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "fake_cairn.h"
+#include "fuse/file/description.h"
 #include "fuse/op/op.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
@@ -771,10 +772,89 @@ static void test_a_renamed_folder_stays_away(void **state)
     assert_int_equal(wrong, 0);
 }
 
+/* --- Single interleavings on one host, whose file "a" has the value "old" */
+
+static void await_reply(struct fuse_req *request)
+{
+    for (int step = 0; step < STEPS_MAX && !request->is_answered; step++) {
+        time_ns += STEP_NS;
+        cairn_step(request->host->mount.cairn);
+        finish_notifications();
+        mount_tick(&request->host->mount);
+    }
+    assert_true(request->is_answered);
+    assert_int_equal(request->error, 0);
+    request->is_answered = false;
+}
+
+static struct host *begin_single(void)
+{
+    struct host *host = &hosts[0];
+    struct cairn *cairn;
+    struct cairn_result result;
+    struct cairn_request put = {
+        .verb = CAIRN_PUT, .key = "a", .key_size = 1, .value = "old", .value_size = 3
+    };
+    assert_int_equal(cairn_open(&(struct cairn_options){ 0 }, &cairn, NULL), 0);
+    assert_int_equal(cairn_call(cairn, &put, &result), 0);
+    start_host(host, cairn, 0, 2, false);
+    cairn_close(cairn);
+    look_up(host, 0);
+    await_reply(&host->request);
+    host->node = host->request.entry.ino;
+    return host;
+}
+
+static struct fuse_file_info open_single(struct host *host, int flags)
+{
+    mount_operations.open(&host->request, host->node, &(struct fuse_file_info){ .flags = flags });
+    await_reply(&host->request);
+    return host->request.file;
+}
+
+static void release_single(struct host *host, struct fuse_file_info *file)
+{
+    mount_operations.release(&host->request, host->node, file);
+    await_reply(&host->request);
+}
+
+static void end_single(struct host *host)
+{
+    stop_host(host);
+    cairn_close(host->mount.cairn);
+    knode_table_fini(&host->mount);
+    inode_table_fini(&host->mount.inodes);
+}
+
+static void test_a_draft_gets_all_of_a_blocked_append(void **state)
+{
+    static const char line[] = "a line that begins in one chunk";
+    struct host *host = begin_single();
+    struct fuse_req append = { .host = host };
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    struct data *working = description_of(&log)->data;
+    assert_int_equal(buffer_make_large(&working->buffer), 0);
+    fake_cairn_block_writes(host->mount.cairn, 20);
+    mount_operations.write(&append, host->node, line, strlen(line), 3, &log);
+    assert_false(append.is_answered);
+
+    struct fuse_file_info rewrite = open_single(host, O_WRONLY | O_TRUNC);
+    fake_cairn_block_writes(host->mount.cairn, 0);
+    working->owner.on_progress(&working->owner);
+    await_reply(&append);
+    release_single(host, &rewrite);
+    release_single(host, &log);
+    stop_host(host);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], line);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_some_order_explains_all),
-                                        cmocka_unit_test(test_a_renamed_folder_stays_away) };
+                                        cmocka_unit_test(test_a_renamed_folder_stays_away),
+                                        cmocka_unit_test(
+                                            test_a_draft_gets_all_of_a_blocked_append) };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
     return cmocka_run_group_tests(tests, NULL, NULL);
