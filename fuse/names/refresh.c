@@ -107,6 +107,7 @@ static void change_answered(struct op *op, struct cairn_result *result)
         if (self->attempts > BY_VERSION_MAX) {
             self->result.version = 0; /* the rest of the record is not known for certain */
         }
+        self->written_version = self->result.version;
         inode->modified_us = inode->modified_us <= self->modified_us ? 0 : inode->modified_us;
         inode_rebind(&op->mount->inodes, inode, &self->result);
         self->changed(op, 0);
@@ -212,6 +213,7 @@ void op_change_inode(struct op *op, struct refresh *refresh, const struct cairn_
     refresh->is_strict = is_strict;
     refresh->changed = step;
     refresh->attempts = 0;
+    refresh->written_version = 0;
     op->awaited = refresh;
     if (mount_is_top(op->mount, inode)) {
         change_keyless(op, refresh);

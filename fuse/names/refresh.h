@@ -8,6 +8,7 @@
 struct refresh {
     struct inode *inode; /* set by the caller; the kernel holds it */
     uint64_t changed_version; /* the version that op_change_inode has replaced; 0: unknown */
+    uint64_t written_version; /* the version that it has made; 0: unknown */
     /* Private. */
     struct name name;
     struct cairn_attributes set;

@@ -849,12 +849,41 @@ static void test_a_draft_gets_all_of_a_blocked_append(void **state)
     end_single(host);
 }
 
+static void start_chmod(struct host *host, mode_t mode)
+{
+    mount_operations.setattr(&host->request, host->node, &(struct stat){ .st_mode = mode },
+                             FUSE_SET_ATTR_MODE, NULL);
+}
+
+/* Another host writes after the chmod, and a lookup brings that record before the chmod's reply. */
+static void test_an_overtaken_chmod_leaves_the_bytes_outdated(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_RDWR);
+    struct data *data = description_of(&file)->data;
+    start_chmod(host, 0600);
+    await_reply(&host->request);
+    assert_true(data_is_ready(data));
+
+    struct cairn_meta theirs = data->inode->meta;
+    theirs.version += 100;
+    start_chmod(host, 0640);
+    assert_false(host->request.is_answered);
+    inode_note(data->inode, &theirs);
+    await_reply(&host->request);
+    assert_int_not_equal(data->base_version, theirs.version);
+    assert_false(data_is_ready(data));
+    release_single(host, &file);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_some_order_explains_all),
                                         cmocka_unit_test(test_a_renamed_folder_stays_away),
+                                        cmocka_unit_test(test_a_draft_gets_all_of_a_blocked_append),
                                         cmocka_unit_test(
-                                            test_a_draft_gets_all_of_a_blocked_append) };
+                                            test_an_overtaken_chmod_leaves_the_bytes_outdated) };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
     return cmocka_run_group_tests(tests, NULL, NULL);
