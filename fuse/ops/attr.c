@@ -370,7 +370,7 @@ static void setattr_done(struct op *op, int error)
     for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
         data_note_attributes(data, &self->set, is_result ? self->refresh.changed_version : 0);
     }
-    own_change_write(op->mount, inode, self->is_missing ? 0 : self->refresh.changed_version);
+    own_change_write(op->mount, inode, self->refresh.written_version);
     struct data *seen = find_seen(self);
     if (self->withheld_mode != 0 && (!is_replacement(seen) || seen->task != NULL)) {
         self->set.mode = self->withheld_mode; /* the replacement was finished meanwhile */

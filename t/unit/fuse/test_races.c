@@ -23,6 +23,7 @@
 #include "fake_cairn.h"
 #include "fuse/file/description.h"
 #include "fuse/op/op.h"
+#include "fuse/op/own_change.h"
 #include "fuse/ops/tick.h"
 #include "fuse/sys/notifier.h"
 
@@ -877,13 +878,36 @@ static void test_an_overtaken_chmod_leaves_the_bytes_outdated(void **state)
     end_single(host);
 }
 
+static uint64_t own_version;
+
+static void note_own(struct mount *mount, const struct own_change *change)
+{
+    own_version = change->version;
+}
+
+/* The version before it may be another host's, whose event -o notify has yet to raise. */
+static void test_a_chmod_claims_only_its_own_version(void **state)
+{
+    struct host *host = begin_single();
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = "a", .key_size = 1 };
+    struct cairn_result result;
+    host->mount.note_own = note_own;
+    start_chmod(host, 0600);
+    await_reply(&host->request);
+    assert_int_equal(cairn_call(host->mount.cairn, &get, &result), 0);
+    assert_int_equal(own_version, result.meta.version);
+    end_single(host);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(test_some_order_explains_all),
-                                        cmocka_unit_test(test_a_renamed_folder_stays_away),
-                                        cmocka_unit_test(test_a_draft_gets_all_of_a_blocked_append),
-                                        cmocka_unit_test(
-                                            test_an_overtaken_chmod_leaves_the_bytes_outdated) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_some_order_explains_all),
+        cmocka_unit_test(test_a_renamed_folder_stays_away),
+        cmocka_unit_test(test_a_draft_gets_all_of_a_blocked_append),
+        cmocka_unit_test(test_an_overtaken_chmod_leaves_the_bytes_outdated),
+        cmocka_unit_test(test_a_chmod_claims_only_its_own_version)
+    };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
     return cmocka_run_group_tests(tests, NULL, NULL);
