@@ -58,13 +58,19 @@ void holders_note(struct holders *holders, pid_t opener)
     holders->descriptors = count_descriptors(opener);
 }
 
-/* Another mount of the same keys shows the same inode numbers, so the device counts too. */
+static bool has_no_rival(const struct held_file *file)
+{
+    return file->is_only_writer && file->device != 0;
+}
+
+/* Another mount of the same keys shows the same inode numbers, so the device counts too. O_APPEND
+ * counts only if it must, because fcntl can change it: make sets it on its output. */
 static bool is_writer(pid_t process, const char *fdinfo, const struct held_file *file)
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
     return shown_numbers_have(&file->shown, proc_number(fdinfo, "\nino:", 10)) &&
            (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
-           !(flags & O_APPEND) == !file->is_append &&
+           (has_no_rival(file) || !(flags & O_APPEND) == !file->is_append) &&
            (file->device == 0 ||
             proc_mount_device(process, NULL, proc_number(fdinfo, "mnt_id:", 10)) == file->device);
 }
@@ -82,7 +88,7 @@ static bool may_have_inherited(pid_t process)
 static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
 {
     unsigned writers = 0;
-    bool has_position = file->is_only_writer && file->device != 0;
+    bool has_position = has_no_rival(file);
     char path[300], fdinfo[512];
     bool is_found = false;
     snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)process);

@@ -30,7 +30,7 @@ struct held_file {
     struct shown_numbers shown;
     bool is_append, can_read;
     uint64_t position;
-    bool is_only_writer; /* on its mount, so the position need not tell it from others */
+    bool is_only_writer; /* on its mount, so the position and O_APPEND need not match */
     unsigned lookalikes; /* other descriptions with these flags that the opener certainly has */
 };
 

@@ -1,7 +1,9 @@
 #!/usr/bin/perl
-# Shows that closing a copy of a descriptor does not finish a draft, wherever its position is.
+# Shows that closing a copy of a descriptor does not finish a draft, wherever its position is, and
+# whatever fcntl has made of its flags.
 use strict;
 use warnings;
+use Fcntl;
 use POSIX ();
 use Test::More;
 use Cairn::Cluster;
@@ -21,6 +23,9 @@ POSIX::close(POSIX::dup(fileno $file));
 is(read_bytes($there), 'old', 'the close of a copy stores nothing');
 system('true');
 is(read_bytes($there), 'old', 'nor does a child');
+fcntl $file, F_SETFL, O_APPEND or die "fcntl: $!";
+system('true');
+is(read_bytes($there), 'old', 'even after O_APPEND was set, as make does with its output');
 ok(close($file), 'the last close');
 is(read_bytes($there), 'new', 'stores the file');
 is($_->unmount, 0, 'umount') for @mounts;
