@@ -362,6 +362,15 @@ static void write_loaded(struct op *op, int error)
     }
 }
 
+/* fcntl can set or clear O_APPEND after the open. A write through the pages has its place there
+ * already. A replacement in the working copy must not become a log, which is stored unfinished. */
+static bool write_appends(const struct description *description, int flags)
+{
+    bool is_in_place = description->has_truncated && description->data->role != DATA_DRAFT;
+    return (flags & O_APPEND) &&
+           (description->is_append || (description->is_direct && !is_in_place));
+}
+
 void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
                struct fuse_file_info *file)
 {
@@ -372,9 +381,9 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     data->writer = file->writepage ? description->opener.process.uid : fuse_req_ctx(request)->uid;
     /* A mapped page may hold bytes outside the locked range, so it is no patch. */
     struct data_write write = {
-        .kind = file->writepage          ? DATA_EDITED
-                : description->is_append ? DATA_APPENDED
-                                         : description_change_kind(description),
+        .kind = file->writepage                           ? DATA_EDITED
+                : write_appends(description, file->flags) ? DATA_APPENDED
+                                                          : description_change_kind(description),
         .offset = (uint64_t)offset,
         .bytes = bytes,
         .size = size,

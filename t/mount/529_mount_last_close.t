@@ -5,6 +5,7 @@ use strict;
 use warnings;
 use Fcntl;
 use POSIX ();
+use Socket;
 use Test::More;
 use Cairn::Cluster;
 use Cairn::Mount qw(read_bytes write_bytes);
@@ -28,6 +29,50 @@ system('true');
 is(read_bytes($there), 'old', 'even after O_APPEND was set, as make does with its output');
 ok(close($file), 'the last close');
 is(read_bytes($there), 'new', 'stores the file');
+
+# A stat by a process that does not see the draft gives the kernel the size of the old file. That
+# takes a cached name, so this comes before the other mount's first write.
+write_bytes($here, 'old and longer;');
+select undef, undef, undef, 0.3;    # until the kernel may cache the name
+stat $here for 1, 2;
+socketpair my $parent, my $child, AF_UNIX, SOCK_STREAM, 0 or die "socketpair: $!";
+my $pid = fork // die "fork: $!";
+if ($pid == 0) {
+    close $parent;
+    open my $draft, '>', $here or POSIX::_exit(1);
+    fcntl $draft, F_SETFL, O_APPEND;
+    syswrite $draft, 'one;';
+    syswrite $child, '.';
+    sysread $child, my $byte, 1;
+    syswrite $draft, 'two;';
+    POSIX::_exit(close $draft ? 0 : 1);
+}
+close $child;
+sysread $parent, my $byte, 1;
+stat $here;
+close $parent;
+waitpid $pid, 0;
+is(read_bytes($here), 'one;two;', 'a draft with O_APPEND from fcntl is written at its own end');
+
+# Opens the file, and then replaces its flags.
+sub opened_as {
+    my ($flags, $later_flags) = @_;
+    write_bytes($here, 'old;');
+    sysopen my $file, $here, $flags or die "$here: $!";
+    fcntl $file, F_SETFL, $later_flags or die "fcntl: $!";
+    return $file;
+}
+
+$file = opened_as(O_WRONLY, O_APPEND);
+write_bytes($there, 'theirs;', O_WRONLY | O_APPEND);
+syswrite $file, 'ours;' and close $file or die "$here: $!";
+is(read_bytes($there), 'old;theirs;ours;', 'O_APPEND counts if fcntl has set it, as fdopen does');
+
+$file = opened_as(O_WRONLY | O_APPEND, 0);
+sysseek $file, 0, 0;
+syswrite $file, 'X' and close $file or die "$here: $!";
+is(read_bytes($there), 'Xld;', 'and no longer if fcntl has cleared it');
+
 is($_->unmount, 0, 'umount') for @mounts;
 
 done_testing;
