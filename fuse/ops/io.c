@@ -118,10 +118,12 @@ static bool meets_appends(const struct description *description, uint64_t end)
 
 static void read_loaded(struct op *op, int error);
 
-/* If an outage has begun meanwhile, the appends count as they are (data_settled_size). */
+/* If an outage has begun meanwhile, the appends count as they are (data_settled_size). So they do
+ * if there is no room for them, which can last for as long as their writer has the file open. */
 static void read_committed(struct op *op, int error)
 {
-    read_loaded(op, error == EIO && op->mount->outage.began_us != 0 ? 0 : error);
+    bool is_outage = error == EIO && op->mount->outage.began_us != 0;
+    read_loaded(op, is_outage || error == EDQUOT || error == ENOSPC ? 0 : error);
 }
 
 static void read_loaded(struct op *op, int error)

@@ -186,6 +186,11 @@ subtest 'writeback' => sub {
     is(write_bytes($fast->path('new/file'), 'x' x 200_000), 1, 'a close does not wait');
     is(error_of(sub { rename $fast->path('new'), $fast->path('done') }), $EDQUOT, 'but the rename reports the loss');
     like((run_command([ 'sync', $fast->root ]))[2], qr/$EDQUOT/, 'and so does sync');
+
+    sysopen my $log, $fast->path('x'), O_WRONLY | O_APPEND or die "open: $!";
+    is(syswrite($log, 'a' x 200_000), 200_000, 'an append that the nodes will refuse');
+    ok(read_bytes($fast->path('x')) eq 'n' x 95_000 . 'a' x 200_000, 'does not keep readers from the log');
+    is(error_of(sub { close $log }), $EDQUOT, 'and its writer gets the error');
     $fast->unmount;
 };
 
