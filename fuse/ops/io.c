@@ -118,10 +118,12 @@ static bool meets_appends(const struct description *description, uint64_t end)
 
 static void read_loaded(struct op *op, int error);
 
-/* If an outage has begun meanwhile, the appends count as they are (data_settled_size). */
+/* If an outage has begun meanwhile, the appends count as they are (data_settled_size). So they do
+ * if there is no room for them, which can last for as long as their writer has the file open. */
 static void read_committed(struct op *op, int error)
 {
-    read_loaded(op, error == EIO && op->mount->outage.began_us != 0 ? 0 : error);
+    bool is_outage = error == EIO && op->mount->outage.began_us != 0;
+    read_loaded(op, is_outage || error == EDQUOT || error == ENOSPC ? 0 : error);
 }
 
 static void read_loaded(struct op *op, int error)
@@ -362,6 +364,15 @@ static void write_loaded(struct op *op, int error)
     }
 }
 
+/* fcntl can set or clear O_APPEND after the open. A write through the pages has its place there
+ * already. A replacement in the working copy must not become a log, which is stored unfinished. */
+static bool write_appends(const struct description *description, int flags)
+{
+    bool is_in_place = description->has_truncated && description->data->role != DATA_DRAFT;
+    return (flags & O_APPEND) &&
+           (description->is_append || (description->is_direct && !is_in_place));
+}
+
 void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
                struct fuse_file_info *file)
 {
@@ -372,9 +383,9 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     data->writer = file->writepage ? description->opener.process.uid : fuse_req_ctx(request)->uid;
     /* A mapped page may hold bytes outside the locked range, so it is no patch. */
     struct data_write write = {
-        .kind = file->writepage          ? DATA_EDITED
-                : description->is_append ? DATA_APPENDED
-                                         : description_change_kind(description),
+        .kind = file->writepage                           ? DATA_EDITED
+                : write_appends(description, file->flags) ? DATA_APPENDED
+                                                          : description_change_kind(description),
         .offset = (uint64_t)offset,
         .bytes = bytes,
         .size = size,
@@ -404,7 +415,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
     self->op.is_close = self->is_page;
     if (error == EAGAIN) {
         self->write.bytes = self->bytes = mem_alloc(size);
-        memcpy(self->bytes + write.done, bytes + write.done, size - write.done);
+        memcpy(self->bytes, bytes, size); /* a draft that begins meanwhile needs all of them */
     }
     if (!is_ready) {
         op_data(&self->op, data, DATA_REFRESH, write_loaded);
