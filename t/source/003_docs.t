@@ -14,7 +14,7 @@ find({ no_chdir => 1, wanted => sub { $File::Find::prune = m{^\./(build|\.cairn|
     unless @files;
 my @pages = grep { /\.md$/ } @files;
 cmp_ok(scalar @pages, '>', 30, 'the pages are found');
-is_deeply([ grep { m{^docs/} && read_page($_) !~ /\A# / } @pages ], [], 'each page of the manual begins with its title');
+is_deeply([ grep { m{^docs/} && read_page($_) !~ /\A(\*This page is generated.*\n\n)?# / } @pages ], [], 'each page of the manual begins with its title');
 
 # The anchors of a page, as GitHub derives them from its headings.
 my %anchors;
