@@ -112,7 +112,7 @@ struct data *data_open_copy(struct data *original, enum data_role role)
     inode->copies = copy;
     copy->writer = original->writer;
     copy->label = original->label;
-    copy->is_local = original->is_local || role == DATA_OLD_VERSION;
+    copy->is_local = (original->is_local && !original->is_kept) || role == DATA_OLD_VERSION;
     if (original->is_created && role == DATA_DRAFT) {
         copy->is_created = true;
         copy->creator = original->creator;
@@ -403,6 +403,9 @@ void data_pump(struct data *data)
     data_ref(data)->is_pumping = true;
     while (data->task == NULL && data->waiters != NULL) {
         enum data_goal goal = data->waiters->goal;
+        if (goal == DATA_COMMIT && data->is_kept && data_needs_commit(data)) {
+            break;
+        }
         int error = known_answer(data, goal);
         if (error >= 0) {
             answer(data, &data->waiters, error);

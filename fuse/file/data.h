@@ -81,6 +81,7 @@ struct data {
     bool is_new;            /* created here, and no other client's version was loaded since */
     bool is_late;           /* created here, but another client was first */
     bool is_local;          /* has no name any more: nothing is read or stored */
+    bool is_kept;           /* local only while its removal is in flight; commits wait for that */
     bool is_tmpfile;        /* local until it is linked */
     bool is_conflicted;     /* the changes are dropped when the task ends */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
@@ -120,11 +121,18 @@ static inline uint64_t data_size(const struct data *data)
     return data->buffer.size;
 }
 
-/* Whether there is anything to store. */
+/* Whether there is anything to store, at least if a removal in flight fails. */
+static inline bool data_needs_commit(const struct data *data)
+{
+    return (!data->is_local || data->is_kept) &&
+           (data->changes.kind != DATA_CLEAN || data->changes.attributes.mask != 0 ||
+            data->is_created);
+}
+
+/* Whether there is anything to store now. */
 static inline bool data_is_dirty(const struct data *data)
 {
-    return !data->is_local && (data->changes.kind != DATA_CLEAN ||
-                               data->changes.attributes.mask != 0 || data->is_created);
+    return !data->is_local && data_needs_commit(data);
 }
 
 static inline bool data_can_be_stored(const struct data *data)

@@ -57,7 +57,7 @@ static int known_result(const struct description *description, bool is_close)
     /* fsync may come through any descriptor, but only a writer's finishes a draft. */
     bool may_store = description_may_store(description) ||
                      (!is_close && (description->can_write || data->role != DATA_DRAFT));
-    return data_is_dirty(data) && may_store ? -1 : data->lost_error;
+    return data_needs_commit(data) && may_store ? -1 : data->lost_error;
 }
 
 static void commit_in_turn(struct op *op, int error)
@@ -154,7 +154,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     if (lock_flush(request, file)) {
         return;
     }
-    bool has_no_work = !data_is_dirty(description->data) && !description->may_lack_appends;
+    bool has_no_work = !data_needs_commit(description->data) && !description->may_lack_appends;
     description->is_closed = has_no_work || description->is_stale ||
                              !may_have_copies(description, fuse_req_ctx(request)->pid);
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */

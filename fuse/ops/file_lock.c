@@ -467,7 +467,7 @@ static void release_in_turn(struct op *op, int error)
 {
     const struct description *description = OP_STATE(struct locking, op)->description;
     struct data *data = description->data;
-    if (data_is_dirty(data) && description_may_store(description)) {
+    if (data_needs_commit(data) && description_may_store(description)) {
         op_data(op, data, DATA_COMMIT, release_stored);
     } else {
         release_stored(op, 0);

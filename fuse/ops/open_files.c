@@ -102,6 +102,7 @@ static void kept(void *arg, int error)
     struct data *data = keep->data;
     if (error == 0 || error == ESTALE) {
         keep->made_local = !data->is_local;
+        data->is_kept |= keep->made_local;
         data->is_local = true;
     }
     op_wake(keep->op, error == ESTALE ? 0 : error);
@@ -126,11 +127,16 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
 void file_keep_end(struct file_keep *keep)
 {
     struct data *data = keep->data;
-    if (data != NULL && keep->made_local) {
-        data->is_local = false;
+    if (data != NULL && keep->made_local && data->is_kept) {
+        data->is_local = data->is_kept = false;
         if (data->writers == 0 && data_is_dirty(data) && !writeback_start_late(data)) {
             background_start(data); /* it was closed meanwhile */
+        } else if (data->due_us == 0 && data_is_dirty(data)) {
+            background_note_change(data); /* its time may have come meanwhile */
         }
+    }
+    if (data != NULL) {
+        data_pump_all(data->inode);
     }
     data_close(data);
     *keep = (struct file_keep){ 0 };
@@ -145,6 +151,7 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
         inode_detach(&mount->inodes, inode);
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;
+            data->is_kept = false;
         }
     }
     struct data *open = inode != NULL ? data_next(inode, NULL) : NULL;
@@ -156,6 +163,5 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
     } else {
         xattr_drop(mount, meta, op->uid, op_label(op));
     }
-    keep->made_local = false;
     file_keep_end(keep);
 }

@@ -33,8 +33,8 @@ struct file_keep {
     struct data *data; /* a reference */
     bool made_local;
 };
-/* Before a file loses its last name: if it is open, loads its contents and stops its commits.
- * `inode` may be NULL. */
+/* Before a file loses its last name: if it is open, loads its contents. Its commits then wait
+ * for file_keep_end or file_removed. `inode` may be NULL. */
 void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_step step);
 /* The file still has a name: its commits go on. Harmless if nothing is kept. */
 void file_keep_end(struct file_keep *keep);

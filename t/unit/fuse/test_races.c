@@ -22,6 +22,7 @@
 
 #include "fake_cairn.h"
 #include "fuse/file/description.h"
+#include "fuse/lock/locks.h"
 #include "fuse/op/op.h"
 #include "fuse/op/own_change.h"
 #include "fuse/ops/tick.h"
@@ -775,7 +776,7 @@ static void test_a_renamed_folder_stays_away(void **state)
 
 /* --- Single interleavings on one host, whose file "a" has the value "old" */
 
-static void await_reply(struct fuse_req *request)
+static int await_result(struct fuse_req *request)
 {
     for (int step = 0; step < STEPS_MAX && !request->is_answered; step++) {
         time_ns += STEP_NS;
@@ -784,8 +785,13 @@ static void await_reply(struct fuse_req *request)
         mount_tick(&request->host->mount);
     }
     assert_true(request->is_answered);
-    assert_int_equal(request->error, 0);
     request->is_answered = false;
+    return request->error;
+}
+
+static void await_reply(struct fuse_req *request)
+{
+    assert_int_equal(await_result(request), 0);
 }
 
 static struct host *begin_single(void)
@@ -822,6 +828,7 @@ static void release_single(struct host *host, struct fuse_file_info *file)
 static void end_single(struct host *host)
 {
     stop_host(host);
+    locks_free(host->mount.locks);
     cairn_close(host->mount.cairn);
     knode_table_fini(&host->mount);
     inode_table_fini(&host->mount.inodes);
@@ -899,6 +906,73 @@ static void test_a_chmod_claims_only_its_own_version(void **state)
     end_single(host);
 }
 
+static struct fuse_file_info open_and_append(struct host *host)
+{
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    mount_operations.write(&host->request, host->node, "+1", 2, 3, &log);
+    await_reply(&host->request);
+    return log;
+}
+
+static void lock_range(struct host *host, struct fuse_file_info *file)
+{
+    file->lock_owner = 7;
+    mount_operations.setlk(&host->request, host->node, file, &(struct flock){ .l_type = F_WRLCK },
+                           false);
+    await_reply(&host->request);
+}
+
+enum store_call { BY_FSYNC, BY_CLOSE, BY_UNLOCKING_CLOSE, STORE_CALLS };
+
+static void store_during_unlink(enum store_call call, bool unlink_fails)
+{
+    struct host *host = begin_single();
+    struct fuse_req removal = { .host = host };
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    if (call == BY_UNLOCKING_CLOSE) {
+        lock_range(host, &log);
+    }
+    mount_operations.write(&host->request, host->node, "+1", 2, 3, &log);
+    await_reply(&host->request);
+    fake_cairn_fail(host->mount.cairn, 0, unlink_fails, CAIRN_UNAVAILABLE, false);
+    mount_operations.unlink(&removal, INODE_ROOT, "a");
+    if (call == BY_FSYNC) {
+        mount_operations.fsync(&host->request, host->node, false, &log);
+    } else {
+        mount_operations.flush(&host->request, host->node, &log);
+    }
+    await_reply(&host->request);
+    assert_int_equal(await_result(&removal), unlink_fails ? EIO : 0);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], unlink_fails ? "old+1" : "-");
+    release_single(host, &log);
+    end_single(host);
+}
+
+static void test_a_store_waits_for_a_removal(void **state)
+{
+    for (int call = 0; call < STORE_CALLS; call++) {
+        store_during_unlink((enum store_call)call, true);
+        store_during_unlink((enum store_call)call, false);
+    }
+}
+
+static void test_appends_outlast_a_slow_failed_unlink(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_and_append(host);
+    fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_UNAVAILABLE, false);
+    mount_operations.unlink(&host->request, INODE_ROOT, "a");
+    time_ns += (uint64_t)200 * 1000 * 1000; /* the time to store them passes */
+    mount_tick(&host->mount);
+    assert_int_equal(await_result(&host->request), EIO);
+    time_ns += (uint64_t)100 * 1000 * 1000;
+    mount_tick(&host->mount);
+    cairn_step(host->mount.cairn);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "old+1");
+    release_single(host, &log);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -906,7 +980,9 @@ int main(void)
         cmocka_unit_test(test_a_renamed_folder_stays_away),
         cmocka_unit_test(test_a_draft_gets_all_of_a_blocked_append),
         cmocka_unit_test(test_an_overtaken_chmod_leaves_the_bytes_outdated),
-        cmocka_unit_test(test_a_chmod_claims_only_its_own_version)
+        cmocka_unit_test(test_a_chmod_claims_only_its_own_version),
+        cmocka_unit_test(test_a_store_waits_for_a_removal),
+        cmocka_unit_test(test_appends_outlast_a_slow_failed_unlink),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
