@@ -457,6 +457,9 @@ static void release_stored(struct op *op, int error)
     struct locking *self = OP_STATE(struct locking, op);
     self->error =
         error != 0 || self->op.is_close ? description_store_error(self->description, error) : 0;
+    if (self->error == 0 && self->op.is_close && self->description->may_lack_appends) {
+        self->error = EIO; /* as from any other close */
+    }
     if (error != 0) {
         data_forbid_merge(self->description->data);
     }

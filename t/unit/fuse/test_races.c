@@ -973,6 +973,26 @@ static void test_appends_outlast_a_slow_failed_unlink(void **state)
     end_single(host);
 }
 
+/* The mount's first write carries no time, so the bytes in the file prove nothing. */
+static void test_an_unlocking_close_reports_unproven_appends(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
+    lock_range(host, &log);
+    mount_operations.write(&host->request, host->node, "+1", 2, 3, &log);
+    await_reply(&host->request);
+    fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+    time_ns += (uint64_t)100 * 1000 * 1000;
+    mount_tick(&host->mount);
+    cairn_step(host->mount.cairn);
+    assert_true(description_of(&log)->has_unknown_appends);
+    mount_operations.flush(&host->request, host->node, &log);
+    assert_int_equal(await_result(&host->request), EIO);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "old+1");
+    release_single(host, &log);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -983,6 +1003,7 @@ int main(void)
         cmocka_unit_test(test_a_chmod_claims_only_its_own_version),
         cmocka_unit_test(test_a_store_waits_for_a_removal),
         cmocka_unit_test(test_appends_outlast_a_slow_failed_unlink),
+        cmocka_unit_test(test_an_unlocking_close_reports_unproven_appends),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
