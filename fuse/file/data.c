@@ -491,6 +491,11 @@ void task_end(struct data *data, int error)
         data->mount->outage.began_us != 0) {
         error = 0;
     }
+    /* From a commit, ESTALE means that changes were dropped, which only their writers hear of. */
+    if (error == ESTALE && data->waiters->goal == DATA_COMMIT && data_is_dirty(data) &&
+        !data->is_conflicted) {
+        error = EIO;
+    }
     error = error == 0 && task->has_dropped_edits ? ESTALE : error;
     buffer_clear(&task->other);
     buffer_clear(&task->retired);

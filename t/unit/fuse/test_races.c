@@ -993,6 +993,21 @@ static void test_an_unlocking_close_reports_unproven_appends(void **state)
     end_single(host);
 }
 
+/* The client library gives this error if a chunk that the commit needs has been freed. */
+static void test_a_store_that_misses_a_chunk_fails(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_and_append(host);
+    fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_SNAPSHOT_LOST, false);
+    mount_operations.fsync(&host->request, host->node, false, &log);
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.fsync(&host->request, host->node, false, &log);
+    await_reply(&host->request);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "old+1");
+    release_single(host, &log);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1004,6 +1019,7 @@ int main(void)
         cmocka_unit_test(test_a_store_waits_for_a_removal),
         cmocka_unit_test(test_appends_outlast_a_slow_failed_unlink),
         cmocka_unit_test(test_an_unlocking_close_reports_unproven_appends),
+        cmocka_unit_test(test_a_store_that_misses_a_chunk_fails),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
