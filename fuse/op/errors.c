@@ -14,11 +14,11 @@ int data_errno(int code)
     switch (code) {
     case 0:
         return 0;
-    case CAIRN_BUSY: /* EAGAIN would promise that poll tells when to come back */
-        return EIO;
     case CAIRN_ABORTED:
         return EBUSY;
     default:
-        return cairn_error(code)->errno_value;
+        /* EAGAIN would promise that poll tells when to come back. Within the mount it means that a
+         * chunk is on its way, or that a lock is taken. */
+        return cairn_error(code)->errno_value == EAGAIN ? EIO : cairn_error(code)->errno_value;
     }
 }

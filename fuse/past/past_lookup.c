@@ -563,7 +563,7 @@ static void snapshot_created(struct op *op, int status)
 {
     op->mount->past->changed_us = clock_now_us();
     if (status != 0) {
-        op_fail(op, data_errno(status));
+        op_fail(op, status == CAIRN_SHARE ? EAGAIN : data_errno(status));
     } else {
         point_resolved(op, 0);
     }

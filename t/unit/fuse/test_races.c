@@ -1008,6 +1008,26 @@ static void test_a_store_that_misses_a_chunk_fails(void **state)
     end_single(host);
 }
 
+static void test_every_refusal_of_a_store_is_reported(void **state)
+{
+    static const int codes[] = {
+#define ERROR(name, number, retry, http, errno_, sqlstate, exit, text) -(number),
+#include "tbl/errors.def"
+#undef ERROR
+    };
+    for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) {
+        struct host *host = begin_single();
+        struct fuse_file_info log = open_and_append(host);
+        fake_cairn_fail(host->mount.cairn, 0, 1, codes[i], false);
+        mount_operations.fsync(&host->request, host->node, false, &log);
+        int error = await_result(&host->request);
+        assert_int_not_equal(error, EAGAIN);
+        assert_string_equal(read_tree(host->mount.cairn).files[0], error == 0 ? "old+1" : "old");
+        release_single(host, &log);
+        end_single(host);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1020,6 +1040,7 @@ int main(void)
         cmocka_unit_test(test_appends_outlast_a_slow_failed_unlink),
         cmocka_unit_test(test_an_unlocking_close_reports_unproven_appends),
         cmocka_unit_test(test_a_store_that_misses_a_chunk_fails),
+        cmocka_unit_test(test_every_refusal_of_a_store_is_reported),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
