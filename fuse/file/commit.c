@@ -278,17 +278,19 @@ static void sent(void *arg, struct cairn_result *result)
     }
     changes_clear(&task->recent);
     op_queue_wake(&data->progress);
+    /* A refresh needs no room, but it needs the merge, and the refusal can hide the conflict. */
+    bool may_stay_unstored = task->is_refresh && error_lacks_room(data_errno(status));
     if (status == CAIRN_MOVED) {
         task_locate(data, data->inode->parent, parent_located);
     } else if (status == CAIRN_EXISTS || status == CAIRN_CONDITION_FAILED ||
-               status == CAIRN_NOT_FOUND) {
+               status == CAIRN_NOT_FOUND || (may_stay_unstored && task->defeats == 0)) {
         task->defeats++;
         read_rival(data);
     } else {
         if (status == CAIRN_UNKNOWN_OUTCOME && task->sent.size != UINT64_MAX) {
             note_unknown(data, &task->sent);
         }
-        task_end(data, data_errno(status));
+        task_end(data, may_stay_unstored ? 0 : data_errno(status));
     }
 }
 

@@ -161,6 +161,7 @@ static void value_read(void *arg, struct cairn_result *result)
         if (is_base || data->mount->outage.began_us != 0) {
             task_end(data, 0);
         } else {
+            data->task->is_refresh = true;
             commit_start(data);
         }
     } else if (data->is_created) {

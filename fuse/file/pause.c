@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "description.h"
+#include "fuse/op/errors.h"
 #include "task.h"
 
 #define PAUSE(link_) container_of(link_, struct file_pause, link)
@@ -37,8 +38,11 @@ static void drain(struct op *op, int error)
         CHECK(latest->prev != &op->mount->pool.pauses);
     }
     struct file_pause *pause = PAUSE(latest);
-    /* The writers of dropped changes hear of that themselves. */
-    error = error == ESTALE ? 0 : error;
+    /* The writers of dropped changes hear of that themselves. Appends that find no room follow the
+     * file, so that a log can be rotated. */
+    bool is_log = pause->data != NULL && pause->data->changes.kind == DATA_APPENDED &&
+                  !pause->data->is_created;
+    error = error == ESTALE || (is_log && error_lacks_room(error)) ? 0 : error;
     pause->is_holding = error == 0;
     LIST_FOR(link, &op->mount->pool.all)
     {

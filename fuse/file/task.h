@@ -14,6 +14,7 @@ struct task {
     bool has_moved;    /* the file was found under another key */
     bool is_gone;      /* task_locate did not find it */
     bool has_outdated_note;
+    bool is_refresh;        /* the commit is only to merge the changes into a newer version */
     bool has_dropped_edits; /* the commit goes on with the appends alone */
     uint64_t marker_version;  /* of the directory, before the file was read */
     uint64_t yields_until_us; /* monotonic: after_yield is due then; or 0 */

@@ -22,3 +22,8 @@ int data_errno(int code)
         return cairn_error(code)->errno_value == EAGAIN ? EIO : cairn_error(code)->errno_value;
     }
 }
+
+bool error_lacks_room(int error)
+{
+    return error == EDQUOT || error == ENOSPC;
+}

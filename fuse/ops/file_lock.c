@@ -346,7 +346,7 @@ static void take_refreshed(struct op *op, int error)
 static void take_stored(struct op *op, int error)
 {
     struct data *data = OP_STATE(struct locking, op)->data;
-    if (error != 0 && error != ESTALE && data_is_dirty(data)) {
+    if (error != 0 && error != ESTALE && !error_lacks_room(error) && data_is_dirty(data)) {
         op_fail(op, error); /* the holder must not read a version that may be outdated */
         return;
     }

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
+#include "fuse/op/errors.h"
 #include "handlers.h"
 #include "open_files.h"
 
@@ -123,7 +124,7 @@ static void read_loaded(struct op *op, int error);
 static void read_committed(struct op *op, int error)
 {
     bool is_outage = error == EIO && op->mount->outage.began_us != 0;
-    read_loaded(op, is_outage || error == EDQUOT || error == ENOSPC ? 0 : error);
+    read_loaded(op, is_outage || error_lacks_room(error) ? 0 : error);
 }
 
 static void read_loaded(struct op *op, int error)

@@ -195,6 +195,9 @@ subtest 'writeback' => sub {
     sysopen my $log, $fast->path('x'), O_WRONLY | O_APPEND or die "open: $!";
     is(syswrite($log, 'a' x 200_000), 200_000, 'an append that the nodes will refuse');
     ok(read_bytes($fast->path('x')) eq 'n' x 95_000 . 'a' x 200_000, 'does not keep readers from the log');
+    ok(rename($fast->path('x'), $fast->path('y')), 'nor from being renamed');
+    ok(rename($fast->path('y'), $fast->path('x')), 'and back');
+    is((run_command([ 'flock', $fast->path('x'), 'true' ]))[0], 0, 'nor from being locked');
     is(error_of(sub { close $log }), $EDQUOT, 'and its writer gets the error');
     $fast->unmount;
 };

@@ -1028,6 +1028,86 @@ static void test_every_refusal_of_a_store_is_reported(void **state)
     }
 }
 
+/* Refuses the host's puts of appended bytes, before their condition is checked. */
+static void refuse_appends(void *ctx, const struct cairn_request *request)
+{
+    if (request->verb == CAIRN_PUT && request->value_size > 0 &&
+        memchr(request->value, '+', request->value_size) != NULL) {
+        fake_cairn_fail(ctx, 0, 1, CAIRN_QUOTA, false);
+    }
+}
+
+static void test_a_log_without_room_can_be_renamed(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_and_append(host);
+    fake_cairn_hook(host->mount.cairn, refuse_appends, host->mount.cairn);
+    mount_operations.rename(&host->request, INODE_ROOT, "a", INODE_ROOT, "b", 0);
+    await_reply(&host->request);
+    assert_string_equal(read_tree(host->mount.cairn).files[1], "old");
+    mount_operations.fsync(&host->request, host->node, false, &log);
+    assert_int_equal(await_result(&host->request), EDQUOT);
+
+    fake_cairn_hook(host->mount.cairn, NULL, NULL);
+    mount_operations.fsync(&host->request, host->node, false, &log);
+    await_reply(&host->request);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "-");
+    assert_string_equal(read_tree(host->mount.cairn).files[1], "old+1");
+    release_single(host, &log);
+    end_single(host);
+}
+
+/* The rename would publish the old contents. */
+static void test_a_rewrite_without_room_is_not_renamed(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_WRONLY | O_TRUNC);
+    mount_operations.write(&host->request, host->node, "+new", 4, 0, &file);
+    await_reply(&host->request);
+    fake_cairn_hook(host->mount.cairn, refuse_appends, host->mount.cairn);
+    mount_operations.rename(&host->request, INODE_ROOT, "a", INODE_ROOT, "b", 0);
+    assert_int_equal(await_result(&host->request), EDQUOT);
+    assert_string_equal(read_tree(host->mount.cairn).files[1], "-");
+    release_single(host, &file);
+    end_single(host);
+}
+
+static void write_elsewhere(struct host *host, const char *text)
+{
+    struct cairn_request put = {
+        .verb = CAIRN_PUT, .key = "a", .key_size = 1, .value = text, .value_size = strlen(text)
+    };
+    struct cairn_result result;
+    assert_int_equal(cairn_call(host->mount.cairn, &put, &result), 0);
+}
+
+static void assert_bytes(struct fuse_file_info *file, const char *text)
+{
+    const struct buffer *buffer = &description_of(file)->data->buffer;
+    assert_int_equal(buffer->size, strlen(text));
+    assert_memory_equal(buffer->bytes, text, strlen(text));
+}
+
+static void test_a_log_without_room_shows_the_newest_version(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_and_append(host);
+    fake_cairn_hook(host->mount.cairn, refuse_appends, host->mount.cairn);
+    write_elsewhere(host, "new");
+    struct fuse_file_info reader = open_single(host, O_RDONLY);
+    assert_bytes(&reader, "new+1");
+    release_single(host, &reader);
+
+    write_elsewhere(host, "cut");
+    lock_range(host, &log);
+    assert_bytes(&log, "cut+1");
+    mount_operations.flush(&host->request, host->node, &log);
+    assert_int_equal(await_result(&host->request), EDQUOT);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "cut");
+    release_single(host, &log);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1041,6 +1121,9 @@ int main(void)
         cmocka_unit_test(test_an_unlocking_close_reports_unproven_appends),
         cmocka_unit_test(test_a_store_that_misses_a_chunk_fails),
         cmocka_unit_test(test_every_refusal_of_a_store_is_reported),
+        cmocka_unit_test(test_a_log_without_room_can_be_renamed),
+        cmocka_unit_test(test_a_rewrite_without_room_is_not_renamed),
+        cmocka_unit_test(test_a_log_without_room_shows_the_newest_version),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
