@@ -46,6 +46,7 @@ struct turn {
     uint64_t bytes;
     uid_t user;
     bool is_dropped; /* an earlier commit has failed, and has left it nothing to store */
+    bool is_counted; /* that was a store, whose loss stands for this one too */
     data_done done;
     void *arg;
 };
@@ -284,7 +285,7 @@ static void store_ended(void *arg, int error)
     data->writebacks--;
     data->mount->pool.background_count--;
     error = error == 0 && store->is_dropped ? EIO : error;
-    if (error != 0) {
+    if (error != 0 && !store->is_counted) {
         note_loss(data, store->user, error);
     }
     /* A put with an unknown outcome is not repeated, because it could undo a later removal. */
@@ -293,6 +294,12 @@ static void store_ended(void *arg, int error)
         data_refuse_creator(data, EIO);
     } else if (error != 0 && data->writers == 0) {
         data_abandon(data);
+    }
+    if (error != 0 && !data_needs_commit(data)) {
+        LIST_FOR(link, &self->turns)
+        {
+            TURN(link)->is_counted |= TURN(link)->data == data;
+        }
     }
     free(store);
     data_close(data);

@@ -1108,6 +1108,39 @@ static void test_a_log_without_room_shows_the_newest_version(void **state)
     end_single(host);
 }
 
+static void test_a_lost_file_counts_once(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = { .flags = O_WRONLY | O_CREAT };
+    host->mount.pool.writeback.is_on = true;
+    mount_operations.mkdir(&host->request, INODE_ROOT, "d", 0755);
+    await_reply(&host->request);
+    mount_operations.create(&host->request, host->request.entry.ino, "f", 0644, &file);
+    await_reply(&host->request);
+    host->node = host->request.entry.ino;
+    file = host->request.file;
+    mount_operations.write(&host->request, host->node, "+1", 2, 0, &file);
+    await_reply(&host->request);
+
+    fake_cairn_hook(host->mount.cairn, refuse_appends, host->mount.cairn);
+    mount_operations.flush(&host->request, host->node, &file);
+    await_reply(&host->request);
+    release_single(host, &file);
+    start_chmod(host, 0600);
+    await_reply(&host->request);
+    assert_int_equal(host->mount.pool.writeback.store_count, 2);
+    mount_operations.fsyncdir(&host->request, INODE_ROOT, false, NULL);
+    assert_int_equal(await_result(&host->request), EDQUOT);
+    assert_int_equal(host->mount.pool.writeback.loss_count, 1);
+
+    mount_operations.rmdir(&host->request, INODE_ROOT, "d");
+    await_reply(&host->request);
+    mount_operations.fsyncdir(&host->request, INODE_ROOT, false, NULL);
+    await_result(&host->request);
+    assert_int_equal(host->mount.pool.writeback.loss_count, 0);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1124,6 +1157,7 @@ int main(void)
         cmocka_unit_test(test_a_log_without_room_can_be_renamed),
         cmocka_unit_test(test_a_rewrite_without_room_is_not_renamed),
         cmocka_unit_test(test_a_log_without_room_shows_the_newest_version),
+        cmocka_unit_test(test_a_lost_file_counts_once),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
