@@ -278,7 +278,21 @@ static void sleep_for(struct lock_task *task, uint64_t pause_us)
     task->locks->wake_at(task->locks->wake_arg, task->wake_us);
 }
 
-/* A request has failed. A lock that may have been taken is released, and a release is retried. */
+/* Whether the owner already has a lock in the range that it asks for. */
+static bool holds_part(const struct lock_task *task)
+{
+    const struct lock_table *table = &task->file->table;
+    for (size_t i = 0; i < table->count; i++) {
+        if (table->locks[i].session == task->locks->session &&
+            overlaps_own(&table->locks[i], &task->wish.lock)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A request has failed. A release is retried. A lock that may have been taken is released, unless
+ * that would also release one that its owner relies on. Then it ends with the owner's close. */
 static void fail(struct lock_task *task, int status)
 {
     int error = data_errno(status);
@@ -288,7 +302,8 @@ static void fail(struct lock_task *task, int status)
         /* The user has lost the right to the file. The lock ends with the session. */
         lock_table_drop(&task->file->table, task->locks->session, task->wish.lock.owner);
     }
-    if (task->wish.verb == LOCK_TEST || status == CAIRN_DENIED || !task->locks->is_begun) {
+    if (task->wish.verb == LOCK_TEST || status == CAIRN_DENIED || !task->locks->is_begun ||
+        (task->wish.verb == LOCK_TAKE && holds_part(task))) {
         end(task, status == CAIRN_DENIED ? ENOLCK : error, NULL);
         return;
     }

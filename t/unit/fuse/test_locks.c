@@ -236,6 +236,24 @@ static void test_a_failed_release_comes_later(void **state)
     assert_int_equal(settle(world, &waiting), 0);
 }
 
+static void test_a_failed_upgrade_keeps_the_shared_lock(void **state)
+{
+    struct world *world = *state;
+    struct lock_wish shared = { .file = lock_id_of("file", 4), .lock = { .owner = 1, .last = 9 } };
+    int answer = UNANSWERED;
+    locks_ask(world->a.locks, &shared, answered, &answer);
+    assert_int_equal(settle(world, &answer), 0);
+    for (int is_applied = 0; is_applied < 2; is_applied++) {
+        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, is_applied);
+        ask(&world->a, 1, LOCK_TAKE, false, &answer);
+        assert_int_equal(settle(world, &answer), EIO);
+        pass_retry(&world->a);
+        assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), EAGAIN);
+    }
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
+    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
+}
+
 static void test_a_silent_mount_loses_its_locks(void **state)
 {
     struct world *world = *state;
@@ -330,6 +348,7 @@ int main(void)
         TEST(test_a_late_write_leaves_no_lock),
         TEST(test_a_lock_that_is_taken_again_stays),
         TEST(test_a_failed_release_comes_later),
+        TEST(test_a_failed_upgrade_keeps_the_shared_lock),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
