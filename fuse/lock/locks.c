@@ -779,6 +779,16 @@ static void write_session(struct locks *locks, enum cairn_condition condition, c
            done, locks);
 }
 
+/* The first task without a request in flight, or NULL. */
+static struct lock_task *find_idle(const struct locks *locks)
+{
+    struct lock_task *task = locks->tasks;
+    while (task != NULL && task->state == TASK_BUSY) {
+        task = task->next;
+    }
+    return task;
+}
+
 static void begun(void *arg, struct cairn_result *result)
 {
     struct locks *locks = arg;
@@ -795,8 +805,9 @@ static void begun(void *arg, struct cairn_result *result)
                      "grant on " LOCKS_FOLDER "/\"");
         }
     }
-    while (!locks->is_begun && locks->tasks != NULL) {
-        fail(locks->tasks, result->status);
+    /* A request of the last session may be in flight, and its reply needs its task. */
+    for (struct lock_task *task; !locks->is_begun && (task = find_idle(locks)) != NULL;) {
+        fail(task, result->status);
     }
     locks->wake_at(locks->wake_arg, locks->beat_us);
     run(locks);

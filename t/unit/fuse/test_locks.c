@@ -254,6 +254,27 @@ static void test_a_failed_upgrade_keeps_the_shared_lock(void **state)
     assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
 }
 
+/* A request of a lost session is still in flight when the next session cannot begin. */
+static void test_a_failed_session_leaves_requests_in_flight(void **state)
+{
+    struct world *world = *state;
+    struct lock_wish other = { .file = lock_id_of("other", 5), .lock = { .owner = 2 } };
+    int slow, refused = UNANSWERED;
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    fake_cairn_delay_ms(world->a.cairn, 90);
+    ask(&world->a, 1, LOCK_RELEASE, false, &slow);
+    fake_cairn_delay_ms(world->a.cairn, 0);
+    locks_finish(world->a.locks);
+    fake_cairn_fail(world->a.cairn, 1, 1, CAIRN_DISK_FULL, false); /* after the session's delete */
+    locks_ask(world->a.locks, &other, answered, &refused);
+    cairn_step(world->a.cairn);
+    if (refused == ENOSPC) { /* else the machine stood still, and the slow request came first */
+        assert_int_equal(slow, UNANSWERED);
+    }
+    assert_int_equal(settle(world, &slow), 0);
+    assert_int_not_equal(settle(world, &refused), UNANSWERED);
+}
+
 static void test_a_silent_mount_loses_its_locks(void **state)
 {
     struct world *world = *state;
@@ -349,6 +370,7 @@ int main(void)
         TEST(test_a_lock_that_is_taken_again_stays),
         TEST(test_a_failed_release_comes_later),
         TEST(test_a_failed_upgrade_keeps_the_shared_lock),
+        TEST(test_a_failed_session_leaves_requests_in_flight),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
