@@ -135,6 +135,23 @@ subtest 'who writes and does not read' => sub {
     is(exit_of('root', 'user', 'remove', 'carl'), 0, 'he goes');
 };
 
+subtest 'a directory with several grants in its last subdirectory' => sub {
+    my $scans = sub {
+        my $sum = 0;
+        $sum += $_ for map { out_of('root', 'status', "n$_", '-o', 'json') =~ /"scans": ?(\d+)/ } $cluster->nodes;
+        return $sum;
+    };
+    add('dora', qw(--read teams/all/a/ --read teams/all/b/));
+    as('root', 'mput', { input => join '', map {"teams/all/a/$_\tx\nteams/all/b/$_\tx\n"} 1 .. 200 });
+    for my $order ([], ['--reverse']) {
+        my $before = $scans->();
+        is_deeply([as('dora', 'ls', 'teams/', @$order)], [0, "teams/all/\n", ''], "ls @$order names it once");
+        cmp_ok($scans->() - $before, '<', 100, 'without a request for each key in it');
+    }
+    is(exit_of('root', 'del', '--prefix', 'teams/'), 0, 'the keys are deleted');
+    is(exit_of('root', 'user', 'remove', 'dora'), 0, 'and so is the user');
+};
+
 subtest 'changes hold at once' => sub {
     is(exit_of('root', 'user', 'grant', 'alice', '--read', 'top'), 0, 'a right more');
     is(exit_of('alice', '--endpoints', $cluster->address($_), 'get', 'top'), 0, "n$_ knows") for $cluster->nodes;

@@ -809,9 +809,13 @@ static int source_take_page(struct core *core, struct source *source, const stru
         if (response->staleness_ms > source->scan->staleness_ms) {
             source->scan->staleness_ms = response->staleness_ms;
         }
+        /* A page that completes a grant names the next one. A step would stay in the subdirectory,
+         * of which a folded page has only one key. */
+        bool passes_grant = source->scan->must_step && response->resume.len > 0;
         if (response->is_unordered) {
             source_pass_groups(source, response);
-        } else if (has_more && (!count || response->counted > 0 || response->is_queried)) {
+        } else if (has_more &&
+                   (!count || response->counted > 0 || response->is_queried || passes_grant)) {
             status = source_resume(source, span_of(response->resume.data, response->resume.len));
         } else if (count) {
             source_continue(source, last);
