@@ -161,6 +161,8 @@ static struct backoff *backoff_of(const struct table *table)
 
 static bool matches(ForeignScanState *node, TupleTableSlot *slot)
 {
+    /* The executor sets this only after the scan has returned the row. */
+    slot->tts_tableOid = ((const struct scan_state *)node->fdw_state)->table->relid;
     node->ss.ps.ps_ExprContext->ecxt_scantuple = slot;
     return ExecQual(node->ss.ps.qual, node->ss.ps.ps_ExprContext);
 }

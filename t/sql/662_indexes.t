@@ -124,6 +124,7 @@ subtest 'plans' => sub {
         ["SELECT id FROM TABLE WHERE (at, id) < ('2026-01-01 00:10Z', 1801) ORDER BY at DESC, id DESC LIMIT 5", 'at_id_idx', first(8)],
         ["SELECT id FROM TABLE WHERE status = 'open' ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED", 'status_id_idx', first(8)],
         ['SELECT id FROM TABLE WHERE id % 50 = 0 ORDER BY id LIMIT 2',                       'id_idx',        first(2 + 16 + 128)],
+        ["SELECT id FROM TABLE WHERE tableoid::int8 = 0 OR id > 1 ORDER BY id LIMIT 1",      'id_idx',        first(1) + first(8)],
         ['SELECT id FROM teams JOIN TABLE USING (team) ORDER BY id + 0',                     'team_idx',      20],
         ['SELECT (SELECT count(*) FROM TABLE x WHERE x.team = teams.team * 400) FROM teams', 'team_idx',      10],
         )
