@@ -60,6 +60,7 @@ struct lock_file {
     char *text, *wanted_text;        /* the same two as stored; NULL: there is no record */
     size_t text_size, wanted_text_size;
     bool is_busy;
+    bool is_unsure; /* a write has failed since the last that succeeded, and may be applied */
     unsigned tasks;
 };
 
@@ -384,6 +385,7 @@ static void table_written(void *arg, struct cairn_result *result)
         file->text = file->wanted_text;
         file->text_size = file->wanted_text_size;
         file->wanted_text = NULL;
+        file->is_unsure = false;
         /* If the session was lost meanwhile, the lock is taken again. */
         if (task->wish.lock.session == locks->session) {
             end(task, 0, NULL);
@@ -397,6 +399,7 @@ static void table_written(void *arg, struct cairn_result *result)
     } else if (result->status == CAIRN_ABORTED) {
         sleep_for(task, LOOK_FIRST_US);
     } else {
+        file->is_unsure = true;
         fail(task, result->status);
     }
     run(locks);
@@ -464,7 +467,10 @@ static void write_table(struct lock_task *task)
         .version = file->version,
     };
     lock_table_copy(&file->wanted, &file->table);
-    if (!lock_table_set(&file->wanted, &task->wish.lock, task->wish.verb == LOCK_RELEASE)) {
+    /* A failed write may have taken the lock away, or may still do so. Only another one tells. */
+    bool must_write = file->is_unsure && task->wish.verb == LOCK_TAKE;
+    if (!lock_table_set(&file->wanted, &task->wish.lock, task->wish.verb == LOCK_RELEASE) &&
+        !must_write) {
         /* A late write would leave a lock that nobody releases. Only the session's end voids it. */
         if (task->may_land && count_all(task->locks) > 0) {
             sleep_for(task, AGAIN_US);

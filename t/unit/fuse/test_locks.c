@@ -254,6 +254,46 @@ static void test_a_failed_upgrade_keeps_the_shared_lock(void **state)
     assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
 }
 
+static int share_now(struct world *world, struct host *host)
+{
+    struct lock_wish wish = { .file = lock_id_of("file", 4),
+                              .lock = { .owner = 1, .last = UINT64_MAX } };
+    int answer = UNANSWERED;
+    locks_ask(host->locks, &wish, answered, &answer);
+    return settle(world, &answer);
+}
+
+/* Host a downgrades or unlocks, and the reply is lost. */
+static void test_a_lock_that_may_be_gone_is_asked_for_again(void **state)
+{
+    struct world *world = *state;
+    for (int unlocks = 0; unlocks < 2; unlocks++) {
+        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+        assert_int_equal(
+            unlocks ? lock_now(world, &world->a, 1, LOCK_RELEASE) : share_now(world, &world->a), EIO);
+        assert_int_equal(share_now(world, &world->b), 0);
+        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), EAGAIN);
+        assert_int_equal(lock_now(world, &world->b, 1, LOCK_RELEASE), 0);
+    }
+}
+
+static void test_a_late_downgrade_leaves_the_next_lock(void **state)
+{
+    struct world *world = *state;
+    struct late_put put = { 0 };
+    struct cairn_result result;
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    fake_cairn_hook(world->a.cairn, copy_put, &put);
+    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
+    assert_int_equal(share_now(world, &world->a), EIO);
+    fake_cairn_hook(world->a.cairn, NULL, NULL);
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    assert_int_equal(cairn_call(world->b.cairn, &put.request, &result), CAIRN_CONDITION_FAILED);
+    cairn_result_free(&result);
+    assert_int_equal(share_now(world, &world->b), EAGAIN);
+}
+
 /* A request of a lost session is still in flight when the next session cannot begin. */
 static void test_a_failed_session_leaves_requests_in_flight(void **state)
 {
@@ -370,6 +410,8 @@ int main(void)
         TEST(test_a_lock_that_is_taken_again_stays),
         TEST(test_a_failed_release_comes_later),
         TEST(test_a_failed_upgrade_keeps_the_shared_lock),
+        TEST(test_a_lock_that_may_be_gone_is_asked_for_again),
+        TEST(test_a_late_downgrade_leaves_the_next_lock),
         TEST(test_a_failed_session_leaves_requests_in_flight),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
