@@ -318,11 +318,17 @@ static void take_reloaded(struct op *op, int error)
     take_visited(op, 0);
 }
 
+static void take_stored(struct op *op, int error);
+
 static void take_refreshed(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
     struct description *description = self->description;
     struct data *working = self->data;
+    if (working->is_kept) {
+        op_data_progress(op, working, take_stored); /* nothing was read, and the removal may fail */
+        return;
+    }
     if (error == ESTALE && !working->inode->is_detached && !working->is_local) {
         op_data(op, working, DATA_REFRESH, take_refreshed); /* changes were dropped */
         return;

@@ -1108,6 +1108,31 @@ static void test_a_log_without_room_shows_the_newest_version(void **state)
     end_single(host);
 }
 
+static void lock_during_unlink(bool unlink_fails)
+{
+    struct host *host = begin_single();
+    struct fuse_req removal = { .host = host };
+    struct fuse_file_info file = open_single(host, O_RDWR);
+    lock_range(host, &file);
+    write_elsewhere(host, "new");
+    fake_cairn_fail(host->mount.cairn, 0, unlink_fails, CAIRN_UNAVAILABLE, false);
+    mount_operations.unlink(&removal, INODE_ROOT, "a");
+    assert_true(description_of(&file)->data->is_kept);
+    lock_range(host, &file); /* needs no request, so the unlink is still in flight */
+    assert_int_equal(await_result(&removal), unlink_fails ? EIO : 0);
+    if (unlink_fails) {
+        assert_bytes(&file, "new");
+    }
+    release_single(host, &file);
+    end_single(host);
+}
+
+static void test_a_lock_waits_for_a_removal(void **state)
+{
+    lock_during_unlink(true);
+    lock_during_unlink(false);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1157,6 +1182,7 @@ int main(void)
         cmocka_unit_test(test_a_log_without_room_can_be_renamed),
         cmocka_unit_test(test_a_rewrite_without_room_is_not_renamed),
         cmocka_unit_test(test_a_log_without_room_shows_the_newest_version),
+        cmocka_unit_test(test_a_lock_waits_for_a_removal),
         cmocka_unit_test(test_a_lost_file_counts_once),
     };
     notifier = notifier_new(NULL, NULL);
