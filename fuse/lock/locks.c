@@ -279,13 +279,12 @@ static void sleep_for(struct lock_task *task, uint64_t pause_us)
     task->locks->wake_at(task->locks->wake_arg, task->wake_us);
 }
 
-/* Whether the owner already has a lock in the range that it asks for. */
-static bool holds_part(const struct lock_task *task)
+bool locks_holds_part(const struct locks *locks, const struct lock_wish *wish)
 {
-    const struct lock_table *table = &task->file->table;
-    for (size_t i = 0; i < table->count; i++) {
-        if (table->locks[i].session == task->locks->session &&
-            overlaps_own(&table->locks[i], &task->wish.lock)) {
+    const struct lock_file *file = find_file(locks, wish->file);
+    for (size_t i = 0; file != NULL && i < file->table.count; i++) {
+        const struct lock *lock = &file->table.locks[i];
+        if (lock->session == locks->session && overlaps_own(lock, &wish->lock)) {
             return true;
         }
     }
@@ -304,7 +303,7 @@ static void fail(struct lock_task *task, int status)
         lock_table_drop(&task->file->table, task->locks->session, task->wish.lock.owner);
     }
     if (task->wish.verb == LOCK_TEST || status == CAIRN_DENIED || !task->locks->is_begun ||
-        (task->wish.verb == LOCK_TAKE && holds_part(task))) {
+        (task->wish.verb == LOCK_TAKE && locks_holds_part(task->locks, &task->wish))) {
         end(task, status == CAIRN_DENIED ? ENOLCK : error, NULL);
         return;
     }

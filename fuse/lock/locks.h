@@ -55,6 +55,8 @@ void locks_interrupt(struct locks *locks, const void *arg);
 
 /* How many locks an owner on this mount has on the file; all owners if it is 0. */
 size_t locks_count(const struct locks *locks, struct lock_id file, uint64_t owner);
+/* Whether the owner already has a lock in the range that it asks for. */
+bool locks_holds_part(const struct locks *locks, const struct lock_wish *wish);
 /* Keeps the tickets of all locked files (client/file_access.h). */
 void locks_keep_access(const struct locks *locks);
 /* Rises when locks are lost. A lock from an earlier generation is no longer held. */

@@ -48,7 +48,8 @@ struct locking {
     uint32_t number;     /* drawn last */
     struct lock_id held; /* where the lock was granted */
     uint32_t generation; /* of the mount's locks, at that time */
-    int error;           /* of the commit before a release */
+    int error;           /* of the commit or the refresh before a release */
+    bool held_part;      /* the owner had a lock in the range before it asked */
     bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
 };
 
@@ -318,6 +319,21 @@ static void take_reloaded(struct op *op, int error)
     take_visited(op, 0);
 }
 
+static void released(struct op *op, int error);
+
+/* The lock was granted, but the call fails. The release must not end a lock that the owner had. */
+static void take_failed(struct locking *self, int error)
+{
+    if (self->held_part) {
+        op_fail(&self->op, error);
+        return;
+    }
+    self->error = error;
+    self->wish.file = self->held;
+    self->wish.verb = LOCK_RELEASE;
+    ask(self, wake, released);
+}
+
 static void take_stored(struct op *op, int error);
 
 static void take_refreshed(struct op *op, int error)
@@ -333,7 +349,8 @@ static void take_refreshed(struct op *op, int error)
         op_data(op, working, DATA_REFRESH, take_refreshed); /* changes were dropped */
         return;
     }
-    if (op_failed(op, error == ESTALE ? 0 : error)) {
+    if (error != 0 && error != ESTALE) {
+        take_failed(self, error);
         return;
     }
     if (description->data->role == DATA_OLD_VERSION && !description->is_superseded &&
@@ -351,9 +368,10 @@ static void take_refreshed(struct op *op, int error)
 /* If earlier changes have met a conflict, their writer hears of it at its close. */
 static void take_stored(struct op *op, int error)
 {
-    struct data *data = OP_STATE(struct locking, op)->data;
+    struct locking *self = OP_STATE(struct locking, op);
+    struct data *data = self->data;
     if (error != 0 && error != ESTALE && !error_lacks_room(error) && data_is_dirty(data)) {
-        op_fail(op, error); /* the holder must not read a version that may be outdated */
+        take_failed(self, error); /* the holder must not read a version that may be outdated */
         return;
     }
     op_data(op, data, DATA_REFRESH, take_refreshed);
@@ -444,8 +462,10 @@ static void taken(struct op *op, int error)
 
 static void take(struct op *op, int error)
 {
+    struct locking *self = OP_STATE(struct locking, op);
     if (!op_failed(op, error)) {
-        ask(OP_STATE(struct locking, op), wake, taken);
+        self->held_part = locks_holds_part(op->mount->locks, &self->wish);
+        ask(self, wake, taken);
     }
 }
 

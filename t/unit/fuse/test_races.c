@@ -1133,6 +1133,50 @@ static void test_a_lock_waits_for_a_removal(void **state)
     lock_during_unlink(false);
 }
 
+static void refuse_file(void *ctx, const struct cairn_request *request)
+{
+    if (request->key_size == 1) {
+        fake_cairn_fail(ctx, 0, 1, CAIRN_UNAVAILABLE, false);
+    }
+}
+
+static size_t count_locks(struct host *host, struct fuse_file_info *file)
+{
+    const uint64_t *place = description_of(file)->data->inode->lock_place;
+    return locks_count(host->mount.locks, (struct lock_id){ place[0], place[1] }, 0);
+}
+
+/* The process has byte 0, and asks for a range while the file cannot be read or stored. */
+static void lock_without_refresh(off_t start, bool has_appends)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_WRONLY | O_APPEND);
+    struct flock range = { .l_type = F_WRLCK, .l_len = 1 };
+    file.lock_owner = 7;
+    mount_operations.setlk(&host->request, host->node, &file, &range, false);
+    await_reply(&host->request);
+    if (has_appends) {
+        mount_operations.write(&host->request, host->node, "+1", 2, 3, &file);
+        await_reply(&host->request);
+    }
+    fake_cairn_hook(host->mount.cairn, refuse_file, host->mount.cairn);
+    range = (struct flock){ .l_type = F_WRLCK, .l_start = start, .l_len = 5 };
+    mount_operations.setlk(&host->request, host->node, &file, &range, false);
+    assert_int_equal(await_result(&host->request), EIO);
+    assert_int_equal(count_locks(host, &file), 1);
+    fake_cairn_hook(host->mount.cairn, NULL, NULL);
+    release_single(host, &file);
+    end_single(host);
+}
+
+static void test_a_lock_whose_refresh_fails_is_released(void **state)
+{
+    for (int has_appends = 0; has_appends < 2; has_appends++) {
+        lock_without_refresh(10, has_appends);
+        lock_without_refresh(0, has_appends); /* unless that would release byte 0 too */
+    }
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1183,6 +1227,7 @@ int main(void)
         cmocka_unit_test(test_a_rewrite_without_room_is_not_renamed),
         cmocka_unit_test(test_a_log_without_room_shows_the_newest_version),
         cmocka_unit_test(test_a_lock_waits_for_a_removal),
+        cmocka_unit_test(test_a_lock_whose_refresh_fails_is_released),
         cmocka_unit_test(test_a_lost_file_counts_once),
     };
     notifier = notifier_new(NULL, NULL);
