@@ -465,6 +465,11 @@ static void find_reserved(struct op *op, fuse_ino_t parent)
         op_fail(op, error != 0 ? error : ENOENT);
         return;
     }
+    /* Renames can move a directory that another host has removed beyond the longest key. */
+    if (directory->path_size >= MAPPING_PATH_MAX) {
+        op_fail(op, ENAMETOOLONG);
+        return;
+    }
     struct mapping_path path = path_of(directory->path, directory->path_size);
     enum past_kind kind = strcmp(self->name, MAPPING_SNAPSHOTS) == 0 ? PAST_SNAPSHOTS : PAST_FILES;
     self->child = past_inode_new(op->mount, NULL, self->name, kind, 0, &path);

@@ -26,6 +26,7 @@
 #include "fuse/op/op.h"
 #include "fuse/op/own_change.h"
 #include "fuse/ops/tick.h"
+#include "fuse/past/past.h"
 #include "fuse/sys/notifier.h"
 
 enum {
@@ -1210,6 +1211,34 @@ static void test_a_lost_file_counts_once(void **state)
     end_single(host);
 }
 
+/* A process stays in directories that another host has removed. If the one above them is then moved
+ * into other such directories, the path grows beyond what any key allows. */
+static void test_the_past_of_an_overlong_path_is_refused(void **state)
+{
+    struct host *host = begin_single();
+    struct inode_table *inodes = &host->mount.inodes;
+    struct inode *top = NULL;
+    fuse_ino_t deepest = 0;
+    char name[201] = "";
+    past_init(&host->mount, (struct past_settings){ 0 });
+    for (int i = 0; i < 11; i++) {
+        memset(name, 'b' + i, sizeof name - 1);
+        mount_operations.mkdir(&host->request, INODE_ROOT, name, 0755);
+        await_reply(&host->request);
+        struct inode *directory = inode_child(inodes, inodes->root, name);
+        if (top != NULL) {
+            inode_move(inodes, top, directory, top->name);
+        } else {
+            deepest = host->request.entry.ino;
+        }
+        top = directory;
+    }
+    past_operations.lookup(&host->request, deepest, MAPPING_SNAPSHOTS);
+    assert_int_equal(await_result(&host->request), ENAMETOOLONG);
+    free(host->mount.past);
+    end_single(host);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1229,6 +1258,7 @@ int main(void)
         cmocka_unit_test(test_a_lock_waits_for_a_removal),
         cmocka_unit_test(test_a_lock_whose_refresh_fails_is_released),
         cmocka_unit_test(test_a_lost_file_counts_once),
+        cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
     notifier = notifier_new(NULL, NULL);
     notifier_note_unmount(notifier);
