@@ -386,6 +386,7 @@ static void take_confirmed(struct op *op, int error)
     struct data *data = description->data;
     bool is_held;
     struct lock_id others = held_place(op->mount, data->inode, &is_held);
+    error = description_lock_is_lost(description) ? EIO : error; /* an earlier one, meanwhile */
     if (error != 0 || !lock_id_is_same(is_held ? others : self->wish.file, self->held)) {
         struct lock_wish back = { .file = self->held,
                                   .lock = self->wish.lock,
@@ -421,7 +422,8 @@ static void take_confirmed(struct op *op, int error)
 static void note_release(struct locking *self)
 {
     self->description->has_shared_flock &= !self->wish.lock.is_flock;
-    if (locks_count(self->op.mount->locks, self->wish.file, 0) == 0) {
+    if (!description_lock_is_lost(self->description) &&
+        locks_count(self->op.mount->locks, self->wish.file, 0) == 0) {
         self->description->lock_generation = 0;
     }
 }

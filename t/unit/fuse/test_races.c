@@ -1178,6 +1178,49 @@ static void test_a_lock_whose_refresh_fails_is_released(void **state)
     }
 }
 
+static void stand_still(void)
+{
+    time_ns += (lock_times_usual.lost_us + 1) * 1000;
+}
+
+static void refuse_file_late(void *ctx, const struct cairn_request *request)
+{
+    if (request->key_size == 1) {
+        stand_still();
+        refuse_file(ctx, request);
+    }
+}
+
+static void start_byte_lock(struct host *host, struct fuse_file_info *file, short type, off_t byte)
+{
+    struct flock range = { .l_type = type, .l_start = byte, .l_len = 1 };
+    file->lock_owner = 7;
+    mount_operations.setlk(&host->request, host->node, file, &range, false);
+}
+
+/* The session ends during a request for a second lock, or during the refresh that follows it. */
+static void test_a_further_lock_hides_no_lost_one(void **state)
+{
+    for (int is_in_refresh = 0; is_in_refresh < 2; is_in_refresh++) {
+        struct host *host = begin_single();
+        struct fuse_file_info file = open_single(host, O_RDWR);
+        start_byte_lock(host, &file, F_WRLCK, 0);
+        await_reply(&host->request);
+        start_byte_lock(host, &file, F_WRLCK, 10);
+        if (is_in_refresh) {
+            fake_cairn_hook(host->mount.cairn, refuse_file_late, host->mount.cairn);
+        } else {
+            stand_still();
+        }
+        assert_int_equal(await_result(&host->request), EIO);
+        fake_cairn_hook(host->mount.cairn, NULL, NULL);
+        mount_operations.write(&host->request, host->node, "x", 1, 0, &file);
+        assert_int_equal(await_result(&host->request), EIO);
+        release_single(host, &file);
+        end_single(host);
+    }
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1257,6 +1300,7 @@ int main(void)
         cmocka_unit_test(test_a_log_without_room_shows_the_newest_version),
         cmocka_unit_test(test_a_lock_waits_for_a_removal),
         cmocka_unit_test(test_a_lock_whose_refresh_fails_is_released),
+        cmocka_unit_test(test_a_further_lock_hides_no_lost_one),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
