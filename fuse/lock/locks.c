@@ -375,6 +375,9 @@ static void table_written(void *arg, struct cairn_result *result)
     struct lock_file *file = task->file;
     struct locks *locks = task->locks;
     answered(task);
+    if (result->status == 0 && task->wish.verb == LOCK_TAKE) {
+        locks_generation(locks); /* the session may have expired since the last tick */
+    }
     if (result->status == 0) {
         struct lock_table old = file->table;
         file->table = file->wanted;

@@ -1221,6 +1221,22 @@ static void test_a_further_lock_hides_no_lost_one(void **state)
     }
 }
 
+static void test_a_grant_to_an_expired_session_is_asked_for_again(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_RDWR);
+    start_byte_lock(host, &file, F_WRLCK, 0);
+    await_reply(&host->request);
+    start_byte_lock(host, &file, F_UNLCK, 0);
+    await_reply(&host->request);
+    start_byte_lock(host, &file, F_WRLCK, 0);
+    stand_still();
+    await_reply(&host->request);
+    assert_int_equal(count_locks(host, &file), 1);
+    release_single(host, &file);
+    end_single(host);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1301,6 +1317,7 @@ int main(void)
         cmocka_unit_test(test_a_lock_waits_for_a_removal),
         cmocka_unit_test(test_a_lock_whose_refresh_fails_is_released),
         cmocka_unit_test(test_a_further_lock_hides_no_lost_one),
+        cmocka_unit_test(test_a_grant_to_an_expired_session_is_asked_for_again),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
