@@ -255,6 +255,9 @@ static void commit_server(struct connection *connection, void *arg)
         if (!is_sent) {
             move_refuse_piecemeal(connection);
             tell_piecemeal(connection, status == CAIRN_LIMIT ? PIECEMEAL_LARGE : PIECEMEAL_OLD);
+        }
+        /* check_server has checked a later server. A conflict would repeat applied writes. */
+        if (!is_sent && is_first) {
             check_conditions(connection, locks, commit);
         }
     }
@@ -300,6 +303,7 @@ bool commit_attempt(struct commit_attempts *attempts)
         commit_order_finish();
         return true;
     }
+    CHECK(commit.applied == 0); /* the caller may run the statement again */
     attempts->deadline += commit.waited_us;
     attempts->conflict = commit.conflict;
     attempts->changed = commit.changed;

@@ -121,6 +121,13 @@ subtest 'a cluster of the released build' => sub {
     like($session->ask("INSERT INTO o VALUES ('a', '1'), ('b', '2')"), qr/^NOTICE.*server "old" is not applied atomically\nDETAIL:  Not all of the cluster's nodes/, 'COMMIT goes as it did');
     is($session->ask('UPDATE o SET value = value || 0'), '', 'the notice comes once');
     is($session->ask('SELECT value FROM o ORDER BY key'), "10\n20\n", 'all is written');
+
+    # With other text in `endpoints`, the first server's commit stands in for a concurrent writer.
+    $session->ask(sprintf "CREATE SERVER twin FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s,%1\$s'); "
+        . 'CREATE FOREIGN TABLE twin (key text, value text) SERVER twin', $old->endpoints);
+    like($session->ask("WITH first AS (UPDATE o SET value = value::int + 1 WHERE key = 'a') UPDATE twin SET value = value || 0"),
+        qr/ERROR:  40003: transaction was partially applied/, 'a conflict on the second server');
+    is($session->ask("SELECT value FROM o WHERE key = 'a'"), "11\n", 'does not repeat the write to the first');
     $session->close;
 };
 done_testing;
