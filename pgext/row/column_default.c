@@ -9,6 +9,8 @@
  * reads. */
 #include "pgext/row/column_default.h"
 
+#include "access/htup_details.h"
+#include "access/sysattr.h"
 #include "executor/executor.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
@@ -104,4 +106,28 @@ Datum column_default_generate(EState *estate, Relation relation, struct column *
     }
     context->ecxt_scantuple = slot;
     return ExecEvalExprSwitchContext(column->generator, context, isnull);
+}
+
+void column_default_regenerate(EState *estate, Relation relation, const struct table *table,
+                               const Bitmapset *updated, TupleTableSlot *slot)
+{
+    TupleDesc desc = RelationGetDescr(relation);
+    Oid table_id = slot->tts_tableOid;
+
+    for (int attnum = 1; attnum <= desc->natts; attnum++) {
+        if (TupleDescAttr(desc, attnum - 1)->attgenerated == ATTRIBUTE_GENERATED_STORED &&
+            bms_is_member(attnum - FirstLowInvalidHeapAttributeNumber, updated)) {
+            MemoryContext old = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
+            HeapTuple row = ExecCopySlotHeapTuple(slot);
+            bool isnull;
+            Datum value = column_default_generate(estate, relation, &table->columns[attnum - 1],
+                                                  (AttrNumber)attnum, slot, &isnull);
+
+            ExecForceStoreHeapTuple(
+                heap_modify_tuple_by_cols(row, desc, 1, &attnum, &value, &isnull), slot, false);
+            ExecMaterializeSlot(slot);
+            slot->tts_tableOid = table_id;
+            MemoryContextSwitchTo(old);
+        }
+    }
 }

@@ -22,5 +22,9 @@ extern bool column_default_matches(Relation relation, AttrNumber attnum, Datum v
  * memory. */
 extern Datum column_default_generate(EState *estate, Relation relation, struct column *column,
                                      AttrNumber attnum, TupleTableSlot *slot, bool *isnull);
+/* Computes the stored generated columns that an UPDATE sets to DEFAULT. PostgreSQL leaves those as
+ * they are, but a stored row may lack their values. `updated` is as from ExecGetUpdatedCols. */
+extern void column_default_regenerate(EState *estate, Relation relation, const struct table *table,
+                                      const Bitmapset *updated, TupleTableSlot *slot);
 
 #endif

@@ -20,6 +20,7 @@
 #include "pgext/write/fdw_modify.h"
 #include "pgext/history/as_of.h"
 #include "pgext/connection.h"
+#include "pgext/row/column_default.h"
 #include "pgext/row/dump_loss.h"
 #include "pgext/scan/key_set.h"
 #include "pgext/option.h"
@@ -732,6 +733,7 @@ static TupleTableSlot *exec_update(EState *estate, ResultRelInfo *target, TupleT
     struct read_row *row = row_of(estate, state, plan_slot);
     MemoryContext old;
 
+    column_default_regenerate(estate, target->ri_RelationDesc, state->table, state->updated, slot);
     modify_check_constraints(estate, target, slot, true);
     if (!modify_row_is_unchanged(state, row)) {
         return NULL;

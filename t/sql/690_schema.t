@@ -88,6 +88,8 @@ UPDATE t SET v = 100000 WHERE id = 3; @ ALTER v TYPE smallint -- 22003
 @ ADD c numeric CHECK (c < 2); UPDATE t SET c = 1.94; @ ALTER c TYPE numeric(3, 1), ALTER id TYPE bigint
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID; @ ALTER v TYPE bigint
 @ ADD c timestamp; UPDATE t SET c = '2026-01-01'; SET timezone = 9; @ ALTER c TYPE timestamptz; UPDATE t SET c = c; SET timezone = 0
+@ ADD c text NOT NULL GENERATED ALWAYS AS (coalesce(v, id)::text) STORED, ADD d int GENERATED ALWAYS AS (v + 1) STORED; UPDATE t SET c = DEFAULT, d = DEFAULT
+$parent ADD c int GENERATED ALWAYS AS (v + 1) STORED; UPDATE p SET c = DEFAULT WHERE v = 30 RETURNING c, tableoid::regclass; UPDATE p SET c = DEFAULT
 CREATE DOMAIN d AS int NOT NULL; @ ADD c d -- 23502
 CREATE DOMAIN d AS int CHECK (VALUE IS NOT NULL); @ ADD c d -- 23514
 CREATE DOMAIN d AS int CHECK (VALUE > 0); @ ADD c d
