@@ -474,6 +474,9 @@ static void validate_type(Form_pg_attribute column, List **constraints)
     const TupleConstr *all;
 
     (void)has_nulls(column, 2); /* no row matches, so the query decodes them all */
+    if (!column->attnotnull) {  /* decoding does not show a NULL to the domain */
+        validate_not_null(column);
+    }
     relation = relation_open(column->attrelid, AccessShareLock);
     all = RelationGetDescr(relation)->constr;
     for (int i = 0; all != NULL && i < all->num_check; i++) {
