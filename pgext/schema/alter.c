@@ -536,7 +536,9 @@ static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct ch
         validate_missing(get_column(relid, command->name));
         checks->retyped = lappend(checks->retyped, get_column(relid, command->name));
     } else if (type == AT_DropNotNull && is_own) {
-        report_nullable(get_column(relid, command->name));
+        if (get_attnum(relid, command->name) != InvalidAttrNumber) { /* DROP COLUMN may follow */
+            report_nullable(get_column(relid, command->name));
+        }
     } else if ((type == AT_ColumnDefault || type == AT_AddIdentity) && is_own) {
         warn_of_sequences(relid, command->name);
     } else if (type == AT_SetNotNull && (is_own || is_constraint)) {

@@ -76,6 +76,7 @@ subtest 'ALTER TABLE equals that of a local table' => sub {
 SET datestyle = 'SQL, DMY'; @ ADD c date DEFAULT '02/03/2026'; RESET datestyle
 @ ADD a int[] DEFAULT '{1}', ADD b numeric(4, 1) DEFAULT 1.26, ADD c five, ADD d char(3) DEFAULT 'a'; UPDATE t SET a = NULL, c = NULL WHERE id = 1
 @ ADD c jsonb NOT NULL DEFAULT '{}'; @ ALTER c DROP DEFAULT
+@ ADD c int NOT NULL DEFAULT 7; @ ALTER c DROP NOT NULL, DROP c
 @ ADD IF NOT EXISTS v int DEFAULT 7
 @ ADD c int DEFAULT 7; @ ALTER c TYPE bigint; @ RENAME c TO d
 @ RENAME v TO w; @ RENAME w TO x
