@@ -263,12 +263,13 @@ static void warn_of_key_columns(Oid relid)
                      "another prefix.")));
 }
 
-/* Returns the options that a column had before the statement, whose snapshot still shows them. */
-static List *dropped_options(Oid relid, const char *name)
+/* Returns the number that a column had before the statement, whose snapshot still shows it, or 0.
+ * Sets *options to those that it had then. */
+static AttrNumber find_old_column(Oid relid, const char *name, List **options)
 {
     Relation catalog = relation_open(AttributeRelationId, AccessShareLock);
     Snapshot before = RegisterSnapshot(GetActiveSnapshot());
-    List *options = NIL;
+    AttrNumber attnum = InvalidAttrNumber;
     ScanKeyData keys[2];
     SysScanDesc scan;
     HeapTuple tuple;
@@ -279,28 +280,34 @@ static List *dropped_options(Oid relid, const char *name)
                 CStringGetDatum(name));
     scan = systable_beginscan(catalog, AttributeRelidNameIndexId, true, before, 2, keys);
     tuple = systable_getnext(scan);
+    *options = NIL;
     if (tuple != NULL) {
         bool is_null;
         Datum array = heap_getattr(tuple, Anum_pg_attribute_attfdwoptions,
                                    RelationGetDescr(catalog), &is_null);
 
-        options = is_null ? NIL : untransformRelOptions(array);
+        *options = is_null ? NIL : untransformRelOptions(array);
+        attnum = ((Form_pg_attribute)GETSTRUCT(tuple))->attnum;
     }
     systable_endscan(scan);
     UnregisterSnapshot(before);
     relation_close(catalog, AccessShareLock);
-    return options;
+    return attnum;
 }
 
 static void report_dropped(Oid relid, const char *name)
 {
+    AttrNumber attnum;
     List *options;
     DefElem *field;
 
     if (!is_json_table(relid)) {
         return;
     }
-    options = dropped_options(relid, name);
+    attnum = find_old_column(relid, name, &options);
+    if (attnum != InvalidAttrNumber && attnum == get_attnum(relid, name)) {
+        return; /* only a parent has lost it */
+    }
     if (catalog_find_option(options, "key") != NULL) {
         warn_of_key_columns(relid);
         return;
@@ -506,7 +513,12 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
                              struct checks *checks)
 {
     Form_pg_attribute column = get_column(relid, definition->colname);
-    bool is_merged = is_inherited && (column->attislocal || column->attinhcount > 1);
+    List *options;
+    /* A new column can come from several parents at once, if they share an ancestor. */
+    bool is_merged =
+        is_inherited && (column->attislocal ||
+                         (column->attinhcount > 1 &&
+                          find_old_column(relid, definition->colname, &options) == column->attnum));
 
     choose_member(column);
     if (!is_merged && has_role(column, "field") && !add_column(column, definition)) {

@@ -109,6 +109,8 @@ SET constraint_exclusion = on; @ ADD CHECK (v > 10) -- 23514
 $parent ADD c int DEFAULT 7
 UPDATE t SET v = 100000; $parent ALTER v TYPE smallint -- 22003
 $parent RENAME v TO w
+CREATE TABLE g (); CREATE TABLE q () INHERITS (g); $parent INHERIT g; @ INHERIT q; ALTER TABLE g ADD c int DEFAULT 7
+CREATE TABLE q (); $parent ADD c int; @ INHERIT q; ALTER TABLE q ADD c int DEFAULT 7
 $parent ALTER v SET NOT NULL -- 23502
 $parent ADD CHECK (v > 10) -- 23514
 $parent ADD CHECK (v > 10) NO INHERIT
@@ -157,6 +159,8 @@ subtest 'what ALTER TABLE cannot do' => sub {
     }
     is(sql('BEGIN', 'ALTER TABLE ours.t ADD c uuid NOT NULL DEFAULT gen_random_uuid()', 'UPDATE ours.t SET c = DEFAULT',
         'SELECT count(DISTINCT c) FROM ours.t'), 3, 'the remedy works');
+    is(messages('BEGIN', 'CREATE TABLE p (id int)', 'ALTER TABLE ours.t INHERIT p', 'ALTER TABLE p DROP id'), '',
+        'a column that only a parent loses is not reported');
 };
 
 subtest 'absent members' => sub {
