@@ -142,6 +142,24 @@ static const char *sequence_name(Oid relid, const List *args)
     return key + strlen(directory);
 }
 
+static bool put_expression(StringInfo out, Oid relid, Node *expression);
+
+/* An element keeps its implicit cast. In `r IN (0.1, 0.2)` the array has the type of r, which the
+ * importer's ARRAY[0.1, 0.2] would not have. */
+static bool put_element(StringInfo out, Oid relid, Node *element)
+{
+    bool is_known;
+
+    if (strip_implicit_coercions(element) == element) {
+        return put_expression(out, relid, element);
+    }
+    put(out, "{\"cast\": ", type_name(exprType(element), exprTypmod(element)));
+    appendStringInfoString(out, ", \"args\": [");
+    is_known = put_expression(out, relid, element);
+    appendStringInfoString(out, "]}");
+    return is_known;
+}
+
 /* Returns false if the format cannot express it. */
 static bool put_expression(StringInfo out, Oid relid, Node *expression)
 {
@@ -176,7 +194,8 @@ static bool put_expression(StringInfo out, Oid relid, Node *expression)
         appendStringInfoString(out, ", \"args\": [");
         for (int i = 0; i < list_length(args); i++) {
             appendStringInfoString(out, i > 0 ? ", " : "");
-            is_known &= put_expression(out, relid, list_nth(args, i));
+            is_known &= IsA(node, ArrayExpr) ? put_element(out, relid, list_nth(args, i))
+                                             : put_expression(out, relid, list_nth(args, i));
         }
         appendStringInfoChar(out, ']');
     }

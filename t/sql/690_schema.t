@@ -199,7 +199,7 @@ subtest 'published definitions' => sub {
     is(sql(table('orders', <<'END', 'shop/o/'), "ALTER TABLE orders ALTER id SET DEFAULT cairn_nextval('shop/.sequences/o', 1, 'cairn')", $publish), $key, 'publish');
 "It's" varchar(9) COLLATE "C" DEFAULT 'a''b' CHECK ("It's" IN ('a''b', 'c') OR "It's" IS NULL),
 total numeric(8, 2) OPTIONS (field 'sum.total') NOT NULL DEFAULT 0 CHECK (total BETWEEN 0 AND 100),
-twice int GENERATED ALWAYS AS ((total * 2)::int) STORED, tags text[] DEFAULT '{}', code char(2) DEFAULT 'ab',
+twice int GENERATED ALWAYS AS ((total * 2)::int) STORED, rate real CHECK (rate IN (0.1, 0.2)), tags text[] DEFAULT '{}', code char(2) DEFAULT 'ab',
 due timestamptz(3) DEFAULT now() + interval '1 day', day date DEFAULT CURRENT_DATE, u uuid DEFAULT gen_random_uuid()
 END
     is(far_sql($import, '\d+ orders'), sql('\d+ orders'), 'an empty table is imported exactly');
