@@ -264,6 +264,13 @@ subtest 'two servers for one cluster in one transaction' => sub {
         "WITH first AS (INSERT INTO one VALUES (1, 'a') RETURNING email) INSERT INTO alias.one SELECT 2, email FROM first";
     $there->ask("BEGIN; INSERT INTO one VALUES (1, 'a'); INSERT INTO alias.one VALUES (2, 'b'); COMMIT");
     is($there->ask('TABLE one ORDER BY id'), "1|a\n2|b\n", 'only different values are stored');
+
+    # The second server's writes name no indexes, so no node would refuse them.
+    $there->ask("ALTER TABLE alias.one ADD code int; ALTER TABLE one ADD code int");
+    $there->ask("BEGIN; INSERT INTO one VALUES (3, 'c'); INSERT INTO alias.one VALUES (4, 'd', 1), (5, 'e', 1)");
+    is($pg->value('CREATE UNIQUE INDEX ON there.one (code)'), '', 'an index is created meanwhile');
+    like($there->ask('COMMIT'), $duplicate, 'and binds the commit');
+    is($there->ask('SELECT count(*) FROM one'), "2\n", 'before anything is applied');
     $there->ask('DROP SERVER alias CASCADE');
 };
 
