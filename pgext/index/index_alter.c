@@ -220,7 +220,8 @@ static struct binding bind_index(const struct table *table, const struct cairn_i
     bool has_same_keys;
 
     if (table->format != FORMAT_JSON || index->prefix_size > (size_t)table->prefix_size ||
-        memcmp(index->prefix, table->prefix, index->prefix_size) != 0) {
+        memcmp(index->prefix, table->prefix, index->prefix_size) != 0 ||
+        !index_fit_has_rows(index, table->prefix + index->prefix_size)) {
         return binding;
     }
     for (const char *at = table->prefix + index->prefix_size; *at != '\0'; at++) {

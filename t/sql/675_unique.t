@@ -242,6 +242,7 @@ subtest 'an ALTER that would detach a unique index' => sub {
         "al ALTER email OPTIONS (ADD field 'mail')", "al ALTER email OPTIONS (ADD role 'document')", "al ALTER email OPTIONS (ADD missing 'a')",
         "al OPTIONS (SET prefix 'other/')", 'al OPTIONS (DROP prefix)', "al OPTIONS (SET format 'raw')", 'al ALTER team TYPE text',
         "al ALTER team OPTIONS (SET key '3')", 'al ALTER team OPTIONS (DROP key)', "al ALTER n OPTIONS (ADD key '3')", 'al DROP id',
+        "al OPTIONS (SET prefix 'al/s')", "part OPTIONS (SET prefix 'al/s/')", "part OPTIONS (SET prefix 'al/7/s')",
         "al ALTER email OPTIONS (ADD field 'n'), ALTER n OPTIONS (ADD field 'email')", "part ALTER email OPTIONS (ADD field 'mail')";
     like($alter->('al RENAME email TO mail'), qr/2BP01.*HINT:  Give the table the option keep_fields/s, 'so is a rename');
     like($alter->('al DROP email'), qr/WARNING.*"al_email" no longer matches/, 'dropping its column warns');
