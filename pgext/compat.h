@@ -90,6 +90,16 @@ static inline AlterTableType compat_alter_type(const AlterTableCmd *command)
     }
 }
 
+/* SET EXPRESSION is new in 17. */
+static inline bool compat_sets_expression(const AlterTableCmd *command)
+{
+#if PG_VERSION_NUM >= 170000
+    return command->subtype == AT_SetExpression;
+#else
+    return false;
+#endif
+}
+
 static inline AclResult compat_server_aclcheck(Oid server_id, Oid user_id, AclMode mode)
 {
 #if PG_VERSION_NUM >= 160000

@@ -533,6 +533,17 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
 
 /* PostgreSQL reports some subcommands once for each descendant, and others only for the table that
  * the statement names. */
+static void report_new_expression(Form_pg_attribute column)
+{
+    if (column->attgenerated == ATTRIBUTE_GENERATED_STORED) {
+        ereport(NOTICE,
+                (errmsg("%s keeps its old values in existing rows", describe(column)),
+                 errdetail("ALTER TABLE writes no rows."),
+                 errhint("Run UPDATE %s SET %s = DEFAULT.", catalog_table_name(column->attrelid),
+                         quote_identifier(NameStr(column->attname)))));
+    }
+}
+
 static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct checks *checks)
 {
     const AlterTableCmd *command = castNode(AlterTableCmd, done->parsetree);
@@ -547,6 +558,8 @@ static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct ch
     } else if (type == AT_AlterColumnType && is_own) {
         validate_missing(get_column(relid, command->name));
         checks->retyped = lappend(checks->retyped, get_column(relid, command->name));
+    } else if (compat_sets_expression(command) && is_own) {
+        report_new_expression(get_column(relid, command->name));
     } else if (type == AT_DropNotNull && is_own) {
         if (get_attnum(relid, command->name) != InvalidAttrNumber) { /* DROP COLUMN may follow */
             report_nullable(get_column(relid, command->name));

@@ -157,6 +157,8 @@ subtest 'what ALTER TABLE cannot do' => sub {
     {
         like(messages('BEGIN', "ALTER TABLE ours.t $_->[0]"), $_->[1], $_->[0]);
     }
+    like(messages('BEGIN', 'ALTER TABLE ours.t ADD c int GENERATED ALWAYS AS (v + 1) STORED', 'ALTER TABLE ours.t ALTER c SET EXPRESSION AS (v + 2)'),
+        qr/keeps its old values.*SET c = DEFAULT/s, 'SET EXPRESSION') if sql('SHOW server_version_num') >= 170000;
     is(sql('BEGIN', 'ALTER TABLE ours.t ADD c uuid NOT NULL DEFAULT gen_random_uuid()', 'UPDATE ours.t SET c = DEFAULT',
         'SELECT count(DISTINCT c) FROM ours.t'), 3, 'the remedy works');
     is(messages('BEGIN', 'CREATE TABLE p (id int)', 'ALTER TABLE ours.t INHERIT p', 'ALTER TABLE p DROP id'), '',
