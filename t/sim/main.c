@@ -61,7 +61,8 @@ struct fleet {
     const struct arguments *arguments;
     struct report report;
     struct job jobs[JOBS_MAX];
-    uint64_t begun; /* seeds */
+    uint64_t begun;  /* seeds */
+    double reported; /* the time of the last line of progress, as from report_seconds */
 };
 
 /* The one global: what a panic must still say. */
@@ -297,6 +298,16 @@ static bool goes_on(const struct fleet *fleet)
 }
 
 /* Keeps `jobs` processes busy until all seeds have run. */
+static void show_progress(struct fleet *fleet)
+{
+    double seconds = report_seconds(&fleet->report);
+    if (seconds >= fleet->reported + 60) {
+        fleet->reported = seconds;
+        fprintf(stderr, "after %.0f s: %lu seeds begun, %lu violations\n", seconds, fleet->begun,
+                fleet->report.violations);
+    }
+}
+
 static void run_fleet(struct fleet *fleet)
 {
     for (;;) {
@@ -312,6 +323,7 @@ static void run_fleet(struct fleet *fleet)
             return;
         }
         hear_jobs(fleet);
+        show_progress(fleet);
     }
 }
 
