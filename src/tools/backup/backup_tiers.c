@@ -66,6 +66,14 @@ static uint64_t count_layers(const struct tiers *tiers, size_t index, uint64_t e
     return span_us / (tier->step_us > every_us ? tier->step_us : every_us) + 2;
 }
 
+/* Without a pause, the layers of the last tier are less than two of its steps apart. */
+static uint64_t longest_gap_us(const struct tiers *tiers, uint64_t every_us)
+{
+    uint64_t step_us = tiers->items[tiers->count - 1].step_us;
+    uint64_t usual_us = 2 * (step_us > every_us ? step_us : every_us);
+    return usual_us > grace_us(tiers) ? usual_us : grace_us(tiers);
+}
+
 int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct err *err)
 {
     char *copy = mem_strdup(text), *rest = copy;
@@ -86,6 +94,7 @@ int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct e
     }
     out->layers_max = layers;
     out->young_max = code == 0 ? 2 * count_layers(out, 0, every_us) : 0;
+    out->gap_us_max = code == 0 ? longest_gap_us(out, every_us) : 0;
     return code;
 }
 
@@ -137,10 +146,32 @@ static uint64_t find_period(const struct tiers *tiers, uint64_t date_us, uint64_
     return UINT64_MAX;
 }
 
+/* Returns the time after set->layers[last] that does not count towards its expiry. A long gap
+ * between two backups may be the jump of a clock, and nothing tells that from a pause. */
+static uint64_t sum_long_gaps_us(const struct tiers *tiers, const struct backup_set *set,
+                                 size_t last)
+{
+    uint64_t sum_us = 0, date_us = set->layers[last].end.snapshot_us;
+    for (size_t i = last + 1; i < set->count; i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (is_mergeable(layer, layer) && layer->end.is_complete &&
+            layer->end.snapshot_us > date_us) {
+            uint64_t gap_us = layer->end.snapshot_us - date_us;
+            sum_us += gap_us > tiers->gap_us_max ? gap_us - tiers->gap_us_max : 0;
+            date_us = layer->end.snapshot_us;
+        }
+    }
+    return sum_us;
+}
+
 static bool find_expired(const struct tiers *tiers, const struct backup_set *set, size_t last,
                          uint64_t now_us, struct tiers_merge *out)
 {
     uint64_t age_us = tiers->items[tiers->count - 1].age_us;
+    if (set->layers[last].end.snapshot_us + age_us > now_us) {
+        return false; /* as for most layers, which need no sum then */
+    }
+    age_us += sum_long_gaps_us(tiers, set, last);
     if (set->layers[last].end.snapshot_us + age_us > now_us) {
         return false;
     }

@@ -8,7 +8,9 @@
  * each tier.
  *
  * The layers beyond the last tier are merged into one full layer. That copies all keys, so it waits
- * until the oldest incremental one among them is a quarter older than the policy asks.
+ * until the oldest incremental one among them is a quarter older than the policy asks. A long gap
+ * between two backups counts only in part towards that age, so a jump of the clocks cannot expire
+ * all earlier layers.
  *
  * The newest layer is never merged: the next one builds on it, and it makes releases before 0.3.0
  * refuse the directory. Neither are the layers of single backups. */
@@ -34,6 +36,8 @@ struct tiers {
     size_t count;
     size_t layers_max; /* the most layers that remain when nothing is left to merge */
     size_t young_max;  /* the most in the first tier, even if their dates are wrong */
+    /* A gap between two backups counts at most this much towards the expiry of earlier ones. */
+    uint64_t gap_us_max;
 };
 
 /* `every_us` is the interval between layers. Returns 0, or ERR_USAGE with the reason. */

@@ -152,6 +152,25 @@ static void a_single_backups_date_expires_nothing(void **state)
     mem_free(plan);
 }
 
+/* On a single node, the command's clock and the cluster's jump together. */
+static void a_jump_of_all_clocks_expires_few_layers(void **state)
+{
+    struct plan *plan = plan_new(TIERS_DEFAULT, hour_us);
+    const uint64_t jump_at_us = start_us + 30 * day_us, jump_us = 1000 * day_us;
+    for (uint64_t now_us = start_us; now_us < jump_at_us + 40 * day_us; now_us += hour_us) {
+        plan_add(plan, now_us < jump_at_us ? now_us : now_us + jump_us, true);
+        plan_merge(plan);
+        size_t earlier = 0;
+        while (earlier < plan->count && plan->layers[earlier].end.snapshot_us < jump_at_us) {
+            earlier++;
+        }
+        assert_true(now_us != jump_at_us || earlier >= 22); /* one for each day */
+    }
+    assert_true(plan->layers[0].end.snapshot_us > jump_at_us); /* they do expire in the end */
+    assert_true(plan->most <= plan->tiers.layers_max);
+    mem_free(plan);
+}
+
 static void bad_policies_are_refused(void **state)
 {
     static const char *const policies[] = {
@@ -531,6 +550,7 @@ int main(void)
         cmocka_unit_test(dates_that_stand_still_are_bounded_too),
         cmocka_unit_test(single_backups_stay),
         cmocka_unit_test(a_single_backups_date_expires_nothing),
+        cmocka_unit_test(a_jump_of_all_clocks_expires_few_layers),
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(full_layers_do_not_pile_up),
