@@ -13,6 +13,8 @@ my ($source, $standby) = map { Cairn::Cluster->new(standalone => 1, args => [qw(
 
 sub said { return join ' ', $_[0]->cairn(@_[ 1 .. $#_ ]) }
 
+must($source, 'backup', "$folder/empty");
+like(said($source, 'restore', "$folder/empty", '--follow'), qr/\A4 .*cannot be its own standby/, 'an empty source does not follow itself');
 must($source, qw(put a x));
 
 # Without the file, a second command could write into the directory at the same time.

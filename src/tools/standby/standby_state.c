@@ -235,10 +235,35 @@ int standby_check_empty(struct standby *standby)
                          "the cluster has other data; a standby must begin as an empty cluster");
 }
 
+/* A source without keys passes standby_check_empty. */
+static int check_not_source(struct standby *standby, const uint8_t source_id[16])
+{
+    char *text = NULL, id[2 * 16 + 1];
+    for (size_t i = 0; i < 16; i++) {
+        snprintf(id + 2 * i, 3, "%02x", source_id[i]);
+    }
+    int status = standby_note(standby, cairn_status_json(standby->cairn, NULL, &text));
+    json_t *cluster = status == 0 ? json_loads(text, 0, NULL) : NULL;
+    const char *found = json_string_value(json_object_get(cluster, "cluster_id"));
+    if (found && strcmp(found, id) == 0) {
+        status = err_set(&standby->err, ERR_EXISTS,
+                         "a cluster cannot be its own standby, and %s holds backups of this one; "
+                         "pass the standby's nodes in --endpoints",
+                         standby->directory);
+    }
+    json_decref(cluster);
+    free(text);
+    return status;
+}
+
 int standby_create(struct standby *standby, const uint8_t source_id[16])
 {
     struct restorer_role wanted = { .role = STANDBY_LOADING, .turn = STANDBY_FIRST_TURN }, got;
-    int status = standby_change_role(standby, &wanted, &got);
+    int status = check_not_source(standby, source_id);
+    if (status != 0) {
+        return status;
+    }
+    status = standby_change_role(standby, &wanted, &got);
     if (status == 0 && got.role == STANDBY_PROMOTED) {
         return refuse_promoted(standby);
     }

@@ -46,7 +46,8 @@ int standby_announce(struct standby *standby);
 /* For a cluster without a mark. Returns ERR_EXISTS if it has keys, and ERR_ABORTED if another
  * process has just made it a standby. */
 int standby_check_empty(struct standby *standby);
-/* Makes such a cluster a standby of the cluster with this id. */
+/* Makes such a cluster a standby of the cluster with this id. Returns ERR_EXISTS if the id is its
+ * own. */
 int standby_create(struct standby *standby, const uint8_t source_id[16]);
 /* Makes all later versions greater than `above` and than the time in µs (see ctl_restore.c), and
  * sets *out to the greater of the two. */
