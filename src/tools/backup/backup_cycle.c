@@ -270,7 +270,9 @@ static int commit(struct cycle *cycle, int status)
 {
     struct cycle_result *result = cycle->result;
     bool has_progress = !cycle->before && cycle->writer.added + cycle->writer.gone > 0; /* C3 */
-    if (result->is_local || (status != 0 && !has_progress)) {
+    bool has_room =
+        !is_following(cycle) || cycle->head.is_full || tiers_allow_incomplete(cycle->set);
+    if (result->is_local || (status != 0 && !(has_progress && has_room))) {
         return status;
     }
     result->end.is_complete = status == 0;

@@ -14,7 +14,8 @@
  *     Otherwise the cycle scans all metadata, which still gives an incremental layer.
  * C3  A scan that ends early commits what it has, as a layer that completes no backup, so that the
  *     next cycle need not fetch those values again. A cycle with a snapshot of the last layer
- *     commits nothing then, because the next one would lose that snapshot by C2.
+ *     commits nothing then, because the next one would lose that snapshot by C2. With --follow,
+ *     at most TIERS_INCOMPLETE_MAX such layers are added in a row.
  *
  * A single backup uses a read snapshot if the cluster cannot create a named one that expires. */
 #ifndef TOOLS_BACKUP_CYCLE_H

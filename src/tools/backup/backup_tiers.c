@@ -111,6 +111,18 @@ uint64_t tiers_now_us(const struct backup_set *set)
     return 0;
 }
 
+bool tiers_allow_incomplete(const struct backup_set *set)
+{
+    size_t count = 0;
+    for (size_t i = set->count; i-- > 0 && !set->layers[i].end.is_complete;) {
+        count++;
+        if (set->layers[i].head.is_full) {
+            break;
+        }
+    }
+    return count < TIERS_INCOMPLETE_MAX;
+}
+
 static bool is_mergeable(const struct backup_layer *layer, const struct backup_layer *with)
 {
     return layer->err.code == 0 && layer->head.is_followed &&

@@ -24,6 +24,7 @@
 enum {
     TIERS_MAX = 8,
     TIERS_LAYERS_MAX = 1000, /* that a policy may keep; a restore opens them all */
+    TIERS_INCOMPLETE_MAX = 100, /* in a row; they are merged only once a backup follows them */
 };
 
 struct tier {
@@ -46,6 +47,9 @@ int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct e
 /* Returns the date from which ages count: that of the newest backup of --follow, or 0. The date of
  * a single backup is not checked against the cluster's clock, and so must expire nothing. */
 uint64_t tiers_now_us(const struct backup_set *set);
+
+/* Whether --follow may add an incremental layer that completes no backup. */
+bool tiers_allow_incomplete(const struct backup_set *set);
 
 /* Indexes into set->layers, with first < last. */
 struct tiers_merge {

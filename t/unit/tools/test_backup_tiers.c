@@ -171,6 +171,25 @@ static void a_jump_of_all_clocks_expires_few_layers(void **state)
     mem_free(plan);
 }
 
+static void scans_that_never_finish_add_a_bounded_number(void **state)
+{
+    struct plan *plan = plan_new(TIERS_DEFAULT, 10 * second_us);
+    struct backup_set set = { .layers = plan->layers };
+    for (size_t round = 1; round <= 3; round++) {
+        for (; tiers_allow_incomplete(&set); set.count = plan->count) {
+            plan_add(plan, start_us + plan->count, true);
+            plan->layers[plan->count - 1].end.is_complete = false;
+        }
+        assert_int_equal(plan->count, round * TIERS_INCOMPLETE_MAX + (round > 1));
+        /* A backup makes room again, and so does the start of a full one. */
+        plan_add(plan, start_us + plan->count, true);
+        plan->layers[plan->count - 1].end.is_complete = round == 1;
+        plan->layers[plan->count - 1].head.is_full = round > 1;
+        set.count = plan->count;
+    }
+    mem_free(plan);
+}
+
 static void bad_policies_are_refused(void **state)
 {
     static const char *const policies[] = {
@@ -551,6 +570,7 @@ int main(void)
         cmocka_unit_test(single_backups_stay),
         cmocka_unit_test(a_single_backups_date_expires_nothing),
         cmocka_unit_test(a_jump_of_all_clocks_expires_few_layers),
+        cmocka_unit_test(scans_that_never_finish_add_a_bounded_number),
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(full_layers_do_not_pile_up),
