@@ -24,7 +24,8 @@ struct follower {
     bool needs_full;       /* until a full layer has been committed */
     uint32_t damaged;      /* as in struct merger_result, until a cycle has considered it */
     struct merger *merger; /* NULL between passes */
-    uint64_t merge_begun_us, merge_next_us;
+    uint64_t merge_begun_us, rest_until_us;
+    struct merger_failed resting; /* passes skip these until then, and go on with newer layers */
     struct err failure, merge_failure, report_failure; /* each as it was printed last */
 };
 
@@ -54,9 +55,15 @@ static void collect_merger(struct follower *follower)
     }
     uint64_t now_us = read_clock_us(CLOCK_MONOTONIC);
     follower->merger = NULL;
+    follower->resting = result.failed;
+    bool was_resting = follower->merge_begun_us < follower->rest_until_us;
+    if (was_resting && result.err.code == 0) {
+        return; /* the pass has not tried what failed */
+    }
+    if (!was_resting && result.err.code != 0) {
+        follower->rest_until_us = now_us + MERGE_REST_FACTOR * (now_us - follower->merge_begun_us);
+    }
     follower->damaged = result.damaged;
-    follower->merge_next_us =
-        result.err.code ? now_us + MERGE_REST_FACTOR * (now_us - follower->merge_begun_us) : 0;
     warn_once(&follower->merge_failure, &result.err, "cannot merge old backups");
 }
 
@@ -65,12 +72,16 @@ static void collect_merger(struct follower *follower)
 static void start_merger(struct follower *follower)
 {
     uint64_t now_us = read_clock_us(CLOCK_MONOTONIC);
-    if (follower->merger || now_us < follower->merge_next_us) {
+    if (follower->merger) {
         return;
+    }
+    if (now_us >= follower->rest_until_us) {
+        follower->resting = (struct merger_failed){ 0 };
     }
     int64_t before_us = (int64_t)(read_clock_us(CLOCK_REALTIME) - follower->tiers.items[0].age_us);
     follower->merge_begun_us = now_us;
-    follower->merger = merger_start(follower->source->directory, &follower->tiers, before_us);
+    follower->merger =
+        merger_start(follower->source->directory, &follower->tiers, before_us, follower->resting);
     if (!follower->merger) {
         struct err err;
         err_set(&err, ERR_NO_MEMORY, "no thread could be started");

@@ -10,6 +10,7 @@
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -359,7 +360,8 @@ static void run_pass(const struct fixture *fixture, const struct tiers *tiers, b
 {
     struct merger_result result;
     atomic_bool is_stopped = false;
-    merger_pass(fixture->directory, tiers, removes ? INT64_MAX : 0, &is_stopped, &result);
+    merger_pass(fixture->directory, tiers, removes ? INT64_MAX : 0, (struct merger_failed){ 0 },
+                &is_stopped, &result);
     assert_string_equal(result.err.text, "");
 }
 
@@ -426,6 +428,43 @@ static void dates_that_stand_still_pile_up_no_files(void **state)
         expect_backup(fixture, &set, set.backups[set.backup_count - 1], 0);
         backup_set_fini(&set);
     }
+}
+
+static void a_failed_merge_stops_no_newer_one(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tiers tiers;
+    struct backup_set set;
+    struct merger_result result = { 0 };
+    atomic_bool is_stopped = false;
+    char *obstacle = mem_printf("%s/merge.part", fixture->directory);
+    assert_int_equal(tiers_parse("all:1h,4h:30d", hour_us, &tiers, NULL), 0);
+    for (uint32_t at = 1; at <= 40; at++) {
+        add_layer(fixture, at, start_us + hour_us * at);
+        if (at == 10) {
+            assert_int_equal(mkdir(obstacle, 0700), 0);
+            merger_pass(fixture->directory, &tiers, INT64_MAX, result.failed, &is_stopped, &result);
+            assert_true(result.err.code != 0 && result.failed.merge > 2);
+            assert_int_equal(rmdir(obstacle), 0);
+        }
+    }
+    uint32_t failed = result.failed.merge;
+    for (int i = 0; i < 2; i++) { /* the second pass removes what the first has replaced */
+        merger_pass(fixture->directory, &tiers, INT64_MAX, result.failed, &is_stopped, &result);
+        assert_true(result.err.code == 0 && result.failed.merge == failed);
+    }
+    read_set(fixture, &set);
+    assert_int_equal(set.layers[failed - 1].number, failed); /* none of them was tried again */
+    assert_int_equal(set.count, 22); /* of 40 */
+    assert_int_equal(set.replaced_count, 0);
+    backup_set_fini(&set);
+
+    run_pass(fixture, &tiers, true);
+    read_set(fixture, &set);
+    assert_true(set.layers[failed - 1].number > failed);
+    expect_backup(fixture, &set, set.count - 1, 0);
+    backup_set_fini(&set);
+    mem_free(obstacle);
 }
 
 static void a_walk_needs_bounded_memory(void **state)
@@ -575,6 +614,7 @@ int main(void)
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(full_layers_do_not_pile_up),
         WITH_FILES(dates_that_stand_still_pile_up_no_files),
+        WITH_FILES(a_failed_merge_stops_no_newer_one),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
         WITH_FILES(seven_digits_bring_the_guard),
