@@ -175,8 +175,10 @@ bool backup_merge_is_recent(const struct backup_set *set, size_t at, int64_t bef
            !is_written_before(set, backup_layer_name(&set->layers[at]), before_us);
 }
 
-static void ignore_progress(void *ctx, uint64_t done)
+static bool is_running(void *ctx, uint64_t done)
 {
+    const atomic_bool *is_stopped = *(const atomic_bool **)ctx;
+    return !(is_stopped && *is_stopped);
 }
 
 /* Takes the directory's exclusive lock. It tries for a while, because a standby reads the directory
@@ -204,7 +206,7 @@ int backup_merge_remove_replaced(const struct backup_set *set, size_t at, int64_
     }
     int code = exclude_readers(set, is_stopped, err); /* so as not to verify in vain */
     backup_set_release(set);
-    code = code ? code : backup_verify(set, at, ignore_progress, NULL, &done, err);
+    code = code ? code : backup_verify(set, at, is_running, (void *)&is_stopped, &done, err);
     code = code ? code : exclude_readers(set, is_stopped, err);
     for (size_t i = from;
          code == 0 && i < set->replaced_count && set->replaced[i].by == layer->number; i++) {

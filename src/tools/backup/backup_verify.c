@@ -3,14 +3,30 @@
 
 #include <stdio.h>
 
+struct observer {
+    bool (*on_progress)(void *ctx, uint64_t done);
+    void *ctx;
+    uint64_t done;
+};
+
+static int advance(struct observer *observer, uint64_t bytes, struct err *err)
+{
+    observer->done += bytes;
+    return observer->on_progress(observer->ctx, observer->done)
+               ? 0
+               : err_set(err, ERR_CANCELLED, "interrupted");
+}
+
 /* Reads up to position `to`, which verifies the checksums of the blocks on the way. */
-static int read_to(struct stream_reader *reader, uint64_t to, struct err *err)
+static int read_to(struct stream_reader *reader, uint64_t to, struct observer *observer,
+                   struct err *err)
 {
     int code = 0;
     while (code == 0 && reader->position < to) {
         struct span span;
         uint64_t left = to - reader->position;
         code = stream_peek(reader, left < SIZE_MAX ? (size_t)left : SIZE_MAX, &span, err);
+        code = code ? code : advance(observer, span.size, err);
     }
     return code;
 }
@@ -21,7 +37,7 @@ static int name_key(int code, struct span key, struct err *err)
     enum { SHOWN = 60 };
     char text[sizeof err->text];
     size_t size = key.size < SHOWN ? key.size : SHOWN;
-    if (code == 0 || size == 0) {
+    if (code == 0 || code == ERR_CANCELLED || size == 0) {
         return code;
     }
     int written = snprintf(text, sizeof text, "%.170s (value of ", err->text);
@@ -34,32 +50,32 @@ static int name_key(int code, struct span key, struct err *err)
 }
 
 int backup_verify(const struct backup_set *set, size_t at,
-                  void (*on_progress)(void *ctx, uint64_t done), void *ctx, uint64_t *done,
+                  bool (*on_progress)(void *ctx, uint64_t done), void *ctx, uint64_t *done,
                   struct err *err)
 {
     struct layer_reader reader;
     struct layer_record record;
     struct layer_end end;
+    struct observer observer = { on_progress, ctx, *done };
     uint64_t added = 0, gone = 0;
     int got = 0,
         code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
     while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
-        uint64_t before = reader.values.position;
         if (layer_is_key(&record)) {
-            code = read_to(&reader.values, record.value_at + record.stored, err);
+            code = read_to(&reader.values, record.value_at + record.stored, &observer, err);
             code = name_key(code, record.key, err);
         }
         added += layer_is_key(&record) && !layer_is_count(record.key);
         gone += record.kind == LAYER_GONE && !layer_is_count(record.key);
-        *done += record.key.size + record.body.size + (reader.values.position - before);
-        on_progress(ctx, *done);
+        code = code ? code : advance(&observer, record.key.size + record.body.size, err);
     }
     code = code ? code : got < 0 ? got : 0;
-    code = code ? code : read_to(&reader.values, reader.values.size, err);
-    code = code ? code : read_to(&reader.keys, reader.keys.size, err);
+    code = code ? code : read_to(&reader.values, reader.values.size, &observer, err);
+    code = code ? code : read_to(&reader.keys, reader.keys.size, &observer, err);
     if (code == 0 && (added != end.added || gone != end.gone)) {
         code = err_set(err, ERR_CORRUPT, "%s is damaged: records are missing", reader.keys.path);
     }
+    *done = observer.done;
     layer_reader_fini(&reader);
     return code;
 }

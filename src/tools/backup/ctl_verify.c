@@ -18,9 +18,10 @@ int verify_open(struct backup_set *set, const char *directory)
     return code ? ctl_fail(code, "%s", err.text) : 0;
 }
 
-static void report_progress(void *ctx, uint64_t done)
+static bool report_progress(void *ctx, uint64_t done)
 {
     progress_update(ctx, done);
+    return !follow_is_over();
 }
 
 int verify_layers(const struct backup_set *set, size_t from, size_t last, int *codes)

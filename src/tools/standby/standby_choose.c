@@ -5,6 +5,7 @@
 #include "tools/backup/backup_verify.h"
 #include "tools/cli/ctl_progress.h"
 #include "tools/standby/standby_part.h"
+#include "tools/watch/ctl_follow.h"
 
 enum verdict { UNREAD, INTACT, DAMAGED };
 
@@ -103,9 +104,10 @@ static size_t shorten(const struct standby *standby, const struct backup_set *se
     return chosen;
 }
 
-static void on_progress(void *progress, uint64_t done)
+static bool on_progress(void *progress, uint64_t done)
 {
     progress_update(progress, done);
+    return !follow_is_over();
 }
 
 /* `verdicts` remembers each layer's result, so that no layer is read twice. */
@@ -122,7 +124,7 @@ static bool are_intact(struct standby *standby, const struct backup_set *set, si
             verdicts[i] =
                 backup_verify(set, i, on_progress, &progress, &done, &err) ? DAMAGED : INTACT;
         }
-        if (err.code != 0) {
+        if (err.code != 0 && err.code != ERR_CANCELLED) {
             note_damage(standby, &err);
         }
         is_intact = verdicts[i] == INTACT;
@@ -170,6 +172,10 @@ int standby_choose(struct standby *standby, const struct backup_set *set, size_t
         } else {
             *last = shorten(standby, set, *first, *last);
             status = are_intact(standby, set, *first, *last, verdicts);
+            /* A promotion must not take an interrupted layer for a damaged one. */
+            if (follow_is_over()) {
+                status = err_set(&standby->err, ERR_CANCELLED, "interrupted");
+            }
         }
     }
     mem_free(verdicts);

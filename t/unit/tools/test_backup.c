@@ -170,10 +170,11 @@ static void expect_moment(const struct backup_set *set, size_t at, const struct 
     buf_fini(&expected);
 }
 
-static void ignore(void *ctx, uint64_t done)
+static bool ignore(void *ctx, uint64_t done)
 {
     (void)ctx;
     (void)done;
+    return true;
 }
 
 /* Verifies as `cairn verify` does. Returns 0 if everything is intact. */

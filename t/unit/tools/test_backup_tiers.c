@@ -19,6 +19,7 @@
 #include "tools/backup/backup_changes.h"
 #include "tools/backup/backup_merge.h"
 #include "tools/backup/backup_merger.h"
+#include "tools/backup/backup_verify.h"
 #include "tools/backup/backup_walk.h"
 
 enum { KEYS = 8, VALUE_BYTES = 200, LAYERS = 280 };
@@ -467,6 +468,33 @@ static void a_failed_merge_stops_no_newer_one(void **state)
     mem_free(obstacle);
 }
 
+static bool stop_after_a_block(void *ctx, uint64_t done)
+{
+    return done < STREAM_BLOCK_BYTES;
+}
+
+static void verifying_stops_within_a_value(void **state)
+{
+    static const uint8_t value[8 * STREAM_BLOCK_BYTES];
+    struct fixture *fixture = *state;
+    struct layer_writer writer;
+    struct layer_head head = { .is_full = true, .id = 1 };
+    struct layer_end end = { .is_complete = true };
+    struct backup_set set;
+    struct err err = { 0 };
+    uint64_t done = 0;
+    assert_int_equal(layer_create(&writer, fixture->directory, 1, &head, NULL), 0);
+    assert_int_equal(layer_add_value(&writer, span_of_string("a"), &(struct cairn_meta){ 0 },
+                                     span_of(value, sizeof value), NULL),
+                     0);
+    assert_int_equal(layer_finish(&writer, &end, NULL), 0);
+    layer_writer_fini(&writer);
+    read_set(fixture, &set);
+    assert_int_equal(backup_verify(&set, 0, stop_after_a_block, NULL, &done, &err), ERR_CANCELLED);
+    assert_in_range(done, STREAM_BLOCK_BYTES, 2 * STREAM_BLOCK_BYTES);
+    backup_set_fini(&set);
+}
+
 static void a_walk_needs_bounded_memory(void **state)
 {
     struct fixture *fixture = *state;
@@ -615,6 +643,7 @@ int main(void)
         WITH_FILES(full_layers_do_not_pile_up),
         WITH_FILES(dates_that_stand_still_pile_up_no_files),
         WITH_FILES(a_failed_merge_stops_no_newer_one),
+        WITH_FILES(verifying_stops_within_a_value),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
         WITH_FILES(seven_digits_bring_the_guard),
