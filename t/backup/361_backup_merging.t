@@ -75,6 +75,9 @@ for my $layer (@kept) {
 }
 is($reached, $step, 'the last one is the present');
 
+must($target, 'restore', $directory, qw(k/ --into unverified/ --skip-damaged));
+is_deeply(state_under($target, 'unverified/'), state_under($source, 'k/'), '--skip-damaged restores an intact large value');
+
 my $mixed = copy('mixed');
 like(said($source, 'backup', $mixed, qw(--keep 1)), qr/\A1 .*has layers of `backup --follow`/s, '--keep refuses the directory');
 is(scalar(listed($mixed)), @kept + 1, 'after its backup, and removes no layer');
@@ -85,6 +88,8 @@ my ($range) = $base =~ /^(\d+-\d+)/;
 my $flipped = copy('flipped');
 flip("$flipped/$base", 500_000);
 like(said($target, 'restore', $flipped, qw(--into bad/)), qr/\A1 .*\Q$base\E is damaged.*nothing was restored/s, 'a changed byte is named');
+like(said($target, 'restore', $flipped, qw(k/ --into saved/ --skip-damaged)), qr{\A1 .*left out: saved/log: }s, 'a damaged large value can be skipped');
+is(must($target, qw(ls saved/)), "saved/$step\n", 'and leaves no part behind');
 like(said($target, 'verify', $flipped), qr/\A1 .* $range\*/s, 'verify lists the merged files');
 my $partly = copy('partly');
 my ($newest) = glob sprintf '%s/%06d-*.values', $partly, $kept[-1]{number};

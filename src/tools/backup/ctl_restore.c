@@ -366,8 +366,30 @@ static int read_part(void *walk, uint64_t offset, void *out, size_t size)
     return code ? ctl_fail(code, "%s", err.text) : 0;
 }
 
-static int restore_large(struct restore *restore, const struct layer_record *record)
+/* Reads the current value, and keeps none of it. */
+static int check_value(struct backup_walk *walk, uint64_t size, struct err *err)
 {
+    enum { PART_BYTES = 1 << 20 };
+    void *part = mem_alloc(PART_BYTES);
+    int code = 0;
+    for (uint64_t at = 0; at < size && code == 0; at += PART_BYTES) {
+        size_t part_size = size - at < PART_BYTES ? size - at : PART_BYTES;
+        code = backup_walk_read_range(walk, at, part, part_size, err);
+    }
+    mem_free(part);
+    return code;
+}
+
+static int restore_large(struct restore *restore, const struct layer_record *record,
+                         struct err *err)
+{
+    /* With --skip-damaged the value has not been verified, so it is read before it is sent. */
+    int code = ctl_flag(restore->ctl, "skip-damaged")
+                   ? check_value(&restore->walk, record->meta.size, err)
+                   : 0;
+    if (code != 0) {
+        return handle_damage(restore, record, code, err);
+    }
     struct load_reader reader = { .read = read_part, .arg = &restore->walk };
     struct cairn_request put = put_of(record, &(struct buf){ 0 });
     put.value_size = record->meta.size;
@@ -383,9 +405,8 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
         restore->expired++;
         return 0;
     }
-    /* With --skip-damaged the value has not been verified, so it is read before it is sent. */
-    if (record->meta.size > CAIRN_VALUE_BYTES_MAX && !ctl_flag(restore->ctl, "skip-damaged")) {
-        return restore_large(restore, record);
+    if (record->meta.size > CAIRN_VALUE_BYTES_MAX) {
+        return restore_large(restore, record, err);
     }
     buf_clear(value);
     int code = backup_walk_value(&restore->walk, record, value, err);
