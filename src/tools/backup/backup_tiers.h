@@ -23,7 +23,7 @@
 
 enum {
     TIERS_MAX = 8,
-    TIERS_LAYERS_MAX = 1000, /* that a policy may keep; a restore opens them all */
+    TIERS_LAYERS_MAX = 1000,    /* that a policy may keep; a restore opens them all */
     TIERS_INCOMPLETE_MAX = 100, /* in a row; they are merged only once a backup follows them */
 };
 

@@ -456,7 +456,7 @@ static void a_failed_merge_stops_no_newer_one(void **state)
     }
     read_set(fixture, &set);
     assert_int_equal(set.layers[failed - 1].number, failed); /* none of them was tried again */
-    assert_int_equal(set.count, 22); /* of 40 */
+    assert_int_equal(set.count, 22);
     assert_int_equal(set.replaced_count, 0);
     backup_set_fini(&set);
 
