@@ -263,12 +263,13 @@ static void warn_of_key_columns(Oid relid)
                      "another prefix.")));
 }
 
-/* Returns the options that a column had before the statement, whose snapshot still shows them. */
-static List *dropped_options(Oid relid, const char *name)
+/* Returns the number that a column had before the statement, whose snapshot still shows it, or 0.
+ * Sets *options to those that it had then. */
+static AttrNumber find_old_column(Oid relid, const char *name, List **options)
 {
     Relation catalog = relation_open(AttributeRelationId, AccessShareLock);
     Snapshot before = RegisterSnapshot(GetActiveSnapshot());
-    List *options = NIL;
+    AttrNumber attnum = InvalidAttrNumber;
     ScanKeyData keys[2];
     SysScanDesc scan;
     HeapTuple tuple;
@@ -279,28 +280,34 @@ static List *dropped_options(Oid relid, const char *name)
                 CStringGetDatum(name));
     scan = systable_beginscan(catalog, AttributeRelidNameIndexId, true, before, 2, keys);
     tuple = systable_getnext(scan);
+    *options = NIL;
     if (tuple != NULL) {
         bool is_null;
         Datum array = heap_getattr(tuple, Anum_pg_attribute_attfdwoptions,
                                    RelationGetDescr(catalog), &is_null);
 
-        options = is_null ? NIL : untransformRelOptions(array);
+        *options = is_null ? NIL : untransformRelOptions(array);
+        attnum = ((Form_pg_attribute)GETSTRUCT(tuple))->attnum;
     }
     systable_endscan(scan);
     UnregisterSnapshot(before);
     relation_close(catalog, AccessShareLock);
-    return options;
+    return attnum;
 }
 
 static void report_dropped(Oid relid, const char *name)
 {
+    AttrNumber attnum;
     List *options;
     DefElem *field;
 
     if (!is_json_table(relid)) {
         return;
     }
-    options = dropped_options(relid, name);
+    attnum = find_old_column(relid, name, &options);
+    if (attnum != InvalidAttrNumber && attnum == get_attnum(relid, name)) {
+        return; /* only a parent has lost it */
+    }
     if (catalog_find_option(options, "key") != NULL) {
         warn_of_key_columns(relid);
         return;
@@ -474,6 +481,9 @@ static void validate_type(Form_pg_attribute column, List **constraints)
     const TupleConstr *all;
 
     (void)has_nulls(column, 2); /* no row matches, so the query decodes them all */
+    if (!column->attnotnull) {  /* decoding does not show a NULL to the domain */
+        validate_not_null(column);
+    }
     relation = relation_open(column->attrelid, AccessShareLock);
     all = RelationGetDescr(relation)->constr;
     for (int i = 0; all != NULL && i < all->num_check; i++) {
@@ -503,7 +513,12 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
                              struct checks *checks)
 {
     Form_pg_attribute column = get_column(relid, definition->colname);
-    bool is_merged = is_inherited && (column->attislocal || column->attinhcount > 1);
+    List *options;
+    /* A new column can come from several parents at once, if they share an ancestor. */
+    bool is_merged =
+        is_inherited && (column->attislocal ||
+                         (column->attinhcount > 1 &&
+                          find_old_column(relid, definition->colname, &options) == column->attnum));
 
     choose_member(column);
     if (!is_merged && has_role(column, "field") && !add_column(column, definition)) {
@@ -518,6 +533,17 @@ static void after_add_column(Oid relid, bool is_inherited, const ColumnDef *defi
 
 /* PostgreSQL reports some subcommands once for each descendant, and others only for the table that
  * the statement names. */
+static void report_new_expression(Form_pg_attribute column)
+{
+    if (column->attgenerated == ATTRIBUTE_GENERATED_STORED) {
+        ereport(NOTICE,
+                (errmsg("%s keeps its old values in existing rows", describe(column)),
+                 errdetail("ALTER TABLE writes no rows."),
+                 errhint("Run UPDATE %s SET %s = DEFAULT.", catalog_table_name(column->attrelid),
+                         quote_identifier(NameStr(column->attname)))));
+    }
+}
+
 static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct checks *checks)
 {
     const AlterTableCmd *command = castNode(AlterTableCmd, done->parsetree);
@@ -532,8 +558,12 @@ static void after_subcommand(Oid relid, const CollectedATSubcmd *done, struct ch
     } else if (type == AT_AlterColumnType && is_own) {
         validate_missing(get_column(relid, command->name));
         checks->retyped = lappend(checks->retyped, get_column(relid, command->name));
+    } else if (compat_sets_expression(command) && is_own) {
+        report_new_expression(get_column(relid, command->name));
     } else if (type == AT_DropNotNull && is_own) {
-        report_nullable(get_column(relid, command->name));
+        if (get_attnum(relid, command->name) != InvalidAttrNumber) { /* DROP COLUMN may follow */
+            report_nullable(get_column(relid, command->name));
+        }
     } else if ((type == AT_ColumnDefault || type == AT_AddIdentity) && is_own) {
         warn_of_sequences(relid, command->name);
     } else if (type == AT_SetNotNull && (is_own || is_constraint)) {

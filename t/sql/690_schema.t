@@ -76,6 +76,7 @@ subtest 'ALTER TABLE equals that of a local table' => sub {
 SET datestyle = 'SQL, DMY'; @ ADD c date DEFAULT '02/03/2026'; RESET datestyle
 @ ADD a int[] DEFAULT '{1}', ADD b numeric(4, 1) DEFAULT 1.26, ADD c five, ADD d char(3) DEFAULT 'a'; UPDATE t SET a = NULL, c = NULL WHERE id = 1
 @ ADD c jsonb NOT NULL DEFAULT '{}'; @ ALTER c DROP DEFAULT
+@ ADD c int NOT NULL DEFAULT 7; @ ALTER c DROP NOT NULL, DROP c
 @ ADD IF NOT EXISTS v int DEFAULT 7
 @ ADD c int DEFAULT 7; @ ALTER c TYPE bigint; @ RENAME c TO d
 @ RENAME v TO w; @ RENAME w TO x
@@ -88,9 +89,13 @@ UPDATE t SET v = 100000 WHERE id = 3; @ ALTER v TYPE smallint -- 22003
 @ ADD c numeric CHECK (c < 2); UPDATE t SET c = 1.94; @ ALTER c TYPE numeric(3, 1), ALTER id TYPE bigint
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID; @ ALTER v TYPE bigint
 @ ADD c timestamp; UPDATE t SET c = '2026-01-01'; SET timezone = 9; @ ALTER c TYPE timestamptz; UPDATE t SET c = c; SET timezone = 0
+@ ADD c text NOT NULL GENERATED ALWAYS AS (coalesce(v, id)::text) STORED, ADD d int GENERATED ALWAYS AS (v + 1) STORED; UPDATE t SET c = DEFAULT, d = DEFAULT
+$parent ADD c int GENERATED ALWAYS AS (v + 1) STORED; UPDATE p SET c = DEFAULT WHERE v = 30 RETURNING c, tableoid::regclass; UPDATE p SET c = DEFAULT
 CREATE DOMAIN d AS int NOT NULL; @ ADD c d -- 23502
 CREATE DOMAIN d AS int CHECK (VALUE IS NOT NULL); @ ADD c d -- 23514
 CREATE DOMAIN d AS int CHECK (VALUE > 0); @ ADD c d
+CREATE DOMAIN d AS int NOT NULL; @ ALTER v TYPE d -- 23502
+CREATE DOMAIN d AS int CHECK (VALUE > 0); @ ALTER v TYPE d
 @ ADD c int NOT NULL -- 23502
 @ ALTER v SET NOT NULL -- 23502
 @ ALTER v SET DEFAULT 1; @ ALTER v SET NOT NULL -- 23502
@@ -104,6 +109,8 @@ SET constraint_exclusion = on; @ ADD CHECK (v > 10) -- 23514
 $parent ADD c int DEFAULT 7
 UPDATE t SET v = 100000; $parent ALTER v TYPE smallint -- 22003
 $parent RENAME v TO w
+CREATE TABLE g (); CREATE TABLE q () INHERITS (g); $parent INHERIT g; @ INHERIT q; ALTER TABLE g ADD c int DEFAULT 7
+CREATE TABLE q (); $parent ADD c int; @ INHERIT q; ALTER TABLE q ADD c int DEFAULT 7
 $parent ALTER v SET NOT NULL -- 23502
 $parent ADD CHECK (v > 10) -- 23514
 $parent ADD CHECK (v > 10) NO INHERIT
@@ -150,8 +157,12 @@ subtest 'what ALTER TABLE cannot do' => sub {
     {
         like(messages('BEGIN', "ALTER TABLE ours.t $_->[0]"), $_->[1], $_->[0]);
     }
+    like(messages('BEGIN', 'ALTER TABLE ours.t ADD c int GENERATED ALWAYS AS (v + 1) STORED', 'ALTER TABLE ours.t ALTER c SET EXPRESSION AS (v + 2)'),
+        qr/keeps its old values.*SET c = DEFAULT/s, 'SET EXPRESSION') if sql('SHOW server_version_num') >= 170000;
     is(sql('BEGIN', 'ALTER TABLE ours.t ADD c uuid NOT NULL DEFAULT gen_random_uuid()', 'UPDATE ours.t SET c = DEFAULT',
         'SELECT count(DISTINCT c) FROM ours.t'), 3, 'the remedy works');
+    is(messages('BEGIN', 'CREATE TABLE p (id int)', 'ALTER TABLE ours.t INHERIT p', 'ALTER TABLE p DROP id'), '',
+        'a column that only a parent loses is not reported');
 };
 
 subtest 'absent members' => sub {
@@ -190,7 +201,7 @@ subtest 'published definitions' => sub {
     is(sql(table('orders', <<'END', 'shop/o/'), "ALTER TABLE orders ALTER id SET DEFAULT cairn_nextval('shop/.sequences/o', 1, 'cairn')", $publish), $key, 'publish');
 "It's" varchar(9) COLLATE "C" DEFAULT 'a''b' CHECK ("It's" IN ('a''b', 'c') OR "It's" IS NULL),
 total numeric(8, 2) OPTIONS (field 'sum.total') NOT NULL DEFAULT 0 CHECK (total BETWEEN 0 AND 100),
-twice int GENERATED ALWAYS AS ((total * 2)::int) STORED, tags text[] DEFAULT '{}', code char(2) DEFAULT 'ab',
+twice int GENERATED ALWAYS AS ((total * 2)::int) STORED, rate real CHECK (rate IN (0.1, 0.2)), tags text[] DEFAULT '{}', code char(2) DEFAULT 'ab',
 due timestamptz(3) DEFAULT now() + interval '1 day', day date DEFAULT CURRENT_DATE, u uuid DEFAULT gen_random_uuid()
 END
     is(far_sql($import, '\d+ orders'), sql('\d+ orders'), 'an empty table is imported exactly');

@@ -8,7 +8,9 @@
  * each tier.
  *
  * The layers beyond the last tier are merged into one full layer. That copies all keys, so it waits
- * until the oldest incremental one among them is a quarter older than the policy asks.
+ * until the oldest incremental one among them is a quarter older than the policy asks. A long gap
+ * between two backups counts only in part towards that age, so a jump of the clocks cannot expire
+ * all earlier layers.
  *
  * The newest layer is never merged: the next one builds on it, and it makes releases before 0.3.0
  * refuse the directory. Neither are the layers of single backups. */
@@ -21,7 +23,8 @@
 
 enum {
     TIERS_MAX = 8,
-    TIERS_LAYERS_MAX = 1000, /* that a policy may keep; a restore opens them all */
+    TIERS_LAYERS_MAX = 1000,    /* that a policy may keep; a restore opens them all */
+    TIERS_INCOMPLETE_MAX = 100, /* in a row; they are merged only once a backup follows them */
 };
 
 struct tier {
@@ -34,6 +37,8 @@ struct tiers {
     size_t count;
     size_t layers_max; /* the most layers that remain when nothing is left to merge */
     size_t young_max;  /* the most in the first tier, even if their dates are wrong */
+    /* A gap between two backups counts at most this much towards the expiry of earlier ones. */
+    uint64_t gap_us_max;
 };
 
 /* `every_us` is the interval between layers. Returns 0, or ERR_USAGE with the reason. */
@@ -42,6 +47,9 @@ int tiers_parse(const char *text, uint64_t every_us, struct tiers *out, struct e
 /* Returns the date from which ages count: that of the newest backup of --follow, or 0. The date of
  * a single backup is not checked against the cluster's clock, and so must expire nothing. */
 uint64_t tiers_now_us(const struct backup_set *set);
+
+/* Whether --follow may add an incremental layer that completes no backup. */
+bool tiers_allow_incomplete(const struct backup_set *set);
 
 /* Indexes into set->layers, with first < last. */
 struct tiers_merge {

@@ -10,6 +10,7 @@
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -18,6 +19,7 @@
 #include "tools/backup/backup_changes.h"
 #include "tools/backup/backup_merge.h"
 #include "tools/backup/backup_merger.h"
+#include "tools/backup/backup_verify.h"
 #include "tools/backup/backup_walk.h"
 
 enum { KEYS = 8, VALUE_BYTES = 200, LAYERS = 280 };
@@ -149,6 +151,44 @@ static void a_single_backups_date_expires_nothing(void **state)
     plan_add(plan, start_us + 100 * day_us, false);
     plan_merge(plan);
     assert_int_equal(plan->count, 11);
+    mem_free(plan);
+}
+
+/* On a single node, the command's clock and the cluster's jump together. */
+static void a_jump_of_all_clocks_expires_few_layers(void **state)
+{
+    struct plan *plan = plan_new(TIERS_DEFAULT, hour_us);
+    const uint64_t jump_at_us = start_us + 30 * day_us, jump_us = 1000 * day_us;
+    for (uint64_t now_us = start_us; now_us < jump_at_us + 40 * day_us; now_us += hour_us) {
+        plan_add(plan, now_us < jump_at_us ? now_us : now_us + jump_us, true);
+        plan_merge(plan);
+        size_t earlier = 0;
+        while (earlier < plan->count && plan->layers[earlier].end.snapshot_us < jump_at_us) {
+            earlier++;
+        }
+        assert_true(now_us != jump_at_us || earlier >= 22); /* one for each day */
+    }
+    assert_true(plan->layers[0].end.snapshot_us > jump_at_us); /* they do expire in the end */
+    assert_true(plan->most <= plan->tiers.layers_max);
+    mem_free(plan);
+}
+
+static void scans_that_never_finish_add_a_bounded_number(void **state)
+{
+    struct plan *plan = plan_new(TIERS_DEFAULT, 10 * second_us);
+    struct backup_set set = { .layers = plan->layers };
+    for (size_t round = 1; round <= 3; round++) {
+        for (; tiers_allow_incomplete(&set); set.count = plan->count) {
+            plan_add(plan, start_us + plan->count, true);
+            plan->layers[plan->count - 1].end.is_complete = false;
+        }
+        assert_int_equal(plan->count, round * TIERS_INCOMPLETE_MAX + (round > 1));
+        /* A backup makes room again, and so does the start of a full one. */
+        plan_add(plan, start_us + plan->count, true);
+        plan->layers[plan->count - 1].end.is_complete = round == 1;
+        plan->layers[plan->count - 1].head.is_full = round > 1;
+        set.count = plan->count;
+    }
     mem_free(plan);
 }
 
@@ -321,7 +361,8 @@ static void run_pass(const struct fixture *fixture, const struct tiers *tiers, b
 {
     struct merger_result result;
     atomic_bool is_stopped = false;
-    merger_pass(fixture->directory, tiers, removes ? INT64_MAX : 0, &is_stopped, &result);
+    merger_pass(fixture->directory, tiers, removes ? INT64_MAX : 0, (struct merger_failed){ 0 },
+                &is_stopped, &result);
     assert_string_equal(result.err.text, "");
 }
 
@@ -388,6 +429,70 @@ static void dates_that_stand_still_pile_up_no_files(void **state)
         expect_backup(fixture, &set, set.backups[set.backup_count - 1], 0);
         backup_set_fini(&set);
     }
+}
+
+static void a_failed_merge_stops_no_newer_one(void **state)
+{
+    struct fixture *fixture = *state;
+    struct tiers tiers;
+    struct backup_set set;
+    struct merger_result result = { 0 };
+    atomic_bool is_stopped = false;
+    char *obstacle = mem_printf("%s/merge.part", fixture->directory);
+    assert_int_equal(tiers_parse("all:1h,4h:30d", hour_us, &tiers, NULL), 0);
+    for (uint32_t at = 1; at <= 40; at++) {
+        add_layer(fixture, at, start_us + hour_us * at);
+        if (at == 10) {
+            assert_int_equal(mkdir(obstacle, 0700), 0);
+            merger_pass(fixture->directory, &tiers, INT64_MAX, result.failed, &is_stopped, &result);
+            assert_true(result.err.code != 0 && result.failed.merge > 2);
+            assert_int_equal(rmdir(obstacle), 0);
+        }
+    }
+    uint32_t failed = result.failed.merge;
+    for (int i = 0; i < 2; i++) { /* the second pass removes what the first has replaced */
+        merger_pass(fixture->directory, &tiers, INT64_MAX, result.failed, &is_stopped, &result);
+        assert_true(result.err.code == 0 && result.failed.merge == failed);
+    }
+    read_set(fixture, &set);
+    assert_int_equal(set.layers[failed - 1].number, failed); /* none of them was tried again */
+    assert_int_equal(set.count, 22);
+    assert_int_equal(set.replaced_count, 0);
+    backup_set_fini(&set);
+
+    run_pass(fixture, &tiers, true);
+    read_set(fixture, &set);
+    assert_true(set.layers[failed - 1].number > failed);
+    expect_backup(fixture, &set, set.count - 1, 0);
+    backup_set_fini(&set);
+    mem_free(obstacle);
+}
+
+static bool stop_after_a_block(void *ctx, uint64_t done)
+{
+    return done < STREAM_BLOCK_BYTES;
+}
+
+static void verifying_stops_within_a_value(void **state)
+{
+    static const uint8_t value[8 * STREAM_BLOCK_BYTES];
+    struct fixture *fixture = *state;
+    struct layer_writer writer;
+    struct layer_head head = { .is_full = true, .id = 1 };
+    struct layer_end end = { .is_complete = true };
+    struct backup_set set;
+    struct err err = { 0 };
+    uint64_t done = 0;
+    assert_int_equal(layer_create(&writer, fixture->directory, 1, &head, NULL), 0);
+    assert_int_equal(layer_add_value(&writer, span_of_string("a"), &(struct cairn_meta){ 0 },
+                                     span_of(value, sizeof value), NULL),
+                     0);
+    assert_int_equal(layer_finish(&writer, &end, NULL), 0);
+    layer_writer_fini(&writer);
+    read_set(fixture, &set);
+    assert_int_equal(backup_verify(&set, 0, stop_after_a_block, NULL, &done, &err), ERR_CANCELLED);
+    assert_in_range(done, STREAM_BLOCK_BYTES, 2 * STREAM_BLOCK_BYTES);
+    backup_set_fini(&set);
 }
 
 static void a_walk_needs_bounded_memory(void **state)
@@ -531,10 +636,14 @@ int main(void)
         cmocka_unit_test(dates_that_stand_still_are_bounded_too),
         cmocka_unit_test(single_backups_stay),
         cmocka_unit_test(a_single_backups_date_expires_nothing),
+        cmocka_unit_test(a_jump_of_all_clocks_expires_few_layers),
+        cmocka_unit_test(scans_that_never_finish_add_a_bounded_number),
         cmocka_unit_test(bad_policies_are_refused),
         WITH_FILES(merges_keep_every_backup),
         WITH_FILES(full_layers_do_not_pile_up),
         WITH_FILES(dates_that_stand_still_pile_up_no_files),
+        WITH_FILES(a_failed_merge_stops_no_newer_one),
+        WITH_FILES(verifying_stops_within_a_value),
         WITH_FILES(a_walk_needs_bounded_memory),
         WITH_FILES(an_incomplete_copy_uses_the_old_layers),
         WITH_FILES(seven_digits_bring_the_guard),
