@@ -270,8 +270,9 @@ static void test_a_lock_that_may_be_gone_is_asked_for_again(void **state)
     for (int unlocks = 0; unlocks < 2; unlocks++) {
         assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
         fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
-        assert_int_equal(
-            unlocks ? lock_now(world, &world->a, 1, LOCK_RELEASE) : share_now(world, &world->a), EIO);
+        assert_int_equal(unlocks ? lock_now(world, &world->a, 1, LOCK_RELEASE)
+                                 : share_now(world, &world->a),
+                         EIO);
         assert_int_equal(share_now(world, &world->b), 0);
         assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), EAGAIN);
         assert_int_equal(lock_now(world, &world->b, 1, LOCK_RELEASE), 0);
