@@ -1,7 +1,6 @@
 #include "pgext/index/index_fit.h"
 
 #include "query/index_match.h"
-#include "wire/key_shape.h"
 
 static struct query_field field_of(const struct cairn_field *field)
 {
@@ -67,16 +66,5 @@ struct index_fit index_fit_of(const struct cairn_index *index, const struct cair
 
 bool index_fit_has_rows(const struct cairn_index *index, const char *rest)
 {
-    const char *shape = index->shape;
-
-    if (*shape == '\0' || *shape == 'U' || *shape == 'A') {
-        return true;
-    }
-    for (const char *slash; *shape != '\0' && (slash = strchr(rest, '/')) != NULL; shape++) {
-        if (!key_has_shape(span_of(rest, (size_t)(slash - rest)), (char[]){ *shape, '\0' })) {
-            return false;
-        }
-        rest = slash + 1;
-    }
-    return *shape == 't' || (*shape != '\0' && *rest == '\0');
+    return index_match_prefix(index->shape, rest);
 }

@@ -17,8 +17,7 @@ struct index_fit {
 /* The query's steps need no constants. */
 extern struct index_fit index_fit_of(const struct cairn_index *index,
                                      const struct cairn_query *query);
-/* Whether the index has the rows of a table whose prefix is the index's, followed by `rest`. Only a
- * key part of text may begin within `rest`, because it is still text with any ending. */
+/* Whether the index has the rows of a table whose prefix is the index's, followed by `rest`. */
 extern bool index_fit_has_rows(const struct cairn_index *index, const char *rest);
 
 #endif

@@ -296,3 +296,17 @@ uint32_t index_match_score(const struct index_match *match)
 {
     return 4 * match->bound_count + 2 * index_match_reduces(match) + match->has_range;
 }
+
+bool index_match_prefix(const char *shape, const char *start)
+{
+    if (*shape == '\0' || *shape == 'U' || *shape == 'A') {
+        return true;
+    }
+    for (const char *slash; *shape != '\0' && (slash = strchr(start, '/')) != NULL; shape++) {
+        if (!key_has_shape(span_of(start, (size_t)(slash - start)), (char[]){ *shape, '\0' })) {
+            return false;
+        }
+        start = slash + 1;
+    }
+    return *shape == 't' || (*shape != '\0' && *start == '\0');
+}

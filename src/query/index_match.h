@@ -44,6 +44,9 @@ struct index_match {
 
 /* Whether all keys of [from, to) have the index's prefix. An empty bound is an open end. */
 bool index_covers(const struct index_definition *index, struct span from, struct span to);
+/* Whether `start` followed by a table's key can have an index's shape, whatever that key is. Only a
+ * part of text may begin within `start`, because it is still text with any ending. */
+bool index_match_prefix(const char *shape, const char *start);
 
 /* Fills in *out, and returns whether the index can narrow the program's scan. The program must have
  * been unpacked, and the index must cover the scan. */
