@@ -65,12 +65,15 @@ release-plain: $(RELEASE)/unprofiled
 	+@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
 
 # The installed client library: one object of machine code, in which only the public names are global.
+# The extension also calls the index_match functions, so it links a copy in which all names are global.
 ifneq ($(filter use plain,$(STAGE)),)
+export CAIRN_LIB := $(abspath $(BUILD))/lib/libcairn-whole.o
 $(BUILD)/lib/libcairn.a: $(call links,$(CLIENT_LAYERS))
 	@echo "  LINK    $@"
-	@$(CC) $(STAGE_LDFLAGS) $(CFLAGS) -r $(if $(filter use,$(STAGE)),-flinker-output=nolto-rel) -nostdlib -o $(@D)/libcairn.o \
-	  $$($(NM) -g --defined-only $(call ARCHIVE,client) | awk '$$3 ~ /^cairn_/ { print "-Wl,-u," $$3 }') -Wl,--start-group $^ -Wl,--end-group
-	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $(@D)/libcairn.o
+	@$(CC) $(STAGE_LDFLAGS) $(CFLAGS) -r $(if $(filter use,$(STAGE)),-flinker-output=nolto-rel) -nostdlib -o $(CAIRN_LIB) \
+	  $$($(NM) -g --defined-only $(call ARCHIVE,client) $(call ARCHIVE,query) | awk '$$3 ~ /^(cairn_|index_match)/ { print "-Wl,-u," $$3 }') \
+	  -Wl,--start-group $^ -Wl,--end-group
+	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' $(CAIRN_LIB) $(@D)/libcairn.o
 	@rm -f $@
 	@$(AR) rcs $@ $(@D)/libcairn.o
 endif

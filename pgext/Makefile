@@ -65,9 +65,11 @@ $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)
 	@$(OBJCOPY) --wildcard --keep-global-symbol='cairn_*' --keep-global-symbol='index_match*' $@.all $@
 	@rm -f $@.all
 
+# PostgreSQL's symbols stay undefined until it loads the library, so the linker cannot report a missing one of ours.
 $(OUT)/cairn_fdw.so: $(OBJECTS) $(OBJ)/client.o exports.map
 	@echo "  LINK    $@"
 	@$(CC) $(CFLAGS) $(LDFLAGS) -shared -o $@ $(filter %.o,$^) -Wl,--exclude-libs,ALL -Wl,--version-script=exports.map $(CAIRN_NEEDS)
+	@! $(NM) -u $@ | grep -E ' (cairn_|index_match)' >&2 || { echo "$@: $(CAIRN_LIB) lacks these symbols" >&2; rm $@; exit 1; }
 
 $(OUT)/cairn_preload.so: $(OBJ)/preload/cairn_preload.o
 	@echo "  LINK    $@"
