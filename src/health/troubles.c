@@ -228,75 +228,52 @@ static long long greatest_counter(const json_t *cluster, const char *counter)
     return greatest;
 }
 
-static void add_grants(json_t *troubles, const json_t *cluster)
-{
-    long long users = greatest_counter(cluster, "users_with_internal_grants");
-    if (users > 0) {
-        char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld %s grants on .cairn-, which only mounts of 0.1.0 need",
-                 users, users == 1 ? "user has" : "users have");
-        troubles_add(troubles, NULL, text,
-                     "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
-                     ".cairn-`; until then they can change other users' locks and linked files");
-    }
-}
-
-/* --- History */
-
-static void add_short_rules(json_t *troubles, const json_t *cluster)
-{
-    long long rules = greatest_counter(cluster, "history_rules_short");
-    if (rules > 0) {
-        char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld history %s less far back than promised", rules,
-                 rules == 1 ? "rule reaches" : "rules reach");
-        troubles_add(troubles, NULL, text,
-                     "`cairn history list` names the rule and its largest keys; with `cairn "
-                     "history keep`, raise its --bytes, exclude keys, or shorten its --for");
-    }
-}
-
-static void add_late_schedules(json_t *troubles, const json_t *cluster)
-{
-    long long count = greatest_counter(cluster, "snapshot_schedules_late");
-    if (count > 0) {
-        char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld snapshot %s", count,
-                 count == 1 ? "schedule cannot take its snapshot"
-                            : "schedules cannot take their snapshots");
-        troubles_add(troubles, NULL, text,
-                     "a snapshot needs all partitions, so fix the other troubles first; `cairn "
-                     "snapshot schedules` says which is late");
-    }
-}
-
-/* --- Quotas */
-
-static void add_quotas(json_t *troubles, const json_t *cluster, const char *counter,
-                       const char *state)
+/* Adds the trouble "N one" or "N many", followed by `state`, if the counter is not 0. */
+static void add_counted(json_t *troubles, const json_t *cluster, const char *counter,
+                        const char *one, const char *many, const char *state, const char *remedy)
 {
     long long count = greatest_counter(cluster, counter);
     if (count > 0) {
         char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld %s %s", count, count == 1 ? "quota is" : "quotas are",
-                 state);
-        troubles_add(troubles, NULL, text,
-                     "`cairn quota list` says which, and `cairn du PREFIX` what fills it; delete "
-                     "data, or raise the limit with `cairn quota set`");
+        snprintf(text, sizeof text, "%lld %s%s%s", count, count == 1 ? one : many,
+                 state[0] ? " " : "", state);
+        troubles_add(troubles, NULL, text, remedy);
     }
 }
 
-static void add_replaced_quotas(json_t *troubles, const json_t *cluster)
+static void add_grants(json_t *troubles, const json_t *cluster)
 {
-    long long count = greatest_counter(cluster, "quotas_replaced_exceeded");
-    if (count > 0) {
-        char text[TROUBLES_TEXT_BYTES];
-        snprintf(text, sizeof text, "%lld %s too many replaced values: no new large values there",
-                 count, count == 1 ? "quota has" : "quotas have");
-        troubles_add(troubles, NULL, text,
-                     "`cairn quota list` says which; rewrite large values there less often and "
-                     "wait for --keep-replaced, or raise the limit with `cairn quota set`");
-    }
+    add_counted(troubles, cluster, "users_with_internal_grants", "user has", "users have",
+                "grants on .cairn-, which only mounts of 0.1.0 need",
+                "upgrade the mounts, then run `cairn user revoke NAME --read .cairn- --write "
+                ".cairn-`; until then they can change other users' locks and linked files");
+}
+
+static void add_history(json_t *troubles, const json_t *cluster)
+{
+    add_counted(troubles, cluster, "history_rules_short", "history rule reaches",
+                "history rules reach", "less far back than promised",
+                "`cairn history list` names the rule and its largest keys; with `cairn "
+                "history keep`, raise its --bytes, exclude keys, or shorten its --for");
+    add_counted(troubles, cluster, "snapshot_schedules_late",
+                "snapshot schedule cannot take its snapshot",
+                "snapshot schedules cannot take their snapshots", "",
+                "a snapshot needs all partitions, so fix the other troubles first; `cairn "
+                "snapshot schedules` says which is late");
+}
+
+static void add_quotas(json_t *troubles, const json_t *cluster)
+{
+    const char *make_room = "`cairn quota list` says which, and `cairn du PREFIX` what fills it; "
+                            "delete data, or raise the limit with `cairn quota set`";
+    add_counted(troubles, cluster, "quotas_exceeded", "quota is", "quotas are",
+                "exceeded: no new data there", make_room);
+    add_counted(troubles, cluster, "quotas_replaced_exceeded", "quota has", "quotas have",
+                "too many replaced values: no new large values there",
+                "`cairn quota list` says which; rewrite large values there less often and "
+                "wait for --keep-replaced, or raise the limit with `cairn quota set`");
+    add_counted(troubles, cluster, "quotas_nearly_full", "quota is", "quotas are",
+                "at least 90% full", make_room);
 }
 
 /* --- Backups */
@@ -621,11 +598,8 @@ enum health troubles_of_cluster(const json_t *cluster, int64_t now_s, json_t *tr
     add_links(troubles, cluster);
     add_grants(troubles, cluster);
     standby_lag_add_troubles(troubles, cluster);
-    add_short_rules(troubles, cluster);
-    add_late_schedules(troubles, cluster);
-    add_quotas(troubles, cluster, "quotas_exceeded", "exceeded: no new data there");
-    add_replaced_quotas(troubles, cluster);
-    add_quotas(troubles, cluster, "quotas_nearly_full", "at least 90% full");
+    add_history(troubles, cluster);
+    add_quotas(troubles, cluster);
     add_silent_backups(troubles, cluster);
     for (size_t i = 0; i < member_count(cluster); i++) {
         add_node(troubles, cluster, member_name(cluster, i), now_s);
