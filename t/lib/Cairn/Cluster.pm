@@ -25,13 +25,16 @@ use JSON::PP qw(decode_json);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
 
-our @EXPORT_OK = qw(run_command wait_until free_ports bin known_level scaled);
+our @EXPORT_OK = qw(run_command wait_until free_ports bin known_level scaled data_root);
 
 my @clusters;    # to be ended whatever happens
 my $owner = $$;
 
 # Lengthens a timeout by the factor CAIRN_TIME_SCALE, which is set under emulation.
 sub scaled { return $_[0] * ($ENV{CAIRN_TIME_SCALE} // 1) }
+
+# Where nodes and PostgreSQL servers keep their data (t/README.md).
+sub data_root { return $ENV{CAIRN_TEST_DATA} || '/tmp' }
 
 sub bin {
     my ($name) = @_;
@@ -125,7 +128,7 @@ sub new {
     my $self = bless {
         count  => $count,
         args   => $options{args} // [],
-        folder => $options{folder} // tempdir('cairn-XXXXXX', DIR => '/tmp'),
+        folder => $options{folder} // tempdir('cairn-XXXXXX', DIR => data_root()),
         pids   => [],
         kept   => defined $options{folder},
     }, $class;

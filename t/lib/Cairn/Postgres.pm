@@ -21,7 +21,7 @@ my $owner = $$;
 sub new {
     my ($class, %options) = @_;
     my $build = $ENV{BUILD} // 'build';
-    my $self = bless { folder => tempdir('cpgXXXXXX', DIR => '/tmp') }, $class;
+    my $self = bless { folder => tempdir('cpgXXXXXX', DIR => Cairn::Cluster::data_root()) }, $class;
     chmod 0755, $self->{folder};
     push @started, $self;
     my ($exit, $out, $err) = run_command(['t/lib/private-pg', $self->{folder}, 'start', "$build/pgext"], timeout => 120);
