@@ -118,13 +118,30 @@ sub citations {
 # The output of a tool for a source's object. A missing object would hide a violation.
 sub inspect {
     my ($self, $source, @tool) = @_;
-    my $object = "$self->{build}/obj/" . $source =~ s/\.c$/.o/r;
-    return @{ $self->{output}{"@tool $object"} //= do {
-        open my $output, '-|', @tool, $object or die "$tool[0]: $!";
-        my @lines = <$output>;
-        close $output or die "cannot read $object: run make first\n";
-        \@lines;
-    } };
+    my $object = $self->object_of($source);
+    my $outputs = $self->{output}{"@tool"} //= $self->inspect_all(@tool);
+    return @{ $outputs->{$object} // die "cannot read $object: run make first\n" };
+}
+
+sub object_of {
+    my ($self, $source) = @_;
+    return "$self->{build}/obj/" . $source =~ s/\.c$/.o/r;
+}
+
+# The lines that a tool prints for each object of the product. It runs once, because it is slow to
+# start. Given several files, nm and objdump both begin the part of each with "FILE:".
+sub inspect_all {
+    my ($self, @tool) = @_;
+    my @objects = grep {-e} map { $self->object_of($_) } $self->sources(qr/\.c$/) or return {};
+    my %lines   = map { $_ => [] } @objects;
+    my $current = $lines{ $objects[0] };
+    open my $output, '-|', @tool, @objects or die "$tool[0]: $!";
+    while (<$output>) {
+        $current = $lines{$1} if /^(.*\.o):/;
+        push @$current, $_;
+    }
+    close $output or die "$tool[0] failed\n";
+    return \%lines;
 }
 
 # The global symbols that a source's object uses (U) or defines (any other letter).
