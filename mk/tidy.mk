@@ -17,8 +17,8 @@ NEW_SHELL = $(shell awk 'FNR == 1 && /^\#!.*[\/ ](sh|bash)$$/ { print FILENAME }
 TIDY_FLAGS = $(ALL_CPPFLAGS) -I. -It -It/lib -I$(shell $(PG_CONFIG) --includedir-server) -I$(shell $(PG_CONFIG) --includedir) $(FUSE_CPPFLAGS) \
              -std=gnu11 $(INSTRUCTIONS) -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES)
 
-# The static analyzer explores this many states of each function. Its default takes 20 CPU minutes
-# for the whole tree, so .ci/run passes a smaller number.
+# The static analyzer explores this many states of each function. With its default the whole tree
+# takes longer than the gate may, so .ci/run passes a smaller number.
 TIDY_NODES ?= 225000
 
 # Each file gets its own process. The analyzer of clang 14 remembers functions such as va_start by an
