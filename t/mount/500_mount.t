@@ -15,7 +15,7 @@ use Cairn::Timing qw(timing_ok);
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--value-bytes', '8MiB']);
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=2s');
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 my $root = $mount->root;
 
 # A shell command in the mount: its output and what it said, "exit N" behind when it failed.
@@ -175,15 +175,17 @@ is(read_bytes($other->path('log')), 'x', 'another mount sees it');
     syswrite $files[1], "second\n";
     ok(close $files[1], 'one closes');
     ok(close $files[0], 'the other closes');
-    is(get('log'), "xsecond\nfirst\n", 'appends of two mounts both stay');
+    # An append is also stored 80 ms after its write, so either can be first.
+    like(get('log'), qr/\Ax(second\nfirst|first\nsecond)\n\z/, 'appends of two mounts both stay');
 }
 {
+    my $rest = substr get('log'), 1;
     my @files = map { sysopen(my $f, $_->path('log'), O_RDWR) or die "$!"; $f } $mount, $other;
     syswrite $files[0], "F";
     syswrite $files[1], "S";
     ok(close $files[1], 'one writes in the middle and closes');
     is(error_of(sub { close $files[0] }), 'ESTALE', 'the other is told that its change met another');
-    like(get('log'), qr/^Ssecond/, 'nothing is lost silently');
+    is(get('log'), "S$rest", 'nothing is lost silently');
 }
 {
     my @created = map { (sysopen my $f, $_->path('lock'), O_WRONLY | O_CREAT | O_EXCL) ? 1 : 0 } $mount, $other, $mount;
@@ -223,22 +225,25 @@ is($other->unmount, 0, 'umount: the daemon ends with 0');
 }
 
 # --- The cluster goes
+my $hasty = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=2s');
+wait_until('the mount to have read the file', sub { names($hasty->root) !~ /^error/ && read_bytes($hasty->path('f')) eq "newer\n" });
 $cluster->kill9($_) for $cluster->nodes;
 sleep 1;    # until its leases end, the mount rightly answers from its cache
 my $start = time;
-is(error_of(sub { open my $f, '<', "$root/f" }), 'EIO', 'no cluster: EIO');
+is(error_of(sub { open my $f, '<', $hasty->path('f') }), 'EIO', 'no cluster: EIO');
 timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
 $start = time;
-is(error_of(sub { opendir my $d, $root or return 0; my @all = readdir $d; @all > 0 }), 'EIO', 'for listings too');
+is(error_of(sub { opendir my $d, $hasty->root or return 0; my @all = readdir $d; @all > 0 }), 'EIO', 'for listings too');
 timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
 ($exit, my $out, my $err) = run_command([bin('cairn-fuse'), '-o', 'timeout=1s', $cluster->endpoints, '/tmp']);
 is($exit, 5, 'a mount of an unreachable cluster: exit 5') or diag $err;
 like($err, qr/^cairn-fuse: .*\(ERR_\w+\)$/m, 'with a line that says so');
 $cluster->start($_) for $cluster->nodes;
 $cluster->wait_ready;
-wait_until('the mount to work again', sub { read_bytes("$root/f") eq "newer\n" });
+wait_until('the mount to work again', sub { read_bytes($hasty->path('f')) eq "newer\n" });
 pass('when the cluster is back, so is the mount');
-is(write_bytes("$root/f", "again\n"), 1, 'for writing too');
+is(write_bytes($hasty->path('f'), "again\n"), 1, 'for writing too');
+is($hasty->unmount, 0, 'umount');
 
 # --- Ending
 {

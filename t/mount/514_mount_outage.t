@@ -48,7 +48,8 @@ sub open_file {
 }
 
 my $large = join '', map { sprintf '%15d,', $_ } 1 .. 600_000;
-my $before = space();
+# df shows zeroes if no node has answered within a second.
+my $before = wait_until('figures from df', sub { my $space = space(); $space->{size} && $space });
 cmp_ok($before->{size}, '<=', 1 << 30, 'df shows at most what one node may store');
 cmp_ok($before->{free}, '>', 0, 'and free space');
 cairn('put', "etc/app/$_", "value $_", '--ack', 'all') for 1 .. 20;
@@ -67,7 +68,7 @@ $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
 my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada");
 
 # A mount that has never written does not know the nodes' clock, so it cannot prove that a put is its own.
-write_bytes($mount->path('etc/app/9'), 'value 9') eq '1' or die 'cannot write';
+wait_until('a write', sub { write_bytes($mount->path('etc/app/9'), 'value 9') eq '1' });
 my $log = open_file('>>', $mount->path('etc/app/9'));
 my $stored = open_file('>>', $mount->path('etc/app/10'));
 syswrite $stored, ' and more' and $stored->sync or die "append: $!";
@@ -76,7 +77,7 @@ wait_for_n3('etc/app/10', 'value 10 and more');
 # n3 gets another version than the one that this mount appends to. It also has one if it lags, or
 # if the put of the appends lands and the reply is lost.
 my $uncached = Cairn::Mount->new(source => $cluster->endpoints, options => "noac,$options");
-write_bytes($uncached->path('etc/app/12'), 'value 12') eq '1' or die 'cannot write';
+wait_until('a write', sub { write_bytes($uncached->path('etc/app/12'), 'value 12') eq '1' });
 my $outdated = open_file('>>', $uncached->path('etc/app/11'));
 cairn('put', 'etc/app/11', 'other');
 wait_for_n3('etc/app/11', 'other');
@@ -104,7 +105,7 @@ ok(read_bytes($mount->path('etc/large')) eq $large, 'a large file is readable');
 is(error_of(sub { open my $file, '>', $mount->path('etc/app/7') }), 'EROFS', 'no file is changed');
 is(error_of(sub { open my $file, '>', $mount->path('etc/new') }), 'EROFS', 'or created');
 is(error_of(sub { unlink $mount->path('etc/app/7') }), 'EROFS', 'or removed');
-cmp_ok(space()->{size}, '>', 0, 'df answers');
+ok(wait_until('figures from df', sub { space()->{size} }), 'df answers');
 
 my $late = Cairn::Mount->new(source => $cluster->address(3) . '/etc', options => $options);
 is(read_bytes($late->path('app/8')), 'value 8', 'a mount can start during the outage');

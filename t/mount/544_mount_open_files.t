@@ -41,7 +41,7 @@ my @cases = (
 
 my @pid_namespace = qw(unshare --pid --kill-child);
 my $blind = (run_command([@pid_namespace, 'true']))[0] eq '0'
-    && Cairn::Mount->new(source => $cluster->endpoints, launcher => \@pid_namespace);
+    && Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s', launcher => \@pid_namespace);
 push @cases, [blind => "((b'old', b'old'), (b'', b''), [None, None], b'bB')", 'files are replaced whole although /proc is blind', $blind]
     if $blind;
 

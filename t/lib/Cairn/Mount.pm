@@ -23,6 +23,8 @@ use Cairn::Cluster qw(bin run_command scaled wait_until);
 
 our @EXPORT_OK = qw(read_bytes write_bytes names error_of xattr);
 
+use constant EXIT_UNAVAILABLE => 5;
+
 my @mounts;
 my $owner = $$;
 
@@ -43,6 +45,20 @@ sub mount {
         $options =~ s/\btimeout=\K(\d+)/scaled($1)/ge;
     }
     my @command = (@{ $self->{launcher} // [] }, $self->{program} // bin('cairn-fuse'), '-f', @{ $self->{flags} // [] }, length $options ? ('-o', $options) : (), $self->{source}, $self->root);
+    # A short timeout is meant for an outage that comes later. If it ends the start, this tries again.
+    my $retries = $options =~ /\btimeout=[1-3]s/ ? 5 : 0;
+    $self->spawn(@command);
+    wait_until('the mount to stand', sub {
+        return is_mounted($self->root) if waitpid($self->{pid}, WNOHANG) != $self->{pid};
+        $self->{pid} = undef;
+        croak "cairn-fuse ended: " . $self->log_text if $? >> 8 != EXIT_UNAVAILABLE || $retries-- == 0;
+        $self->spawn(@command);
+        return 0;
+    });
+}
+
+sub spawn {
+    my ($self, @command) = @_;
     my $pid = fork // die "fork: $!";
     if ($pid == 0) {
         open STDIN, '<', '/dev/null';
@@ -52,10 +68,6 @@ sub mount {
         POSIX::_exit(127);
     }
     $self->{pid} = $pid;
-    wait_until('the mount to stand', sub {
-        croak "cairn-fuse ended: " . $self->log_text if waitpid($pid, WNOHANG) == $pid;
-        return is_mounted($self->root);
-    });
 }
 
 sub is_mounted {
