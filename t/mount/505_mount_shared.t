@@ -6,6 +6,7 @@ use strict;
 use warnings;
 use Test::More;
 use Fcntl;
+use File::Temp;
 use IO::Handle;
 use IO::Select;
 use POSIX ();
@@ -79,8 +80,8 @@ is(sh('for run in $(seq 10); do for who in 1 2 3 4; do perl -e \'open F, ">", "$
     cat $M/exec?'), '10101010', 'execve closes files');
 
 # --- Two hosts create the same file
-is(sh('(sleep .3) >> $M/log & sleep .1; echo hello >> $N/log; wait; cat $M/log'), "hello\n", 'a handle that wrote nothing erases nothing');
-is(sh('(sleep .3) > $M/log2 & sleep .1; echo hello >> $N/log2; wait; cat $M/log2'), "hello\n", 'one that would truncate neither');
+is(sh('exec 7>> $M/log; sleep .1; echo hello >> $N/log; exec 7>&-; cat $M/log'), "hello\n", 'a handle that wrote nothing erases nothing');
+is(sh('exec 7> $M/log2; sleep .1; echo hello >> $N/log2; exec 7>&-; cat $M/log2'), "hello\n", 'one that would truncate neither');
 is(sh('for i in $(seq 15); do touch $M/t$i & echo data > $N/t$i; wait; cat $N/t$i; done | uniq -c | tr -s " "'), " 15 data\n", 'touch beside a writer');
 is(sh('for i in $(seq 10); do echo A$i >> $M/new$i & echo B$i >> $N/new$i; wait; done; cat $N/new? $M/new10 | sort -u | wc -l'), "20\n", 'appending to a file that neither had');
 is(sh('for i in $(seq 10); do echo AA > $M/or$i & echo B > $N/or$i; wait; cat $M/or$i; done | grep -cv "^AA$\|^B$"'), "0\nexit 1", 'of two that replace one wins, whole');
@@ -91,11 +92,13 @@ SKIP: {
         "four loggers open the day's file");
 }
 
-# --- Files are replaced atomically. seen() returns what another host has read meanwhile.
+# --- Files are replaced atomically. seen() returns what another host has read meanwhile. The command
+#     finds that in the file $SEEN.
 sub seen {
     my ($key, $command) = @_;
     write_bytes($m->path($key), "old\n");
-    pipe my $out, my $in or die;
+    my $in = File::Temp->new;
+    local $ENV{SEEN} = "$in";
     pipe my $stop, my $go or die;
     pipe my $started, my $start or die;
     my $watcher = fork // die;
@@ -113,20 +116,20 @@ sub seen {
         }
         POSIX::_exit(0);
     }
-    close $_ for $in, $start;
+    close $start;
     sysread $started, my $nothing, 1;
     my $said = sh($command);
     my $after = stored($key) =~ tr/\n/|/r;
     close $go;
-    my $seen = do { local $/; <$out> };
     waitpid $watcher, 0;
+    my $seen = read_bytes("$in");
     return $said . join ' ', $seen =~ s/ $//r, "then $after";
 }
 is(seen('shell', '{ echo head; /bin/echo middle; sleep .1; echo tail; } > $M/shell'), 'old| head|middle|tail| then head|middle|tail|', 'a shell and its children write a file');
 is(seen('copies', 'exec 7>$M/copies; echo a >&7; exec 8>&7 7>&-; sleep .1; echo b >&8; exec 8>&-'), 'old| a|b| then a|b|', 'a copied descriptor');
 is(seen('orphan', 'sh -c "(sleep .1; echo late) & echo early" > $M/orphan; until grep -q late $M/orphan; do sleep .02; done'), "old| early|late| then early|late|", 'a process whose parent is gone');
 is(seen('killed', '(bash -c "exec > \$M/killed; echo half; kill -9 \$\$"; true) 2>/dev/null; until grep -q half $M/killed; do sleep .02; done'), "old| half| then half|", 'a process that is killed leaves what it wrote');
-is(seen('other', 'begin $M/other "echo x"; echo y >> $M/other; sleep .1; finish'), 'old| old|y| x|y| then x|y|', 'an append beside it goes to what is stored, and to the draft');
+is(seen('other', 'begin $M/other "echo x"; echo y >> $M/other; until grep -q y $SEEN; do sleep .01; done; finish'), 'old| old|y| x|y| then x|y|', 'an append beside it goes to what is stored, and to the draft');
 is(seen('apart', 'exec 7>$M/apart; echo a >&7; (echo b >> $M/apart); /bin/true; exec 7<&-'), 'old| a|b| then a|b|', 'children that close nothing else');
 is(sh('head -c 9000000 /dev/zero 2>/dev/null > $M/shell; cat $M/shell'), "head\nmiddle\ntail\n", 'what is too large leaves the old file');
 like(sh('head -c 9000000 /dev/zero > $M/toolarge; ls $M/toolarge'), qr/No such file/, 'or none');
@@ -281,6 +284,7 @@ with open(sys.argv[1], "r+b") as f:
 my $seconds = do { local $/; <$found> };
 cmp_ok($seconds, '<', 4, 'a log is stored while it is open, sooner than a new file');
 timing_ok($seconds, '<', 0.3, "within 100 ms, plus the time to look ($seconds)");
+wait_until('the new file to be stored', sub { -e $n->path('report') });
 is(read_bytes($n->path('report')), 'first page', 'a new file as well');
 is(stored('whole'), 'old', 'what replaces a value is not');
 my $follower = opened($n->path('service'), O_RDONLY);
