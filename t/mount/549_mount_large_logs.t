@@ -152,7 +152,9 @@ for my $case (['to a longer name', 'd/log', 'd/log.1', 'd/log.1'], ['to another 
     rename "$m/log", "$m/log.1" or die "rename: $!";
     write_bytes("$m/log", 'new');
     ok(close $writer, 'a writer has more than a piece to store, and another one was faster') or diag $!;
-    ok(substr(read_bytes("$m/log.1"), $size) eq "other$lines", 'all of it is in the rotated log');
+    # The writer's lines are stored after 100 ms, wherever the other host is by then.
+    my $stored = substr read_bytes("$m/log.1"), $size;
+    ok($stored =~ s/other// && $stored eq $lines, 'all of it is in the rotated log');
     is(behind("$m/log", 0), 'new', 'and nothing in the new one');
 
     unlink "$m/log.1";
