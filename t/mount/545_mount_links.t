@@ -147,8 +147,9 @@ waitpid($pids[0], 0);
 is($?, 0, 'one host did as it should');
 waitpid($pids[1], 0);
 is($?, 0, 'so did the other');
-kill 'KILL', $third->pid;
-kill 'KILL', $pids[2];
+# The mount stops in the middle of its work. Its program is killed first, so that it sees no error.
+kill 'STOP', $third->pid;
+kill 'KILL', $pids[2], $third->pid;
 waitpid($pids[2], 0);
 is(py(<<'P'), "all right\n", 'each file has as many names as it says, on both hosts');
 for root in m, n:
