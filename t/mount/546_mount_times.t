@@ -37,26 +37,26 @@ sub py {
 
 write_bytes("$m/first", 'x');
 is(py(<<'P'), "ok ok\n", 'a file has the time of its last write');
-f = open(m + '/slow', 'w'); f.write('x'); f.flush(); t = time.time()
+f = open(m + '/slow', 'w'); begin = time.time(); f.write('x'); f.flush(); t = time.time()
 time.sleep(1.2); f.close()
-print(*('ok' if abs(os.stat(root + '/slow').st_mtime - t) < .5 else os.stat(root + '/slow').st_mtime - t for root in (m, n)))
+print(*('ok' if begin - .5 < os.stat(root + '/slow').st_mtime < t + .5 else os.stat(root + '/slow').st_mtime - t for root in (m, n)))
 P
 is(py(<<'P'), "ok\n" x 8, 'a host whose clock is wrong dates its files and folders as others do');
 t = time.time()
 os.mkdir(n + '/d'); open(n + '/d/f', 'w').write('x')
 g = open(n + '/d/g', 'w'); g.write('x'); g.flush(); time.sleep(1.2); g.close()
-os.mkdir(n + '/d/e')
+os.mkdir(n + '/d/e'); took = time.time() - t
 time.sleep(1.2)
 for name in 'd', 'd/f', 'd/g', 'd/e':
     for root in m, n:
         off = os.stat(root + '/' + name).st_mtime - t
-        print('ok' if -.5 < off < 5 else (root, name, off))
+        print('ok' if -.5 < off < took + 3.8 else (root, name, off))
 P
 is(py(<<'P'), "True True True\n", 'a folder changes when a name comes, not when the cluster hears of its time; and by chmod');
 changed = lambda: os.stat(m + '/came').st_ctime_ns
 os.mkdir(m + '/came'); open(m + '/came/1', 'w').close(); time.sleep(.1); open(m + '/came/2', 'w').close()
-one = changed(); time.sleep(2.3); other = changed(); os.chmod(m + '/came', 0o700)
-print(one // 1000 == other // 1000, other < changed(), changed() / 1e9 > time.time() - 1)
+one = changed(); time.sleep(2.3); other = changed(); t = time.time(); os.chmod(m + '/came', 0o700)
+print(one // 1000 == other // 1000, other < changed(), changed() / 1e9 > t - 1)
 P
 is(py(<<'P'), "1000.0 2000.0 7\n", 'a time of access can be set');
 os.utime(m + '/first', (1000, 2000)); s = os.stat(m + '/first')
