@@ -40,7 +40,7 @@ like(curl('-T', "$folder/in", '-H', 'If-None-Match: *', '-w', '%{http_code}', "$
 like(curl('--max-time', 1, '--limit-rate', '10M', '-T', "$folder/in", "$at/half"), qr/^$/, 'one that ends half-way');
 is(curl('-o', '/dev/null', '-w', '%{http_code}', "$at/half"), 404, 'stores nothing');
 like(curl('-I', "$at/file"), qr/^content-length: 40000000\r$/m, 'HEAD tells its size');
-is(curl('--max-time', 1, '--limit-rate', '1M', '-o', '/dev/null', "$at/file", '-w', '%{http_code}'), 200, 'who goes away early');
+like((run_command([ 'sh', '-c', "curl -si $at/file | head -c 1000000" ]))[1], qr{\AHTTP/1\.1 200 }, 'who goes away early');
 is(curl('-o', "$folder/out", '-w', '%{http_code}', "$at/file"), 200, 'disturbs nobody');
 
 done_testing;

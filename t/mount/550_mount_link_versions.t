@@ -47,7 +47,10 @@ for my $case ([ 'PUT', 'If-None-Match: *' ], [ 'PUT', 'If-Match: "1"' ], [ 'DELE
     my (undef, $head) = run_command([ qw(curl -si -X), $case->[0], '-H', $case->[1], "http://$http/v1/kv/g" ]);
     like($head, qr/^HTTP\S+ 412 .*^etag: "$version"/msi, "412 for @$case has the current version");
 }
-my (undef, $events) = run_command([ 'sh', '-c', "curl -sN 'http://$http/v1/watch?key=g&initial=1' --max-time 1" ]);
+my $curl = open my $watch, '-|', qw(curl -sN --max-time 60), "http://$http/v1/watch?key=g&initial=1" or die "curl: $!";
+my $events = do { local $/ = '"kind":"ready"'; readline $watch };
+kill 'TERM', $curl;
+close $watch;
 my $modified = decode_json(cairn(qw(-o json get g)))->{modified_at};
 like($events, qr/"version":$version,.*"modified_at":"\Q$modified"/, 'a watch lists the time of the last write');
 
