@@ -24,7 +24,8 @@ sub in_child {
     return $child;
 }
 
-sub is_blocked { return read_bytes("/proc/$_[0]/stat") =~ /\) [DS] / }
+# The other host's call ends if the stopped mount has no lease, or when that has expired.
+sub is_blocked_or_done { return read_bytes("/proc/$_[0]/stat") =~ /\) [DSZ] / }
 sub is_notifying { return grep { read_bytes($_) =~ /\) D / } glob "/proc/$_[0]/task/*/stat" }
 
 for my $how ('mounted', 'detached') {
@@ -35,13 +36,13 @@ for my $how ('mounted', 'detached') {
     my @callers;
     for my $attempt (map { "$how-$_" } 1 .. 5) {
         mkdir $other->path($_) or die "mkdir: $!" for $attempt, "$attempt/x";
-        chdir $mount->path($attempt) or die "chdir: $!";
+        wait_until('the directory', sub { chdir $mount->path($attempt) });
         stat for ('.', 'x') x 20;
         kill 'STOP', $pid;
         @callers = map { my $name = $_; in_child(sub { mkdir $name }) } 1 .. 5;
         chdir $home or die "chdir: $!";
         push @callers, in_child(sub { rmdir $other->path($attempt, 'x') });
-        wait_until('the callers to wait', sub { @callers == grep { is_blocked($_) } @callers });
+        wait_until('the callers to wait', sub { @callers == grep { is_blocked_or_done($_) } @callers });
         select undef, undef, undef, 0.1;    # for the recall, which the stopped mount cannot confirm
         $cluster->pause($node);
         kill 'CONT', $pid;

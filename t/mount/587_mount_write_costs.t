@@ -61,7 +61,9 @@ for my $size (900 << 10, 9 << 20) {
     is(read_bytes("$there/open.link"), "first\nsecond\n", 'an append follows a hard link that another host has just made');
 }
 
-# --- Renames
+# --- Renames. A mount that was slow to answer one of the recalls above gets no lease for ten seconds.
+is($mounts[0]->unmount, 0, 'unmounted');
+$mounts[0]->mount;
 for my $size (1024, 900 << 10, 3 << 20) {
     my $text;
     my $gets = least(gets => sub {
