@@ -137,6 +137,7 @@ SQL
     is(join(' ', @sums), join(' ', ($sums[0]) x 4), 'and four equal sums');
 };
 subtest 'a node dies that holds a part of the snapshot' => sub {
+    $cluster->wait_settled;    # only primaries hold parts
     my $session = $postgres->session;
     $session->ask('BEGIN ISOLATION LEVEL REPEATABLE READ');
     like($session->ask('SELECT count(*) FROM ac'), qr/^\d+$/, 'it is read from');

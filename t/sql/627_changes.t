@@ -32,12 +32,13 @@ INSERT INTO copy SELECT id, v, version FROM last WHERE kind = 'put' ON CONFLICT 
 SQL
 
 subtest 'a copy that follows' => sub {
-    my $end = time + 6;
+    my $stop = $cluster->folder . '/stop';
+    my $parent = $$;
     my @writers = map {
         my $pid = fork // die;
         if ($pid == 0) {
             my $session = $postgres->session;
-            while (time < $end) {
+            while (!-e $stop && getppid == $parent) {
                 my ($id, $other) = map { 1 + int rand 40 } 1, 2;
                 $session->ask("UPDATE t SET v = v + 1 WHERE id IN ($id, $other)");
                 $session->ask("DELETE FROM t WHERE id = $id");
@@ -49,23 +50,23 @@ subtest 'a copy that follows' => sub {
         $pid;
     } 1, 2;
     my $session = $postgres->session;
-    my ($rounds, $is_killed) = (0, 0);
-    while (time < $end) {
-        if (!$is_killed && $end - time < 4) {
-            $is_killed = 1;
-            $cluster->kill9(2);
+    my $follow = sub {
+        my $end = time + $_[0];
+        for (my $rounds = 0; $rounds < 6 || time < $end; $rounds++) {
+            $session->ask('BEGIN') if $rounds % 3 == 1;
+            my $said = $session->ask($round);
+            $session->ask('ROLLBACK') if $rounds % 3 == 1;
+            is($said, '', 'a round') if $said ne '';
         }
-        $session->ask('BEGIN') if $rounds % 3 == 1;
-        my $said = $session->ask($round);
-        $session->ask('ROLLBACK') if $rounds % 3 == 1;
-        is($said, '', 'a round') if $said ne '';
-        $rounds++;
-    }
+    };
+    $follow->(2);
+    $cluster->kill9(2);
+    $follow->(4);
+    mkdir $stop or die "$stop: $!";
     waitpid $_, 0 for @writers;
     $cluster->start(2);
     $cluster->wait_ready;
     $session->ask($round) for 1 .. 3;
-    cmp_ok($rounds, '>', 10, "$rounds rounds");
     my $rows = 'SELECT string_agg(concat_ws($$ $$, id, v, version), $$,$$ ORDER BY id) FROM';
     is($session->ask("$rows copy"), $session->ask("$rows t"), 'the copy equals the table');
     $session->close;
@@ -100,6 +101,7 @@ SQL
 };
 
 subtest 'no cluster' => sub {
+    $postgres->value("ALTER SERVER cairn OPTIONS (timeout '500ms')");
     $cluster->kill9($_) for $cluster->nodes;
     like($postgres->value("SELECT * FROM cairn_changes('t', (SELECT token FROM place), '20s')"), qr/^ERROR:  08/, 'is an error, not silence');
 };

@@ -27,8 +27,8 @@ COMMIT;
 SELECT token FROM cairn_changes('kv') \gset
 UPDATE kv SET expires_at = now() - interval '1 hour' WHERE key = 'e2';
 SELECT key, value, expires_at FROM kv WHERE key LIKE 'e%';
-SELECT pg_sleep(1);
-SELECT kind, data, expired FROM cairn_changes('kv', :'token') WHERE kind = 'delete';
+SELECT token FROM cairn_changes('kv', :'token') LIMIT 1 \gset
+SELECT kind, data, expired FROM cairn_changes('kv', :'token', '30s') WHERE kind = 'delete';
 DELETE FROM kv;
 RESET timezone;
 DROP FOREIGN TABLE kv, kb, keys_only;
