@@ -37,8 +37,13 @@ my %before = samples(1);
 $cluster->cairn('put', "metrics/$_", 'x') for 1 .. 30;
 $cluster->cairn('get', 'metrics/1');
 my %after;
-wait_until('counters to be told', sub { %after = samples(1); $after{cairn_puts_total} > $before{cairn_puts_total} });
-for my $name ('cairn_request_duration_seconds_count{verb="PUT"}', 'cairn_log_sync_duration_seconds_count', 'cairn_replication_duration_seconds_count') {
+my @histograms = ('cairn_request_duration_seconds_count{verb="PUT"}', 'cairn_log_sync_duration_seconds_count', 'cairn_replication_duration_seconds_count');
+# The figures are copied twice a second, which can be in the middle of a put or of an election.
+wait_until('counters to be told', sub {
+    %after = samples(1);
+    return $after{cairn_ready} && !grep { $after{$_} <= $before{$_} } 'cairn_puts_total', @histograms;
+});
+for my $name (@histograms) {
     cmp_ok($after{$name}, '>', $before{$name}, "$name grows");
 }
 is($after{'cairn_request_duration_seconds_bucket{verb="PUT",le="+Inf"}'}, $after{'cairn_request_duration_seconds_count{verb="PUT"}'}, 'the last bucket has all');

@@ -27,6 +27,14 @@ def check(name, got, expected=True):
     print(f"ok {name}" if got == expected else f"not ok {name}: {got!r}", flush=True)
 
 
+def settled(observe, expected):
+    """Waits for a state of the cluster, which a stalled node can disturb for a moment."""
+    deadline = time.monotonic() + 30
+    while (got := observe()) != expected and time.monotonic() < deadline:
+        time.sleep(0.05)
+    return got, expected
+
+
 def ask(path, request, answer, timeout=10, kind="unary_unary"):
     call = getattr(channel, kind)(path, request_serializer=lambda m: m.SerializeToString(), response_deserializer=answer.FromString)
     return call(request, timeout=timeout)
@@ -53,7 +61,7 @@ check("api.Cluster", ask("/api.Cluster/Get", api.GetRequest(key="b"), api.GetRes
 ask("/api.Node/Set", api.SetRequest(entry=api.Entry(key="ä", value="ö")), api.SetResponse)
 check("api.Node", ask("/api.Node/Get", api.GetRequest(key="ä"), api.GetResponse).entry.value, "ö")
 check("api.Node/Info", ask("/api.Node/Info", api.InfoRequest(), api.InfoResponse).name, "n1")
-check("api.Node/Health", ask("/api.Node/Health", api.HealthRequest(), api.HealthResponse).healthy)
+check("api.Node/Health", *settled(lambda: ask("/api.Node/Health", api.HealthRequest(), api.HealthResponse).healthy, True))
 
 # Keys and values.
 key, value = bytes(range(256)), bytes(range(256)) * 16384
@@ -125,10 +133,10 @@ check("no token", refused("/cairn.v1.Watch/Watch", service.WatchFilter(since="x"
 
 # Node information and health.
 check("Node/Info", ask("/cairn.v1.Node/Info", service.InfoRequest(), service.InfoResponse).name, "n1")
-check("Node/Health", ask("/cairn.v1.Node/Health", service.HealthRequest(), service.HealthResponse), service.HealthResponse(ready=True))
-cluster = ask("/cairn.v1.Cluster/Status", service.ClusterStatusRequest(), service.ClusterStatus)
-check("Cluster/Status", (len(cluster.nodes), cluster.partitions, sum(n.primaries for n in cluster.nodes), [n.error for n in cluster.nodes]), (3, 128, 128, ["", "", ""]))
-check("health", ask("/grpc.health.v1.Health/Check", health.HealthCheckRequest(service="cairn.v1.KV"), health.HealthCheckResponse).status, 1)
+check("Node/Health", *settled(lambda: ask("/cairn.v1.Node/Health", service.HealthRequest(), service.HealthResponse), service.HealthResponse(ready=True)))
+summary = lambda cluster: (len(cluster.nodes), cluster.partitions, sum(n.primaries for n in cluster.nodes), [n.error for n in cluster.nodes])
+check("Cluster/Status", *settled(lambda: summary(ask("/cairn.v1.Cluster/Status", service.ClusterStatusRequest(), service.ClusterStatus)), (3, 128, 128, ["", "", ""])))
+check("health", *settled(lambda: ask("/grpc.health.v1.Health/Check", health.HealthCheckRequest(service="cairn.v1.KV"), health.HealthCheckResponse).status, 1))
 check("health of nothing", refused("/grpc.health.v1.Health/Check", health.HealthCheckRequest(service="x"), health.HealthCheckResponse).code(), grpc.StatusCode.NOT_FOUND)
 watch = ask("/grpc.health.v1.Health/Watch", health.HealthCheckRequest(), health.HealthCheckResponse, kind="unary_stream", timeout=60)
 check("health, watched", next(watch).status, 1)
