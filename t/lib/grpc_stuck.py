@@ -25,7 +25,7 @@ def refused(keys, timeout):
     return [key for key, call in calls if call.exception()]
 
 
-lost = refused(refused(range(100), 3), 3)  # twice, because elections may still be running
+lost = refused(refused(range(100), 3), 1)  # twice, because elections may still be running
 served = [key for key in range(100) if key not in lost]
 check("some partitions take writes, some don't", lost and served)
 began = time.monotonic()

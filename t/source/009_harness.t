@@ -39,7 +39,7 @@ for my $jobs (1, 3) {
 
 # The first test ends only after the third has run, which needs the second one's slot.
 my ($status) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness -j2),
-    write_sample('silent.t', "use Test::More tests => 1; -e '$directory/ran' or sleep 1 for 1 .. 30; ok -e '$directory/ran'"),
+    write_sample('silent.t', "use Test::More tests => 1; -e '$directory/ran' or select undef, undef, undef, 0.05 for 1 .. 600; ok -e '$directory/ran'"),
     write_sample('second.t', 'use Test::More; pass for 1 .. 20; done_testing'),
     write_sample('third.t',  "use Test::More; ok mkdir '$directory/ran'; done_testing") ]);
 is($status, 0, 'a test that prints nothing for a while does not hold up the others');

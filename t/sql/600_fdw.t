@@ -219,16 +219,21 @@ subtest 'nodes that die' => sub {
     $cluster->start(1);
     $cluster->wait_ready;
 
+    # Each statement waits for its timeout, so they run side by side.
+    my ($getter, $inserter) = map { $postgres->session } 1, 2;
+    $_->ask("SELECT * FROM kv WHERE key = 'n'") for $getter, $inserter;
     $cluster->kill9($_) for $cluster->nodes;
     my $start = time;
+    $getter->send("SELECT * FROM kv WHERE key = 'n'");
+    $inserter->send("INSERT INTO kv VALUES ('down', 'x')");
     like($session->ask("SELECT count(*) FROM kv"), qr/ERROR:  08\d\d\d/, 'with no node left a scan is an error');
-    like($session->ask("SELECT * FROM kv WHERE key = 'n'"), qr/ERROR:  08\d\d\d/, 'and a get');
-    like($session->ask("INSERT INTO kv VALUES ('down', 'x')"), qr/ERROR:  08\d\d\d/, 'and an insert');
+    like($getter->receive, qr/ERROR:  08\d\d\d/, 'and a get');
+    like($inserter->receive, qr/ERROR:  08\d\d\d/, 'and an insert');
     timing_ok(time - $start, '<', 25, 'within the timeouts');
     $cluster->start($_) for $cluster->nodes;
     $cluster->wait_ready;
-    is($session->ask("SELECT value FROM kv WHERE key = 'n'"), "100\n", 'the session reconnects');
-    $session->close;
+    is($_->ask("SELECT value FROM kv WHERE key = 'n'"), "100\n", 'the session reconnects') for $session, $getter, $inserter;
+    $_->close for $session, $getter, $inserter;
 };
 
 done_testing;
