@@ -10,9 +10,12 @@ use Cairn::Cluster;
 use Cairn::Postgres;
 use Test::More;
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
-$cluster->wait_settled;
+# A node that a busy machine stalls must not count as failed, because validations fail during an
+# election. PostgreSQL starts while the nodes wait for their first one.
+my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
+$cluster->start($_) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
+$cluster->wait_settled;
 
 # Returns the sum of a counter over the nodes.
 sub counter {

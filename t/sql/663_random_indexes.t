@@ -18,8 +18,12 @@ my $statements = $ENV{STATEMENTS} // 400;
 my $IDS        = 700;
 note "SEED=$seed";
 
-my $cluster  = Cairn::Cluster->new(nodes => 3, args => ['--partitions', 16]);
+# A node that a busy machine stalls must not count as failed, because a failover may lose locks.
+# PostgreSQL starts while the nodes wait for their first election.
+my $cluster = Cairn::Cluster->new(nodes => 3, start => 0, args => [qw(--partitions 16 --election-timeout-ms 3000)]);
+$cluster->start($_) for $cluster->nodes;
 my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s', commit_timeout '60s'");
+$cluster->wait_ready;
 
 sub pick { return $_[rand @_] }
 
