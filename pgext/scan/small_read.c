@@ -129,6 +129,18 @@ static int64 rows_from_extreme(const PlanState *root, const PlanState *scan)
     return UNKNOWN_ROWS;
 }
 
+/* Returns true if a volatile function may run between two rows of the scan. One such as set_config
+ * can make a stable condition reject rows that read_rows has counted. */
+static bool may_change_settings(const PlanState *node, const PlanState *scan)
+{
+    if (node == NULL || node->initPlan != NIL || node->subPlan != NIL ||
+        contain_volatile_functions((Node *)node->plan->targetlist)) {
+        return true;
+    }
+    return node != scan && (!(IsA(node, LimitState) || IsA(node, ResultState)) ||
+                            may_change_settings(outerPlanState(node), scan));
+}
+
 /* Returns how many rows to read at most, or UNKNOWN_ROWS if the scan needs a read snapshot. */
 static int64 rows_wanted(const struct scan_state *state)
 {
@@ -143,6 +155,11 @@ static int64 rows_wanted(const struct scan_state *state)
     rows = rows_from_scan(root, fetches_all ? ALL_ROWS : UNKNOWN_ROWS, state->plan_state);
     if (rows == UNKNOWN_ROWS && fetches_all && state->ordered != NULL) {
         rows = rows_from_extreme(root, state->plan_state);
+    }
+    if (rows > 1 && rows != ALL_ROWS &&
+        contain_mutable_functions((Node *)state->plan_state->plan->qual) &&
+        may_change_settings(root, state->plan_state)) {
+        return UNKNOWN_ROWS;
     }
     return rows == ALL_ROWS && state->expected > ROWS_MAX ? UNKNOWN_ROWS : rows;
 }

@@ -66,6 +66,23 @@ for (
     is_deeply([ask($sql)], [$expected, $way], "$way: $sql");
 }
 
+subtest 'a stable condition below LIMIT' => sub {
+    $postgres->value(<<'SQL');
+CREATE FOREIGN TABLE ranked (id int OPTIONS (key '1'), v int) SERVER cairn OPTIONS (prefix 'ranked/', format 'json', rows '100000');
+CREATE TABLE native AS SELECT g AS id, g AS v FROM generate_series(1, 20) g;
+INSERT INTO ranked TABLE native;
+CREATE INDEX ON ranked (id);
+CREATE INDEX ON native (id);
+SQL
+    my $begin = "SET enable_sort = off; SET my.floor = 0; SELECT";
+    my $rest  = "FROM ranked WHERE v > current_setting('my.floor')::int ORDER BY id LIMIT 3";
+    my $raise = "set_config('my.floor', (id + 2)::text, false)";
+    is_deeply([ask("$begin id $rest")], ['1 2 3', 'none'], 'needs no snapshot');
+    for ("id, $raise $rest", "id, $raise FROM (SELECT id $rest) s", "id, (SELECT $raise) $rest", "id FROM (SELECT id $rest) s, $raise") {
+        is((ask("$begin $_"))[0], (ask("$begin $_" =~ s/ranked/native/r))[0], "may change between rows: $_");
+    }
+};
+
 subtest 'more rows than the planner expects' => sub {
     $postgres->value("ALTER FOREIGN TABLE t OPTIONS (ADD rows '10')");
     is_deeply([ask('SELECT count(v), sum(v) FROM (SELECT v FROM t OFFSET 0) s')],
