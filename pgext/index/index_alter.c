@@ -77,9 +77,10 @@ static struct column read_column(Form_pg_attribute attribute, const List *option
                              .collation = attribute->attcollation,
                              .missing = option_or(options, "missing", NULL) };
 
-    column.role = strcmp(role, "key") == 0     ? ROLE_KEY
-                  : strcmp(role, "field") == 0 ? ROLE_FIELD
-                                               : ROLE_NONE;
+    column.role = strcmp(role, "key") == 0        ? ROLE_KEY
+                  : strcmp(role, "field") == 0    ? ROLE_FIELD
+                  : strcmp(role, "document") == 0 ? ROLE_DOCUMENT
+                                                  : ROLE_NONE;
     column.is_path = strchr(column.field, '.') != NULL;
     return column;
 }
@@ -155,7 +156,7 @@ static bool has_new_missing(const struct column *old, const struct column *new)
 
 static bool is_column_changed(const struct column *old, const struct column *new)
 {
-    return old->role != ROLE_NONE &&
+    return (old->role == ROLE_KEY || old->role == ROLE_FIELD) &&
            (old->role != new->role || old->key_number != new->key_number ||
             (old->role == ROLE_FIELD && strcmp(old->field, new->field) != 0) ||
             old->declared != new->declared || old->typmod != new->typmod ||
@@ -211,6 +212,22 @@ static bool has_source(const struct cairn_field *field, const struct column *col
                ? column->role == ROLE_KEY &&
                      (int)field->segment == hidden_parts + column->key_number
                : column->role == ROLE_FIELD && strcmp(field->path, column->field) == 0;
+}
+
+/* Returns true if the field's member is a part of some column: of the document, or of an object. */
+static bool is_inside_column(const struct table *table, const struct cairn_field *field)
+{
+    for (int i = 0; i < table->column_count && field->source == CAIRN_FROM_MEMBER; i++) {
+        const struct column *column = &table->columns[i];
+        size_t size = column->role == ROLE_FIELD ? strlen(column->field) : 0;
+
+        if (column->role == ROLE_DOCUMENT ||
+            (size > 0 && strncmp(field->path, column->field, size) == 0 &&
+             field->path[size] == '.')) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static struct binding bind_index(const struct table *table, const struct cairn_index *index)
@@ -301,7 +318,7 @@ static struct loss find_loss(const struct table *old, const struct table *new,
         loss = loss.detail == NULL || (own.is_refused && !loss.is_refused) ? own : loss;
     }
     for (size_t i = 0; i < index->field_count; i++) {
-        has_columns |= before.attnums[i] != 0;
+        has_columns |= before.attnums[i] != 0 || is_inside_column(old, &index->fields[i]);
     }
     if (before.covers && !after.covers &&
         (has_columns || index->prefix_size == (size_t)old->prefix_size)) {
@@ -326,7 +343,12 @@ static bool replaces(const struct table *old, const struct table *new,
     for (size_t i = 0; is_same && i < index->field_count; i++) {
         AttrNumber attnum = before.attnums[i];
 
-        is_same = attnum != 0 && after.attnums[i] == attnum && after.is_served[i] &&
+        if (attnum == 0) {
+            is_same = is_inside_column(new, &other->fields[i]) &&
+                      translate_fields_are_alike(&index->fields[i], &other->fields[i]);
+            continue;
+        }
+        is_same = after.attnums[i] == attnum && after.is_served[i] &&
                   (!index->is_unique ||
                    (after.is_alike[i] &&
                     !has_new_missing(table_column(old, attnum), table_column(new, attnum))));

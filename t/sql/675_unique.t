@@ -254,6 +254,19 @@ subtest 'an ALTER that would detach a unique index' => sub {
     is($there->ask("DROP INDEX al_email; ALTER TABLE al ALTER mail OPTIONS (SET field 'mail')"), '', 'so does dropping it');
 };
 
+subtest 'a unique index on a member that has no column of its own' => sub {
+    for ([ doc => "doc jsonb OPTIONS (role 'document')", 'x', '{"x": "a"}' ], [ nest => 'addr jsonb', 'addr.x', '{"x": "a"}' ]) {
+        my ($name, $column, $member, $value) = @$_;
+        $there->ask("CREATE FOREIGN TABLE $name (id int OPTIONS (key '1'), $column) SERVER cairn OPTIONS (prefix '$name/', format 'json')");
+        $cluster->cairn(qw(index create --unique), $_, $member) for "$name/", "${name}2/";
+        my $move = sub { $there->ask("BEGIN; ALTER TABLE $name OPTIONS (SET prefix '$_[0]'); INSERT INTO $name VALUES (1, '$value'), (2, '$value'); ROLLBACK") };
+        like($move->('other/'), qr/2BP01: cannot alter.*"\Q$member\E_idx"/, "$member: another prefix is refused");
+        like($move->("${name}2/"), qr/^ERROR:  $duplicate/, 'unless it has the same index');
+    }
+    like($there->ask("BEGIN; ALTER TABLE doc DROP doc; ALTER TABLE doc OPTIONS (SET prefix 'other/'); ROLLBACK"),
+        qr/\A(?!.*ERROR).*WARNING.*"x_idx"/s, 'a table that cannot write the member gets a warning');
+};
+
 subtest 'two servers for one cluster in one transaction' => sub {
     my $endpoints = join ',', ($cluster->endpoints) x 2;
     table('one', 'email text', 'ON one (email)');
