@@ -392,7 +392,7 @@ static void report(const struct table *table, const struct cairn_index *index, s
 
 void index_alter_check(Oid relid)
 {
-    Snapshot snapshot = RegisterSnapshot(GetActiveSnapshot());
+    Snapshot snapshot = catalog_snapshot_before();
     const struct table *old = read_table(relid, snapshot), *new = read_table(relid, NULL);
     const struct cairn_index_list *list;
     struct connection *connection;

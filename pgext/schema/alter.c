@@ -263,12 +263,12 @@ static void warn_of_key_columns(Oid relid)
                      "another prefix.")));
 }
 
-/* Returns the number that a column had before the statement, whose snapshot still shows it, or 0.
- * Sets *options to those that it had then. */
+/* Returns the number that a column had before the statement, or 0. Sets *options to those that it
+ * had then. */
 static AttrNumber find_old_column(Oid relid, const char *name, List **options)
 {
     Relation catalog = relation_open(AttributeRelationId, AccessShareLock);
-    Snapshot before = RegisterSnapshot(GetActiveSnapshot());
+    Snapshot before = catalog_snapshot_before();
     AttrNumber attnum = InvalidAttrNumber;
     ScanKeyData keys[2];
     SysScanDesc scan;

@@ -5,6 +5,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
 
 bool catalog_is_cairn_server(Oid server_id)
 {
@@ -35,6 +36,16 @@ char *catalog_table_name(Oid relid)
 {
     return quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)),
                                       get_rel_name(relid));
+}
+
+/* The statement's snapshot lacks what others committed while it waited for the lock, or since the
+ * start of a REPEATABLE READ transaction. Only its command id is needed, to hide its own changes. */
+Snapshot catalog_snapshot_before(void)
+{
+    Snapshot snapshot = RegisterSnapshot(GetLatestSnapshot()); /* this makes a copy */
+
+    snapshot->curcid = GetActiveSnapshot()->curcid;
+    return snapshot;
 }
 
 void catalog_set_option(Oid relid, const char *column, const char *name, const char *value)

@@ -14,6 +14,9 @@ extern bool catalog_is_cairn_table(Oid relid);
 extern DefElem *catalog_find_option(const List *options, const char *name);
 /* Returns the table's name with its schema, quoted for SQL. */
 extern char *catalog_table_name(Oid relid);
+/* Returns a registered snapshot that shows a table as the running ALTER found it once it had its
+ * lock. The statement's own snapshot must be active. The caller unregisters the result. */
+extern Snapshot catalog_snapshot_before(void);
 /* Sets an option of the column, or of the table if `column` is NULL. The user must own the table,
  * and the caller must not have it open. */
 extern void catalog_set_option(Oid relid, const char *column, const char *name, const char *value);

@@ -267,6 +267,28 @@ subtest 'a unique index on a member that has no column of its own' => sub {
         qr/\A(?!.*ERROR).*WARNING.*"x_idx"/s, 'a table that cannot write the member gets a warning');
 };
 
+subtest 'an ALTER that is older than a column' => sub {
+    my ($first, $second) = @{ $sessions{there} };
+    my $pid    = $second->ask('SELECT pg_backend_pid()') + 0;
+    my $add    = sub { "ALTER TABLE old ADD $_[0] text; CREATE UNIQUE INDEX ON old ($_[0])" };
+    my $detach = sub { "ALTER TABLE old ALTER $_[0] OPTIONS (ADD field 'other'); ROLLBACK" };
+    my $waiting = sub {
+        $first->ask("BEGIN; $_[0]");
+        $second->send("BEGIN; $_[1]");
+        $pg->wait_locked($pid);
+        $first->ask('COMMIT');
+        return $second->receive;
+    };
+    table('old', 'n int');
+    like($waiting->($add->('a'), $detach->('a')), qr/2BP01.*"old_a_idx"/, 'cannot detach its index after waiting for the lock');
+    $second->ask('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+    $first->ask($add->('b'));
+    like($second->ask($detach->('b')), qr/2BP01.*"old_b_idx"/, 'nor in REPEATABLE READ');
+    is($waiting->('ALTER TABLE old DROP b', 'ALTER TABLE old ADD c int; ROLLBACK'), '', "is not blamed for the other session's change");
+    like($waiting->("ALTER TABLE old ADD k int OPTIONS (key '2')", 'ALTER TABLE old DROP k; COMMIT'),
+        qr/WARNING.*key columns .* have changed/, 'and knows that it drops a key column');
+};
+
 subtest 'two servers for one cluster in one transaction' => sub {
     my $endpoints = join ',', ($cluster->endpoints) x 2;
     table('one', 'email text', 'ON one (email)');
