@@ -12,7 +12,8 @@
  * Cairn precedes the other wrappers because its commit fails routinely, with every conflict.
  *
  * I1: After step 3, a cancel or a timeout does not abort the transaction.
- * I2: After step 3, any error has SQLSTATE 40003, so that no client repeats the transaction. */
+ * I2: After step 3, any error has SQLSTATE 40003, so that no client repeats the transaction.
+ * I3: A cancel between the parts of a split commit keeps its SQLSTATE, and says what was applied. */
 #include "pgext/cairn_fdw.h"
 #include "pgext/txn/commit_order.h"
 
@@ -27,6 +28,7 @@
 /* The state of the current transaction. */
 static struct {
     bool is_begun, is_applied;
+    size_t applied, total; /* numbers of writes */
     bool is_cancel_blocked;
     bool is_cancel_postponed;
     ErrorContextCallback context;
@@ -84,13 +86,17 @@ static void rewrite_error(void *arg)
 {
     int code = geterrcode(), category = ERRCODE_TO_CATEGORY(code);
 
-    /* A cancel gets here only between two servers, and its detail says what was applied. */
     if (category == ERRCODE_SUCCESSFUL_COMPLETION || category == ERRCODE_WARNING ||
-        code == ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN || code == ERRCODE_QUERY_CANCELED) {
+        code == ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN) {
+        return;
+    }
+    errhint("The transaction was partially applied. Do not retry it as a whole.");
+    if (code == ERRCODE_QUERY_CANCELED) { /* I3; an interrupted request may replace the detail */
+        errdetail("%zu of %zu writes were applied and cannot be rolled back.", order.applied,
+                  order.total);
         return;
     }
     errcode(ERRCODE_T_R_STATEMENT_COMPLETION_UNKNOWN);
-    errhint("The transaction was partially applied. Do not retry it as a whole.");
     errcontext("failed with SQLSTATE %s after writes to Cairn had been committed",
                unpack_sql_state(code));
 }
@@ -109,9 +115,11 @@ static void install_rewrite(void)
     error_context_stack = &order.context;
 }
 
-void commit_order_note_applied(void)
+void commit_order_note_applied(size_t applied, size_t total)
 {
     order.is_applied = true;
+    order.applied = applied;
+    order.total = total;
     install_rewrite();
 }
 

@@ -15,8 +15,9 @@ extern bool commit_order_has_work(void);
 /* Runs PostgreSQL's own check of a SERIALIZABLE transaction, which can raise 40001, and lets
  * statement_timeout cover the commit. */
 extern void commit_order_begin(void);
-/* From now on, errors are reported as statement_completion_unknown (40003). */
-extern void commit_order_note_applied(void);
+/* From now on, errors are reported as statement_completion_unknown (40003), and a cancel says how
+ * many of the writes were applied. */
+extern void commit_order_note_applied(size_t applied, size_t total);
 /* Call after a successful commit. Takes over a cancel that arrived during it, if there was one. */
 extern void commit_order_postpone_cancel(struct connection *connection);
 /* If writes have been applied, holds off cancels and statement_timeout. */

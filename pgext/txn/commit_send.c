@@ -294,6 +294,7 @@ static bool send_chunk(struct connection *connection, struct chunk *chunk, struc
     }
     connection->writes += chunk->count;
     if (failure.status == 0) {
+        commit_order_note_applied(commit->applied, commit->total);
         connection_rethrow(connection, detail);
         chunk_next(chunk);
         return true;

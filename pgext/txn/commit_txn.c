@@ -127,6 +127,11 @@ static void report_failure(struct connection *connection, struct failure *failur
         detail = psprintf("%zu of %zu writes were applied and cannot be rolled "
                           "back.",
                           commit->applied, commit->total);
+        if (is_unknown) {
+            detail = psprintf("%s Those to server \"%s\" may have been applied too. To find out, "
+                              "run \"cairn txn --outcome %s\" within ten minutes.",
+                              detail, connection->server_name, id);
+        }
         if (connection->pending == NULL) {
             refuse_part(connection, failure, commit, detail);
         }

@@ -265,7 +265,7 @@ static void commit_server(struct connection *connection, void *arg)
         send_writes(connection, commit);
     }
     if (commit->applied > 0) {
-        commit_order_note_applied();
+        commit_order_note_applied(commit->applied, commit->total);
     }
 }
 

@@ -97,6 +97,39 @@ subtest 'a cancelled COMMIT' => sub {
     $session->close;
 };
 
+subtest 'a cancel after the first of two servers has committed' => sub {
+    my $slow    = Cairn::Cluster->new(standalone => 1, shims => 1);
+    my $session = $postgres->session;
+    my $pid     = $session->ask('SELECT pg_backend_pid()') + 0;
+    $session->ask(sprintf "CREATE SERVER slow FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '%s', row_locks 'local', commit_timeout '60s');"
+        . 'CREATE FOREIGN TABLE slow (key text, value text) SERVER slow', $slow->endpoints);
+    my $cancel = sub {
+        my ($key, $writes) = @_;
+        $session->ask("BEGIN; INSERT INTO kv VALUES ('$key', ''); $writes");
+        $slow->shim(1, sync => 600e6);
+        $session->send('COMMIT');
+        wait_until('the first commit', sub { $postgres->value("SELECT key FROM kv WHERE key = '$key'") eq $key });
+        $postgres->wait_blocked($pid);
+        # Once it sleeps, it has read the first server's reply. A cancel before that would be too late.
+        wait_until('the backend to sleep', sub { open my $stat, '<', "/proc/$pid/stat" or die $!; <$stat> =~ /\) S / });
+        $postgres->value("SELECT pg_cancel_backend($pid)");
+        my $text = $session->receive;
+        $slow->kill9(1);
+        return $text;
+    };
+    my $applied = 'writes were applied and cannot be rolled back';
+    like($cancel->('first', "INSERT INTO slow VALUES ('a', ''), ('b', '')"),
+        qr/57014.*\nDETAIL:  1 of 3 $applied\. Those to server "slow" may have been applied too.*--outcome \S/, 'while the second commits');
+    $slow->shim(1, sync => 0);
+    $slow->start(1);
+    $slow->wait_ready;
+
+    # The UPDATE makes COMMIT send the whole load again.
+    like($cancel->('second', "INSERT INTO slow SELECT g, repeat('x', 1000000) FROM generate_series(1, 40) g; UPDATE slow SET value = '' WHERE key = '1'"),
+        qr/57014.*\nDETAIL:  1 of 41 $applied.*\nHINT:  The transaction was partially applied/, 'before the second commits');
+    $session->close;
+};
+
 subtest 'many megabytes' => sub {
     my $session = $postgres->session;
     my $insert = "INSERT INTO kv SELECT 'large/' || g, repeat('x', 100000) FROM generate_series(%d, %d) g";
