@@ -441,6 +441,20 @@ static void validate_not_null(Form_pg_attribute column)
     PG_END_TRY();
 }
 
+/* Constants must read back as the same values. The session's settings may round a float, or print
+ * an ambiguous time zone such as IST. */
+static const char *condition_text(Datum tree, Oid relid)
+{
+    int nest_level = NewGUCNestLevel();
+    Datum condition;
+
+    catalog_override("datestyle", "ISO");
+    catalog_override("extra_float_digits", "1");
+    condition = DirectFunctionCall2(pg_get_expr, tree, ObjectIdGetDatum(relid));
+    AtEOXact_GUC(true, nest_level);
+    return TextDatumGetCString(condition);
+}
+
 /* `declared` is a constraint of the table or of an ancestor. ADD COLUMN has dealt with the NULLs
  * of the columns in `added`. */
 static void validate_constraint(Oid relid, Oid declared, const List *added)
@@ -448,7 +462,7 @@ static void validate_constraint(Oid relid, Oid declared, const List *added)
     const char *name = get_constraint_name(declared);
     HeapTuple tuple = SearchSysCacheCopy1(
         CONSTROID, ObjectIdGetDatum(get_relation_constraint_oid(relid, name, true)));
-    Datum tree, condition;
+    Datum tree;
     bool is_null;
 
     if (tuple == NULL || !((Form_pg_constraint)GETSTRUCT(tuple))->convalidated) {
@@ -465,8 +479,7 @@ static void validate_constraint(Oid relid, Oid declared, const List *added)
         }
         return;
     }
-    condition = DirectFunctionCall2(pg_get_expr, tree, ObjectIdGetDatum(relid));
-    if (has_row(relid, psprintf("NOT (%s)", TextDatumGetCString(condition)))) {
+    if (has_row(relid, psprintf("NOT (%s)", condition_text(tree, relid)))) {
         ereport(ERROR, (errcode(ERRCODE_CHECK_VIOLATION),
                         errmsg("check constraint \"%s\" of relation \"%s\" is violated by some row",
                                name, get_rel_name(relid))));

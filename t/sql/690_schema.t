@@ -104,6 +104,8 @@ UPDATE t SET v = 0; @ ALTER v SET NOT NULL
 @ ADD CHECK (v > 0)
 SET constraint_exclusion = on; @ ADD CHECK (v > 10) -- 23514
 @ ADD c int DEFAULT 0 CHECK (c > 0) -- 23514
+@ ADD c timestamptz DEFAULT '2026-01-01Z'; SET datestyle = SQL; SET timezone = 'Asia/Kolkata'; @ ADD CHECK (c < '2025-12-31 23:00Z') -- 23514
+@ ADD c float8 DEFAULT 0.3; SET extra_float_digits = 0; @ ADD CHECK (c >= '0.30000000000000004') -- 23514
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID
 @ ADD CONSTRAINT k CHECK (v > 10) NOT VALID; @ VALIDATE CONSTRAINT k -- 23514
 $parent ADD c int DEFAULT 7
