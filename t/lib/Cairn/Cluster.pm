@@ -22,6 +22,7 @@ use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP qw(decode_json);
+use List::Util qw(max);
 use POSIX qw(:sys_wait_h);
 use Time::HiRes qw(time sleep);
 
@@ -141,6 +142,7 @@ sub new {
     if ($options{start} // 1) {
         $self->start($_) for 1 .. $count;
         $self->wait_ready;
+        $self->wait_back if $count > 1;
     }
     return $self;
 }
@@ -232,7 +234,7 @@ sub join_node {
     return $self->start($n, @more);
 }
 
-# Waits until every running node knows a primary for each of its partitions, as a client sees it.
+# Waits until every partition answers a client. A majority is enough for that; see wait_back.
 sub wait_ready {
     my ($self, $seconds) = @_;
     wait_until("the cluster to answer (see $self->{folder})", sub {
@@ -241,10 +243,59 @@ sub wait_ready {
     }, $seconds // 60);
 }
 
-# Waits until a node that was started again knows a primary for each of its replicas: before that, another one's death would leave no majority.
+# Waits until the given nodes, by default all that run, know a primary for each of their replicas.
+# Before that, a node may not even listen, and another one's death would leave no majority.
 sub wait_back {
+    my ($self, @nodes) = @_;
+    @nodes = grep { $self->{pids}[$_] } $self->nodes if !@nodes;
+    $self->wait_log($_, qr/cairnd version=\S+ pid=$self->{pids}[$_]\n.* ready nodes=/s) for @nodes;
+}
+
+# Waits until a node's log matches, and returns true. Croaks with the end of the log otherwise.
+sub wait_log {
+    my ($self, $n, $pattern, $seconds) = @_;
+    return 1 if eval { wait_until($pattern, sub { $self->log_text($n) =~ $pattern }, $seconds) };
+    croak "waited too long for n$n to log $pattern:\n", $self->log_text($n) =~ /((?:.*\n){0,8})\z/;
+}
+
+# Waits until a node has applied all that was committed before this call. A write does not wait for
+# a follower that stalls, not even with --ack all.
+sub wait_caught_up {
     my ($self, $n) = @_;
-    wait_until("n$n to be back", sub { $self->log_text($n) =~ /cairnd version=\S+ pid=$self->{pids}[$n]\n.* ready nodes=/s });
+    my %committed;
+    wait_until("n$n to catch up", sub {
+        my ($exit, $out) = $self->cairn(qw(status -o json));
+        return 0 if $exit ne '0';
+        my @nodes = @{ decode_json($out)->{nodes} };
+        my ($own) = map { $_->{groups} // () } grep { $_->{name} eq "n$n" } @nodes;
+        if (!%committed) {
+            for my $group (map { @{ $_->{groups} // [] } } @nodes) {
+                $committed{ $group->{group} } = max($committed{ $group->{group} } // 0, $group->{commit_index});
+            }
+        }
+        return $own && !grep { $_->{applied_index} < $committed{ $_->{group} } } @$own;
+    });
+}
+
+# Runs `cairn health` with these options. The command waits for elections, but only for 3 seconds,
+# which a stall can use up. It then describes a passing state, so such a run does not count.
+sub health {
+    my ($self, @options) = @_;
+    my @result;
+    wait_until('the elections to end', sub {
+        my $begin = time;
+        @result = $self->cairn('health', @options);
+        return time - $begin < scaled(3);
+    });
+    return @result;
+}
+
+# Waits until `cairn health` finds no trouble, and returns its output.
+sub wait_healthy {
+    my ($self, $seconds) = @_;
+    my ($exit, $out, $err);
+    return $out if eval { wait_until('health', sub { (($exit, $out, $err) = $self->cairn('health'))[0] eq '0' }, $seconds) };
+    croak "waited too long for the cluster to be healthy: $out$err";
 }
 
 # Waits until every partition is led by its preferred replica, the first that the topology names. Before that, who leads is chance.
@@ -320,7 +371,7 @@ sub is_logging {
 # A node's log, including the lines that it had queued when this was called.
 sub log_text {
     my ($self, $n) = @_;
-    my ($pid, $deadline) = ($self->{pids}[$n], time + 2);
+    my ($pid, $deadline) = ($self->{pids}[$n], time + 5);
     sleep 0.002 while $pid && is_logging($pid) && time < $deadline;
     open my $file, '<', "$self->{folder}/n$n.log" or return '';
     local $/;
