@@ -106,9 +106,8 @@ is(curl("$http/v1/kv/files/b"), 'two 200', 'HTTP reads');
 like(curl(qw(-X PUT -d x), "$http/v1/kv/files/b"), qr/ERR_READ_ONLY.* 403$/s, 'and is refused a write');
 is(grpc(qw(Get files/b)), 'two', 'gRPC reads');
 is(grpc(qw(Put files/b)), 'FAILED_PRECONDITION', 'and is refused a write');
-my $metrics = curl("$http/metrics");
-like($metrics, qr/^cairn_standby(\{.*\})? 1$/m, 'the metrics show a standby');
 wait_until('the time of its data', sub { curl("$http/metrics") =~ /^cairn_standby_data_time_seconds\S* (\d+)$/m && $1 >= $^T });
+like(curl("$http/metrics"), qr/^cairn_standby(\{.*\})? 1$/m, 'the metrics show a standby');
 like(curl("$http/metrics"), qr/^cairn_standby_lag_limit_seconds\S* 300$/m, 'with the limit of its lag');
 
 # --- After the promotion
@@ -124,7 +123,7 @@ ok(must($standby, qw(get files/large)) =~ s/\n\z//r eq "${large}tail!", 'which i
 is($postgres->value('INSERT INTO invoices (total) VALUES (7) RETURNING id'), 3, 'the sequence continues');
 is(curl(qw(-X PUT -d x), "$http/v1/kv/new"), ' 204', 'HTTP writes');
 is(grpc(qw(Put new)), 'OK', 'gRPC writes');
-like(curl("$http/metrics"), qr/^cairn_standby(\{.*\})? 0$/m, 'the metrics show a live cluster');
+ok(wait_until('the next metrics', sub { curl("$http/metrics") =~ /^cairn_standby(\{.*\})? 0$/m }), 'the metrics show a live cluster');
 is($here->unmount, 0, 'the mount ends');
 
 done_testing;

@@ -16,7 +16,7 @@ use Cairn::Standby;
 my @ports   = free_ports(4);
 my $cluster = Cairn::Cluster->new(start => 0, args => [qw(--partitions 16)]);
 $cluster->start($_, '--http', "127.0.0.1:$ports[$_]") for $cluster->nodes;
-$cluster->wait_ready;
+$cluster->wait_back;
 my $browser = Cairn::Browser->new;
 
 sub health { return decode_json(($cluster->cairn(qw(health -o json)))[1]) }
@@ -49,14 +49,14 @@ ok(!exists health()->{backup_age_ms} && metric('backup_age_seconds') == 0, 'at f
 page_shows($ports[1], 'backup', '^No backup is known.$', 'no-backup');
 
 drive($cluster, qw(report once 1 0));
-like(($cluster->cairn('health'))[1], qr/^last backup: \d+ s ago$/m, 'health has the age');
+ok(wait_until('the age', sub { ($cluster->cairn('health'))[1] =~ /^last backup: \d+ s ago$/m }), 'health has the age');
 ok(wait_until('a second', sub { (health()->{backup_age_ms} // 0) > 1000 && metric('backup_age_seconds') > 1 }), 'which grows');
 page_shows($ports[1], 'backup', '^ *Last backup: [0-9]+ (s|min) ago.$', 'backup');
 
 my $name = "host:/<b>\e[1m";
 drive($cluster, 'report', $name, 1, 50);
 wait_until('silence', \&is_silent);
-is(($cluster->cairn('health'))[0], 1, 'a continuous backup that stops reporting degrades the cluster');
+is(($cluster->health)[0], 1, 'a continuous backup that stops reporting degrades the cluster');
 is(join(' ', map {"$_->{name}=" . ($_->{silent} + 0)} backups()), "once-0=0 $name-0=1", 'a single backup is never silent');
 like(must($cluster, qw(backups list)), qr{host:/<b>\\\w+\[1m-0 .*silent}, 'the list escapes the name');
 page_shows($ports[1], 'troubles', 'stopped reporting', 'silent');

@@ -4,7 +4,7 @@ use strict;
 use warnings;
 use lib 't/lib';
 use Test::More;
-use Cairn::Cluster qw(wait_until free_ports);
+use Cairn::Cluster qw(free_ports);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 is(($cluster->cairn('put', 'a', 'before'))[0], 0, 'a write');
@@ -15,8 +15,8 @@ $cluster->start($_, '--bootstrap', join ',', "n$_=" . $cluster->address($_), 'n2
 is(($cluster->cairn('--timeout', '20s', 'put', 'a', 'after'))[0], 0, 'writes go on');
 is(($cluster->cairn('get', 'a'))[1], 'after', 'and are read');
 for my $n (1, 3) {
-    like($cluster->log_text($n), qr/warn .*--bootstrap names n9, which is not in the cluster 'cairn': ignored/, "n$n says what is out of date");
-    wait_until("n$n to find the others", sub { 2 == grep { $cluster->log_text($n) =~ /.*--bootstrap names n9.*peer=n$_ up/s } grep { $_ != $n } 1 .. 3 });
+    ok($cluster->wait_log($n, qr/warn .*--bootstrap names n9, which is not in the cluster 'cairn': ignored/), "n$n says what is out of date");
+    $cluster->wait_log($n, qr/--bootstrap names n9.*peer=n$_ up/s) for grep { $_ != $n } 1 .. 3;
 }
 is($cluster->stop($_), 0, "n$_ stops") for 1 .. 3;
 done_testing;

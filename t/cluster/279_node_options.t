@@ -23,15 +23,15 @@ sub becomes {
     ok(eval { wait_until("$field of $name to be '$value'", $is) }, $what) or diag explain member($name);
 }
 
+# n4 compares its --weight once, with the topology that it starts with. So that must be the newest.
 sub restart_n4 {
+    wait_until('n4 to have the newest topology', sub {
+        my ($exit, $out) = $cluster->cairn(qw(status -o json));
+        my %epochs = $exit eq '0' ? map { $_->{name} => $_->{epoch} // 0 } @{ decode_json($out)->{nodes} } : ();
+        return $epochs{n4} && !grep { $_ > $epochs{n4} } values %epochs;
+    });
     $cluster->stop(4);
     $cluster->join_node(4, @_);
-}
-
-sub n4_logs {
-    my ($pattern, $what) = @_;
-    ok(eval { wait_until($what, sub { $cluster->log_text(4) =~ $pattern }) }, $what)
-      or diag substr $cluster->log_text(4), -2000;
 }
 
 # --- A wrong --advertise: a closed port, and another spelling of n1's address
@@ -54,7 +54,7 @@ restart_n4(qw(--weight 0 --host box2));
 becomes('n4', host => 'box2', 'a new --host applies');
 is(member('n4')->{zone},   'east', 'a start without --zone keeps the zone');
 is(member('n4')->{weight}, 1,      'an unchanged --weight does not undo the request');
-n4_logs(qr/--weight 0 is not in effect: the weight is 1 .*topology apply n4=0/, 'and the node warns');
+ok($cluster->wait_log(4, qr/--weight 0 is not in effect: the weight is 1 .*topology apply n4=0/), 'and the node warns');
 
 restart_n4(qw(--weight 2 --zone -));
 becomes('n4', weight => 2, 'a changed --weight applies');
@@ -63,7 +63,7 @@ is(member('n4')->{host}, 'box2', 'a start without --host keeps the host');
 
 is(($cluster->cairn(qw(topology apply n4=0)))[0], 0, 'n4 is drained');
 restart_n4(qw(--weight 3));
-n4_logs(qr/--weight 3 is not in effect: .* drained/, 'a changed --weight does not end the drain');
+ok($cluster->wait_log(4, qr/--weight 3 is not in effect: .* drained/), 'a changed --weight does not end the drain');
 is(member('n4')->{weight}, 0, 'so the weight stays 0');
 
 $cluster->stop(1);

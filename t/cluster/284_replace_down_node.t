@@ -47,5 +47,5 @@ is(scalar(() = $out =~ /^k/mg), 200, 'all keys are there')
 
 $cluster->start($_) for 2, 3;
 ok(eval { wait_until('n2 to hold its share', sub { my ($held, $least) = copies('n2'); $held >= 11 && $least == 3 && filled(2) }, 60) }, 'n2 is back, and holds its share');
-ok(eval { wait_until('all to be well', sub { ($cluster->cairn('health'))[0] eq '0' }, 30) }, 'all is well');
+ok($cluster->wait_healthy, 'all is well');
 done_testing;

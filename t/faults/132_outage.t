@@ -12,12 +12,8 @@ use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Timing qw(timing_ok);
 
 my $cluster = Cairn::Cluster->new(nodes => 3);
-$cluster->wait_ready;
-
-# A majority answers before every node has connected to every other.
 my ($exit, $out, $err);
-wait_until('all links', sub { ($exit, $out) = $cluster->cairn('health'); $out !~ /cannot reach|unreachable/ });
-is("$exit $out", "0 ok: 3 nodes, 128 partitions\n", 'all is well: exit 0');
+is($cluster->wait_healthy, "ok: 3 nodes, 128 partitions\n", 'all is well: exit 0');
 
 # A new cluster hands groups over to their preferred primaries. Each has none for a moment.
 sub without_primary { return grep { !defined $_->{primary} } @{ decode_json(($cluster->cairn('partition', 'list', '-o', 'json'))[1]) }; }
@@ -27,17 +23,17 @@ is((run_command([bin('cairn'), '--endpoints', 'localhost:' . ($cluster->address(
 like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of [\d.]+ [GT]iB \(file \d.*\), disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
 
 $cluster->kill9(2);
-($exit, $out) = $cluster->cairn('health');
+($exit, $out) = $cluster->health;
 is($exit, 1, 'one of three is away: exit 1, everything is served');
 like($out, qr/^degraded: .*\nn2: unreachable; start it/, 'and it is named, with what to do');
 is(($cluster->cairn('put', 'a', '2'))[0], 0, 'writes go on');
 
 $cluster->kill9(3);
-($exit, $out) = $cluster->cairn('--timeout', '2s', 'health');
+($exit, $out) = $cluster->health;
 is($exit, 5, 'two of three are away: exit 5');
 like($out, qr/^128 of 128 partitions have no majority/m, 'and why');
 like($out, qr/^n1: no majority/m, 'and where');
-my $health = decode_json(($cluster->cairn('--timeout', '2s', '-o', 'json', 'health'))[1]);
+my $health = decode_json(($cluster->health(qw(-o json)))[1]);
 is($health->{status}, 'down', 'as JSON, too');
 
 # The surviving node holds a write until its deadline, which must come before the client's timeout.
@@ -60,13 +56,12 @@ for my $command ('backup', 'export') {
     like("$exit $err", qr/^5 cairn: no majority for 128 partitions: no answer from n2, n3 /, "$command names the cause");
     timing_ok(time - $begin, '<', 4, 'in time');
 }
-($exit, $out) = $cluster->cairn('--timeout', '2s', 'status');
+($exit, $out) = $cluster->cairn('status');
 like($out, qr/^n1 .* up .*  no majority$/m, 'status says what n1 lacks');
 like($out, qr/^n3 .* unreachable .*  unreachable$/m, 'and who is away');
 
 $cluster->start($_) for 2, 3;
-$cluster->wait_ready;
-wait_until('all to be well again', sub { ($cluster->cairn('health'))[0] eq '0' });
+$cluster->wait_healthy(60);
 is(($cluster->cairn('get', 'a'))[1], '2', 'what was acknowledged is there');
 is(($cluster->cairn('get', 'b'))[0], 3, 'what was not applied is not');
 is(scalar(grep { $cluster->stop($_) != 0 } 1 .. 3), 0, 'all stop in order');
@@ -77,8 +72,8 @@ like($err, qr/no node could be reached: 127\.0\.0\.1:\d+: Connection refused/, '
 # A node that is waiting for other nodes reports that to clients.
 my $young = Cairn::Cluster->new(nodes => 3, start => 0);
 $young->start(1);
-wait_until('n1 to listen', sub { ($young->cairn('--timeout', '300ms', 'get', 'a'))[2] =~ /not formed/ });
-($exit, $out, $err) = $young->cairn('--timeout', '300ms', 'put', 'a', 'b');
+# Only a node that runs during these 300 ms can answer.
+wait_until('n1 to answer', sub { (($exit, $out, $err) = $young->cairn(qw(--timeout 300ms put a b)))[2] =~ /not formed/ });
 is($exit, 5, 'a cluster that is not formed yet: exit 5');
 like($err, qr/not formed yet/, 'and why');
 
@@ -90,7 +85,7 @@ for (1 .. 20) {
 }
 is($exit, 5, 'a full store refuses: exit 5');
 like($err, qr/ERR_STORE_FULL/, 'by name, not as unknown') or diag $err;
-wait_until('health to tell', sub { ($small->cairn('health'))[0] == 5 });
-like(($small->cairn('health'))[1], qr/^n1: store full; delete keys.*`cairn du`/m, 'health says what to do');
+wait_until('health to tell', sub { (($exit, $out) = $small->cairn('health'))[0] == 5 });
+like($out, qr/^n1: store full; delete keys.*`cairn du`/m, 'health says what to do');
 
 done_testing;

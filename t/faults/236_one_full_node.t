@@ -28,8 +28,8 @@ sub is_led_by_others {
 
 is(join('', map { put_many("large/$_", 30, 'x' x 100_000) } 1 .. 11), '',
     'no write is refused while n3 fills up');
+ok($cluster->wait_log(3, qr/event=room_short/), 'n3 logs why it hands over');
 wait_until('n3 to lead nothing', \&is_led_by_others);
-like($cluster->log_text(3), qr/event=room_short/, 'n3 logs why it has handed over');
 
 $cluster->stop(3);
 $cluster->start(3, @small);

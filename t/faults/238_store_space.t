@@ -15,6 +15,7 @@ sub counter {
 
 sub wait_flushed {
     my ($cluster, $n) = @_;
+    $cluster->wait_caught_up($n);
     wait_until("n$n to flush", sub { counter($cluster, $n, 'store_overlay_bytes') < 100_000 });
 }
 

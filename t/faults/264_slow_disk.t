@@ -24,14 +24,16 @@ sub led {
     return scalar grep { $_->{primary} eq 'n1' } @data;
 }
 
-cmp_ok(led(), '>', 0, 'n1 leads some partitions');
+ok(wait_until('n1 to lead', \&led), 'n1 leads some partitions');
 my $begin = time;
 $cluster->disk_delay(1, 0.4);
+ok($cluster->wait_log(1, qr/event=disk_slow/, 20), 'n1 says that its disk is slow');
 wait_until('n1 to lead nothing', sub { (led() // -1) == 0 }, 20);
 ok(1, sprintf 'n1 has handed over %.1f s after its disk got slow', time - $begin);
-like($cluster->log_text(1), qr/event=disk_slow/, 'and says why');
 $history->wait_progress(300, 60);
-is(led(), 0, 'it leads nothing while its disk is slow');
+my $led;
+wait_until('every partition to have a primary', sub { defined($led = led()) });
+is($led, 0, 'it leads nothing while its disk is slow');
 my $said = $history->stop;
 $cluster->disk_delay(1, 0);
 wait_until('n1 to lead again', sub { led() }, 120);

@@ -51,8 +51,9 @@ sub gauge {
     return $status->{counters}{$name};
 }
 
-cmp_ok(led('n1'), '>', 0, 'n1 leads some partitions');
+ok(wait_until('n1 to lead', sub { led('n1') }), 'n1 leads some partitions');
 $cluster->clock_offset(1, $day);
+$cluster->wait_log(1, qr/event=clock_wrong/);
 wait_until('n1 to lead nothing', sub { (led('n1') // -1) == 0 }, 30);
 ok(1, 'n1 has handed over all when its clock was a day ahead');
 like($cluster->log_text(1), qr/event=clock_wrong ahead_ms=8640\d{4} of=n[23],n[23] /, 'and says by how much, and against whom');
@@ -67,7 +68,7 @@ is("@events", 'clock_wrong clock_right', 'n1 leads again now that its clock is r
 
 $cluster->clock_offset(1, $day);
 $cluster->clock_offset(2, -$day);
-wait_until('n3 to see that no two clocks agree', sub { $cluster->log_text(3) =~ /event=clocks_differ/ }, 30);
+$cluster->wait_log(3, qr/event=clocks_differ/);
 is(shown_error() =~ /^\d/ ? 'written' : 'refused', 'written', 'three clocks, all different: writes go on');
 
 $cluster->clock_offset($_, 3650 * $day) for $cluster->nodes;

@@ -50,6 +50,6 @@ sub is_spread {
     return @nodes == 32 && !grep { $_ != 3 } @nodes;
 }
 ok(eval { wait_until('three copies of everything', \&is_spread, 60) }, 'every partition has three copies');
-ok(eval { wait_until('all to be well', sub { ($cluster->cairn('health'))[0] eq '0' }, 60) }, 'all is well') or diag +($cluster->cairn('health'))[1];
+ok($cluster->wait_healthy(60), 'all is well');
 is(scalar(() = ($cluster->cairn('--timeout', '20s', 'scan', 'kept/'))[1] =~ /^kept/mg), 1000, 'all keys are there') or diag "SEED=$seed";
 done_testing;

@@ -35,7 +35,7 @@ sub primaries {
     return scalar grep { ($_->{primary} // '') eq "n$node" } @$list;
 }
 
-cmp_ok(primaries(3), '>', 0, 'n3 has primaries');
+ok(wait_until('n3 to lead', sub { primaries(3) > 0 }), 'n3 has primaries');
 $cluster->delay(150, 3);
 wait_until('n3 to hand over its primaries',
     sub { read_keys() && gauge(3, 'network_slow') == 1 && primaries(3) == 0 }, 60);

@@ -44,7 +44,7 @@ subtest 'the coordinator dies during creations' => sub {
 
 subtest 'a move, a repair and a restart' => sub {
     $cluster->join_node(4);
-    wait_until('n4 to join', sub { $cluster->log_text(4) =~ /event=joined/ });
+    $cluster->wait_log(4, qr/event=joined/);
     must($cluster, 'node', 'remove', 'n1');
     $cluster->kill9(1) if $cluster->is_running(1);
     $cluster->{pids}[1] = undef;
@@ -64,6 +64,7 @@ subtest 'recovery from one node' => sub {
     my $early = iso_date(time);
     must($cluster, 'snapshot', 'create', 'second', 'd/');
     must($cluster, 'mput', '--ack', 'all', { input => join '', map { "d/$_\tnewer\n" } 1 .. 200 });
+    $cluster->wait_caught_up(2);
     $cluster->kill9(2);
     fill('lost');
     my $late = iso_date(time);

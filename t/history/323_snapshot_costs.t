@@ -30,15 +30,15 @@ measure('few');
 is(drive($cluster, 'many', 'bulk', 1000, 1000)->{created}, 1000, '1,000 more are created');
 measure('many');
 
-my $stalled = coordinator($cluster) % 3 + 1;
 my $watcher = coordinator($cluster);
+my $stalled = $watcher % 3 + 1;
 my @before = map { counter($cluster, $watcher, $_) } qw(history_pauses history_pause_us);
 $cluster->pause($stalled);
 is(fails($cluster, '--endpoints', $cluster->address($watcher), '--timeout', '30s', 'snapshot', 'create', 'stalled'), '',
     'a snapshot is created although a node stalls');
 $cluster->resume($stalled);
 my @after = map { counter($cluster, $watcher, $_) } qw(history_pauses history_pause_us);
-timing_ok(($after[1] - $before[1]) / ($after[0] - $before[0]), '<=', 20_000, 'and writes do not wait for that node');
+timing_ok(($after[1] - $before[1]) / ($after[0] - $before[0] || 1), '<=', 20_000, 'and writes do not wait for that node');
 
 is_deeply(drive($cluster, 'many', 'limit', 3100, 3100), { created => 4096 - 1041, exists => 0, limit => 45 },
     'a cluster can have 4,096');
