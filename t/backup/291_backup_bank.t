@@ -11,7 +11,7 @@ use Cairn::Cluster qw(run_command bin wait_until);
 my $folder   = tempdir(CLEANUP => 1);
 my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
 my $other    = Cairn::Cluster->new(nodes => 5, args => [qw(--partitions 32)]);
-my ($accounts, $each, $seconds) = (200, 100, 12);
+my ($accounts, $each) = (200, 100);
 
 sub succeeds {
     my ($on, @words) = @_;
@@ -28,15 +28,28 @@ sub accounts_of {
 sub sum { my $sum = 0; $sum += $_->{value} for @_; return $sum }
 
 $cluster->cairn('txn', { input => join '', map { "put account/$_ $each\n" } 0 .. $accounts - 1 });
+
+# Money moves in short runs, until the file `stop` exists.
+my $test = $$;
 my @banks = map {
-    my $seed = $_;
+    my $seed = 1000 * $_;
     my $pid = fork // die;
     if (!$pid) {
-        open STDOUT, '>', "$folder/bank$seed";
-        exec(($ENV{BUILD} // 'build') . '/t/bank', $cluster->endpoints, $accounts, $seconds, $seed) or POSIX::_exit(127);
+        open STDOUT, '>>', "$folder/transfers";
+        system(bin('../t/bank'), $cluster->endpoints, $accounts, 0.5, $seed++) while !-e "$folder/stop" && getppid == $test;
+        POSIX::_exit(0);
     }
     $pid;
 } 1 .. 3;
+
+sub transfers {
+    my $count = 0;
+    open my $in, '<', "$folder/transfers" or return 0;
+    $count += /^done (\d+)/ ? $1 : 0 while <$in>;
+    return $count;
+}
+
+wait_until('the first transfers', \&transfers);
 
 succeeds($cluster, 'backup', "$folder/cairn");
 for (1 .. 8) {
@@ -44,17 +57,12 @@ for (1 .. 8) {
     is($exit, 0, 'another moment') or diag $err;
 }
 my @held = accounts_of($cluster);
-kill 0, @banks or fail('money still moved');
 $cluster->kill9(2);
 is(($cluster->cairn('backup', "$folder/cairn", { timeout => 60 }))[0], 0, 'while a node is down');
 $cluster->start(2);
+ok(wait_until('transfers', sub { transfers() > 100 }), 'transfers were made meanwhile');
+open my $stop, '>', "$folder/stop" or die "stop: $!";
 waitpid $_, 0 for @banks;
-my $transfers = 0;
-for my $seed (1 .. 3) {
-    open my $in, '<', "$folder/bank$seed" or die;
-    $transfers += <$in> =~ /done (\d+)/ ? $1 : 0;
-}
-cmp_ok($transfers, '>', 100, "$transfers transfers were made meanwhile");
 
 succeeds($cluster, 'verify', "$folder/cairn");
 my $list = succeeds($cluster, qw(restore --list), "$folder/cairn");

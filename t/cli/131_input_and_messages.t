@@ -8,6 +8,8 @@ use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP;
 use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::HistoryAdmin qw(counter);
+use Cairn::Standby;
 
 my $cluster = Cairn::Cluster->new(standalone => 1, args => ['--value-bytes', '16MB']);
 
@@ -154,7 +156,7 @@ is($exit, 1, 'a value of 2 GB is refused');
 like($err, qr/larger than the limit: .*16 MiB \(this node's --value-bytes\) \(ERR_VALUE_TOO_LARGE\)/, 'and the limit named');
 
 # --- Options
-for my $timeout ('5s', '5 s', '1.5S', '2 min', '500 ms') {
+for my $timeout ('5s', '5 s', '7.5S', '2 min', '5000 ms') {
     is((cairn('--timeout', $timeout, 'get', 'dash'))[0], '0 from stdin', "--timeout '$timeout'");
 }
 like((cairn('--timeout', '5 parsecs', 'get', 'dash'))[1], qr/not a duration such as/, 'what is no duration is refused');
@@ -208,14 +210,20 @@ is(decode_json(($cluster->cairn('top', '-o', 'json'))[1])->[0]{name}, 'n1', 'or 
 ($exit, $out, $err) = $cluster->cairn('bench', '--duration', '200 ms', '--warmup', '0.1s', '--clients', 2, '--value-size', '1K', '--prefix', 'b/');
 is(decode_json($out)->{value_size}, 1024, 'bench takes sizes');
 like($err, qr{keys b/… remain}, 'says that its keys stay');
-($exit, $out, $err) = $cluster->cairn(qw(bench --duration 200ms --warmup 100ms --clients 1 --keys 10 --prefix b/ --txn-keys 3 --clean));
-my $load = decode_json($out);
+my $load = wait_until('a run that has measured something', sub {    # a stall can outlast one
+    (undef, $out) = $cluster->cairn(qw(bench --duration 200ms --warmup 100ms --clients 1 --keys 10 --prefix b/ --txn-keys 3 --clean));
+    my $run = decode_json($out);
+    return ($run->{ops} || %{ $run->{errors} }) && $run;
+});
 is_deeply([$load->{txn_keys}, $load->{errors}, $load->{ops} > 0], [3, {}, 1], 'or transactions') or diag $out;
 cairn('put', 'b/mine', 'x');
 cairn('bench', '--duration', '100ms', '--warmup', '100ms', '--clients', 2, '--prefix', 'b/', '--clean');
 is((cairn('ls', '-R', 'b/'))[0], "0 b/mine\n", 'and deletes no others with --clean');
-($exit, $out, $err) = run_command(['timeout', '--foreground', '-s', 'INT', '3', bin('cairn'), '--endpoints', $cluster->endpoints, 'bench', '--duration', '60s', '--warmup', '100ms', '--clients', 2, '--keys', 10]);
-cmp_ok(decode_json($out)->{ops}, '>', 0, 'Ctrl-C reports what was measured');
+my $puts  = counter($cluster, 1, 'puts');
+my $bench = Cairn::Standby->start($cluster, qw(bench --duration 10m --warmup 0s --clients 2 --keys 10));
+wait_until('the load', sub { counter($cluster, 1, 'puts') > $puts + 10 });
+$bench->stop('INT');
+cmp_ok(decode_json(($bench->output =~ /^(\{.*\})/ms)[0])->{ops}, '>', 0, 'Ctrl-C reports what was measured');
 
 # --- Token files. This comes last: the cluster has users from here on.
 cairn('user', 'add', 'root', '--admin', '--save', "$folder/token");
@@ -252,7 +260,9 @@ is($cluster->stop(1), 0, 'stopped');
         @{ $tls{bob} }, qw(--timeout 2s export -) or die "export: $!";
     read $export, my $first, 1;
     is(($secure->cairn(@{ $tls{alice} }, 'cert', 'revoke', "$pki/bob.crt"))[0], 0, 'the certificate is revoked');
-    wait_until('bob to be refused', sub { ($secure->cairn(@{ $tls{bob} }, qw(--timeout 500ms get none)))[0] eq '5' }, 30);
+    wait_until('bob to be refused', sub {
+        join(' ', $secure->cairn(@{ $tls{bob} }, qw(--timeout 500ms get none))) =~ /^5 .*(TLS|certificate)/s;
+    });
     1 while read $export, my $rest, 1 << 20;
     close $export;
     is($? >> 8, 5, 'the export fails');

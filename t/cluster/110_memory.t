@@ -3,8 +3,10 @@
 # lists grow beyond 64 MiB of anonymous memory; once all is flushed and nothing more is written, each is below that again.
 use strict;
 use warnings;
+use List::Util qw(max);
 use Test::More;
 use Cairn::Cluster qw(wait_until);
+use Cairn::Standby;
 
 use constant MIB => 1024 * 1024;
 
@@ -17,9 +19,17 @@ sub anonymous {
     return $kib * 1024;
 }
 
-my ($exit, undef, $err) = $cluster->cairn(qw(bench --preload --keys 200000 --clients 20 --duration 100ms --warmup 0s));
-is $exit, 0, 'loaded' or diag $err;
-cmp_ok anonymous($_), '>', 64 * MIB, "node $_ took memory for it" for $cluster->nodes;
+# The nodes reach their peaks at different times, and a follower may do so after the load has ended.
+my $load = Cairn::Standby->start($cluster, qw(bench --preload --keys 200000 --clients 20 --duration 100ms --warmup 0s));
+my %peak = map { $_ => 0 } $cluster->nodes;
+eval {
+    wait_until('the nodes to grow', sub {
+        $peak{$_} = max($peak{$_}, anonymous($_)) for $cluster->nodes;
+        return $load->result || !grep { $_ <= 64 * MIB } values %peak;
+    }, 60);
+};
+is $load->stop, 0, 'loaded' or diag $load->output;
+cmp_ok $peak{$_}, '>', 64 * MIB, "node $_ took memory for it" for $cluster->nodes;
 for my $n ($cluster->nodes) {
     ok wait_until("node $n to give it back", sub { anonymous($n) <= 64 * MIB }, 120), "node $n gave it back";
 }

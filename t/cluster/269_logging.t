@@ -5,10 +5,10 @@
 use strict;
 use warnings;
 use Test::More;
+use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 32)]);
-$cluster->wait_back($_) for $cluster->nodes;
 like($cluster->log_text($_), qr/ ready nodes=3$/m, "n$_ is ready in a cluster of three") for $cluster->nodes;
 
 # Lines before the last call of mark are ignored.
@@ -37,8 +37,9 @@ my $n3 = qr/name=n3 address=\Q${\ $cluster->address(3)}\E/;
 
 mark();
 $cluster->pause(3);
+my $paused = time;
 logs(1, qr/ warn node=n1 event=peer_unreachable $n3 no answer for \d+ ms on an open connection/, 'a paused node is named as silent');
-sleep 2;    # the node logs only a pause that is at least this long
+sleep 0.05 while time < $paused + 2.3;    # the node logs only a pause of at least 2 seconds
 $cluster->resume(3);
 logs(1, qr/ info node=n1 event=peer_reachable name=n3 after_ms=\d+/, 'and when it is back');
 my ($silent_ms, $away_ms) = news(1) =~ /name=n3 \S+ no answer for (\d+) ms.*?peer_reachable name=n3 after_ms=(\d+)/s;

@@ -5,7 +5,6 @@ use strict;
 use warnings;
 use Test::More;
 use JSON::PP qw(decode_json);
-use Time::HiRes qw(sleep);
 use Cairn::Cluster qw(wait_until bin);
 
 my @options = qw(--partitions 16 --compact-after 200ms --compact-bytes 2MiB --flush-idle-ms 50);
@@ -63,11 +62,11 @@ subtest 'three nodes' => sub {
     fill($cluster);
     $cluster->stop(3);
     is(($cluster->cairn(qw(--timeout 60s del --prefix gone/)))[0], 0, 'and deleted while n3 is down');
-    my ($exit, undef, $err) = $cluster->cairn(qw(--timeout 300ms compact n3));
+    wait_until("advice for n$_", sub { metric($cluster, $_, 'store_compaction_advised') == 1 }) for 1, 2;
+    # The command tries until its timeout, and --compact-after passes meanwhile.
+    my ($exit, undef, $err) = $cluster->cairn(qw(--timeout 1s compact n3));
     like("$exit $err", qr/^5 cairn: cannot compact n3: the node does not answer \(.+\); start it or check the network/, 'a dead node is named as such');
     unlike($err, qr/primary|applied/, 'without the words for writes');
-    wait_until("advice for n$_", sub { metric($cluster, $_, 'store_compaction_advised') == 1 }) for 1, 2;
-    sleep 0.8;    # --compact-after passes
     unlike($cluster->log_text($_), qr/compaction_started/, "n$_ is needed for a majority, and waits") for 1, 2;
     $cluster->start(3);
     wait_until("n$_ to compact", sub { metric($cluster, $_, 'store_compactions') > 0 }, 60) for $cluster->nodes;

@@ -78,16 +78,17 @@ is($exit, 3, 'and leaves no key');
 
 # One node is killed while a value is written, and another while it is read.
 my $second = make_file('second', 60_000_000, 3);
-my $writer = fork // die $!;
-if ($writer == 0) {
-    my ($code) = $cluster->cairn('--timeout', '20s', 'put', 'big', '--file', $second);
-    require POSIX;
-    POSIX::_exit($code);
+open my $writer, '|-:raw', 'sh', '-c', 'exec "$@" >/dev/null', 'sh', bin('cairn'), '--endpoints', $cluster->endpoints,
+    qw(--timeout 20s put big -) or die $!;
+open $in, '<:raw', $second or die $!;
+{
+    local ($/, $SIG{PIPE}) = (\30_000_000, 'IGNORE');
+    print $writer scalar <$in>;
+    $cluster->kill9(2);
+    print $writer scalar <$in>;
+    close $writer;
 }
-select undef, undef, undef, 0.3;
-$cluster->kill9(2);
-waitpid $writer, 0;
-is($? >> 8, 0, 'a node dies meanwhile, and the value is stored');
+is($?, 0, 'a node dies meanwhile, and the value is stored');
 is(got_sum('big', '--timeout', '20s'), sum($second), 'as it was');
 $cluster->start(2);
 $cluster->wait_settled(120);

@@ -94,15 +94,17 @@ my $large = 'x' x 3_000_000;
 my $reader = fork // die;
 if ($reader == 0) {
     my $torn = 0;
-    for my $until (time + 3) {
-        while (time < $until) {
-            my $size = length(slurp("$m/a") // '');
-            $torn++ if $size != 3 && $size != 3_000_000;
-        }
+    while (!-e "$folder/written" && getppid == $owner) {
+        my $size = length(slurp("$m/a") // '');
+        $torn++ if $size != 3 && $size != 3_000_000;
     }
     POSIX::_exit($torn ? 1 : 0);
 }
-cairn('put', 'cfg/a', '-', { input => $_ % 2 ? $large : 'new' }) for 1 .. 6;
+for my $value (($large, 'new') x 3) {
+    cairn('put', 'cfg/a', '-', { input => $value });
+    wait_until('the file to change', sub { (-s "$m/a" // 0) == length $value });
+}
+mkdir "$folder/written" or die "written: $!";
 waitpid $reader, 0;
 is($?, 0, 'files appear whole');
 becomes($m, \%expected, 'and the last one stays');
