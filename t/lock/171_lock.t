@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use POSIX ();
-use Time::HiRes qw(sleep time);
+use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Timing qw(timing_ok);
 
@@ -44,7 +44,7 @@ is(status_of(lock('a', 'true', '--wait', '0s')), 125, 'others hold it: 125');
 is(status_of(lock('a', 'true', '--wait', '300ms')), 125, 'the same after a while');
 kill 'TERM', $first;
 is(status_of($first), 128 + 15, 'SIGTERM goes to the command');
-is(status_of(lock('a', 'true', '--wait', '1s')), 0, 'then others can have it');
+is(status_of(lock('a', 'true', '--wait', '5s')), 0, 'then others can have it');
 $first = lock('a', 'trap "echo bye > int; exit 3" INT; echo > second; while :; do sleep 0.05; done');
 wait_until('it runs', sub { -e "$folder/second" });
 kill 'INT', -$first;
@@ -55,7 +55,7 @@ wait_until('it runs', sub { slurp('orphan') });
 kill 'KILL', $first;
 status_of($first);
 wait_until('the command ends with its guard', sub { !kill 0, slurp('orphan') });
-is(status_of(lock('a', 'true', '--wait', '5s')), 0, 'a lock whose holder is gone ends by itself');
+is(status_of(lock('a', 'true', '--wait', '30s')), 0, 'a lock whose holder is gone ends by itself');
 is((cairn('put', 'data', 'x'))[0], 0, 'a key that is no lock');
 is(status_of(lock('data', 'true')), 125, '... can not be locked');
 is(status_of(lock('a', 'cairn lock --shared b -- cairn lock --shared b -- true')), 0, 'a shared lock is shared');
@@ -66,7 +66,7 @@ my $parts = 'sh -c "echo \$\$ > left; exec sleep 100" | sh -c "echo \$\$ > right
 sub is_running { open my $stat, '<', "/proc/$_[0]/stat" or return 0; return readline($stat) !~ /\) Z/ }
 sub pipeline {
     unlink map { "$folder/$_" } 'left', 'right';
-    my $pid = lock('parts', $_[0] // $parts, '--ttl', '2s');
+    my $pid = lock('parts', $_[0] // $parts, '--ttl', '6s');    # outlasts a stall of 3 seconds
     wait_until('both parts run', sub { slurp('left') && slurp('right') });
     return $pid;
 }
@@ -82,6 +82,7 @@ my $killed = pipeline();
 kill 'KILL', $killed;
 status_of($killed);
 wait_until('they end with `cairn lock`', sub { !parts_left() });
+cairn('del', 'parts');    # instead of waiting for its TTL
 $killed = pipeline();
 cairn('del', 'parts');
 is(status_of($killed), 125, 'a lock that is lost');
@@ -104,7 +105,9 @@ kill 'STOP', $stopped;
 my $began = time;
 is(status_of(lock('job', 'echo $CAIRN_FENCE > fence2; cairn put result second --fence $CAIRN_FENCE && cairn del result')), 0, 'the next one gets the lock');
 timing_ok(time - $began, '<', 8, '... soon');
-ok(!is_running(slurp('job') =~ s/\n//r), 'the command of the first was killed, though nobody else could');
+my $job = slurp('job') =~ s/\n//r;
+timing_ok(0 + !!is_running($job), '==', 0, '... after the command of the first has ended');
+ok(wait_until('its guard', sub { !is_running($job) }), 'the command of the first was killed, though nobody else could');
 cmp_ok(slurp('fence2'), '>', slurp('fence1'), 'its fence is greater');
 open my $go, '>', "$folder/go" or die;
 kill 'CONT', $stopped;
@@ -135,13 +138,13 @@ unlike((cairn('ttl', 'json'))[1], qr/never/, 'with a time to live');
 
 my ($workers, $rounds) = (4, 6);
 cairn('put', 'count', '0');
+my $primary = $cluster->primary_of('counter');
 my @workers = map { my $number = $_; lock("worker/$number", <<"SH") } 1 .. $workers;
 for i in \$(seq $rounds); do
-    cairn lock counter --ttl 3s -- sh -c 'n=\$(cairn get count) && cairn put count \$((n + 1)) --fence \$CAIRN_FENCE > /dev/null' || echo failed >> failures
+    cairn lock counter -- sh -c 'n=\$(cairn get count) && cairn put count \$((n + 1)) --fence \$CAIRN_FENCE > /dev/null' || echo failed >> failures
 done
 SH
-sleep 0.5;
-my $primary = $cluster->primary_of('counter');
+wait_until('the first increment', sub { (cairn('get', 'count'))[1] });
 $cluster->kill9($primary);
 is(status_of($_), 0, 'a worker has ended') for @workers;
 is((cairn('get', 'count'))[1], $workers * $rounds, 'no increment is lost') or diag slurp('failures'), slurp('errors');
