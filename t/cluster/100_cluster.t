@@ -9,7 +9,7 @@ use File::Path qw(remove_tree);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP;
-use Cairn::Cluster qw(run_command wait_until free_ports bin);
+use Cairn::Cluster qw(run_command wait_until free_ports bin data_root);
 
 # Standalone: the same code with one node.
 my $one = Cairn::Cluster->new(standalone => 1);
@@ -32,7 +32,7 @@ like($err, qr/in use|lock|ERR_BUSY/i, 'with a clear word') or diag $err;
 
 # Three nodes by environment variables alone.
 my @ports = free_ports(3);
-my $folder = tempdir(CLEANUP => 1);
+my $folder = tempdir(DIR => data_root(), CLEANUP => 1);
 my $list = join ',', map { "n$_=127.0.0.1:$ports[$_ - 1]" } 1 .. 3;
 my %pids;
 sub start_by_environment {

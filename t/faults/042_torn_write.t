@@ -36,7 +36,7 @@ sub spoil {
 }
 
 sub killed_node {
-    my $node = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+    my $node = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16 --flush-idle-ms 1h)]);
     is(($node->cairn('put', "key/$_", "value $_"))[0], 0, "put $_") for 1 .. 12;
     $node->kill9(1);
     return $node, last_block($node->folder(1) . '/log');

@@ -87,7 +87,8 @@ shell('cd shared; echo 1 > plain; echo 1 > one; ln one two; setfattr -n user.a -
 for my $change ('echo 2 > plain', 'echo 2 >> one', 'setfattr -n user.a -v 2 plain', 'rm two') {
     my $before = last_transaction('shared/');
     shell("cd shared; $change");
-    my $first = json(qw(log shared/ --since), $before)->[-1]{transaction};
+    # The mount may store a directory's time at any moment.
+    my $first = (grep { $_->{key} !~ m{/$} } @{ json(qw(log shared/ --since), $before) })[-1]{transaction};
     like((attempt(qw(--token-file), "$folder/eve", 'undo', $first, @$_))[2], qr/permission denied/,
         "a reader's undo @$_ of `$change` is denied") for ['-n'], [];
     like(as_ann('undo', $first, '-n'), qr/would change/, "a writer's dry run is not");

@@ -10,11 +10,12 @@ use lib "$FindBin::Bin/../released";
 use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(data_root wait_until);
 use Released;
 
 my @releases = grep { -d } glob "$FindBin::Bin/../released/*";
 my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
+my $data    = tempdir('cairn-released-XXXXXX', DIR => data_root(), CLEANUP => 1);
 
 sub slurp { my ($path) = @_; open my $file, '<:raw', $path or die "$path: $!"; local $/; return scalar <$file>; }
 
@@ -39,6 +40,7 @@ sub missing {
 # Stops all nodes at once. Returns how many did not exit cleanly.
 sub stop_all {
     my ($cluster) = @_;
+    $cluster->wait_back;    # a node that is still starting has no signal handler
     $cluster->signal($_, 'TERM') for $cluster->nodes;
     return 0 + grep { $cluster->reap($_) ne '0' } $cluster->nodes;
 }
@@ -89,9 +91,9 @@ sub check_backup {
 Released::take_ports();
 for my $release (@releases) {
     my ($name) = $release =~ m{([^/]+)$};
-    mkdir "$scratch/$name" or die;
+    mkdir "$_/$name" or die for $scratch, $data;
     my @kinds = Released::kinds($release);
-    my %clusters = map { $_ => Released::open_folder($release, $_, "$scratch/$name", '--scrub-interval-ms', '1000') } @kinds;
+    my %clusters = map { $_ => Released::open_folder($release, $_, "$data/$name", '--scrub-interval-ms', '1000') } @kinds;
     for my $kind (@kinds) {
         my $cluster = $clusters{$kind};
         my $right = slurp("$release/$kind.keys");
