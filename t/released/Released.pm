@@ -92,11 +92,16 @@ sub bytes_of {
 # Returns one line per key: the key, a hash of its value, its version and its attributes.
 sub digest {
     my ($cluster) = @_;
-    my ($exit, $out, $err) = $cluster->cairn('--timeout', '20s', '-o', 'jsonl', 'scan');
-    return "exit $exit: $err" if $exit ne '0';
+    my @lines;
+    # The keys tree/large* are left out, because they are 136 MB as JSON. tree() has them.
+    for my $range ([qw(--to tree/large)], [qw(--from tree/largf)]) {
+        my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 20s -o jsonl scan), @$range);
+        return "exit $exit: $err" if $exit ne '0';
+        push @lines, split /\n/, $out;
+    }
     my $json = JSON::PP->new->utf8;
     my $text = '';
-    for my $line (grep { !m{^\{"key":"tree/large} } split /\n/, $out) {    # slow to decode; tree() has them
+    for my $line (@lines) {
         my $record = $json->decode($line);
         $text .= join(' ', printable(bytes_of($record, 'key')), substr(sha256_hex(bytes_of($record, 'value')), 0, 16),
             map { ref $_ ? 'yes' : $_ // '-' } @$record{qw(version mode uid gid modified_at directory)}) . "\n";
