@@ -13,6 +13,7 @@ use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(data_root wait_until);
 use Released;
 
+Released::take_ports();    # may start this test again
 my @releases = grep { -d } glob "$FindBin::Bin/../released/*";
 my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
 my $data    = tempdir('cairn-released-XXXXXX', DIR => data_root(), CLEANUP => 1);
@@ -88,7 +89,6 @@ sub check_backup {
     $cluster->destroy;
 }
 
-Released::take_ports();
 for my $release (@releases) {
     my ($name) = $release =~ m{([^/]+)$};
     mkdir "$_/$name" or die for $scratch, $data;
