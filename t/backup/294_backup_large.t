@@ -7,7 +7,7 @@ use Test::More;
 use Digest::SHA qw(sha256_hex);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
-use Cairn::Cluster;
+use Cairn::Cluster qw(bin run_command);
 
 my $folder  = tempdir(CLEANUP => 1);
 my $backups = "$folder/backups";
@@ -57,6 +57,30 @@ for my $format (qw(csv jsonl)) {
     ($exit, undef, $err) = $other->cairn('import', $file, '--prefix', "$format/");
     is($exit, 0, 'import') or diag $err;
     holds($other, "$format/$_", $values{$_}, "$_ came through") for sort keys %values;
+}
+
+# --- A file with hard links is restored in less memory than its size. It has a hole in the middle
+#     and at its end, and extended attributes, which the restore reads in between.
+{
+    my $node = Cairn::Cluster->new(standalone => 1, args => [qw(--partitions 16)]);
+    my $value = join '', map { $_ % 8 == 1 ? make_value($_, 1_000_003) : "\0" x 1_000_003 } 1 .. 80;
+    my $rows = join '', map { qq({"key":"l/$_","value":"","link":"00000000000000ff","xattrs":{"user.a":"b"}}\n) } qw(one two);
+    my @limit = ($ENV{BUILD} // '') =~ /san-/ ? () : ('prlimit', '--data=' . (64 << 20));
+    my $count = sub { scalar grep { /$_[0]/ } split /\n/, ($node->cairn(qw(ls -R), $_[1]))[1] };
+    $node->cairn(qw(import -), { input => $rows });
+    is(($node->cairn(qw(--timeout 60s put l/one), { input => $value }))[0], 0, 'a large file with two links');
+    is(($node->cairn(qw(--timeout 60s backup), "$folder/linked"))[0], 0, 'is backed up');
+    for ([ 'copy/two', 2, qw(l/ --into copy/) ], [ 'l/two', 2, qw(l/ --merge --skip-damaged) ], [ 'l/one', 1, qw(l/one --merge) ]) {
+        my ($key, $links, @options) = @$_;
+        ($exit, undef, $err) = run_command([ @limit, bin('cairn'), '--endpoints', $node->endpoints,
+                qw(--timeout 60s restore), "$folder/linked", @options ], timeout => 300);
+        is($exit, 0, "restore @options") or diag $err;
+        holds($node, $key, $value, "$key has every byte");
+        is(decode_json(($node->cairn(qw(get --meta -o json), $key))[1])->{links} // 1, $links, "and $links links");
+    }
+    is($count->('.', '.cairn-xattrs/'), 3, 'each of the three files has its attributes');
+    is($count->('[0-9a-f]$', '.cairn-links/'), 2, 'no replaced inode stays');
+    is($count->('.', '.cairn-locks/'), 0, 'and no temporary key');
 }
 
 done_testing;

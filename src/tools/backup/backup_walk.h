@@ -74,8 +74,8 @@ struct backup_mark {
 
 /* Returns the place of the record that was returned last. */
 struct backup_mark backup_walk_mark(const struct backup_walk *walk);
-/* Reads a marked record again. This ends the iteration: only this function, backup_walk_value and
- * backup_walk_read may be called afterwards. */
+/* Reads a marked record again. This ends the iteration: only this function and those that read
+ * the value may be called afterwards. */
 int backup_walk_return(struct backup_walk *walk, const struct backup_mark *mark,
                        struct layer_record *record, struct err *err);
 void backup_mark_fini(struct backup_mark *mark);

@@ -421,6 +421,38 @@ static int restore_value(struct restore *restore, const struct layer_record *rec
     return exit_code ? exit_code : load_put(&restore->load, &put);
 }
 
+/* Restores the first link of a large file. `found` is the record of its inode, at which the walk of
+ * the links stands. */
+static int restore_large_name(struct restore *restore, const struct layer_record *record,
+                              struct backup_content *content, struct layer_record *found,
+                              struct err *err)
+{
+    struct backup_walk *walk = &restore->links.walk;
+    int code =
+        ctl_flag(restore->ctl, "skip-damaged") ? check_value(walk, found->meta.size, err) : 0;
+    if (code != 0) {
+        return handle_damage(restore, record, code, err);
+    }
+    struct load_reader reader = { .read = read_part, .arg = walk };
+    struct cairn_request put = put_of(found, &(struct buf){ 0 });
+    put.key = record->key.data;
+    put.key_size = record->key.size;
+    put.value_size = found->meta.size;
+    int exit_code = restore_xattrs(restore, &found->meta, &put);
+    if (exit_code != 0) {
+        return exit_code;
+    }
+    code = backup_walk_return(walk, &content->mark, found, err); /* the attributes have moved it */
+    if (code != 0) {
+        return ctl_fail(code, "%s", err->text);
+    }
+    content->is_stored = true;
+    return content->names == 1
+               ? load_put_large(&restore->load, &put, &reader)
+               : load_name_large(&restore->load, record->key, content->number,
+                                 record->meta.attributes.mode << NAME_TYPE_SHIFT, &put, &reader);
+}
+
 /* The linked inode is written with the first of its links. If only one link is restored, it becomes
  * an ordinary file. */
 static int restore_name(struct restore *restore, const struct layer_record *record,
@@ -431,8 +463,12 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
     struct cairn_request put;
     bool is_first = !content->is_stored;
     if (is_first) {
+        int code = backup_walk_return(&restore->links.walk, &content->mark, &found, err);
+        if (code == 0 && found.meta.size > CAIRN_VALUE_BYTES_MAX) {
+            return restore_large_name(restore, record, content, &found, err);
+        }
         buf_clear(value);
-        int code = backup_links_read(&restore->links, content, &found, value, err);
+        code = code ? code : backup_walk_value(&restore->links.walk, &found, value, err);
         if (code != 0) {
             return handle_damage(restore, record, code, err);
         }

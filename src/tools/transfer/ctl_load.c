@@ -8,6 +8,8 @@
 #include "tools/transfer/ctl_load.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
@@ -15,15 +17,20 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/check.h"
 #include "base/mem.h"
 #include "base/name.h"
+#include "base/quota.h"
 #include "base/reference.h"
+#include "client/files/record_move.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
 
 enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
 /* A user may create linked inodes only in a transaction that is sent in one piece. */
 enum { CONTENTS_BYTES_MAX = 4 << 20 };
+enum { DISCARD_TIMEOUT_MS = 2000 }; /* for a temporary key; its TTL does the rest */
+static const uint64_t temporary_ttl_us = 3600ULL * 1000 * 1000;
 
 static uint64_t draw_number(void)
 {
@@ -180,7 +187,7 @@ static int send_named(struct load *load, size_t *count)
         }
     }
     if (status == 0 && named > 0) {
-        status = names_put(load->ctl, batch->requests, there, named, &load->contents);
+        status = names_put(load->ctl, batch->requests, there, named, &load->contents, NULL);
     }
     if (status == 0) {
         load->stored += named;
@@ -272,6 +279,7 @@ static int read_part(struct load_reader *reader, uint64_t offset, void *out, siz
     return reader->exit_code ? CAIRN_FAILED : 0;
 }
 
+/* Parts that are all zeroes are skipped, so the holes of a sparse file stay holes. */
 static int write_parts(struct cairn_content *content, uint64_t size, struct load_reader *reader)
 {
     uint8_t *part = mem_alloc(CHUNK_BYTES);
@@ -279,10 +287,12 @@ static int write_parts(struct cairn_content *content, uint64_t size, struct load
     for (uint64_t at = 0; at < size && status == 0; at += CHUNK_BYTES) {
         size_t part_size = size - at < CHUNK_BYTES ? size - at : CHUNK_BYTES;
         status = read_part(reader, at, part, part_size);
-        status = status ? status : cairn_content_write(content, at, part, part_size);
+        if (status == 0 && (part[0] != 0 || memcmp(part, part + 1, part_size - 1) != 0)) {
+            status = cairn_content_write(content, at, part, part_size);
+        }
     }
     mem_free(part);
-    return status;
+    return status ? status : cairn_content_resize(content, size);
 }
 
 static int store_large(struct cairn *cairn, const struct cairn_request *put,
@@ -318,57 +328,154 @@ static struct cairn_meta name_of(uint64_t number, uint32_t mode)
                                             .form = CAIRN_NAME } };
 }
 
-static int put_over_link(const struct load *load, struct cairn_request *put,
-                         const struct cairn_meta *there, struct load_reader *reader)
+/* A transaction cannot carry chunks, but it can move a large value from another key. */
+struct temporary {
+    char key[CAIRN_KEY_BYTES_MAX];
+    size_t key_size;
+    struct cairn_result stored; /* its reference */
+};
+
+/* Stores the reader's value under a temporary key, whose chunks are charged to the key of `put`.
+ * base/quota.h gives the form of that key. */
+static int store_temporary(struct cairn *cairn, const struct cairn_request *put, size_t size,
+                           struct load_reader *reader, struct temporary *out)
 {
-    void *whole = reader ? mem_alloc(put->value_size) : NULL;
-    int status = reader ? read_part(reader, 0, whole, put->value_size) : 0;
-    put->value = reader ? whole : put->value;
-    status = status ? status : names_put(load->ctl, put, there, 1, NULL);
-    mem_free(whole);
+    size_t charged =
+        put->key_size < QUOTA_CHARGED_BYTES_MAX ? put->key_size : QUOTA_CHARGED_BYTES_MAX;
+    snprintf(out->key, sizeof out->key, INTERNAL_UPLOAD "%016" PRIx64 "%016" PRIx64 "/",
+             draw_number(), draw_number());
+    memcpy(out->key + QUOTA_CHARGED_AT, put->key, charged);
+    out->key[QUOTA_CHARGED_AT + charged] = '/';
+    out->key_size = QUOTA_CHARGED_AT + charged + 1;
+    const struct cairn_request store = { .key = out->key,
+                                         .key_size = out->key_size,
+                                         .value_size = size,
+                                         .attributes = { .mask = CAIRN_ATTR_TTL | CAIRN_ATTR_FLAGS,
+                                                         .flags = CAIRN_FLAG_DIRECTORY,
+                                                         .expires_at_us = temporary_ttl_us } };
+    const struct cairn_request get = { .verb = CAIRN_GET,
+                                       .key = out->key,
+                                       .key_size = out->key_size,
+                                       .attributes.form = CAIRN_LARGE };
+    int status = store_large(cairn, &store, reader);
+    status = status ? status : cairn_call(cairn, &get, &out->stored);
+    return status == CAIRN_NOT_FOUND ? CAIRN_ABORTED : status;
+}
+
+/* A transaction with an unknown outcome has either moved the value by then, or fails. */
+static void discard_temporary(struct cairn *cairn, struct temporary *temporary)
+{
+    const struct cairn_request request = { .verb = CAIRN_DELETE,
+                                           .key = temporary->key,
+                                           .key_size = temporary->key_size,
+                                           .timeout_ms = DISCARD_TIMEOUT_MS };
+    struct cairn_result result = { 0 };
+    if (temporary->stored.value) {
+        cairn_call(cairn, &request, &result);
+    }
+    cairn_result_free(&result);
+    cairn_result_free(&temporary->stored);
+}
+
+/* Writes a key that is or becomes a hard link. The reader's value goes to `inode`, or without one
+ * to the key itself. */
+static int put_linked(const struct load *load, struct cairn_request *put,
+                      const struct cairn_meta *there, const struct cairn_request *inode,
+                      struct load_reader *reader, struct temporary *temporary)
+{
+    struct cairn_request content = inode ? *inode : (struct cairn_request){ 0 };
+    struct cairn_request *large = inode ? &content : put;
+    const struct batch contents = { .requests = &content, .count = inode != NULL };
+    int status = store_temporary(ctl_open(load->ctl), put, large->value_size, reader, temporary);
+    if (status == 0) {
+        const struct cairn_entry moved = { .key = temporary->key,
+                                           .key_size = temporary->key_size,
+                                           .value = temporary->stored.value,
+                                           .value_size = temporary->stored.value_size,
+                                           .meta = temporary->stored.meta };
+        const struct cairn_request release = record_move_delete(&moved);
+        CHECK(moved.meta.attributes.form == CAIRN_LARGE);
+        large->value = moved.value;
+        large->value_size = moved.value_size;
+        large->attributes.form = CAIRN_LARGE;
+        status = names_put(load->ctl, put, there, 1, &contents, &release);
+    } else if (status == CAIRN_DENIED) { /* nodes before 0.3.0 deny a temporary key to most users */
+        void *whole = mem_alloc(large->value_size);
+        large->value = whole;
+        status = read_part(reader, 0, whole, large->value_size);
+        status = status ? status : names_put(load->ctl, put, there, 1, &contents, NULL);
+        mem_free(whole);
+    }
     return status;
 }
 
 static int put_over(const struct load *load, const struct cairn_request *put,
-                    struct load_reader *reader)
+                    const struct cairn_request *inode, struct load_reader *reader,
+                    struct temporary *temporary)
 {
     struct cairn_request named = *put;
     struct cairn_meta *there = NULL;
-    int status = load->over == LOAD_INTO_NOTHING ? 0 : look_up_keys(load, put, 1, &there);
-    if (status == 0 && there) {
+    int status = load->over == LOAD_INTO_NOTHING && !inode ? 0 : look_up_keys(load, put, 1, &there);
+    if (status == 0 && there && !inode) {
         reset_attributes(load, there, &named);
     }
-    status = status ? status
-             : there && there->attributes.form == CAIRN_NAME
-                 ? put_over_link(load, &named, there, reader)
-                 : store_large(ctl_open(load->ctl), &named, reader);
+    if (status == 0 && there && needs_transaction(put, there)) {
+        status = reader ? put_linked(load, &named, there, inode, reader, temporary)
+                        : names_put(load->ctl, &named, there, 1, NULL, NULL);
+    } else if (status == 0) {
+        status = store_large(ctl_open(load->ctl), &named, reader);
+    }
     free(there);
     return status;
 }
 
 /* Stores a large value on its own. It flushes the batch first, so that the last write of a repeated
- * key wins. Without a reader, the put has the value. */
+ * key wins. Without a reader, the put has the value. With `inode`, the put creates a link to it. */
+static int put_large(struct load *load, const struct cairn_request *put,
+                     const struct cairn_request *inode, struct load_reader *reader)
+{
+    int exit_code = load_flush(load);
+    time_t until = time(NULL) + RETRY_S;
+    while (exit_code == 0) {
+        struct temporary temporary = { 0 };
+        int status = put_over(load, put, inode, reader, &temporary);
+        if (status == 0) { /* after an unknown outcome, a repetition may have moved nothing */
+            discard_temporary(ctl_open(load->ctl), &temporary);
+            load->stored++;
+            return 0;
+        }
+        if (reader && reader->exit_code != 0) {
+            exit_code = reader->exit_code;
+        } else if (!may_repeat(status)) {
+            exit_code = ctl_fail_key(load->ctl, status, put->key, put->key_size);
+        } else if (follow_is_over() || time(NULL) > until) {
+            exit_code = ctl_fail_last(load->ctl, status);
+        } else {
+            usleep(PAUSE_US);
+        }
+        discard_temporary(ctl_open(load->ctl), &temporary); /* last: it changes the error text */
+    }
+    return exit_code;
+}
+
 int load_put_large(struct load *load, const struct cairn_request *put, struct load_reader *reader)
 {
-    int status, exit_code = load_flush(load);
-    if (exit_code) {
-        return exit_code;
-    }
-    time_t until = time(NULL) + RETRY_S;
-    while ((status = put_over(load, put, reader)) != 0) {
-        if (reader && reader->exit_code != 0) {
-            return reader->exit_code;
-        }
-        if (!may_repeat(status)) {
-            return ctl_fail_key(load->ctl, status, put->key, put->key_size);
-        }
-        if (follow_is_over() || time(NULL) > until) {
-            return ctl_fail_last(load->ctl, status);
-        }
-        usleep(PAUSE_US);
-    }
-    load->stored++;
-    return 0;
+    return put_large(load, put, NULL, reader);
+}
+
+int load_name_large(struct load *load, struct span key, uint64_t number, uint32_t mode,
+                    const struct cairn_request *content, struct load_reader *reader)
+{
+    const struct cairn_meta name = name_of(number ^ load->numbers, mode);
+    const struct cairn_request put = {
+        .verb = CAIRN_PUT, .key = key.data, .key_size = key.size, .attributes = name.attributes
+    };
+    struct cairn_request inode = *content;
+    char shared[CAIRN_CONTENT_KEY_BYTES];
+    cairn_content_key(&name, shared);
+    inode.key = shared;
+    inode.key_size = strlen(shared);
+    return put_large(load, &put, &inode, reader);
 }
 
 /* --- Batching */

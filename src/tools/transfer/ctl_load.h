@@ -40,7 +40,7 @@ struct load_reader {
 };
 
 /* Like load_put for more than CAIRN_VALUE_BYTES_MAX, but the put->value_size bytes come from the
- * reader, a part at a time. They are in memory at once only if they replace a hard link. */
+ * reader, a part at a time. */
 int load_put_large(struct load *load, const struct cairn_request *put, struct load_reader *reader);
 /* Makes the key a hard link.
  *
@@ -49,6 +49,9 @@ int load_put_large(struct load *load, const struct cairn_request *put, struct lo
  *   content  the put that creates the inode (its key is ignored); NULL after the first link */
 int load_name(struct load *load, struct span key, uint64_t number, uint32_t mode,
               const struct cairn_request *content);
+/* Like load_name for the first link of a large file, whose bytes come from the reader. */
+int load_name_large(struct load *load, struct span key, uint64_t number, uint32_t mode,
+                    const struct cairn_request *content, struct load_reader *reader);
 /* Sends the queued puts. */
 int load_flush(struct load *load);
 void load_fini(struct load *load);

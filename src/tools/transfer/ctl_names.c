@@ -22,6 +22,7 @@ struct named {
     size_t shared_count;
     struct cairn_request *writes;
     size_t write_count;
+    const struct cairn_request *release;
 };
 
 static int compare(const void *left, const void *right)
@@ -99,6 +100,14 @@ static int ask_counts(struct ctl *ctl, struct named *named)
 
 /* --- Writes */
 
+/* The delete of a large value's temporary key must directly follow the put that moves it. */
+static void add_release(struct named *named, const struct cairn_request *put)
+{
+    if (named->release && named->release->value == put->value) {
+        named->writes[named->write_count++] = *named->release;
+    }
+}
+
 static void add_puts(struct named *named, const struct cairn_request *puts,
                      const struct cairn_meta *there, size_t count)
 {
@@ -110,6 +119,7 @@ static void add_puts(struct named *named, const struct cairn_request *puts,
         if (write->attributes.form == CAIRN_NAME) {
             write->attributes.form = 0;
         }
+        add_release(named, write);
     }
 }
 
@@ -134,6 +144,7 @@ static int add_contents(struct named *named, const struct batch *contents)
             *write = *content;
             /* Creating the inode gives a user the permission to link to it. */
             write->condition = CAIRN_IF_ABSENT;
+            add_release(named, write);
             missing--;
         }
     }
@@ -171,11 +182,12 @@ static int transact(struct ctl *ctl, const struct named *named)
 }
 
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
-              size_t count, const struct batch *contents)
+              size_t count, const struct batch *contents, const struct cairn_request *release)
 {
     size_t most = count + 1 + (contents ? contents->count : 0) + 4 * count;
     struct named named = { .shared = calloc(2 * count + 1, sizeof *named.shared),
-                           .writes = calloc(most, sizeof *named.writes) };
+                           .writes = calloc(most, sizeof *named.writes),
+                           .release = release };
     int status = named.shared && named.writes ? 0 : CAIRN_NO_MEMORY;
     for (size_t i = 0; i < count && status == 0; i++) {
         add_change(&named, &puts[i].attributes, 1);

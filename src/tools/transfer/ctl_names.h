@@ -17,9 +17,11 @@
  *             its uid and gid hold the inode number, as in a link's record
  *   there     each key's current metadata, from CAIRN_GET_META with that form; version 0 if absent
  *   contents  the puts that create inodes; an inode is written together with its first link
+ *   release   NULL, or the delete of a temporary key with a large value (record_move_delete). The
+ *             put or content that has the same `value` pointer takes over that value
  *
  * Returns 0 or a status. CAIRN_ABORTED means that a key has changed since `there` was read. */
 int names_put(struct ctl *ctl, const struct cairn_request *puts, const struct cairn_meta *there,
-              size_t count, const struct batch *contents);
+              size_t count, const struct batch *contents, const struct cairn_request *release);
 
 #endif
