@@ -95,4 +95,20 @@ is((cairn('put', 'large', '--file', "$folder/large"))[0], 0, 'a large value');
 is((cairn('export', "$folder/large.jsonl", 'large'))[1], "1\n", '... makes a line of 93 MB');
 is(($other->cairn('import', "$folder/large.jsonl"))[1], "1\n", '... which is read again');
 is(length(($other->cairn('get', 'large'))[1]), $size, 'all of it');
+
+# --- File locks. Exports of 0.2.0 have the records of those that were held, as `scan` shows them.
+{
+    my $second = Cairn::Mount->new(source => $cluster->endpoints);
+    my $is_free = sub { (run_command([ qw(flock -n), $second->path($_[0]), 'true' ]))[0] == 0 };
+    cairn(qw(del large));
+    open my $held, '<', "$m/q" or die $!;
+    flock $held, 2 or die $!;    # LOCK_EX
+    my $records = (cairn(qw(-o jsonl scan .cairn-locks/)))[1];
+    like($records, qr/flock write/, 'a lock is held');
+    unlike((cairn(qw(export -)))[1], qr/\.cairn-locks/, 'an export leaves it out');
+    close $held;
+    wait_until('the lock is free', sub { $is_free->('q') });
+    is((cairn(qw(import -), { input => $records }))[0], 0, 'its old records are imported');
+    ok($is_free->('q'), '... which does not bring it back');
+}
 done_testing;

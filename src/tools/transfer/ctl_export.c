@@ -29,6 +29,7 @@
 #include "tools/cli/ctl_outage.h"
 #include "tools/history/ctl_past.h"
 #include "tools/cli/ctl_progress.h"
+#include "tools/transfer/ctl_load.h"
 #include "tools/transfer/local_file.h"
 #include "tools/transfer/table.h"
 #include "tools/transfer/xattrs.h"
@@ -265,6 +266,9 @@ static int write_rows(struct export *export, int *exit_code)
         }
         if (span_has_prefix(key, span_of_string(INTERNAL_UPLOAD))) {
             continue; /* its transaction has not committed */
+        }
+        if (load_is_mount_lock(key)) {
+            continue; /* it describes running programs */
         }
         if (span_equal(key, span_of_string(STANDBY_MARK_KEY))) {
             continue; /* it describes this cluster, and not its data */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/internal_key.h"
 #include "base/mem.h"
 #include "base/name.h"
 #include "base/quota.h"
@@ -480,6 +481,12 @@ int load_name_large(struct load *load, struct span key, uint64_t number, uint32_
 
 /* --- Batching */
 
+bool load_is_mount_lock(struct span key)
+{
+    enum internal_kind kind = internal_key_parse(key).kind;
+    return kind == INTERNAL_LOCK_TABLE || kind == INTERNAL_SESSION;
+}
+
 static void add(struct batch *batch, const struct cairn_request *request, const void *key,
                 size_t key_size)
 {
@@ -489,6 +496,9 @@ static void add(struct batch *batch, const struct cairn_request *request, const 
 
 int load_put(struct load *load, const struct cairn_request *put)
 {
+    if (load_is_mount_lock(span_of(put->key, put->key_size))) {
+        return 0;
+    }
     if (put->value_size > CAIRN_VALUE_BYTES_MAX) {
         return load_put_large(load, put, NULL);
     }

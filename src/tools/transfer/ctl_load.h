@@ -29,8 +29,11 @@ struct load {
 };
 
 void load_begin(struct load *load, struct ctl *ctl);
-/* Queues a put, and copies its key and value. Returns 0, or prints an error and returns the exit
- * code. */
+/* Whether the key holds a mount's file locks or its session. An old copy of such a record would
+ * take a lock from its present holder, or bring back one that nobody will release. */
+bool load_is_mount_lock(struct span key);
+/* Queues a put, and copies its key and value. It skips the locks of mounts. Returns 0, or prints an
+ * error and returns the exit code. */
 int load_put(struct load *load, const struct cairn_request *put);
 /* Supplies a byte range of a value. Returns 0, or prints an error and returns the exit code. */
 struct load_reader {
