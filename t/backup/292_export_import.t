@@ -197,4 +197,21 @@ if ((content("$folder/err") // '') =~ /--from-line (\d+)/) {
     is((cairn('import', '--from-line', $1, "$folder/many.csv"))[0], 0, 'an import goes on');
 }
 is((cairn('export', '-', 'many/'))[1] =~ tr/\n//, $many, 'all keys are there');
+
+# --- Two exports into one file. The first has opened it, and waits for the paused node.
+{
+    require Cairn::Standby;
+    my $path = "$folder/twice.jsonl";
+    cairn('put', "twice/$_", 'v') for 1, 2;
+    $cluster->pause(1);
+    my $first = Cairn::Standby->start($cluster, qw(--timeout 120s export), $path, 'twice/');
+    wait_until('the first export', sub { -s "$path.part.of" });
+    for my $options ([], ['--resume']) {
+        like(join(' ', (cairn(qw(--timeout 1s export), @$options, $path, 'twice/'))[0, 2]),
+            qr/^5 .*another export into .* is in progress/, "a second export is refused (@$options)");
+    }
+    $cluster->resume(1);
+    is($first->stop, 0, 'the first one finishes');
+    is(content($path), (cairn(qw(export - twice/)))[1], 'with its rows');
+}
 done_testing;

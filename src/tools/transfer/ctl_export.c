@@ -13,9 +13,11 @@
  * one, and a message says so. After any other failure an existing FILE is unchanged, unless it was
  * being written directly. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -150,6 +152,35 @@ static int find_last(struct export *export)
     return 0;
 }
 
+/* Returns whether another export has locked the part, or has renamed it since it was opened. A file
+ * system without locks gives no protection. */
+static bool is_taken(const struct export *export, int fd)
+{
+    struct stat opened, named;
+    if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
+        return errno == EWOULDBLOCK;
+    }
+    return stat(export->part, &named) != 0
+               ? errno == ENOENT
+               : fstat(fd, &opened) == 0 && opened.st_ino != named.st_ino;
+}
+
+/* Opens the part, and locks it until it is closed. Returns 0 or an exit code. */
+static int open_part(struct export *export, bool is_resumed)
+{
+    int fd = open(export->part, O_CLOEXEC | (is_resumed ? O_RDWR : O_WRONLY | O_CREAT), 0666);
+    export->file = fd < 0 ? NULL : fdopen(fd, is_resumed ? "r+" : "w");
+    if (!export->file) {
+        return is_resumed && errno == ENOENT
+                   ? ctl_fail(CAIRN_NOT_FOUND, "cannot resume: %s does not exist", export->part)
+                   : fail_file(export, "opening");
+    }
+    if (is_taken(export, fd)) {
+        return ctl_fail(CAIRN_BUSY, "another export into %s is in progress", export->place);
+    }
+    return is_resumed || ftruncate(fd, 0) == 0 ? 0 : fail_file(export, "truncating");
+}
+
 static int open_file(struct export *export)
 {
     bool is_resumed = ctl_flag(export->ctl, "resume");
@@ -169,16 +200,11 @@ static int open_file(struct export *export)
     export->part = mem_printf("%s.part", export->place);
     export->note = mem_printf("%s.part.of", export->place);
     free(target);
-    export->file = fopen(export->part, is_resumed ? "r+" : "w");
-    if (!export->file) {
-        return is_resumed && errno == ENOENT
-                   ? ctl_fail(CAIRN_NOT_FOUND, "cannot resume: %s does not exist", export->part)
-                   : fail_file(export, "opening");
+    int exit_code = open_part(export, is_resumed);
+    if (exit_code != 0 || !is_resumed) {
+        return exit_code ? exit_code : write_note(export);
     }
-    if (!is_resumed) {
-        return write_note(export);
-    }
-    int exit_code = check_note(export);
+    exit_code = check_note(export);
     return exit_code ? exit_code : find_last(export);
 }
 
