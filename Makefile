@@ -103,7 +103,8 @@ $(BUILD)/t/$(1)/%: $(BUILD)/obj/t/unit/$(1)/%.o $(if $(filter fuse,$(1)),$(filte
 	@mkdir -p $$(@D)
 	@echo "  LINK    $$@"
 	@$$(CC) $$(ALL_LDFLAGS) -o $$@ $$(filter %.o,$$^) -Wl,--start-group $$(filter %.a,$$^) -Wl,--end-group $$(LIBS) $(CMOCKA_LIBS) \
-	  $(if $(filter health door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),$(FUSE_LIBS),)
+	  $(if $(filter health door daemon,$(1)),$(HTTP_LIBS),) $(if $(filter fuse,$(1)),$(FUSE_LIBS),) \
+	  $(if $(filter tools,$(1)),$(JSON_LIBS),)
 endef
 $(foreach layer,$(LAYERS) fuse,$(eval $(call unit_rule,$(layer))))
 $(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += $(FUSE_CPPFLAGS)

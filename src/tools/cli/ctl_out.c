@@ -8,6 +8,7 @@
 #include "base/base64.h"
 #include "base/bytes.h"
 #include "tools/cli/ctl.h"
+#include "tools/cli/json_line.h"
 
 void ctl_json_bytes(json_t *object, const char *name, const void *data, size_t size)
 {
@@ -89,9 +90,19 @@ void ctl_json_staleness(json_t *object, const struct ctl *ctl, uint64_t stalenes
     }
 }
 
+static int print_piece(const char *text, size_t size, void *arg)
+{
+    ctl_write(text, size);
+    return 0;
+}
+
 void ctl_print_json(json_t *value, bool is_pretty)
 {
-    json_dumpf(value, stdout, JSON_ENCODE_ANY | (is_pretty ? JSON_INDENT(2) : JSON_COMPACT));
+    if (is_pretty) {
+        json_dumpf(value, stdout, JSON_ENCODE_ANY | JSON_INDENT(2));
+    } else {
+        json_line_dump(value, print_piece, NULL);
+    }
     putchar('\n');
     json_decref(value);
 }

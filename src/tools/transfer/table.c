@@ -10,6 +10,7 @@
 #include "base/units.h"
 #include "tools/transfer/csv_formula.h"
 #include "tools/cli/iso_time.h"
+#include "tools/cli/json_line.h"
 
 static const char *const columns[] = { "key",  "value",  "version", "modified_at", "mode",
                                        "uid",  "gid",    "mtime",   "expires_at",  "directory",
@@ -104,6 +105,12 @@ static void write_cells(struct table_writer *writer, struct buf *out, const json
     buf_append(out, "\r\n", 2);
 }
 
+static int append_piece(const char *text, size_t size, void *out)
+{
+    buf_append(out, text, size);
+    return 0;
+}
+
 void table_write(struct table_writer *writer, struct buf *out, const struct cairn_entry *entry,
                  json_t *xattrs, uint64_t link)
 {
@@ -120,10 +127,8 @@ void table_write(struct table_writer *writer, struct buf *out, const struct cair
     if (writer->format == TABLE_CSV) {
         write_cells(writer, out, row);
     } else {
-        char *text = json_dumps(row, JSON_COMPACT);
-        buf_append(out, text, strlen(text));
+        json_line_dump(row, append_piece, out);
         buf_append(out, "\n", 1);
-        free(text);
     }
     json_decref(row);
 }
