@@ -91,7 +91,9 @@ int backup_walk_open_range(struct backup_walk *walk, const struct backup_set *se
         const struct backup_layer *layer = &set->layers[first + i];
         struct layer_end end;
         code = layer_open(&walk->readers[i], set->directory, backup_layer_name(layer), &end, err);
-        if (code == 0 && walk->readers[i].head.id != layer->head.id) {
+        /* --keep rewrites a layer as a full one, which keeps its id but lists no deleted keys. */
+        const struct layer_head *head = &walk->readers[i].head;
+        if (code == 0 && (head->id != layer->head.id || head->is_full != layer->head.is_full)) {
             code = err_set(err, ERR_CORRUPT, "%s was replaced while it was being read",
                            walk->readers[i].keys.path);
         }

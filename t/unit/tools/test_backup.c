@@ -237,6 +237,27 @@ static void histories_are_read_back(void **state)
     }
 }
 
+/* A standby has listed the layers, and --keep rewrites one before the standby opens it. */
+static void a_rewritten_layer_is_not_taken_for_changes(void **state)
+{
+    struct fixture *fixture = *state;
+    struct truth before = { .of = { 1, 2 } }, after = { .of = { 1 } };
+    struct backup_set set;
+    struct backup_walk walk;
+    struct err err = { 0 };
+    add_layer(fixture, &before, &before, true, true);
+    add_layer(fixture, &before, &after, false, true);
+    read_set(fixture, &set);
+    assert_int_equal(backup_retain(&set, 1, &err), 0);
+    assert_int_equal(backup_walk_open_range(&walk, &set, 1, 1, &err), ERR_CORRUPT);
+    assert_non_null(strstr(err.text, "was replaced"));
+    backup_walk_fini(&walk);
+    backup_set_fini(&set);
+    read_set(fixture, &set);
+    expect_moment(&set, 0, &after);
+    backup_set_fini(&set);
+}
+
 static void flip_all(struct fixture *fixture, const char *path)
 {
     int fd = open(path, O_RDWR);
@@ -384,6 +405,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(histories_are_read_back),
+        TEST(a_rewritten_layer_is_not_taken_for_changes),
         TEST(every_flipped_bit_is_noticed),
         TEST(what_a_dead_run_left_is_removed),
         TEST(names_lead_to_their_content),
