@@ -232,7 +232,7 @@ static void run(struct locks *locks)
     }
 }
 
-static bool overlaps_own(const struct lock *a, const struct lock *b)
+bool lock_overlaps_own(const struct lock *a, const struct lock *b)
 {
     return a->owner == b->owner && a->is_flock == b->is_flock && a->first <= b->last &&
            b->first <= a->last;
@@ -254,7 +254,7 @@ static void end(struct lock_task *task, int error, const struct lock *lock)
     for (struct lock_task *other = locks->tasks; other != NULL; other = other->next) {
         other->is_void |= task->wish.verb == LOCK_TAKE && error == 0 && other->must_read &&
                           other->file == task->file &&
-                          overlaps_own(&other->wish.lock, &task->wish.lock);
+                          lock_overlaps_own(&other->wish.lock, &task->wish.lock);
         if (other->file == task->file && other->state == TASK_SLEEPS &&
             (task->wish.verb == LOCK_RELEASE || other->is_void)) {
             other->state = TASK_READY;
@@ -284,7 +284,7 @@ bool locks_holds_part(const struct locks *locks, const struct lock_wish *wish)
     const struct lock_file *file = find_file(locks, wish->file);
     for (size_t i = 0; file != NULL && i < file->table.count; i++) {
         const struct lock *lock = &file->table.locks[i];
-        if (lock->session == locks->session && overlaps_own(lock, &wish->lock)) {
+        if (lock->session == locks->session && lock_overlaps_own(lock, &wish->lock)) {
             return true;
         }
     }

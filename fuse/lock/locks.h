@@ -55,6 +55,8 @@ void locks_interrupt(struct locks *locks, const void *arg);
 
 /* How many locks an owner on this mount has on the file; all owners if it is 0. */
 size_t locks_count(const struct locks *locks, struct lock_id file, uint64_t owner);
+/* Whether two locks of this mount have the same owner and a byte in common. */
+bool lock_overlaps_own(const struct lock *a, const struct lock *b);
 /* Whether the owner already has a lock in the range that it asks for. */
 bool locks_holds_part(const struct locks *locks, const struct lock_wish *wish);
 /* Keeps the tickets of all locked files (client/file_access.h). */

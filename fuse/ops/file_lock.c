@@ -49,7 +49,7 @@ struct locking {
     struct lock_id held; /* where the lock was granted */
     uint32_t generation; /* of the mount's locks, at that time */
     int error;           /* of the commit or the refresh before a release */
-    bool held_part;      /* the owner had a lock in the range before it asked */
+    bool held_part;      /* the owner had a lock in the range, or another of its threads asks */
     bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
 };
 
@@ -391,7 +391,9 @@ static void take_confirmed(struct op *op, int error)
         struct lock_wish back = { .file = self->held,
                                   .lock = self->wish.lock,
                                   .verb = LOCK_RELEASE };
-        locks_ask(op->mount->locks, &back, NULL, NULL);
+        if (error == 0 || !self->held_part || description_lock_is_lost(description)) {
+            locks_ask(op->mount->locks, &back, NULL, NULL);
+        }
         if (error != 0) {
             op_fail(op, error);
         } else {
@@ -462,11 +464,25 @@ static void taken(struct op *op, int error)
     }
 }
 
+/* Of two threads that ask for the same bytes, neither may release them if its own call fails. */
+static void note_other_threads(struct locking *self)
+{
+    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
+        struct locking *other = op->finish == locking_finish ? OP_STATE(struct locking, op) : self;
+        if (other != self && other->wish.verb == LOCK_TAKE &&
+            other->data->inode == self->data->inode &&
+            lock_overlaps_own(&other->wish.lock, &self->wish.lock)) {
+            self->held_part = other->held_part = true;
+        }
+    }
+}
+
 static void take(struct op *op, int error)
 {
     struct locking *self = OP_STATE(struct locking, op);
     if (!op_failed(op, error)) {
         self->held_part = locks_holds_part(op->mount->locks, &self->wish);
+        note_other_threads(self);
         ask(self, wake, taken);
     }
 }

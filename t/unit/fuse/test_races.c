@@ -1237,6 +1237,63 @@ static void test_a_grant_to_an_expired_session_is_asked_for_again(void **state)
     end_single(host);
 }
 
+static void start_lock(struct fuse_req *request, struct fuse_file_info file, uint64_t owner,
+                       struct flock range)
+{
+    file.lock_owner = owner;
+    mount_operations.setlk(request, request->host->node, &file, &range, false);
+}
+
+static int lock_as(struct host *host, struct fuse_file_info file, uint64_t owner, short type,
+                   off_t byte)
+{
+    start_lock(&host->request, file, owner,
+               (struct flock){ .l_type = type, .l_start = byte, .l_len = 1 });
+    return await_result(&host->request);
+}
+
+/* Opens the file, and gives it the number that its first lock needs. */
+static struct fuse_file_info open_for_locks(struct host *host, int flags)
+{
+    struct fuse_file_info file = open_single(host, flags);
+    assert_int_equal(lock_as(host, file, 1, F_RDLCK, 0), 0);
+    assert_int_equal(lock_as(host, file, 1, F_UNLCK, 0), 0);
+    return file;
+}
+
+static void refuse_file_once(void *ctx, const struct cairn_request *request)
+{
+    if (request->key_size == 1) {
+        refuse_file(ctx, request);
+        fake_cairn_hook(ctx, NULL, NULL);
+    }
+}
+
+/* The second thread asks before the first one's grant, or during its refresh. */
+static void test_a_failed_lock_leaves_that_of_another_thread(void **state)
+{
+    for (int is_in_refresh = 0; is_in_refresh < 2; is_in_refresh++) {
+        struct host *host = begin_single();
+        struct fuse_req first = { .host = host }, second = { .host = host };
+        struct fuse_file_info file = open_for_locks(host, O_RDWR);
+        fake_cairn_delay_ms(host->mount.cairn, 1);
+        fake_cairn_hook(host->mount.cairn, refuse_file_once, host->mount.cairn);
+        start_lock(&first, file, 7, (struct flock){ .l_type = F_WRLCK, .l_len = 10 });
+        while (is_in_refresh && count_locks(host, &file) == 0) {
+            time_ns += STEP_NS;
+            cairn_step(host->mount.cairn);
+        }
+        assert_false(first.is_answered);
+        start_lock(&second, file, 7,
+                   (struct flock){ .l_type = F_WRLCK, .l_start = 5, .l_len = 10 });
+        assert_int_equal(await_result(&first), EIO);
+        await_reply(&second);
+        assert_int_equal(lock_as(host, file, 8, F_WRLCK, 5), EAGAIN);
+        release_single(host, &file);
+        end_single(host);
+    }
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1318,6 +1375,7 @@ int main(void)
         cmocka_unit_test(test_a_lock_whose_refresh_fails_is_released),
         cmocka_unit_test(test_a_further_lock_hides_no_lost_one),
         cmocka_unit_test(test_a_grant_to_an_expired_session_is_asked_for_again),
+        cmocka_unit_test(test_a_failed_lock_leaves_that_of_another_thread),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
