@@ -83,6 +83,7 @@ void description_close(struct description *description)
     list_remove(&description->in_knode);
     leave_data(description);
     knode_forget(mount, description->knode, 1);
+    free(description->range_owners);
     free(description);
 }
 

@@ -34,7 +34,9 @@ struct description {
     bool has_shared_flock;
     uint64_t serial;          /* the owner of its flock lock */
     uint32_t lock_generation; /* 0: it holds no lock */
-    uint64_t lock_owner;      /* of its byte-range locks; 0: it has never had one */
+    uint64_t lock_owner;      /* of its latest byte-range lock; 0: it has never had one */
+    uint64_t *range_owners;   /* those whose latest byte-range lock on the file came through it */
+    size_t range_owner_count;
 };
 
 #define DESCRIPTION(link_) container_of(link_, struct description, link)

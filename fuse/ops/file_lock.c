@@ -377,6 +377,31 @@ static void take_stored(struct op *op, int error)
     op_data(op, data, DATA_REFRESH, take_refreshed);
 }
 
+/* An owner's ranges end at the latest with the description through which it has locked last. Any
+ * earlier one may be closed already, and be kept open only by a child's copy. */
+static void note_range_owner(const struct locking *self)
+{
+    struct description *description = self->description;
+    const struct locks *locks = self->op.mount->locks;
+    uint64_t owner = self->wish.lock.owner;
+    for (const struct data *data = NULL; (data = data_next(self->data->inode, data)) != NULL;) {
+        LIST_FOR(link, &data->descriptions)
+        {
+            struct description *at = DESCRIPTION(link);
+            for (size_t i = at->range_owner_count; i-- > 0;) {
+                if (at->range_owners[i] == owner ||
+                    (at == description && locks_count(locks, self->held, at->range_owners[i]) == 0)) {
+                    at->range_owners[i] = at->range_owners[--at->range_owner_count];
+                }
+            }
+        }
+    }
+    description->range_owners =
+        mem_realloc(description->range_owners, (description->range_owner_count + 1) * sizeof owner);
+    description->range_owners[description->range_owner_count++] = owner;
+    description->lock_owner = owner;
+}
+
 static void take(struct op *op, int error);
 
 static void take_confirmed(struct op *op, int error)
@@ -405,7 +430,7 @@ static void take_confirmed(struct op *op, int error)
     data->inode->lock_place[1] = self->held.high;
     description->lock_generation = self->generation;
     if (!self->wish.lock.is_flock) {
-        description->lock_owner = self->wish.lock.owner;
+        note_range_owner(self);
     }
     description->has_shared_flock =
         self->wish.lock.is_flock ? !self->wish.lock.is_write : description->has_shared_flock;
@@ -658,37 +683,47 @@ bool lock_flush(fuse_req_t request, const struct fuse_file_info *file)
 struct last_release {
     struct data *data;
     struct lock_id place;
-    uint64_t range_owner, flock_owner; /* 0: none */
-    uint64_t serial;                   /* of the newest description at the RELEASE */
+    uint64_t flock_owner; /* 0: none */
+    uint64_t *range_owners;
+    size_t range_owner_count;
 };
 
-/* Whether the same owner has locked again meanwhile. Its ranges then end with that description. */
-static bool has_locked_again(const struct last_release *last)
+/* Whether the owner has locked again meanwhile. Its ranges then end with that description. */
+static bool has_locked_again(const struct inode *inode, uint64_t owner)
 {
-    for (const struct data *data = NULL; (data = data_next(last->data->inode, data)) != NULL;) {
+    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
         LIST_FOR(link, &data->descriptions)
         {
-            if (DESCRIPTION(link)->serial > last->serial &&
-                DESCRIPTION(link)->lock_owner == last->range_owner) {
-                return true;
+            for (size_t i = 0; i < DESCRIPTION(link)->range_owner_count; i++) {
+                if (DESCRIPTION(link)->range_owners[i] == owner) {
+                    return true;
+                }
             }
         }
     }
     return false;
 }
 
+static void release_owner(const struct last_release *last, uint64_t owner, bool is_flock)
+{
+    struct lock_wish wish = { .file = last->place,
+                              .lock = { .owner = owner, .last = UINT64_MAX, .is_flock = is_flock },
+                              .verb = LOCK_RELEASE };
+    locks_ask(last->data->mount->locks, &wish, NULL, NULL);
+}
+
 static void release_last(void *arg, int error)
 {
     struct last_release *last = arg;
-    for (int is_flock = 0; is_flock < 2; is_flock++) {
-        struct lock_wish wish = { .file = last->place, .verb = LOCK_RELEASE };
-        wish.lock = (struct lock){ .owner = is_flock ? last->flock_owner : last->range_owner,
-                                   .last = UINT64_MAX,
-                                   .is_flock = is_flock };
-        if (wish.lock.owner != 0 && (is_flock || !has_locked_again(last))) {
-            locks_ask(last->data->mount->locks, &wish, NULL, NULL);
+    for (size_t i = 0; i < last->range_owner_count; i++) {
+        if (!has_locked_again(last->data->inode, last->range_owners[i])) {
+            release_owner(last, last->range_owners[i], false);
         }
     }
+    if (last->flock_owner != 0) {
+        release_owner(last, last->flock_owner, true);
+    }
+    free(last->range_owners);
     data_close(last->data);
     free(last);
 }
@@ -704,7 +739,7 @@ static void release_last_stored(void *arg, int error)
 
 void lock_release(const struct fuse_file_info *file)
 {
-    const struct description *description = description_of(file);
+    struct description *description = description_of(file);
     struct data *data = description->data;
     bool is_held;
     if (data->mount->locks == NULL || (description->lock_owner == 0 && !file->flock_release)) {
@@ -715,9 +750,10 @@ void lock_release(const struct fuse_file_info *file)
     }
     struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
-                                   description->lock_owner,
                                    file->flock_release ? flock_owner(description) : 0,
-                                   data->mount->pool.last_serial };
+                                   description->range_owners, description->range_owner_count };
+    description->range_owners = NULL;
+    description->range_owner_count = 0;
     if (description_may_store(description)) {
         data_request(data, DATA_COMMIT, release_last_stored, last);
     } else {

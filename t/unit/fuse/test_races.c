@@ -1294,6 +1294,43 @@ static void test_a_failed_lock_leaves_that_of_another_thread(void **state)
     }
 }
 
+/* A child has inherited the first descriptor, so its RELEASE comes long after the parent's close. */
+static void test_a_late_release_leaves_a_newer_lock(void **state)
+{
+    for (int has_flush = 0; has_flush < 2; has_flush++) {
+        struct host *host = begin_single();
+        struct fuse_file_info old = open_single(host, has_flush ? O_RDWR : O_RDONLY);
+        assert_int_equal(lock_as(host, old, 7, F_RDLCK, 0), 0);
+        if (has_flush) {
+            old.lock_owner = 7;
+            mount_operations.flush(&host->request, host->node, &old);
+            await_reply(&host->request);
+        }
+        struct fuse_file_info new = open_single(host, O_RDWR), probe = open_single(host, O_RDWR);
+        assert_int_equal(lock_as(host, new, 7, F_WRLCK, 0), 0);
+        release_single(host, &old);
+        assert_int_equal(lock_as(host, probe, 8, F_WRLCK, 0), EAGAIN);
+        release_single(host, &new);
+        assert_int_equal(lock_as(host, probe, 8, F_WRLCK, 0), 0);
+        release_single(host, &probe);
+        end_single(host);
+    }
+}
+
+/* The kernel sends no FLUSH when they close their copies of a read-only descriptor. */
+static void test_a_release_ends_the_locks_of_all_processes(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info shared = open_single(host, O_RDONLY), probe = open_single(host, O_RDWR);
+    for (uint64_t owner = 1; owner <= 3; owner++) {
+        assert_int_equal(lock_as(host, shared, owner, F_RDLCK, 0), 0);
+    }
+    release_single(host, &shared);
+    assert_int_equal(lock_as(host, probe, 8, F_WRLCK, 0), 0);
+    release_single(host, &probe);
+    end_single(host);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1376,6 +1413,8 @@ int main(void)
         cmocka_unit_test(test_a_further_lock_hides_no_lost_one),
         cmocka_unit_test(test_a_grant_to_an_expired_session_is_asked_for_again),
         cmocka_unit_test(test_a_failed_lock_leaves_that_of_another_thread),
+        cmocka_unit_test(test_a_late_release_leaves_a_newer_lock),
+        cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
