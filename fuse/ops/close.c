@@ -177,7 +177,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     bool may_be_stored =
         description->is_closed && data->unknown_count > 0 && data->changes.kind == DATA_REPLACED;
     bool is_late = has_written && !description->is_closed;
-    lock_release(file);
+    lock_release(file, !may_be_stored);
     description_close(description);
     bool is_storing = is_late && writeback_start_late(data);
     if (!is_storing && data_is_dirty(data) && (has_written || data->writers == 0)) {

@@ -737,7 +737,7 @@ static void release_last_stored(void *arg, int error)
     writeback_await(last->data->mount, release_last, last);
 }
 
-void lock_release(const struct fuse_file_info *file)
+void lock_release(const struct fuse_file_info *file, bool may_store)
 {
     struct description *description = description_of(file);
     struct data *data = description->data;
@@ -754,7 +754,7 @@ void lock_release(const struct fuse_file_info *file)
                                    description->range_owners, description->range_owner_count };
     description->range_owners = NULL;
     description->range_owner_count = 0;
-    if (description_may_store(description)) {
+    if (may_store && description_may_store(description)) {
         data_request(data, DATA_COMMIT, release_last_stored, last);
     } else {
         release_last_stored(last, 0);

@@ -1331,6 +1331,32 @@ static void test_a_release_ends_the_locks_of_all_processes(void **state)
     end_single(host);
 }
 
+/* The failed close has released the lock, and the next holder writes before the RELEASE. */
+static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_WRONLY | O_TRUNC);
+    lock_range(host, &file);
+    mount_operations.write(&host->request, host->node, "mine", 4, 0, &file);
+    await_reply(&host->request);
+    fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+    mount_operations.flush(&host->request, host->node, &file);
+    assert_int_equal(await_result(&host->request), EIO);
+    struct cairn_request put = { .verb = CAIRN_PUT,
+                                 .key = "a",
+                                 .key_size = 1,
+                                 .value = "next",
+                                 .value_size = 4,
+                                 .id = description_of(&file)->data->inode->id };
+    struct cairn_result result;
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "mine");
+    assert_int_equal(cairn_call(host->mount.cairn, &put, &result), 0);
+    release_single(host, &file);
+    stop_host(host);
+    assert_string_equal(read_tree(host->mount.cairn).files[0], "next");
+    end_single(host);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1415,6 +1441,7 @@ int main(void)
         cmocka_unit_test(test_a_failed_lock_leaves_that_of_another_thread),
         cmocka_unit_test(test_a_late_release_leaves_a_newer_lock),
         cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
+        cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
