@@ -57,6 +57,7 @@ void mount_tick_at(struct mount *mount, uint64_t us)
 static void op_interrupted(fuse_req_t request, void *arg)
 {
     struct op *op = arg;
+    op->is_interrupted = true;
     op->check_us = 1;
     mount_tick_at(op->mount, 0);
 }
@@ -204,6 +205,9 @@ void op_wait(struct op *op, op_step step, enum op_until until, op_hook cancel, v
     op->awaited = awaited;
     if (until == OP_UNTIL_DEADLINE) {
         mount_tick_at(op->mount, op->ends_us);
+    }
+    if (until == OP_UNTIL_SIGNAL && op->is_interrupted) {
+        op->check_us = 1; /* an earlier wait may have used the signal up, and no other will come */
     }
     if (op->check_us != 0) {
         mount_tick_at(op->mount, op->check_us);

@@ -59,7 +59,7 @@ struct op {
     struct op *next_queued;
     uint64_t check_us; /* when to check again whether an interrupted caller is being killed; or 0 */
     uint64_t wake_us;  /* when the step is due; or 0 */
-    bool is_expired;
+    bool is_expired, is_interrupted;
     bool is_dated; /* the reply to the current request carries the nodes' time */
     op_answer answer;
     op_outcome outcome;

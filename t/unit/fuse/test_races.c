@@ -17,6 +17,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/file.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -54,6 +55,8 @@ struct fuse_req {
     int error;
     struct fuse_entry_param entry;
     struct fuse_file_info file;
+    fuse_interrupt_func_t interrupt;
+    void *interrupt_arg;
 };
 
 struct host {
@@ -106,6 +109,8 @@ const struct fuse_ctx *fuse_req_ctx(fuse_req_t request)
 
 void fuse_req_interrupt_func(fuse_req_t request, fuse_interrupt_func_t func, void *arg)
 {
+    request->interrupt = func;
+    request->interrupt_arg = arg;
 }
 
 int fuse_reply_err(fuse_req_t request, int error)
@@ -1357,6 +1362,24 @@ static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
     end_single(host);
 }
 
+/* The kernel reports one signal only. It comes while the upgrade gives up its shared lock. */
+static void test_an_early_signal_ends_an_upgrade(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info files[] = { open_single(host, O_RDWR), open_single(host, O_RDWR) };
+    for (size_t i = 0; i < 2; i++) {
+        mount_operations.flock(&host->request, host->node, &files[i], LOCK_SH);
+        await_reply(&host->request);
+    }
+    mount_operations.flock(&host->request, host->node, &files[0], LOCK_EX);
+    host->request.interrupt(&host->request, host->request.interrupt_arg);
+    mount_tick(&host->mount);
+    assert_int_equal(await_result(&host->request), EINTR);
+    release_single(host, &files[0]);
+    release_single(host, &files[1]);
+    end_single(host);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1442,6 +1465,7 @@ int main(void)
         cmocka_unit_test(test_a_late_release_leaves_a_newer_lock),
         cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
         cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
+        cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
