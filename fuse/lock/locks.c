@@ -630,6 +630,18 @@ static void refuse(struct lock_task *task, const struct lock *lock)
     sleep_for(task, task->pause_us);
 }
 
+/* Whether an earlier release would undo this lock. One that has failed is voided instead (end). */
+static bool follows_release(const struct lock_task *task)
+{
+    for (const struct lock_task *other = task->locks->tasks; other != task; other = other->next) {
+        if (other->file == task->file && other->wish.verb == LOCK_RELEASE && !other->must_read &&
+            lock_overlaps_own(&other->wish.lock, &task->wish.lock)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void begin(struct locks *locks);
 
 static void look(struct lock_task *task)
@@ -643,6 +655,10 @@ static void look(struct lock_task *task)
         } else {
             begin(locks);
         }
+        return;
+    }
+    if (task->wish.verb == LOCK_TAKE && follows_release(task)) {
+        sleep_for(task, LOOK_LAST_US); /* its end wakes this task */
         return;
     }
     task->wish.lock.session = locks->session;
@@ -692,7 +708,7 @@ void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done
 void locks_interrupt(struct locks *locks, const void *arg)
 {
     struct lock_task *task = locks->tasks;
-    while (task != NULL && (task->arg != arg || task->done == NULL)) {
+    while (task != NULL && (task->arg != arg || task->wish.verb == LOCK_RELEASE || task->done == NULL)) {
         task = task->next;
     }
     if (task != NULL && task->state == TASK_SLEEPS) {

@@ -316,6 +316,25 @@ static void test_a_failed_session_leaves_requests_in_flight(void **state)
     assert_int_not_equal(settle(world, &refused), UNANSWERED);
 }
 
+/* A transaction conflict delays the release. Neither a signal nor the owner's next lock overtakes it. */
+static void test_an_aborted_release_keeps_its_turn(void **state)
+{
+    struct world *world = *state;
+    for (int locks_again = 0; locks_again < 2; locks_again++) {
+        int released;
+        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_ABORTED, false);
+        ask(&world->a, 1, LOCK_RELEASE, false, &released);
+        if (locks_again) {
+            assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+        } else {
+            locks_interrupt(world->a.locks, &released);
+        }
+        assert_int_equal(settle(world, &released), 0);
+        assert_int_equal(lock_now(world, &world->b, 1, LOCK_TEST), locks_again ? EAGAIN : 0);
+    }
+}
+
 static void test_a_silent_mount_loses_its_locks(void **state)
 {
     struct world *world = *state;
@@ -414,6 +433,7 @@ int main(void)
         TEST(test_a_lock_that_may_be_gone_is_asked_for_again),
         TEST(test_a_late_downgrade_leaves_the_next_lock),
         TEST(test_a_failed_session_leaves_requests_in_flight),
+        TEST(test_an_aborted_release_keeps_its_turn),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
