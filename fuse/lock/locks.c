@@ -574,7 +574,7 @@ static bool is_being_released(const struct lock_task *task, const struct lock *l
 {
     const struct lock_task *other = task->locks->tasks;
     while (other != NULL && (other->file != task->file || other->wish.verb != LOCK_RELEASE ||
-                             other->wish.lock.owner != lock->owner)) {
+                             !lock_overlaps_own(&other->wish.lock, lock))) {
         other = other->next;
     }
     return lock->session == task->locks->session && other != NULL;

@@ -335,6 +335,27 @@ static void test_an_aborted_release_keeps_its_turn(void **state)
     }
 }
 
+static int try_byte(struct world *world, uint64_t owner, uint64_t byte)
+{
+    struct lock_wish wish = {
+        .file = lock_id_of("file", 4),
+        .lock = { .owner = owner, .first = byte, .last = byte, .is_write = true },
+    };
+    int answer = UNANSWERED;
+    locks_ask(world->a.locks, &wish, answered, &answer);
+    return settle(world, &answer);
+}
+
+/* The release of a lock that may still land is pending for as long as the mount has other locks. */
+static void test_a_pending_release_delays_only_its_own_range(void **state)
+{
+    struct world *world = *state;
+    assert_int_equal(try_byte(world, 1, 0), 0);
+    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
+    assert_int_equal(try_byte(world, 1, 10), EIO);
+    assert_int_equal(try_byte(world, 2, 0), EAGAIN);
+}
+
 static void test_a_silent_mount_loses_its_locks(void **state)
 {
     struct world *world = *state;
@@ -434,6 +455,7 @@ int main(void)
         TEST(test_a_late_downgrade_leaves_the_next_lock),
         TEST(test_a_failed_session_leaves_requests_in_flight),
         TEST(test_an_aborted_release_keeps_its_turn),
+        TEST(test_a_pending_release_delays_only_its_own_range),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
