@@ -923,6 +923,7 @@ uint64_t locks_tick(struct locks *locks, uint64_t now_us)
 bool locks_finish(struct locks *locks)
 {
     if (locks->is_begun) {
+        locks->generation += count_all(locks) > 0; /* their holders may still be served */
         end_session(locks);
     }
     return locks->requests > 0;

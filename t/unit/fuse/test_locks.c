@@ -356,6 +356,17 @@ static void test_a_pending_release_delays_only_its_own_range(void **state)
     assert_int_equal(try_byte(world, 2, 0), EAGAIN);
 }
 
+/* The mount serves requests until its last commit has ended. */
+static void test_the_end_of_the_mount_loses_the_locks(void **state)
+{
+    struct world *world = *state;
+    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
+    uint32_t generation = locks_generation(world->a.locks);
+    locks_finish(world->a.locks);
+    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
+    assert_int_not_equal(locks_generation(world->a.locks), generation);
+}
+
 static void test_a_silent_mount_loses_its_locks(void **state)
 {
     struct world *world = *state;
@@ -456,6 +467,7 @@ int main(void)
         TEST(test_a_failed_session_leaves_requests_in_flight),
         TEST(test_an_aborted_release_keeps_its_turn),
         TEST(test_a_pending_release_delays_only_its_own_range),
+        TEST(test_the_end_of_the_mount_loses_the_locks),
         TEST(test_a_silent_mount_loses_its_locks),
         TEST(test_a_living_mount_keeps_them),
         TEST(test_nothing_is_left),
