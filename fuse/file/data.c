@@ -465,7 +465,8 @@ static void cancel(struct op *op)
         **link = (struct waiter){ .next = (*link)->next }; /* I1 */
         op_wake(op, EINTR);
     } else {
-        answer(data, link, EINTR);
+        answer(data_ref(data), link, EINTR); /* the waiter's reference may be the last */
+        data_close(data);
     }
 }
 

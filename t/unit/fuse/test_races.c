@@ -1380,6 +1380,32 @@ static void test_an_early_signal_ends_an_upgrade(void **state)
     end_single(host);
 }
 
+/* The stat waits behind a draft's commit, and the only reader closes the file meanwhile. */
+static void test_a_killed_stat_may_be_the_last_user_of_a_file(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_req sync = { .host = host }, stat = { .host = host };
+    struct fuse_file_info reader = open_single(host, O_RDONLY);
+    struct inode *inode = description_of(&reader)->data->inode;
+    struct data *draft = data_open_copy(inode->data, DATA_DRAFT);
+    struct fuse_file_info writer = { .flags = O_WRONLY | O_TRUNC };
+    description_truncate(
+        description_open(knode_new(&host->mount, inode), draft, &writer, &(struct opener){ 0 }),
+        true);
+    data_close(draft);
+    mount_operations.fsync(&sync, host->node, false, &writer);
+    mount_operations.getattr(&stat, host->node, NULL);
+    struct op *waiting = host->mount.ops;
+    mount_operations.release(&host->request, host->node, &reader);
+    await_reply(&host->request);
+    assert_int_equal(inode->data->references, 1);
+    waiting->cancel(waiting);
+    assert_int_equal(await_result(&stat), EINTR);
+    await_reply(&sync);
+    release_single(host, &writer);
+    end_single(host);
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1466,6 +1492,7 @@ int main(void)
         cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
         cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
         cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
+        cmocka_unit_test(test_a_killed_stat_may_be_the_last_user_of_a_file),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
