@@ -1406,6 +1406,30 @@ static void test_a_killed_stat_may_be_the_last_user_of_a_file(void **state)
     end_single(host);
 }
 
+static void test_an_unlink_removes_a_new_file_that_may_be_stored(void **state)
+{
+    for (int is_applied = 0; is_applied < 2; is_applied++) {
+        struct host *host = begin_single();
+        struct fuse_file_info file = { .flags = O_WRONLY | O_CREAT };
+        mount_operations.create(&host->request, INODE_ROOT, "b", 0644, &file);
+        await_reply(&host->request);
+        host->node = host->request.entry.ino;
+        file = host->request.file;
+        mount_operations.write(&host->request, host->node, "new", 3, 0, &file);
+        await_reply(&host->request);
+        fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, is_applied);
+        mount_operations.fsync(&host->request, host->node, false, &file);
+        assert_int_equal(await_result(&host->request), EIO);
+        mount_operations.unlink(&host->request, INODE_ROOT, "b");
+        await_reply(&host->request);
+        assert_bytes(&file, "new");
+        release_single(host, &file);
+        stop_host(host);
+        assert_string_equal(read_tree(host->mount.cairn).files[1], "-");
+        end_single(host);
+    }
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1493,6 +1517,7 @@ int main(void)
         cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
         cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
         cmocka_unit_test(test_a_killed_stat_may_be_the_last_user_of_a_file),
+        cmocka_unit_test(test_an_unlink_removes_a_new_file_that_may_be_stored),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
