@@ -48,7 +48,7 @@ struct locking {
     uint32_t number;     /* drawn last */
     struct lock_id held; /* where the lock was granted */
     uint32_t generation; /* of the mount's locks, at that time */
-    int error;           /* of the commit or the refresh before a release */
+    int error;           /* of a commit or a refresh, or of another thread's request */
     bool held_part;      /* the owner had a lock in the range, or another of its threads asks */
     bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
 };
@@ -280,6 +280,40 @@ static void drop_pages(struct locking *self, op_step step)
 
 /* --- Taking */
 
+/* The operation, if it is another thread's request of the same owner for some of the same bytes. */
+static struct locking *as_other_thread(const struct locking *self, struct op *op)
+{
+    if (op == &self->op || op->finish != locking_finish) {
+        return NULL;
+    }
+    struct locking *other = OP_STATE(struct locking, op);
+    bool overlaps = other->wish.verb == LOCK_TAKE && other->data->inode == self->data->inode &&
+                    lock_overlaps_own(&other->wish.lock, &self->wish.lock);
+    return overlaps ? other : NULL;
+}
+
+/* Of two threads that ask for the same bytes, neither may release them if its refresh fails. */
+static void note_other_threads(struct locking *self)
+{
+    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
+        struct locking *other = as_other_thread(self, op);
+        if (other != NULL) {
+            self->held_part = other->held_part = true;
+        }
+    }
+}
+
+/* No close would find a lock whose place is not confirmed, so it is released for all threads. */
+static void fail_other_threads(const struct locking *self, int error)
+{
+    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
+        struct locking *other = as_other_thread(self, op);
+        if (other != NULL) {
+            other->error = error;
+        }
+    }
+}
+
 static void take_reply(struct op *op, int error)
 {
     if (error == 0 && revisit_is_pending(op, OP_STATE(struct locking, op)->description->knode)) {
@@ -411,15 +445,16 @@ static void take_confirmed(struct op *op, int error)
     struct data *data = description->data;
     bool is_held;
     struct lock_id others = held_place(op->mount, data->inode, &is_held);
+    error = is_held ? 0 : error; /* another holder has confirmed the place */
+    error = self->error != 0 ? self->error : error;
     error = description_lock_is_lost(description) ? EIO : error; /* an earlier one, meanwhile */
     if (error != 0 || !lock_id_is_same(is_held ? others : self->wish.file, self->held)) {
         struct lock_wish back = { .file = self->held,
                                   .lock = self->wish.lock,
                                   .verb = LOCK_RELEASE };
-        if (error == 0 || !self->held_part || description_lock_is_lost(description)) {
-            locks_ask(op->mount->locks, &back, NULL, NULL);
-        }
+        locks_ask(op->mount->locks, &back, NULL, NULL);
         if (error != 0) {
+            fail_other_threads(self, error);
             op_fail(op, error);
         } else {
             find_place(self, true, take);
@@ -486,19 +521,6 @@ static void taken(struct op *op, int error)
         find_place(self, false, take_confirmed);
     } else {
         take_confirmed(op, 0);
-    }
-}
-
-/* Of two threads that ask for the same bytes, neither may release them if its own call fails. */
-static void note_other_threads(struct locking *self)
-{
-    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
-        struct locking *other = op->finish == locking_finish ? OP_STATE(struct locking, op) : self;
-        if (other != self && other->wish.verb == LOCK_TAKE &&
-            other->data->inode == self->data->inode &&
-            lock_overlaps_own(&other->wish.lock, &self->wish.lock)) {
-            self->held_part = other->held_part = true;
-        }
     }
 }
 

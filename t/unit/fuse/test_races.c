@@ -1430,6 +1430,42 @@ static void test_an_unlink_removes_a_new_file_that_may_be_stored(void **state)
     }
 }
 
+static unsigned reads_until_refusal;
+
+static void refuse_one_read(void *ctx, const struct cairn_request *request)
+{
+    if (request->key_size == 1 && reads_until_refusal-- == 0) {
+        refuse_file(ctx, request);
+    }
+}
+
+/* A read-only mount locks the file's key, and then reads the record again. Each read fails once. */
+static void test_a_failed_lock_of_a_key_leaves_no_thread_deceived(void **state)
+{
+    for (unsigned reads = 0; reads < 6; reads++) {
+        struct host *host = begin_single();
+        struct fuse_req threads[] = { { .host = host }, { .host = host } };
+        struct fuse_file_info file = open_single(host, O_RDONLY), probe = open_single(host, O_RDWR);
+        host->mount.is_read_only = true;
+        reads_until_refusal = reads;
+        fake_cairn_hook(host->mount.cairn, refuse_one_read, host->mount.cairn);
+        for (off_t i = 0; i < 2; i++) {
+            start_lock(&threads[i], file, 7,
+                       (struct flock){ .l_type = F_RDLCK, .l_start = 5 * i, .l_len = 10 });
+        }
+        int errors[] = { await_result(&threads[0]), await_result(&threads[1]) };
+        fake_cairn_hook(host->mount.cairn, NULL, NULL);
+        if (errors[0] == 0 || errors[1] == 0) {
+            assert_int_equal(lock_as(host, probe, 8, F_WRLCK, 5), EAGAIN);
+        }
+        release_single(host, &file);
+        start_lock(&host->request, probe, 8, (struct flock){ .l_type = F_WRLCK });
+        await_reply(&host->request);
+        release_single(host, &probe);
+        end_single(host);
+    }
+}
+
 static void test_a_lost_file_counts_once(void **state)
 {
     struct host *host = begin_single();
@@ -1518,6 +1554,7 @@ int main(void)
         cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
         cmocka_unit_test(test_a_killed_stat_may_be_the_last_user_of_a_file),
         cmocka_unit_test(test_an_unlink_removes_a_new_file_that_may_be_stored),
+        cmocka_unit_test(test_a_failed_lock_of_a_key_leaves_no_thread_deceived),
         cmocka_unit_test(test_a_lost_file_counts_once),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
