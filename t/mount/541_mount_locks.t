@@ -241,4 +241,34 @@ kill KILL => $mounts[0]->pid;
 ok(flock($b, LOCK_EX), 'the locks of a mount that died are free after a while');
 close $b;
 
+# --- Descriptors that children have inherited
+{
+    my $first = opened("$n/inherited");
+    fcntl_lock($first, F_SETLK, F_WRLCK) eq 1 or die 'the first lock failed';
+    pipe(my $wait, my $go) or die "pipe: $!";
+    my $keeper = fork // die;
+    if ($keeper == 0) { close $go; sysread $wait, my $byte, 1; POSIX::_exit(0) }
+    close $first;
+    my $second = opened("$n/inherited");
+    fcntl_lock($second, F_SETLK, F_WRLCK) eq 1 or die 'the second lock failed';
+    close $go;
+    waitpid $keeper, 0;
+    my $in_child = sub {
+        my ($file, $type) = @_;
+        my $pid = fork // die;
+        POSIX::_exit(fcntl_lock($file, F_SETLK, $type) eq 1 ? 0 : 1) if $pid == 0;
+        waitpid $pid, 0;
+        return $? == 0;
+    };
+    ok(!$in_child->($second, F_WRLCK), "the exit of a child with an old descriptor leaves its parent's newer lock");
+    close $second;
+
+    my $shared = opened("$n/inherited", O_RDONLY);
+    ok($in_child->($shared, F_RDLCK), "child $_ locks through a shared read-only descriptor") for 1, 2;
+    close $shared;
+    my $writer = opened("$n/inherited");
+    wait_until('its last close to end both locks', sub { fcntl_lock($writer, F_SETLK, F_WRLCK) eq 1 });
+    close $writer;
+}
+
 done_testing;
