@@ -1293,6 +1293,7 @@ static void test_a_failed_lock_leaves_that_of_another_thread(void **state)
                    (struct flock){ .l_type = F_WRLCK, .l_start = 5, .l_len = 10 });
         assert_int_equal(await_result(&first), EIO);
         await_reply(&second);
+        fake_cairn_delay_ms(host->mount.cairn, 0);
         assert_int_equal(lock_as(host, file, 8, F_WRLCK, 5), EAGAIN);
         release_single(host, &file);
         end_single(host);
