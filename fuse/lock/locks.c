@@ -708,7 +708,8 @@ void locks_ask(struct locks *locks, const struct lock_wish *wish, lock_done done
 void locks_interrupt(struct locks *locks, const void *arg)
 {
     struct lock_task *task = locks->tasks;
-    while (task != NULL && (task->arg != arg || task->wish.verb == LOCK_RELEASE || task->done == NULL)) {
+    while (task != NULL &&
+           (task->arg != arg || task->wish.verb == LOCK_RELEASE || task->done == NULL)) {
         task = task->next;
     }
     if (task != NULL && task->state == TASK_SLEEPS) {

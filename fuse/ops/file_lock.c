@@ -424,7 +424,8 @@ static void note_range_owner(const struct locking *self)
             struct description *at = DESCRIPTION(link);
             for (size_t i = at->range_owner_count; i-- > 0;) {
                 if (at->range_owners[i] == owner ||
-                    (at == description && locks_count(locks, self->held, at->range_owners[i]) == 0)) {
+                    (at == description &&
+                     locks_count(locks, self->held, at->range_owners[i]) == 0)) {
                     at->range_owners[i] = at->range_owners[--at->range_owner_count];
                 }
             }
