@@ -1357,6 +1357,8 @@ static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
     struct cairn_result result;
     assert_string_equal(read_tree(host->mount.cairn).files[0], "mine");
     assert_int_equal(cairn_call(host->mount.cairn, &put, &result), 0);
+    look_up(host, 0); /* a put would now be conditional on that version */
+    await_reply(&host->request);
     release_single(host, &file);
     stop_host(host);
     assert_string_equal(read_tree(host->mount.cairn).files[0], "next");
