@@ -151,6 +151,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 {
     struct description *description = description_of(file);
     description->is_closed = description->was_flushed = true;
+    description->is_unlocked_early = false;
     if (lock_flush(request, file)) {
         return;
     }
@@ -173,15 +174,16 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     if (has_written) {
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
-    /* The close has failed, but its put may have landed. Storing it again could undo a later write. */
-    bool may_be_stored =
-        description->is_closed && data->unknown_count > 0 && data->changes.kind == DATA_REPLACED;
+    /* The close has failed, but its put may have landed, or its lock may have a new holder. Storing
+     * the file now could undo a later write. */
+    bool may_be_outdated = description->is_closed && data->changes.kind == DATA_REPLACED &&
+                           (data->unknown_count > 0 || description->is_unlocked_early);
     bool is_late = has_written && !description->is_closed;
-    lock_release(file, !may_be_stored);
+    lock_release(file, !may_be_outdated);
     description_close(description);
     bool is_storing = is_late && writeback_start_late(data);
     if (!is_storing && data_is_dirty(data) && (has_written || data->writers == 0)) {
-        if (data_can_be_stored(data) && !may_be_stored) {
+        if (data_can_be_stored(data) && !may_be_outdated) {
             background_start(data);
         } else if (data->writers == 0) {
             data_abandon(data);

@@ -554,6 +554,7 @@ static void release_stored(struct op *op, int error)
     }
     if (error != 0) {
         data_forbid_merge(self->description->data);
+        self->description->is_unlocked_early = self->op.is_close && error != EINTR;
     }
     ask(self, wake, released);
 }

@@ -1338,14 +1338,14 @@ static void test_a_release_ends_the_locks_of_all_processes(void **state)
 }
 
 /* The failed close has released the lock, and the next holder writes before the RELEASE. */
-static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
+static void fail_a_locked_rewrite(int status, bool is_applied)
 {
     struct host *host = begin_single();
     struct fuse_file_info file = open_single(host, O_WRONLY | O_TRUNC);
     lock_range(host, &file);
     mount_operations.write(&host->request, host->node, "mine", 4, 0, &file);
     await_reply(&host->request);
-    fake_cairn_fail(host->mount.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
+    fake_cairn_fail(host->mount.cairn, 0, 1, status, is_applied);
     mount_operations.flush(&host->request, host->node, &file);
     assert_int_equal(await_result(&host->request), EIO);
     struct cairn_request put = { .verb = CAIRN_PUT,
@@ -1355,7 +1355,7 @@ static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
                                  .value_size = 4,
                                  .id = description_of(&file)->data->inode->id };
     struct cairn_result result;
-    assert_string_equal(read_tree(host->mount.cairn).files[0], "mine");
+    assert_int_equal(strcmp(read_tree(host->mount.cairn).files[0], "mine") == 0, is_applied);
     assert_int_equal(cairn_call(host->mount.cairn, &put, &result), 0);
     look_up(host, 0); /* a put would now be conditional on that version */
     await_reply(&host->request);
@@ -1363,6 +1363,12 @@ static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
     stop_host(host);
     assert_string_equal(read_tree(host->mount.cairn).files[0], "next");
     end_single(host);
+}
+
+static void test_a_lock_does_not_repeat_a_failed_rewrite(void **state)
+{
+    fail_a_locked_rewrite(CAIRN_UNKNOWN_OUTCOME, true);
+    fail_a_locked_rewrite(CAIRN_TIMEOUT, false);
 }
 
 /* The kernel reports one signal only. It comes while the upgrade gives up its shared lock. */
