@@ -252,9 +252,6 @@ void cache_leases_tick(struct cache_leases *cache_leases)
     for (size_t at = 0; (holder = hashtab_next(&cache_leases->holders, &at, &id));) {
         tick_holder(cache_leases, holder, now_us);
     }
-    if (now_us >= cache_leases->members_fixed_until_us) {
-        cache_leases->members_fixed_until_us = 0;
-    }
     LIST_FOR_SAFE(at, &cache_leases->barred)
     {
         struct lease_gate *gate = container_of(at, struct lease_gate, link);

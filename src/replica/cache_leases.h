@@ -15,8 +15,8 @@
  *    the entry waits until that lease has expired.
  * H5 A holder gets no recall for the writes of its exempt session, or for keys that it may not read.
  * H6 The node ends a holder's leases early only when the holder says that it has dropped everything.
- * H7 After the node has told a holder who the members of its groups are, it acknowledges no change
- *    of members for CACHE_LEASE_US.
+ * H7 After the node has confirmed a group's members to a holder, it neither proposes nor
+ *    acknowledges a change of that group's members for CACHE_LEASE_US.
  *
  * The node embeds one struct cache_leases, which owns the holders and recalls. cache_leases.c keeps
  * the holders and the index of their leases. lease_gate.c turns entries into recalls.
@@ -54,6 +54,7 @@ struct lease_gate {
     uint64_t last_index;  /* no recall refers to a later entry */
     uint64_t barred_from; /* H4, H7: the first blocked entry; 0: none */
     uint64_t barred_until_us;
+    uint64_t members_fixed_until_us; /* H7; 0: the members were never confirmed */
     struct list link; /* in cache_leases->barred */
 };
 
@@ -70,7 +71,6 @@ struct cache_leases {
     struct list barred;
     size_t live_count, overdue_count, recall_count;
     bool is_handing_back; /* the node is stopping */
-    uint64_t members_fixed_until_us; /* H7; 0 once that time has passed */
     uint64_t visits;
     /* Remembers suppressions that all holders of a directory have, each mixed with quiet_salt. The
      * salt changes whenever one of them may no longer be true. */

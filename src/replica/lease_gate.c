@@ -114,8 +114,9 @@ static void bar_entry(struct lease_gate *gate, struct cache_leases *cache_leases
 void lease_gate_hold_members(struct lease_gate *gate, struct cache_leases *cache_leases,
                              uint64_t index, const struct blob *payload)
 {
-    if (payload && payload->size > 0 && payload->data[0] == COMMAND_MEMBERS) {
-        bar_entry(gate, cache_leases, index, cache_leases->members_fixed_until_us);
+    if (payload && payload->size > 0 && payload->data[0] == COMMAND_MEMBERS &&
+        env_now_us(cache_leases->env) < gate->members_fixed_until_us) {
+        bar_entry(gate, cache_leases, index, gate->members_fixed_until_us);
     }
 }
 

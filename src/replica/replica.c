@@ -472,7 +472,7 @@ void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *c
     if (replica->group.group == 0) {
         return; /* clients do not cache the control group's keys */
     }
-    bool are_members_fixed = cache_leases->members_fixed_until_us != 0;
+    bool are_members_fixed = replica->gate.members_fixed_until_us != 0;
     for (uint32_t i = 0; i < count && (cache_leases->directories.count > 0 || are_members_fixed);
          i++) {
         CHECK(first + i > replica->raft.durable_index); /* H1 in cache_leases.h */

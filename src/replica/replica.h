@@ -209,6 +209,8 @@ void replica_durable(struct replica *replica, uint64_t index, uint64_t term);
 /* Whether the command would wait in the log for an overdue holder of a cache lease. Ask only while
  * cache_leases->overdue_count is above 0. */
 bool replica_would_stall(struct replica *replica, const struct blob *command);
+/* Holds back changes of the group's members for CACHE_LEASE_US (H7 in cache_leases.h). */
+void replica_fix_members(struct replica *replica);
 /* Entries that had to wait for holders (cache_leases.h) may count now; the gate is the replica's. */
 void replica_opened(struct lease_gate *gate);
 void replica_state_durable(struct replica *replica, uint64_t term, uint64_t vote);

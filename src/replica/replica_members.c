@@ -322,6 +322,19 @@ static void remove_member(struct raft_members *members, uint64_t id)
     members->count = kept;
 }
 
+void replica_fix_members(struct replica *replica)
+{
+    replica->gate.members_fixed_until_us = env_now_us(replica->host->env) + CACHE_LEASE_US;
+}
+
+/* H7 in cache_leases.h. The followers may have confirmed the members one renewal later than this
+ * node. The primary waits for that too, because an entry that they hold back stalls all writes. */
+static bool are_members_fixed(const struct replica *replica)
+{
+    uint64_t until_us = replica->gate.members_fixed_until_us;
+    return until_us != 0 && env_now_us(replica->host->env) < until_us + CACHE_LEASE_WAIT_US;
+}
+
 static void propose(struct replica *replica, const struct raft_members *next, const char *what,
                     uint64_t id)
 {
@@ -362,6 +375,10 @@ bool replica_steer(struct replica *replica)
         view.learner_count == 0 && view.surplus == 0 && !view.is_self_surplus && !view.is_strange;
     if (replica->is_steered || !raft_may_change_members(raft) ||
         replica->applied < raft->noop_index) {
+        replica_settle(replica);
+        return false;
+    }
+    if (are_members_fixed(replica)) {
         replica_settle(replica);
         return false;
     }

@@ -95,13 +95,12 @@ static ProtobufCBinaryData list_groups(const struct request *request, uint8_t *b
     memset(bits, 0, size);
     for (size_t i = 1; i < groups->topology->partition_count; i++) {
         const struct topology_partition *plan = &groups->topology->partitions[i];
-        const struct replica *replica = groups_find(groups, plan->group);
+        struct replica *replica = groups_find(groups, plan->group);
         if (replica && votes_as_planned(replica, plan)) {
+            replica_fix_members(replica);
             bits[plan->group / 8] |= 1 << plan->group % 8;
         }
     }
-    request->host->cache_leases->members_fixed_until_us =
-        env_now_us(request->host->env) + CACHE_LEASE_US;
     return (ProtobufCBinaryData){ size, bits };
 }
 

@@ -1,5 +1,6 @@
-/* What cache leases cost, on three simulated nodes without faults. Times are virtual, so the bounds
- * hold on any machine. workload_cache.c checks that cached data is never stale. */
+/* What cache leases cost, on three simulated nodes without faults, and how they meet moves of
+ * replicas on five. Times are virtual, so the bounds hold on any machine. workload_cache.c checks
+ * that cached data is never stale. */
 #include "sim/scenarios/lease_test.h"
 
 #include <stdio.h>
@@ -18,6 +19,7 @@ enum {
     NODES = SMALL_CLUSTER_NODES,
     MS = 1000,
     SECOND_US = 1000 * MS,
+    WIDE = 5, /* nodes in the tests of moves */
     FILES = 600,
     CROWD = 500,
     HOMES = 70,
@@ -79,7 +81,7 @@ static uint64_t count_recalls(const struct scenario *scenario)
 
 static struct caller_config config_of(struct scenario *scenario)
 {
-    uint32_t machine = NODES + scenario->machines;
+    uint32_t machine = scenario->cluster.node_count + scenario->machines;
     return (struct caller_config){ .schedule = &scenario->cluster.schedule,
                                    .network = &scenario->cluster.network,
                                    .random = &scenario->cluster.random,
@@ -555,6 +557,167 @@ static void revoke_rights(struct scenario *scenario)
           "leases: only readable names are recalled");
 }
 
+/* --- Moves of replicas, while a holder's leases are valid only for single partitions */
+
+static struct node *find_primary(const struct scenario *scenario, uint32_t group)
+{
+    for (uint32_t i = 0; i < WIDE; i++) {
+        const struct replica *replica = node_find_replica(node_at(scenario, i), group);
+        if (replica && replica_raft(replica)->role == RAFT_LEADER) {
+            return node_at(scenario, i);
+        }
+    }
+    return NULL;
+}
+
+static void cut_off_holder(struct scenario *scenario, uint64_t node_id)
+{
+    for (uint32_t i = 0; i < WIDE; i++) {
+        if (node_at(scenario, i)->id == node_id) {
+            network_block(&scenario->cluster.network, WIDE + 1, i, true);
+            network_block(&scenario->cluster.network, i, WIDE + 1, true);
+        }
+    }
+}
+
+/* The move of a follower's replica, in the partition of the marker "moved/d/". */
+struct move {
+    size_t partition;
+    uint64_t from, to;       /* node ids */
+    uint64_t staying, spare; /* the other follower, and the other node without a replica */
+    const struct raft *raft; /* the primary's */
+    uint64_t members_index;  /* before the move */
+};
+
+static struct move plan_move(const struct scenario *scenario)
+{
+    const struct topology *topology = node_at(scenario, 0)->groups.topology;
+    struct move move = { .partition = topology_locate(topology, span_of_string("moved/d/")) };
+    uint32_t group = topology->partitions[move.partition].group;
+    struct node *primary = find_primary(scenario, group);
+    for (uint32_t i = 0; i < WIDE; i++) {
+        struct node *node = node_at(scenario, i);
+        if (!node_find_replica(node, group)) {
+            move.spare = move.to;
+            move.to = node->id;
+        } else if (node != primary) {
+            move.staying = move.from;
+            move.from = node->id;
+        }
+    }
+    move.raft = replica_raft(node_find_replica(primary, group));
+    move.members_index = raft_members_committed(move.raft)->index;
+    return move;
+}
+
+static void begin_move(const struct scenario *scenario, const struct move *move)
+{
+    struct node *node = find_primary(scenario, 0);
+    struct topology changed = *node->groups.topology;
+    changed.epoch++;
+    changed.partitions =
+        mem_dup(changed.partitions, changed.partition_count * sizeof *changed.partitions);
+    struct topology_partition *plan = &changed.partitions[move->partition];
+    plan->since = plan->since ? plan->since : changed.epoch;
+    for (int i = 0; i < plan->replica_count; i++) {
+        if (plan->replicas[i].node_id == move->from) {
+            plan->replicas[i] = (struct topology_replica){ changed.next_replica_id++, move->to };
+        }
+    }
+    bool is_proposed = node_propose_topology(node, &changed);
+    CHECK(is_proposed);
+    mem_free(changed.partitions);
+}
+
+/* Returns the number of members once a change of them is committed, and 0 before. */
+static int count_changed_members(const struct move *move)
+{
+    const struct raft_members *members = raft_members_committed(move->raft);
+    return members->index > move->members_index ? members->count : 0;
+}
+
+/* Caches "moved/d", under a lease that is valid only for its partition. */
+static bool fill_marker(struct scenario *scenario)
+{
+    struct client *client = &scenario->holder;
+    acquire(client, "moved/", CAIRN_KEEP_DIRECTORY);
+    run(scenario, 2 * SECOND_US);
+    return acquire(client, "moved/", CAIRN_KEEP_DIRECTORY) != CAIRN_KEEP_HELD &&
+           core_cache_fill(client->cache, &client->entry, span_of_string("moved/d"),
+                           core_cache_turn(client->cache), CAIRN_KEEP_MARKER,
+                           caller_now_us(&client->caller));
+}
+
+static void move_beside_writes(struct scenario *scenario)
+{
+    struct move move = plan_move(scenario);
+    const struct topology *topology = node_at(scenario, 0)->groups.topology;
+    char key[32];
+    int n = 0;
+    do {
+        snprintf(key, sizeof key, "table/%d", n++);
+    } while (topology_locate(topology, span_of_string(key)) != move.partition);
+    cut_off_holder(scenario, move.to);
+    cut_off_holder(scenario, move.spare);
+    bool is_filled = fill_marker(scenario);
+    begin_move(scenario, &move);
+    uint64_t slowest_us = 0, end_us = scenario->cluster.schedule.now_us + 5 * SECOND_US;
+    while (count_changed_members(&move) != NODES && scenario->cluster.schedule.now_us < end_us) {
+        uint64_t took_us = put(scenario, &scenario->writer, key, 0);
+        slowest_us = took_us > slowest_us ? took_us : slowest_us;
+        run(scenario, 10 * MS);
+    }
+    printf("# the slowest write during the move took %lu ms\n", slowest_us / MS);
+    check(scenario, is_filled && count_changed_members(&move) == NODES && slowest_us < QUICK_US,
+          "leases: a holder that misses two nodes does not stall the writes during a move");
+}
+
+/* Of the group, only the primary and one follower hold the lease. That follower alone cannot hold
+ * back the change. */
+static void move_behind_holder(struct scenario *scenario)
+{
+    struct move move = plan_move(scenario);
+    cut_off_holder(scenario, move.to);
+    cut_off_holder(scenario, move.staying);
+    bool is_filled = fill_marker(scenario);
+    for (uint32_t i = 0; i < WIDE; i++) {
+        cut_off_holder(scenario, node_at(scenario, i)->id);
+    }
+    begin_move(scenario, &move);
+    for (int ms = 0; ms < 5000 && count_changed_members(&move) == 0; ms++) {
+        run(scenario, MS);
+    }
+    check(scenario,
+          is_filled && count_changed_members(&move) > 0 &&
+              !is_cached(&scenario->holder, &scenario->holder.entry),
+          "leases: a group's members do not change while a lease relies on them");
+}
+
+static void test_move(void (*ok)(void *ctx, bool passed, const char *name), void *ctx,
+                      void (*test)(struct scenario *scenario))
+{
+    struct scenario *scenario = MEM_NEW(struct scenario);
+    scenario->ok = ok;
+    scenario->ctx = ctx;
+    scenario->cluster.node_count = WIDE;
+    small_cluster_begin(&scenario->cluster, "moves");
+    struct caller_config config = config_of(scenario);
+    caller_init(&scenario->writer, &config);
+    scenario->machines++;
+    open_client(scenario, &scenario->holder, NULL);
+    run(scenario, 5 * SECOND_US);
+    put(scenario, &scenario->writer, "table/", SPREAD);
+    put(scenario, &scenario->holder.caller, "table/", SPREAD);
+    test(scenario);
+    caller_kill(&scenario->writer);
+    caller_kill(&scenario->holder.caller);
+    small_cluster_end(&scenario->cluster);
+    caller_fini(&scenario->writer);
+    caller_fini(&scenario->holder.caller);
+    schedule_fini(&scenario->cluster.schedule);
+    mem_free(scenario);
+}
+
 void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
 {
     struct scenario *scenario = MEM_NEW(struct scenario);
@@ -590,4 +753,7 @@ void lease_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
     }
     schedule_fini(&scenario->cluster.schedule);
     mem_free(scenario);
+
+    test_move(ok, ctx, move_beside_writes);
+    test_move(ok, ctx, move_behind_holder);
 }
