@@ -181,8 +181,8 @@ static bool outlasts_locks(const struct session *session, uint64_t bound_us)
     bool is_among_txns = kind == WORKLOAD_TXN || kind == WORKLOAD_BANK || kind == WORKLOAD_RANGES ||
                          kind == WORKLOAD_RENAMES || kind == WORKLOAD_HISTORY ||
                          kind == WORKLOAD_ROW_LOCKS || kind == WORKLOAD_INDEXES;
-    return bound_us >= LOCKS_US ||
-           (!is_among_txns && session->asked_us + bound_us >= workload->calm_since_us + LOCKS_US);
+    uint64_t calm_for_us = workload->schedule->now_us - workload->calm_since_us;
+    return bound_us >= LOCKS_US || (!is_among_txns && calm_for_us + bound_us >= LOCKS_US);
 }
 
 /* Timeouts do not run while a client is stopped. Its library cannot tell when the stop began, so it
@@ -427,7 +427,10 @@ void session_call(struct session *session, const struct cairn_request *asked, si
     draw_hurry(session, requests, count);
     draw_company(session, requests, count);
     /* the deadline of many counts from the last progress */
-    begin_call(session, (uint64_t)workload->config.timeout_ms * 1000 * count);
+    uint64_t timeout_us = workload->config.timeout_ms * 1000ULL;
+    begin_call(session, timeout_us * count);
+    /* While it waits for a lock, it makes no progress, and so ends after one timeout. */
+    session->is_calm = session->is_calm && outlasts_locks(session, timeout_us);
     bool has_steps = content_may_put(session) || session->part->kind == WORKLOAD_HISTORY; /* links */
     session->bound_us *= has_steps ? CHUNKS_PATIENCE : 1;
     session->reads_snapshot = asked->consistency == CAIRN_SNAPSHOT;
