@@ -6,7 +6,8 @@
  * client caches the outer name, often together with what is below it, and the inner name. It fills
  * its cache from reads, from scans that make directories complete, and from the replies to its own
  * writes. It uses directory leases, tree leases and the calls of 0.1.0 side by side, and with the
- * bias `lost` also name leases.
+ * bias `lost` also name leases. With that bias, some clients free idle names at once, and list the
+ * directory while they write to it.
  *
  * Each client also has a simulated kernel cache. The kernel gets an entry for the time that the
  * lease had left, drops it some time after an invalidation, and keeps serving it while the client
@@ -72,6 +73,7 @@ struct keeper {
     struct core_cache *keep; /* NULL until first used */
     bool is_exempt;          /* its own writes are not recalled */
     bool takes_names;        /* it soon finds its directory contended, and then leases names */
+    bool is_forgetful;       /* it frees idle names at once */
     bool has_ended;
     bool is_batch_gone;    /* the kernel has dropped all entries of the current batch */
     uint32_t tree_percent; /* of its acquisitions */
@@ -101,6 +103,12 @@ struct kept_session {
     bool is_released;               /* the read uses the calls of 0.1.0 */
     struct view before[WRITES_MAX]; /* what was cached of the written keys at the turn */
     struct shown scanned[KEYS_MAX];
+    struct {
+        uint32_t key;
+        size_t op;
+        bool is_open;
+    } beside;             /* the put that was last sent together with a scan */
+    bool is_late_listing; /* the cache gets the scan's result only before the next call */
     bool is_final, must_repeat;
 };
 
@@ -421,7 +429,9 @@ static void open_keeper(struct keeper *keeper, struct session *session)
     uint32_t idle_max = random_percent(random, 25) ? (uint32_t)random_below(random, 20) : 8192;
     keeper->takes_names = workload->config.takes_name_leases && random_percent(random, 40);
     recalls_max = keeper->takes_names ? (uint32_t)random_between(random, 1, 4) : recalls_max;
-    core_cache_tune(keeper->keep, recalls_max, idle_max);
+    keeper->is_forgetful = workload->config.takes_name_leases && !keeper->takes_names &&
+                           keeper->is_exempt && random_percent(random, 30);
+    core_cache_tune(keeper->keep, recalls_max, keeper->is_forgetful ? 0 : idle_max);
     schedule_add(workload->schedule, &keeper->look, workload->schedule->now_us + LOOK_US);
 }
 
@@ -580,7 +590,7 @@ static void fill_scanned(struct session *session)
 
 static void on_scan_ended(struct session *session, int status)
 {
-    const struct kept_session *asking = session->own;
+    struct kept_session *asking = session->own;
     uint64_t place = session_place(session);
     for (size_t key = 0; key < asking->count; key++) {
         struct linear_op *op = op_of(session, key);
@@ -589,7 +599,8 @@ static void on_scan_ended(struct session *session, int status)
         op->version = asking->scanned[key].version;
         op->reply = place;
     }
-    if (status == 0 && may_fill(session)) {
+    asking->is_late_listing = asking->is_late_listing && status == 0;
+    if (status == 0 && may_fill(session) && !asking->is_late_listing) {
         fill_scanned(session);
     }
 }
@@ -712,6 +723,53 @@ static void ask_abandoned_write(struct session *session, uint32_t key)
     ask_read(session, key, false);
 }
 
+static void on_put_beside(void *arg, struct cairn_result *result)
+{
+    struct session *session = arg;
+    if (!session->caller->core) {
+        return; /* the world ends */
+    }
+    const struct kept_part *own = session->part->own;
+    struct kept_session *asking = session->own;
+    struct linear_op *op = &own->histories[asking->beside.key].ops[asking->beside.op];
+    asking->beside.is_open = false;
+    op->outcome = (uint8_t)session_outcome(CAIRN_PUT, result->status);
+    op->existed = op->outcome == LINEAR_OK && result->existed;
+    op->version = op->outcome == LINEAR_OK ? result->meta.version : 0;
+    op->reply = op->outcome == LINEAR_UNKNOWN ? LINEAR_NEVER : session_place(session);
+}
+
+/* Sends a put and a scan together, so that the scan often misses the key. The put's reply is not
+ * cached, so its name may be freed before the cache gets the listing. */
+static void ask_scan_beside_put(struct session *session, uint32_t key)
+{
+    struct kept_session *asking = session->own;
+    struct core *core = session->caller->core;
+    uint64_t now_us = caller_now_us(session->caller);
+    struct writes writes = { 0 };
+    begin_writes(session);
+    int status = core_submit(core, add_write(session, &writes, key, true), on_put_beside, session,
+                             now_us, NULL);
+    CHECK(status == 0);
+    op_of(session, 0)->outcome = LINEAR_UNKNOWN;
+    asking->beside.key = key;
+    asking->beside.op = asking->asked[0].op;
+    asking->beside.is_open = asking->is_late_listing = true;
+    free_writes(&writes);
+    core_step(core, now_us);
+    ask_scan(session);
+}
+
+static void fill_late_listing(struct session *session)
+{
+    struct kept_session *asking = session->own;
+    if (asking->is_late_listing && may_fill(session)) {
+        fill_scanned(session);
+        look(keeper_of(session), asking->beside.key);
+    }
+    asking->is_late_listing = false;
+}
+
 static void hear_transaction(struct session *session, const struct cairn_outcome *outcome)
 {
     const struct kept_session *asking = session->own;
@@ -755,10 +813,16 @@ static void ask_transaction(struct session *session, uint32_t from, uint32_t to)
 static void kept_ask(struct session *session)
 {
     const struct kept_part *own = session->part->own;
+    const struct kept_session *asking = session->own;
     struct random *random = &session->part->random;
     uint32_t key = 2 * (uint32_t)random_below(random, own->names);
     uint32_t other = 2 * (uint32_t)random_below(random, own->names);
-    if (random_percent(random, own->read_percent)) {
+    bool is_forgetful =
+        own->keepers[session->caller - session->part->workload->callers].is_forgetful;
+    fill_late_listing(session);
+    if (is_forgetful && !asking->beside.is_open && random_percent(random, 5)) {
+        ask_scan_beside_put(session, key);
+    } else if (random_percent(random, own->read_percent)) {
         if (random_percent(random, 5)) {
             ask_scan(session);
         } else {
