@@ -82,5 +82,5 @@ endif
 RELEASE_TESTS := $(foreach number,010 030 100 130 200 500 600 700 910,$(wildcard t/*/$(number)_*.t))
 .PHONY: release-check
 release-check: release $(TEST_PROGRAMS) ## run the main system tests against the release build
-	@mkdir -p $(RELEASE)/t && cp $(TEST_PROGRAMS) $(RELEASE)/t
+	@rm -rf $(RELEASE)/t && ln -sfn ../t $(RELEASE)/t && ln -sfn ../released $(RELEASE)/released
 	@BUILD=$(abspath $(RELEASE)) timeout 1500 prove -It/lib $(PROVE_FLAGS) $(RELEASE_TESTS)
