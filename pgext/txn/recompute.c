@@ -25,6 +25,7 @@
 #include "pgext/txn/load.h"
 #include "pgext/scan/lookups.h"
 #include "pgext/scan/scan_state.h"
+#include "pgext/unique/unique_check.h"
 
 #include "access/relation.h"
 #include "access/sysattr.h"
@@ -288,6 +289,7 @@ static bool write_row(struct run *run, struct stored_row stored)
     }
     modify_check_constraints(run->estate, run->target, slot, true);
     modify_write_change(run->estate, run->target, &row, old, slot);
+    unique_reopen_newest(saved->connection);
     return true;
 }
 

@@ -3,7 +3,8 @@
  * I1: A write is checked at its own subtransaction level. So a rollback never releases the lock of a
  *     write that remains.
  * I2: A write that keeps its row's key and value needs no check. Any lookup finds that row, whether
- *     it runs before or after the commit. */
+ *     it runs before or after the commit. A recomputed write is the exception: the write that it
+ *     replaces may have freed the value for another row of the statement. */
 #include "pgext/unique/unique_check.h"
 #include "pgext/index/index_cache.h"
 #include "pgext/lock/cluster_lock.h"
@@ -262,6 +263,23 @@ void unique_settle_newest(struct unique_constraint *constraint)
     unique_claim_writes(constraint);
     if (!is_claimed_elsewhere(constraint, write)) {
         write->unique_settled |= constraint->bit;
+    }
+}
+
+void unique_reopen_newest(const struct connection *connection)
+{
+    struct write *write = write_buffer_top(connection->buffer);
+    ListCell *cell;
+
+    foreach (cell, constraints_of(connection)) {
+        struct unique_constraint *constraint = lfirst(cell);
+        const struct unique_value *value = (write->unique_settled & constraint->bit) != 0
+                                               ? unique_write_value(constraint, write)
+                                               : NULL;
+
+        if (value != NULL && unique_is_claimed(constraint, value)) {
+            write->unique_settled &= ~constraint->bit;
+        }
     }
 }
 

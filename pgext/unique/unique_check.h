@@ -17,6 +17,9 @@ extern uint16 unique_unchanged(const struct connection *connection, const char *
                                const char *old, int old_size, const char *document, int size);
 /* Records that the newest write has a value which a probe has just found free. */
 extern void unique_settle_newest(struct unique_constraint *constraint);
+/* Call when the newest write replaces a withdrawn one. If it keeps a value that the transaction has
+ * given to another row, COMMIT checks it. */
+extern void unique_reopen_newest(const struct connection *connection);
 /* Returns true if the index has been dropped. It asks the cluster. */
 extern bool unique_is_dropped(struct unique_constraint *constraint);
 

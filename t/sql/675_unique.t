@@ -154,6 +154,43 @@ subtest 'two sessions' => sub {
     like($second->ask("INSERT INTO u VALUES (76, 'x5', 0); ROLLBACK"), qr/40001/, 'SERIALIZABLE has read that the value is free');
 };
 
+subtest 'a row that is to give up its value is changed before the commit' => sub {
+    table('pass', 'email text, n int', 'ON pass (email)');
+    my ($first, $second) = @{ $sessions{there} };
+    my $pid  = $second->ask('SELECT pg_backend_pid()') + 0;
+    my $rows = sub { $first->ask("SELECT string_agg(email || n, ' ' ORDER BY id) FROM pass") =~ s/\n//r };
+    my $fill = sub { $first->ask("DELETE FROM pass; INSERT INTO pass VALUES (1, 'a', 0), (2, 'b', 0)") };
+    my $put  = sub { $cluster->cairn(qw(put pass/1), qq({"email": "$_[0]", "n": $_[1]})) };
+    my $set  = "email = CASE WHEN pass.id = 2 THEN 'a' WHEN pass.n = 0 THEN 'c' ELSE pass.email END";
+    for ([ "UPDATE pass SET $set", 'a', 1, $duplicate, 'a1 b0' ],
+        [ "UPDATE pass SET $set", 'a', 0, qr/^$/, 'c0 a0' ],
+        [ "UPDATE pass SET $set", 'c', 1, qr/^$/, 'c1 a0' ],
+        [ "UPDATE pass SET $set", 'd', 1, qr/^$/, 'd1 a0' ],
+        [ "UPDATE pass SET $set WHERE n = 0", 'a', 1, qr/40001/, 'a1 b0' ],
+        [ "WITH gone AS (DELETE FROM pass WHERE id = 1 AND n = 0 RETURNING 1) INSERT INTO pass SELECT 3, 'a', 0 FROM gone", 'a', 1, qr/40001/, 'a1 b0' ],
+        [ "INSERT INTO pass VALUES (1), (2) ON CONFLICT (id) DO UPDATE SET $set", 'a', 1, qr/40001/, 'a1 b0' ],
+        [ "INSERT INTO pass VALUES (3, 'a', 0), (4, 'b', 0) ON CONFLICT (email) DO UPDATE SET $set", 'a', 1, qr/40001/, 'a1 b0' ],
+        [ "INSERT INTO pass VALUES (3, 'a', 0) ON CONFLICT (email) DO UPDATE SET n = 7", 'd', 1, qr/40001/, 'd1 b0' ],
+        [ 'UPDATE pass SET n = n + 1', 'b', 1, qr/^$/, 'b2 b1' ]) { # the put's own duplicate stays
+        my ($sql, $email, $n, $outcome, $expected) = @$_;
+        $fill->();
+        is($first->ask("BEGIN; $sql"), '', $sql);
+        $put->($email, $n);
+        like($first->ask('COMMIT'), $outcome, "COMMIT after a put of $email$n");
+        is($rows->(), $expected, 'the rows');
+    }
+
+    # The statement has read row 1 when it waits for row 2.
+    $fill->();
+    $first->ask('BEGIN; SELECT FROM pass WHERE id = 2 FOR UPDATE');
+    $second->send("UPDATE pass SET $set");
+    $pg->wait_locked($pid);
+    $put->('a', 1);
+    $first->ask('ROLLBACK');
+    like($second->receive, $duplicate, 'outside a transaction block');
+    is($rows->(), 'a1 b0', 'nothing is applied');
+};
+
 subtest 'random statements' => sub {
     table('r', 'a int, b text, n int', 'r_a ON r (a)', 'r_b ON r (b, n)');
     my $pick = sub { $_[ rand @_ ] };
