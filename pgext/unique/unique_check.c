@@ -107,6 +107,30 @@ static bool add_for_writes(struct connection *connection, const struct cairn_ind
     return relids != NIL;
 }
 
+/* A variant with a value for absent members belongs to one table. After ALTER TABLE has given that
+ * table another variant, its new rows no longer have the value. A rollback can bring it back. */
+static void end_older_variants(struct unique_constraint *current, Oid relid)
+{
+    const struct connection *connection = current->locks.connection;
+    const struct write *top = write_buffer_top(connection->buffer);
+    ListCell *cell;
+
+    foreach (cell, constraints_of(connection)) {
+        struct unique_constraint *other = lfirst(cell);
+        const struct table *table = &other->index->table;
+
+        if (other->index->definition.id != current->index->definition.id || table->relid != relid) {
+            continue;
+        }
+        for (int i = 0; i < table->column_count && other->end_serial == 0; i++) {
+            if (table->columns[i].has_default) {
+                other->end_serial = top != NULL ? top->serial + 1 : 1;
+            }
+        }
+    }
+    current->end_serial = 0;
+}
+
 static struct unique_constraint *constraint_for(struct connection *connection,
                                                 const struct cairn_index *definition,
                                                 const struct table *writer)
@@ -123,6 +147,7 @@ static struct unique_constraint *constraint_for(struct connection *connection,
         constraint->checked_serial =
             top != NULL ? top->serial : 0; /* they have their own variant */
     }
+    end_older_variants(constraint, writer->relid);
     pfree(variant);
     return constraint;
 }

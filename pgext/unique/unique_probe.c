@@ -51,6 +51,7 @@ bool unique_write_is_open(const struct unique_constraint *constraint, const stru
 
     return write->kind == WRITE_PUT && !write->is_end &&
            (write->unique_settled & constraint->bit) == 0 &&
+           (constraint->end_serial == 0 || write->serial < constraint->end_serial) &&
            write->key->size >= table->prefix_size &&
            memcmp(write->key->bytes, table->prefix, table->prefix_size) == 0;
 }

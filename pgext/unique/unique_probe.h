@@ -25,6 +25,7 @@ struct unique_constraint {
     HTAB *claims;          /* by hash: the written keys that have had a value */
     uint32 claimed_serial; /* `claims` has the writes up to this one */
     uint32 checked_serial; /* all writes up to this one have been checked */
+    uint32 end_serial;     /* if not 0, the writes from this one on belong to another variant */
 };
 
 /* One value. The caller sets the first two members, and zeroes the rest. */

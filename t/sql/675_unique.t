@@ -191,6 +191,15 @@ subtest 'a row that is to give up its value is changed before the commit' => sub
     is($rows->(), 'a1 b0', 'nothing is applied');
 };
 
+subtest 'a column with the option missing is dropped after a write' => sub {
+    $there->ask("CREATE FOREIGN TABLE lack (id int OPTIONS (key '1'), email text OPTIONS (missing 'x')) SERVER cairn OPTIONS (prefix 'lack/', format 'json');"
+        . 'CREATE UNIQUE INDEX ON lack (email)');
+    my $begin = "BEGIN; INSERT INTO lack VALUES (1, 'a'); SAVEPOINT s; ALTER TABLE lack DROP email; INSERT INTO lack VALUES (2), (3)";
+    like($there->ask("$begin; ROLLBACK TO s; INSERT INTO lack VALUES (4, 'a'); ROLLBACK"), qr/$duplicate.*\(a\)/s, 'the index binds again after a rollback');
+    unlike($there->ask("$begin; COMMIT"), qr/ERROR/, 'rows without the member are no duplicates');
+    is($there->ask('SELECT count(*) FROM lack'), "3\n", 'and are stored');
+};
+
 subtest 'random statements' => sub {
     table('r', 'a int, b text, n int', 'r_a ON r (a)', 'r_b ON r (b, n)');
     my $pick = sub { $_[ rand @_ ] };
