@@ -346,6 +346,7 @@ subtest 'two servers for one cluster in one transaction' => sub {
         "WITH first AS (INSERT INTO one VALUES (1, 'a') RETURNING email) INSERT INTO alias.one SELECT 2, email FROM first";
     $there->ask("BEGIN; INSERT INTO one VALUES (1, 'a'); INSERT INTO alias.one VALUES (2, 'b'); COMMIT");
     is($there->ask('TABLE one ORDER BY id'), "1|a\n2|b\n", 'only different values are stored');
+    like($there->ask("BEGIN; DELETE FROM one WHERE id = 1; INSERT INTO alias.one VALUES (3, 'a'); COMMIT"), $duplicate, 'a freed value stays taken for the other server');
 
     # The second server's writes name no indexes, so no node would refuse them.
     $there->ask("ALTER TABLE alias.one ADD code int; ALTER TABLE one ADD code int");
@@ -363,6 +364,7 @@ subtest 'two roles with different credentials in one transaction' => sub {
     like($there->ask("$begin; INSERT INTO two VALUES (2, 'a') $_; COMMIT"), $duplicate, "one value is refused $_") for '', 'ON CONFLICT (email) DO NOTHING';
     $there->ask("$begin; INSERT INTO two VALUES (2, 'b'); COMMIT");
     is($there->ask('TABLE two ORDER BY id'), "1|a\n2|b\n", 'two values are stored');
+    like($there->ask("BEGIN; DELETE FROM two WHERE id = 1; SET LOCAL ROLE second; INSERT INTO two VALUES (3, 'a'); COMMIT"), $duplicate, 'a freed value stays taken for the other role');
 };
 
 subtest 'rights and options' => sub {
