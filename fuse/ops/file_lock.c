@@ -51,6 +51,7 @@ struct locking {
     int error;           /* of a commit or a refresh, or of another thread's request */
     bool held_part;      /* the owner had a lock in the range, or another of its threads asks */
     bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
+    bool is_overtaken;   /* a RELEASE has ended the owner's ranges since it asked */
 };
 
 static void locking_finish(struct op *op)
@@ -438,6 +439,7 @@ static void note_range_owner(const struct locking *self)
 }
 
 static void take(struct op *op, int error);
+static void taken(struct op *op, int error);
 
 static void take_confirmed(struct op *op, int error)
 {
@@ -460,6 +462,12 @@ static void take_confirmed(struct op *op, int error)
         } else {
             find_place(self, true, take);
         }
+        return;
+    }
+    if (self->is_overtaken) {
+        self->is_overtaken = false;
+        self->wish.file = self->held;
+        ask(self, wake, taken); /* this request waits for that release */
         return;
     }
     data->inode->lock_place[0] = self->held.low;
@@ -530,6 +538,7 @@ static void take(struct op *op, int error)
     struct locking *self = OP_STATE(struct locking, op);
     if (!op_failed(op, error)) {
         self->held_part = locks_holds_part(op->mount->locks, &self->wish);
+        self->is_overtaken = false;
         note_other_threads(self);
         ask(self, wake, taken);
     }
@@ -728,6 +737,18 @@ static bool has_locked_again(const struct inode *inode, uint64_t owner)
     return false;
 }
 
+/* The release may undo a lock that the owner is taking through another description. */
+static void overtake_requests(const struct data *data, uint64_t owner)
+{
+    for (struct op *op = data->mount->ops; op != NULL; op = op->next) {
+        if (op->finish == locking_finish) {
+            struct locking *other = OP_STATE(struct locking, op);
+            other->is_overtaken |=
+                other->data->inode == data->inode && other->wish.lock.owner == owner;
+        }
+    }
+}
+
 static void release_owner(const struct last_release *last, uint64_t owner, bool is_flock)
 {
     struct lock_wish wish = { .file = last->place,
@@ -741,6 +762,7 @@ static void release_last(void *arg, int error)
     struct last_release *last = arg;
     for (size_t i = 0; i < last->range_owner_count; i++) {
         if (!has_locked_again(last->data->inode, last->range_owners[i])) {
+            overtake_requests(last->data, last->range_owners[i]);
             release_owner(last, last->range_owners[i], false);
         }
     }

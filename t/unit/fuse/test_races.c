@@ -1323,6 +1323,38 @@ static void test_a_late_release_leaves_a_newer_lock(void **state)
     }
 }
 
+/* The RELEASE waits for a neighbour's commit, or it comes late by itself. */
+static void test_a_release_leaves_a_lock_that_is_being_taken(void **state)
+{
+    for (int has_commit = 0; has_commit < 2; has_commit++) {
+        struct host *host = begin_single();
+        struct fuse_req request = { .host = host };
+        struct fuse_file_info old = open_single(host, O_RDONLY), new = open_single(host, O_RDWR),
+                              neighbour = open_single(host, O_RDWR);
+        assert_int_equal(lock_as(host, old, 7, F_RDLCK, 0), 0);
+        assert_int_equal(lock_as(host, neighbour, 8, F_WRLCK, 2), 0);
+        fake_cairn_delay_ms(host->mount.cairn, 1);
+        if (has_commit) {
+            mount_operations.write(&host->request, host->node, "x", 1, 2, &neighbour);
+            await_reply(&host->request);
+            mount_operations.release(&host->request, host->node, &old);
+        }
+        start_lock(&request, new, 7, (struct flock){ .l_type = F_WRLCK, .l_start = 1, .l_len = 1 });
+        if (!has_commit) {
+            mount_operations.release(&host->request, host->node, &old);
+        }
+        await_reply(&host->request);
+        await_reply(&request);
+        fake_cairn_delay_ms(host->mount.cairn, 0);
+        assert_int_equal(lock_as(host, neighbour, 8, F_WRLCK, 1), EAGAIN);
+        assert_int_equal(lock_as(host, neighbour, 8, F_WRLCK, 0), 0);
+        release_single(host, &new);
+        assert_int_equal(lock_as(host, neighbour, 8, F_WRLCK, 1), 0);
+        release_single(host, &neighbour);
+        end_single(host);
+    }
+}
+
 /* The kernel sends no FLUSH when they close their copies of a read-only descriptor. */
 static void test_a_release_ends_the_locks_of_all_processes(void **state)
 {
@@ -1558,6 +1590,7 @@ int main(void)
         cmocka_unit_test(test_a_grant_to_an_expired_session_is_asked_for_again),
         cmocka_unit_test(test_a_failed_lock_leaves_that_of_another_thread),
         cmocka_unit_test(test_a_late_release_leaves_a_newer_lock),
+        cmocka_unit_test(test_a_release_leaves_a_lock_that_is_being_taken),
         cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
         cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
         cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
