@@ -32,6 +32,7 @@ struct description {
     /* ops/file_lock.c */
     bool has_locked; /* ever; it then counts as a writer, even if it cannot write */
     bool has_shared_flock;
+    bool has_several_owners;  /* of byte-range locks, ever */
     bool is_unlocked_early;   /* its latest close has ended locks without storing the file */
     uint64_t serial;          /* the owner of its flock lock */
     uint32_t lock_generation; /* 0: it holds no lock */

@@ -435,6 +435,8 @@ static void note_range_owner(const struct locking *self)
     description->range_owners =
         mem_realloc(description->range_owners, (description->range_owner_count + 1) * sizeof owner);
     description->range_owners[description->range_owner_count++] = owner;
+    description->has_several_owners |=
+        description->lock_owner != 0 && description->lock_owner != owner;
     description->lock_owner = owner;
 }
 
@@ -490,11 +492,25 @@ static void take_confirmed(struct op *op, int error)
     }
 }
 
+static uint64_t flock_owner(const struct description *description);
+
+/* The inode has the place, because another lock may have been granted since the release began. */
+static bool may_hold_lock(const struct description *description)
+{
+    const struct locks *locks = description->data->mount->locks;
+    const struct inode *inode = description->data->inode;
+    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
+    if (description->has_several_owners) {
+        return locks_count(locks, place, 0) > 0;
+    }
+    return locks_count(locks, place, flock_owner(description)) > 0 ||
+           (description->lock_owner != 0 && locks_count(locks, place, description->lock_owner) > 0);
+}
+
 static void note_release(struct locking *self)
 {
     self->description->has_shared_flock &= !self->wish.lock.is_flock;
-    if (!description_lock_is_lost(self->description) &&
-        locks_count(self->op.mount->locks, self->wish.file, 0) == 0) {
+    if (!description_lock_is_lost(self->description) && !may_hold_lock(self->description)) {
         self->description->lock_generation = 0;
     }
 }

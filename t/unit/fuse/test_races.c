@@ -1355,6 +1355,58 @@ static void test_a_release_leaves_a_lock_that_is_being_taken(void **state)
     }
 }
 
+/* Two processes share the descriptor. The unlock begins while the mount has no lock on the file. */
+static void test_a_needless_unlock_hides_no_lock(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_req request = { .host = host };
+    struct fuse_file_info shared = open_for_locks(host, O_WRONLY),
+                          probe = open_single(host, O_RDWR);
+    mount_operations.write(&host->request, host->node, "x", 1, 0, &shared);
+    await_reply(&host->request);
+    fake_cairn_delay_ms(host->mount.cairn, 1);
+    start_lock(&request, shared, 7, (struct flock){ .l_type = F_WRLCK });
+    assert_int_equal(lock_as(host, shared, 8, F_UNLCK, 0), 0);
+    await_reply(&request);
+    fake_cairn_delay_ms(host->mount.cairn, 0);
+    release_single(host, &shared);
+    assert_int_equal(lock_as(host, probe, 9, F_WRLCK, 0), 0);
+    release_single(host, &probe);
+    end_single(host);
+}
+
+static int write_result(struct host *host, struct fuse_file_info *file)
+{
+    mount_operations.write(&host->request, host->node, "x", 1, 0, file);
+    return await_result(&host->request);
+}
+
+/* Each descriptor has unlocked byte 0, and all but the first are still behind another lock. */
+static void test_only_holders_hear_of_lost_locks(void **state)
+{
+    enum { UNLOCKED, WITH_RANGE, WITH_FLOCK, SHARED, COUNT };
+    struct host *host = begin_single();
+    struct fuse_file_info files[COUNT];
+    for (size_t i = 0; i < COUNT; i++) {
+        files[i] = open_single(host, O_RDWR);
+    }
+    assert_int_equal(lock_as(host, files[WITH_RANGE], 1 + WITH_RANGE, F_RDLCK, 1), 0);
+    assert_int_equal(lock_as(host, files[SHARED], 9, F_RDLCK, 1), 0);
+    mount_operations.flock(&host->request, host->node, &files[WITH_FLOCK], LOCK_SH);
+    await_reply(&host->request);
+    for (size_t i = 0; i < COUNT; i++) {
+        assert_int_equal(lock_as(host, files[i], 1 + i, F_WRLCK, 0), 0);
+        assert_int_equal(lock_as(host, files[i], 1 + i, F_UNLCK, 0), 0);
+    }
+    stand_still();
+    mount_tick(&host->mount);
+    for (size_t i = COUNT; i-- > 0;) {
+        assert_int_equal(write_result(host, &files[i]), i == UNLOCKED ? 0 : EIO);
+        release_single(host, &files[i]);
+    }
+    end_single(host);
+}
+
 /* The kernel sends no FLUSH when they close their copies of a read-only descriptor. */
 static void test_a_release_ends_the_locks_of_all_processes(void **state)
 {
@@ -1591,6 +1643,8 @@ int main(void)
         cmocka_unit_test(test_a_failed_lock_leaves_that_of_another_thread),
         cmocka_unit_test(test_a_late_release_leaves_a_newer_lock),
         cmocka_unit_test(test_a_release_leaves_a_lock_that_is_being_taken),
+        cmocka_unit_test(test_a_needless_unlock_hides_no_lock),
+        cmocka_unit_test(test_only_holders_hear_of_lost_locks),
         cmocka_unit_test(test_a_release_ends_the_locks_of_all_processes),
         cmocka_unit_test(test_a_lock_does_not_repeat_a_failed_rewrite),
         cmocka_unit_test(test_an_early_signal_ends_an_upgrade),
