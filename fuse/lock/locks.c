@@ -244,6 +244,7 @@ static void end(struct lock_task *task, int error, const struct lock *lock)
     struct lock_task **at = &locks->tasks;
     struct lock copy = lock != NULL ? *lock : (struct lock){ 0 };
     while (*at != task) {
+        CHECK(*at != NULL); /* a task is in the list until it ends */
         at = &(*at)->next;
     }
     *at = task->next;
