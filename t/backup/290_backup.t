@@ -2,6 +2,8 @@
 # Shows what `cairn backup`, `verify` and `restore` preserve and what they refuse. Keys keep all
 # their metadata, a later backup stores only the changes, and every flipped bit is detected. Runs
 # may be killed or overlap. A version obtained before a restore never matches afterwards.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

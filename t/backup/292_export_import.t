@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that `cairn export` and `cairn import` copy keys to text files and back. Files as people and
 # spreadsheets save them are either read, or refused with the line number.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

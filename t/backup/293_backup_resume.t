@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a backup continues where it was when a node dies, and that the next run resumes an
 # interrupted one. Each value is fetched only once.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

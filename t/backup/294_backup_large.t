@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that large values survive backup, restore, export and import intact, like other values. A
 # backup stores them again only if they have changed.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that extended attributes follow their files through partial restores, export, import and
 # mput, and are deleted with their key. Locks are not restored. Values that make very long lines
 # survive a round trip.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that restoring or importing over existing keys gives exactly what was saved, even if a key
 # has since become a symbolic link or a hard link to another file, or has a different mode.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

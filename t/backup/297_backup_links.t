@@ -2,6 +2,8 @@
 # Shows that a file with several hard links is stored once in backups and JSON lines, and is
 # restored as one file with all its links. It is restored into another cluster, over existing keys,
 # and in part. No key is missing at any time while existing files are replaced.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that every layer of `backup --follow` restores to the source's state at its instant. Random
 # changes go through a mount and the command line while the backup runs and is killed. A rule with an
 # exclusion covers some keys. ROUNDS=N sets the number of layers that are compared.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

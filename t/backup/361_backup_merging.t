@@ -2,6 +2,8 @@
 # Shows `backup --follow` over time, with tiers of seconds: old layers are merged and removed, damage
 # is named and never restored, the backup outlasts its cluster's downtime, and its snapshot expires.
 # t/unit/tools/test_backup_tiers.c runs the default tiers for a simulated month.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

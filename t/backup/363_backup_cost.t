@@ -7,6 +7,8 @@
 #   CALLGRIND=1   also compares the instructions of the node and the command; needs valgrind
 #
 # The full sizes are KEYS=300000 LOG_MIB=1016, which leaves the log room to grow below 1 GiB.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows the life of a standby, with the layers of plain backups: it equals the source after each
 # layer, refuses writers, passes over damage, reports its lag, and is promoted with everything.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

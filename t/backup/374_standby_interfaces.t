@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows a standby through the mount, SQL, HTTP and gRPC: each reads the newest layer and is refused
 # a write. After the promotion the same clients write, with the source's sequences and tables.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows a standby whose directory changes under it: its own layer is merged away while it is stopped,
 # a layer is only partly copied, and at last the whole directory is lost.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

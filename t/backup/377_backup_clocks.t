@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a single backup from a host with a wrong clock does no harm to a standby, or to the
 # continuous backup in the same directory.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

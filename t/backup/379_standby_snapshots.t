@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that no named snapshot of a standby has part of a large layer. Clients create snapshots
 # through all nodes while layers are loaded in parts. ROUNDS=N sets the number of layers.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that backups keep the definitions of indexes: in a restore of all keys, of a prefix and into
 # another prefix, and on a standby.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that the command line accepts input as people, editors and Windows write it, and that its
 # messages are clear. It covers the formats of mput, a dash as a value, sizes and durations, command
 # names, keys with control bytes on a terminal, and values over the size limit.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows which completions bash offers for cairn, using the script that `cairn completion bash`
 # prints. Also checks the command table in JSON.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # pager, when its input stalls, and when it is stopped. All commands pause at the same time.
 # CAIRN_PAUSE=30 makes the pause outlast the 20 seconds after which a node drops a native connection
 # whose window is closed.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that an argument which matches nothing by mistake gets a warning with the remedy, and that an
 # ordinary empty result gets none. The exit code is 0 in both cases.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

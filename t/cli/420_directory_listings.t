@@ -2,6 +2,8 @@
 # Shows that a directory is listed without its subdirectories' keys, with one request to each node.
 # The result is compared with a model: in both orders, with limits, in the past, for a user with
 # few grants, on a mount, and from nodes of 0.2.0, which send every key.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a hard link which is deleted during a listing does not count toward the limit.
 # Otherwise a page would look like the last one. Deleting only the linked inode leaves the state
 # that the listing then meets.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that `mget --snapshot` reports the outage when its reads time out. It does not go on to wait
 # for a read snapshot, which needs the same partitions.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows `cairn index`: its arguments, its search for duplicates, who may do what, and that every node
 # gets and keeps the definitions. Of the four nodes, one has no replica of the control group.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

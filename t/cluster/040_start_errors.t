@@ -1,6 +1,8 @@
 # Shows how cairnd starts when its options do not match its surroundings: the port is in use, the
 # data directory belongs to another node or cluster, an option applies only to a new cluster, an
 # environment variable is unknown, or few file descriptors are available.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows how clusters begin, end and begin again: standalone, options from the environment alone, data that stays over restarts, primaries
 # that return to their preferred nodes, and starts that are refused: another cluster's data, a node that lost its disk, a folder in
 # use, an address that is not loopback.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

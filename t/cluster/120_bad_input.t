@@ -2,6 +2,8 @@
 # Shows that rubbish on the wire costs the sender its connection, gets a line in the log, and nothing else: raw sockets send malformed
 # headers, oversized lengths, wrong checksums, unknown verbs and types, requests before hello, truncated frames, and random bytes;
 # after each the daemon still answers.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # node is missing while the cluster forms, a node has a different bootstrap list, there is one node
 # too many, a copy of a node's data runs beside the original, the majority is lost, and a node
 # returns at a different address.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that two members that have both changed their addresses find each other through a third
 # node, although the control group has no primary until they do and so cannot record the addresses.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

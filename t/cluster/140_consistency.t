@@ -2,6 +2,8 @@
 # Shows what a request may choose: reads by lease and stale ones with a bound, writes that every replica within reach acknowledges. A
 # primary that slept (SIGSTOP) answers nothing old by lease when it wakes, a replica without a majority answers stale reads and says how
 # stale, and no further than allowed; --ack all waits for a replica that is slow, not for one that is gone.
+#
+# Tier: gate
 use strict;
 use warnings;
 use JSON::PP qw(decode_json);

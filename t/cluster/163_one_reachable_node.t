@@ -2,6 +2,8 @@
 # Shows that a client needs to reach only one node of five, as through a forwarded port. Every node
 # advertises a wrong address: some refuse connections, and some accept them and never answer. The
 # reachable node has no replica of many partitions.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows what the person on call finds in the log and the metrics of a three-node cluster: through a
 # pause, a crash, a clean stop and the replacement of a node. Each problem has one warning that names
 # the node and the cause, and one line when it ends. No line is about a single partition.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows how the cluster treats a node's --advertise, --zone, --host and --weight. A join with an
 # address that does not lead to the node is refused. A restart keeps the zone and the host unless
 # they are cleared. A weight applies when the option changes, and undoes no admin request.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # three nodes become four and five, one is emptied and filled again, one is taken out, one is killed for good and replaced by new copies,
 # one lost its folder and joins again.
 # Concurrent clients see no failed write while nothing dies, and their history is linearizable.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

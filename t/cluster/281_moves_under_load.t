@@ -3,6 +3,8 @@
 # money. Sums stay correct, and no change is missed or reported twice. In a cluster with users, only
 # administrators can move partitions, and a joining node loads the users before it admits any
 # client.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -4,6 +4,8 @@
 # that was written well before the loss. With two survivors of five, the lost partitions are listed.
 # The command asks for confirmation, and refuses data directories that are in use or belong to
 # another cluster. The lost nodes cannot rejoin.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # no replicas before `topology apply`, whose plan can be previewed with its bytes and steps. One
 # partition is moved manually. Zones keep replicas apart. An impossible request is refused with the
 # reason.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

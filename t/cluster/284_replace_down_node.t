@@ -2,6 +2,8 @@
 # Shows that other nodes take over the replicas of a node that is down for --replace-after-ms, and
 # that it gets its share back when it returns. Nothing moves if there are too few other nodes, or
 # while the topology is paused. `cairn health` reports each of these states.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that no admin request leaves partitions with too few replicas unless it is forced, and that
 # `cairn health` and `cairn status` report partitions that have too few.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a node that died while joining becomes a member when it restarts at a different
 # address. The other nodes still look for it at its old address, and it was given the address of
 # only one of them.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

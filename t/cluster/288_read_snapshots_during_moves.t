@@ -2,6 +2,8 @@
 # Shows that a read snapshot can be read to its end, through SQL and `cairn scan --snapshot`, while
 # its partitions move because nodes join, are drained and are removed. Neither an abandoned snapshot
 # nor a paused node delays a removal.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

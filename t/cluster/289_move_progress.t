@@ -3,6 +3,8 @@
 # --image-bytes-per-second. A move keeps to that rate, is displayed, and waits during `topology
 # pause`. A lagging node is named, and so are the partitions that depend on it. Also shows that a
 # cluster that grew from --standalone can restart with that option.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Runs the commands of README.md and docs/start/tour.md, and fails if either has one that no test runs.
 # It runs the tour twice in a scratch directory, compares its commands and output with the pages, and
 # checks that `make stop` leaves nothing running.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # that C programs build against their library. Also runs `make install` into a scratch directory.
 # If systemd is installed, it loads the units, without running them.
 # t/deploy/906_three_machines.t and `make deb-check` install the packages.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Follows the Compose part of docs/start/containers.md. The nodes run from the image's entry point,
 # with the settings of deploy/compose.yaml, in namespaces (t/lib/Cairn/Containers.pm). This file
 # stands in for `docker compose`; no container engine is involved.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

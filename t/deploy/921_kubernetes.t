@@ -4,6 +4,8 @@
 # image's entry point, with the manifest's environment, volumes and probes, in namespaces
 # (t/lib/Cairn/Containers.pm). This file stands in for kubectl, the StatefulSet controller, the
 # kubelet and DNS; no Kubernetes is involved. The pod with the mount as a sidecar is tested here too.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # points to an entry of the troubleshooting page. A real Prometheus then scrapes a real cluster, with
 # the configuration from the manual: every query of the dashboard and every metric of the rules must
 # return data.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that keys with a TTL expire for all readers at once and on time, and never reappear. That
 # holds with wrong wall clocks, while primaries are killed, and after all nodes restart. A library
 # that is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

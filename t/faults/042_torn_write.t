@@ -1,6 +1,8 @@
 # Shows that a single node restarts after a torn write. A disk that loses power during a write may
 # corrupt a whole 4 KiB block, including its earlier contents. The node loses at most what was being
 # written. Corruption anywhere else is reported as damage.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows what an operator sees during an outage: `cairn health` and `cairn status` report what is
 # down, and a write that could not be applied says so. The test kills two of three nodes, and fills
 # a store.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

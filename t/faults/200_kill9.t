@@ -2,6 +2,8 @@
 # Shows that kill -9 of any one node of three loses no acknowledged write and that writes resume within 2 s: ten thousand writes run
 # while nodes are killed and started again, twenty times; then every acknowledged write is read back. Then all three nodes are killed at
 # once under load and started again: the same.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that damage on disk is told from what a crash leaves, and named: a flipped byte in the log, the identity, the topology or the store
 # stops the node at its start with one line that says where, and nothing on disk is changed by the attempt; a torn tail is cut; a damaged
 # value is an error to its reader only.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # found when it is needed, its partition alone is replaced by an image; a store that cannot be opened at all is moved aside and every
 # partition comes back. What is read meanwhile and afterwards is right, also from the repaired node. A node without others says that
 # nothing can repair it, and goes on with the rest.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # of three loses its store, and comes back with a map (--map-bytes) that holds a part of what the others have: it takes the images that
 # fit, gives up others on the way, counts that (images_without_room), and flushes what is written meanwhile. With the usual map it
 # gets all that is missing.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a store that was filled beyond --map-bytes accepts writes again after keys are deleted,
 # without a restart. The store is overfilled in one burst, in which many writes are admitted before
 # the first is applied.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a node whose data directory, or an essential file in it, disappears stops acknowledging
 # writes, reports that, and still serves reads and backups.
+#
+# Tier: gate
 use strict;
 use warnings;
 use File::Path qw(remove_tree);

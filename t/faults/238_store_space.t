@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a store whose space is fragmented, or held by replaced values, stays usable and that
 # `cairn health` explains it; and that --map-bytes follows the size of the disk.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

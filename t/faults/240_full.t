@@ -2,6 +2,8 @@
 # Shows what a full store and a full disk do: writes are refused with an error that says which, reads and the daemon go on, nothing that was
 # acknowledged is lost, also over a crash; deletes go on and make room, in a full store and on a full disk; both work again as soon as
 # there is room, without a restart. The disk is a tmpfs of 220 MB that the node fills, and then something else.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a primary that stands still (SIGSTOP: a machine that hangs, a debugger, a suspended guest) is replaced, that writes go on,
 # and that it answers nothing stale when it wakes: what was written meanwhile is read through it. Beside that, concurrent clients, some
 # of them through the sleeper, record a history over all pauses and wakings, which must be linearizable.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # its majority, so programs on a mount, scans and transactions wait once, for about as long as an
 # election takes. With four nodes, not every node has a replica of each partition, so some learn of
 # a new primary only by asking.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

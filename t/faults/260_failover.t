@@ -4,6 +4,8 @@
 # starts again, and when all primaries are back the next one dies. p99 must be within a second.
 #
 # KILLS=300 (make kills) measures properly; the short run here shows that nothing is far off: its bound is for the median (make check-timing).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # namespace of its own (t/lib/Cairn/Network.pm), packets between nodes vanish. A node that leads is cut off from the others while clients
 # still reach it (it must not serve what is stale), hears but isn't heard, is heard but doesn't hear, two nodes that see each other only
 # through the third, a link that flaps. FAULTS_SECONDS makes it longer (make faults).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

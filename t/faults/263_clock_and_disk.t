@@ -2,6 +2,8 @@
 # Shows that what concurrent clients see stays linearizable, and that they get on, while wall clocks jump by hours on one node and on all, and
 # while a disk takes long for every write and sync. Both by a library preloaded into the daemons (t/lib/shim.c says what it models).
 # FAULTS_SECONDS makes it longer (make faults).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a node whose disk gets a hundred times slower than the others' hands its primaries over within some seconds of load, gets none
 # while it is slow, and gets them back when it has been well for a while, though nobody writes any more. The disk is slowed by a library
 # preloaded into the daemon (t/lib/shim.c).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a node whose store's disk stands still while its log's is well hands its primaries over once its log is full for that, that all
 # keys can be written meanwhile, and that it gets its primaries back when its disk is well again. A library preloaded into the daemon
 # lets the store's syncs hang (t/lib/shim.c). The log is full at twice its least budget, 640 MiB: so values are large.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # the majority's reports that and hands over its primaries. It gets them back when its clock is
 # right again. Whatever the clocks showed earlier, later writes get the correct time. A library that
 # is preloaded into the daemons (t/lib/shim.c) shifts their clocks.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -5,6 +5,8 @@
 # three replicas.
 #
 # For a longer run, set KILLS=100 or FAULTS_SECONDS (as `make faults` does).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that `cairn health`, /readyz and the status page's data distinguish a cut link from a lost
 # majority, and name the nodes. Each node runs in its own network namespace, and the test drops
 # packets between them.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # tenths are deleted, that no request fails meanwhile, and that killing a node at any step loses
 # nothing and leaves no file behind. CAIRN_COMPACT_MIB sets the size before the deletes; 5120 needs
 # 25 GiB of disk.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a node compacts by itself, also in a cluster of one, but not while the other nodes are
 # no majority; and that a compaction can be cancelled and keeps the data directory's owner.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

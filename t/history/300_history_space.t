@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that appends take linear space in history, that an old large value keeps its chunks wherever
 # it was renamed to, that all space comes back, and that a node's start does not read history.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

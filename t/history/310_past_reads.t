@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows reads of the past, the log of changes and diffs through the library (t/lib/past_reads.c): on
 # three nodes, with files, with users, and against a cluster of 0.1.0.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

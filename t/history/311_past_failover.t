@@ -2,6 +2,8 @@
 # Transfers between accounts in different partitions run while each node is killed in turn, so that
 # some are settled by recovery. Afterwards every transfer has one commit in the log, the sum is exact
 # at every commit time, and the history is the same without a node and after a restart of all.
+#
+# Tier: gate
 use strict;
 use warnings;
 use POSIX ();

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows the administration of history on a healthy cluster: rules, named snapshots, the forms of a
 # point in the past, purges, limits and rights.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that named snapshots are created correctly while the coordinator is killed, and that they
 # survive restarts, moves, a repair by replica snapshots and the loss of a minority. After `cairnd
 # recover`, a snapshot that the survivor has stays readable, and times that it may have missed fail.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that the cost of a named snapshot depends neither on the amount of data nor on the number of
 # other snapshots, that a stalled node does not keep writes paused, and that the limit on snapshots
 # holds. With CAIRN_TIMING it uses 1,000,000 keys and bounds the times.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a full store or a full disk trims history first and never a named snapshot, and that
 # deletes and the administration of snapshots go on. The disk is a tmpfs.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # large values, and writers that race with it (t/lib/undo_race.c).
 #
 # UNDO_PARTS=1 also undoes more than one transaction can hold.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

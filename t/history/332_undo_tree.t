@@ -3,6 +3,8 @@
 # seen through mounts. Two users without administrator rights work at once, and one is undone.
 #
 # UNDO_LARGE_MIB=100 sets the size of the large file.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -4,6 +4,8 @@
 # one directory loses no file outside it, and neither does the undo of that undo.
 #
 # SEED and ROUNDS choose the run. With an odd seed, all keys are kept and undone by an administrator.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

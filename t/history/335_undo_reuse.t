@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that an administrator's undo never restores a file into a linked inode or an attribute list
 # whose number another user has taken, with a named snapshot alone and with a rule.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that an undo deletes or overwrites a key outside its prefix only if it restores that value
 # inside, and that an undo of the undo reverses it. Each story renames files between in/ and out/.
 # It runs twice: once with history only for in/, and once for out/ too.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -5,6 +5,8 @@
 # copy that gets only the other writer's changes.
 #
 # RUN_TREE_FILES=10000 sets the number of files.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

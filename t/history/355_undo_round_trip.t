@@ -8,6 +8,8 @@
 #   file, and each is taken back.
 #
 # SEED and ROUNDS choose the run. With an odd seed, a user without administrator rights undoes.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

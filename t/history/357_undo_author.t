@@ -3,6 +3,8 @@
 # another author keeps saving files in the same directories and appending to a log.
 #
 # UNDO_FILES=10000 sets the number of files.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows undo and `cairn run` under a rule with exclusions or a limit on versions. Each story runs
 # under `cairn run` on a mount, and is undone in several ways. An excluded key changes only if a
 # rename is reversed, no only copy is lost, and the undo of the undo must bring everything back.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -8,6 +8,8 @@
 #
 # TIMES=1000 sets the number of random times, ROUNDS the number of faults of each kind, and SEED
 # the random choices.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows keys and values over plain HTTP, as curl and browsers use it. It covers the example commands
 # of the stores that Cairn descends from, every byte value in a key, conditions, ranges, paged
 # listings, and how requests are refused. Each of the three nodes runs an HTTP gateway.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows what monitoring systems see. /metrics passes Prometheus' own checker, and its counters and
 # histograms advance. /healthz and /readyz are also checked on a node that is waiting for others,
 # and on one whose event loop is stalled.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

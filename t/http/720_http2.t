@@ -2,6 +2,8 @@
 # Shows that HTTP/2 serves the same as HTTP/1.1, on the same port: values, conditions, errors,
 # limits, and a node that stops while a connection is open. The client is curl, which sends one
 # request per connection here. t/http/730_grpc.t sends many at once.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

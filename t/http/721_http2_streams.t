@@ -2,6 +2,8 @@
 # Shows that the streams of one HTTP/2 connection are independent: large uploads, downloads, gRPC
 # calls and watches run side by side while others are cancelled, refused or stalled. At the end two
 # of three nodes die, and the watches must say so. The client is t/lib/http2_streams.py.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

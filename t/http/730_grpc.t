@@ -2,6 +2,8 @@
 # Shows that gRPC works with an independent client: Google's library for Python, with messages that
 # protoc generates from proto/. The calls are in t/lib/grpc_client.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_client.py also bounds elapsed time.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # same port. Two of five nodes are dead, so with three replicas about three in ten partitions accept
 # no writes. The client is t/lib/grpc_stuck.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_stuck.py also bounds elapsed time.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

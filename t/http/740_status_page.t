@@ -3,6 +3,8 @@
 # directory of 10,000 keys, keys and values that are binary or look like markup, a phone's screen
 # width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR saves
 # screenshots.
+#
+# Tier: gate
 use strict;
 use warnings;
 use utf8;

@@ -2,6 +2,8 @@
 # Shows that transactions, snapshot reads, append, attributes, history and locks behave alike over
 # HTTP and gRPC, at any node and within each user's rights. Every HTTP exchange is also checked against the
 # OpenAPI description. The checks are in t/lib/api_client.py.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

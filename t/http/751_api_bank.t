@@ -2,6 +2,8 @@
 # Shows that money moved between 100 keys by four HTTP and four gRPC clients always sums up in a
 # snapshot read, while nodes are killed, and that each transfer is applied exactly as reported. The
 # clients are in t/lib/api_bank.py. CAIRN_BANK_SECONDS sets the duration (8).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Runs the programs of examples/: compare-and-set, a transfer and a lock, and a watch that misses and
 # repeats nothing when its node is killed.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

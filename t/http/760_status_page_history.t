@@ -2,6 +2,8 @@
 # Shows history on the status page, in a browser: the changes in a directory, a key's versions, the
 # difference that a change made, deleted keys, and data that looks like markup. CAIRN_PICTURES=DIR
 # saves screenshots.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

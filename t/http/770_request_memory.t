@@ -2,6 +2,8 @@
 # Shows that a request cannot make a node use many times its size in memory. Messages made of tiny
 # items go to every verb of the native port. Then, without credentials in a cluster with users, they
 # go to every HTTP route and every gRPC method. The client is t/lib/request_memory.py.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that the command line, files and rows are doors to one keyspace, on three real nodes: what goes in by one comes out by all, bytes
 # and awkward keys included; and that writes through the mount and SQL go on while nodes are killed, each acknowledged one being there
 # afterwards from every door.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # The pages of docs/interfaces/cookbook tell the truth: their commands run as they stand, in the order of the page, in one shell beside a cluster as `cairn dev up` makes
 # it, and print what the page says. Where a page shows something that follows by itself (a file that is mirrored), it is looked at until it is so.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Cwd qw(getcwd);

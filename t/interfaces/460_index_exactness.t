@@ -2,6 +2,8 @@
 # Shows that a filter finds exactly the right keys through an index, whichever way they were written:
 # on a mount, by a transaction, by undo and restore, and after expiry and restarts. Each answer is
 # compared with the records that a plain scan returns, and the nodes must have used the index.
+#
+# Tier: gate
 use strict;
 use warnings;
 use JSON::PP qw(encode_json);

@@ -8,6 +8,8 @@
 # still empty. Everything else that anybody reads is a whole value.
 #
 # SEED=n repeats the same operations, and FAULTS_SECONDS=n sets the duration of each part.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -4,6 +4,8 @@
 # in t/interfaces/530_linearizable.t, they write so rarely that the mounts keep their leases, and most reads come from a cache.
 #
 # SEED=n repeats the same choices, and FAULTS_SECONDS=n sets the least duration.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -4,6 +4,8 @@
 # previous one is back. Every atomic read of all accounts must find the same sum. No reader of a
 # file may see an error or a partial balance. In the end, all interfaces must show the same
 # balances. FAULTS_SECONDS=n sets the duration.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

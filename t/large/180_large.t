@@ -2,6 +2,8 @@
 # Shows that the command line stores and returns values of any size unchanged and in bounded memory,
 # including ranges and appends. The size limit is enforced. Replaced, deleted and half-written
 # values free their space. Nodes may be killed during a transfer.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);

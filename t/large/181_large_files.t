@@ -2,6 +2,8 @@
 # Shows that files of any size work on a mount. They are copied, read, appended to, changed in the
 # middle, truncated, extended and renamed, alone and with their directory. Two hosts that append to
 # one file lose nothing, and the mount's memory stays small.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Digest::SHA;

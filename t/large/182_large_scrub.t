@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that the scrub finds a corrupt chunk of a large value that no client reads, and replaces it
 # with another node's copy. Readers get the correct value before and after the repair.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Digest::SHA qw(sha256_hex);

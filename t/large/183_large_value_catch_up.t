@@ -2,6 +2,8 @@
 # Shows what a value larger than the log's size budget costs the nodes. They use little memory while
 # it is written. A node that was down meanwhile needs no replica snapshot, although the value has
 # chunks in all partitions.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # that is paused for too long loses the lock: its command is terminated and its late writes are
 # refused. The test also covers signals and exit statuses, and shows that no process of the command
 # outlives the lock, whichever process is killed. t/lock/172_lock_terminal.t covers terminals.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows `cairn lock` on a terminal, under an interactive shell. Its command can read from the
 # keyboard, Ctrl-Z suspends it and `fg` resumes it. Ctrl-C ends the same processes as it would
 # without `cairn lock`.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows file ids and forwarding notes through the library (t/lib/file_ids.c): on three nodes, after
 # a restart of all of them, with users, and in the test double. A restore copies no ids, and
 # a cluster of 0.1.0 refuses them.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

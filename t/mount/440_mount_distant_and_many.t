@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a mount with default options caches at a round trip of 20 ms, and stays coherent. Mounts
 # that each write in their own directory cause few recalls, and still see changes of that directory.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

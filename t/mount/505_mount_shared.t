@@ -2,6 +2,8 @@
 # Shows that no write is lost when two hosts and several processes use a file at once. Two mounts of
 # one cluster stand for the two hosts. Every result must be one that a local disk could give, or a
 # safer one.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

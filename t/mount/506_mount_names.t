@@ -2,6 +2,8 @@
 # Shows that names and attributes behave as on a local disk, using two mounts of one cluster that
 # stand for two hosts. It covers signals, races for a name, times, groups, links, extended
 # attributes, mount points and unmounting.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that a rename on a mount is atomic for all clients, for files and for directories with all
 # their contents. Two mounts of one cluster stand for two hosts. Renames run in turn, concurrently,
 # and while nodes are killed.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that files and directories have an identity: working directories and descriptors follow a
 # rename by another host, and never reach what took the name. Two mounts stand for two hosts. The
 # cases run with and without caching.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows three races that need a real kernel: tail -f on a host that appends while another one does,
 # two hosts that rename one hard link and cannot see their callers in /proc, and an unmount that
 # overtakes a write.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that listings are never old, although they are cached and read ahead for tree walks, and
 # that an open directory lists its own names when it is renamed.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

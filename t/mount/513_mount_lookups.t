@@ -2,6 +2,8 @@
 # Shows that a name is looked up with one request to each node instead of a scan of all partitions.
 # A key that was just stored or removed elsewhere is seen, even while nodes are killed and
 # restarted. Lookups keep working when a node is down.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

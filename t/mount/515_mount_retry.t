@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that `open` and `stat` never report ESTALE for a file that another host deletes during the
 # call. The kernel repeats a call only once, and a rename just before can use up that retry.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

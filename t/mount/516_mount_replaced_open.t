@@ -4,6 +4,8 @@
 # to the next, and the kernel repeats a call only once. Some versions are symbolic links.
 #
 # ROUNDS=n sets the least number of opens in the first part.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

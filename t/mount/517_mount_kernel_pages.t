@@ -2,6 +2,8 @@
 # Shows that the mount and the kernel's page cache work together on kernels before Linux 6.6, where
 # read-write descriptors use that cache, and when the kernel is slow to drop pages. The mounts run
 # under t/lib/kernel_shim.c, which forces both.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

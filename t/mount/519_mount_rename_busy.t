@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a directory can be renamed while clients other than mounts keep writing in it, and that
 # none of their writes fails or is lost. The writers overwrite and create keys over HTTP.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a mount behaves like a local folder: thousands of random operations done in both, with the same results, the same errors and
 # the same trees. SEED=n repeats a run, OPERATIONS=n makes it longer.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

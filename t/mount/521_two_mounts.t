@@ -14,6 +14,8 @@
 # seed, which a failure prints. With FOLDERS=1 only that directory runs. REPEAT=n tries each
 # concurrent case n times. CALLS='rename unlink' limits the concurrent part to these calls and skips
 # everything else.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

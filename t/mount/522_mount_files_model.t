@@ -2,6 +2,8 @@
 # Shows that open files follow the manual's rules: random calls by several processes agree with the
 # model in t/sim/mount/files_model.c. The model is first compared with the local disk, with which it
 # must agree for one host and -o inplace. SEEDS and FIRST select more or other sequences.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows the rules for open files in everyday idioms, in which several processes use one file: lock
 # files, counters, logs and rewrites. It also covers working directories that another host moves,
 # and mapped hard links. The cases are in t/lib/shared_files.py; arguments select some of them.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

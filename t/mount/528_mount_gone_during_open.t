@@ -2,6 +2,8 @@
 # Shows that an open gets no outdated contents if its file disappears between the lookup and the open.
 # An O_PATH descriptor separates the two steps: it only looks the name up, and opening it through
 # /proc sends the OPEN.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Fcntl;

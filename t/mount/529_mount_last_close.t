@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that closing a copy of a descriptor does not finish a draft, wherever its position is, and
 # whatever fcntl has made of its flags.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Fcntl;

@@ -3,6 +3,8 @@
 # rename and remove files and directories. Meanwhile the nodes are killed in turn, every two seconds
 # or as soon as the previous one is back. Every call must succeed and see the effects of the earlier
 # ones. FAULTS_SECONDS=n sets the duration.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Fcntl;

@@ -2,6 +2,8 @@
 # Shows symbolic links, FIFOs, sockets and devices on two mounts of one cluster. They are created,
 # followed, renamed and replaced. The test also checks how the command line, SQL and `cairn sync`
 # show them, and what happens when another host replaces a file that is being written with a link.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows flock and fcntl locks between two mounts that stand for two hosts: which process waits, what
 # the next holder reads, and when a lock is released. It also covers a killed mount, a mount that is
 # paused until its locks expire, programs that share a counter, and sqlite.
+#
+# Tier: gate
 use strict;
 use warnings;
 use IO::Handle ();

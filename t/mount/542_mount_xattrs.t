@@ -2,6 +2,8 @@
 # Shows extended attributes on two mounts of one cluster. They can be set and read, survive when the
 # file is renamed, copied or rewritten, and are deleted with it. The test also covers two hosts that
 # set attributes concurrently, the limits, and attributes that cannot be set.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # file only if its owner and mode allow that, and private data never reaches another user's file.
 # The same check applies to descriptors that would continue in a file that has replaced theirs.
 # Also shows that another user's change clears a file's set-user-ID and set-group-ID bits.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

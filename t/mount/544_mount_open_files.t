@@ -2,6 +2,8 @@
 # Shows what programs see of open files: new files, pid files, descriptors whose file another host
 # renames or replaces, locked ranges and mappings. The cases are in t/lib/open_files.py. They run
 # at the same time, because some wait for the mount's five-second timer.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # is visible through all. Links are created, renamed and removed, also by two hosts at once and by a
 # host that is killed midway. In the end, each file's link count must match its names, and a file
 # without names must be gone.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # of its close. A host with a wrong clock stores no wrong times. Access times can be set. No time
 # lies in the future, however many renames and links there are. Also shows that two large files can
 # be exchanged atomically.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Cwd qw(abs_path);

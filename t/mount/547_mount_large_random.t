@@ -5,6 +5,8 @@
 # of all files at the end.
 #
 # SEED=n repeats a run, CALLS=n makes it longer.
+#
+# Tier: gate
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

@@ -5,6 +5,8 @@
 # The budgets are exact, and the median of five runs must meet them. A single run may exceed them on
 # a loaded machine, where a lease can lapse. Each run has a new mount, so that it does not inherit
 # the pause that follows a lapse.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows log files that are large values, or become large values while they are open, on two mounts
 # that stand for two hosts. Readers see them grow, writers and readers follow them when they are
 # rotated, and they keep their extended attributes.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that all interfaces report one version for a file with hard links, and accept it as a
 # condition. The mount's simulator covers links that replace a file of the same version.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a released mount and a current one share files safely: their locks exclude
 # each other, also after a rename, and neither loses the other's appends.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

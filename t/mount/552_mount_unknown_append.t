@@ -3,6 +3,8 @@
 # the mount has found that out. The put waits in the socket of a paused node, and the mount is then
 # stopped until the other host has written. If the mount cannot tell whether the put has landed, the
 # writer gets an error.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

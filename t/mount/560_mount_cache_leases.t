@@ -2,6 +2,8 @@
 # Shows that a mount that caches names and attributes never returns stale ones. The next stat sees a
 # change by another client, whatever the kernel had cached. A repeated lookup costs no request to
 # the cluster. If a mount is paused, a writer waits for it only once, and briefly.
+#
+# Tier: gate
 use strict;
 use warnings;
 use POSIX ();

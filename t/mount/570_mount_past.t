@@ -2,6 +2,8 @@
 # The past through the mount: `.cairn-snap`, `.cairn-history` and `-o at`. A tree with every kind of
 # file is copied to a local directory, snapshotted and wrecked. Ordinary tools must then find the
 # snapshot equal to the copy.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

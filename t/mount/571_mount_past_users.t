@@ -2,6 +2,8 @@
 # Local users and the past: what the old mode or the present mode forbids cannot be read, and each
 # write carries the uid of the process that caused it. Root reads every path first, so that the
 # kernel and the mount have cached what they can.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Deleted directories in `.cairn-history`, who may remove a snapshot, what `mkdir .cairn-snap/NAME`
 # stores first, and `-o nohistory`.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Fcntl qw(:DEFAULT :flock);

@@ -3,6 +3,8 @@
 # lock behind operations that each take the whole timeout. The blocked thread keeps the FUSE
 # connection open. The daemon must abort the connection or, if no path leads to the mount any more,
 # fail the requests until the thread is free.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # With -o notify, inotifywait, Node's fs.watch and Python's watchdog notice each change that another
 # host makes, and their first read after the event sees it. NOTIFY_CHANGES=1000 sets the number of
 # changes. A latency runs from the return of the writer's call to the end of the watcher's read.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

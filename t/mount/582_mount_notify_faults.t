@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # -o notify after an outage and after its watch fell behind, under a flood, with its child process
 # stopped or killed, with the mount killed, and with another file system in the way.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,6 +3,8 @@
 #
 # A call that returns while the only node is paused has not waited for the cluster. A file is lost
 # when another host takes its name between its open and its close.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that tar and git work under -o writeback: a file costs one put, and a tree that is renamed
 # into place is complete although a node is killed meanwhile. The simulator tries more faults.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that an append sends only its bytes, and that a rename does not fetch what the mount has just
 # written. The node's log holds what it was sent, in blocks of 4 KiB.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

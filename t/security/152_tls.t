@@ -2,6 +2,8 @@
 # Shows three nodes that use TLS between themselves and with clients. The command line, a mount, SQL
 # and the HTTP gateway's internal client work with certificates from `cairn cert`. A wrong, expired
 # or missing certificate is refused with the reason. Certificates can be replaced without a restart.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

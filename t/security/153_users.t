@@ -2,6 +2,8 @@
 # Shows that users and their grants by prefix are enforced on all interfaces: the command line, a
 # mount, SQL, HTTP and gRPC. Keys outside a grant are refused and left out of listings. Changes take
 # effect on every node at once, even for connected clients. No user is locked out by accident.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows which certificates count as node certificates and which nodes may join. Also shows how trust
 # ends: by revocation, by the removal of a node, by expiry, and by a reload without the CA. It uses
 # real nodes on loopback addresses.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows what --http-tls serves to a client without a certificate: health probes and nothing else,
 # with or without users, and whatever token it sends. Also that the HTTP thread logs the right node
 # name when cairnd runs without --name.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -3,6 +3,8 @@
 # limit, that another user and the administrator still get theirs, and that one command names her.
 # Also shows that a non-administrator learns nothing about the others. The shares are
 # made small with --shares.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

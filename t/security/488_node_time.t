@@ -4,6 +4,8 @@
 #
 # With CAIRN_TIMING=1 the loads have their full size, and bob's medians must stay within three times
 # the idle ones. That takes about a minute. SHARES=writes=16 tries another value of --shares.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that each administrative change is logged once, with its user and the client's address, at
 # whichever node and interface it arrives and at any log level. The lines hold no token, and a key
 # cannot forge one.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

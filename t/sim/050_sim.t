@@ -2,6 +2,8 @@
 # Shows that the production code survives simulated faults: the simulator's own tests pass, 24 fixed seeds (t/sim/053_sim_seeds.t
 # has more) run without a violation, a seed gives the same trace twice, and disks that forget what was synced are
 # noticed. Runs the simulator's binary on all cores; whole clusters, virtual time, no real processes.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that every planted bug of t/sim/mutants and t/sql/mutants still applies to the sources: what a patch replaces stands there, exactly once. Whether
 # the simulator finds them is `make mutants`'s business, which takes long. Also: a patch that does not apply is noticed.
+#
+# Tier: check
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

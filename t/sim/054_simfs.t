@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that mounts keep their guarantees in the simulator (t/sim/mount/README.md): its checker
 # passes its own test, and the recorded seeds and SIMFS_SEEDS (24) fixed ones have no violation.
+#
+# Tier: check
 use strict;
 use warnings;
 use Test::More;

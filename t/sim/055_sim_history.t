@@ -2,6 +2,8 @@
 # Shows that reads of the past, named snapshots and undo agree with the simulator's own record of
 # committed changes, under faults and wrong clocks. It also shows that the runs check every kind of
 # answer, so that the workload cannot pass by failing to get any.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

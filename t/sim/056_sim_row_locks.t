@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that two holders of a row lock never both commit, and that a refused commit applies nothing,
 # while nodes are killed, paused and cut off (workloads/workload_row_locks.c).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that queries give the same results with indexes as scans do, while nodes crash, replicas move
 # and stores are damaged (workloads/workload_indexes.c, world/world_indexes.c).
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Runs snapshot schedules, expiring snapshots and a backup's reports for simulated days, under faults
 # (t/sim/scenarios/calendar.c). CALENDAR_DAYS=35 also fills the weekly schedule.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows that validated reads stay strictly serializable, and that the cluster recovers, while nodes
 # become slow or distant among other faults. It also shows that the runs reach both verdicts of a
 # validation, and make nodes hand over their primaries.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

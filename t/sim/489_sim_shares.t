@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that no request is lost, reordered or left hanging while the clients' writes, scans and
 # watches wait for their turn among faults, and that the runs do make them wait.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

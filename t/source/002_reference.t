@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Checks that the generated pages in docs/reference are up to date, and that the generators of the
 # reference and of the manual pages drop nothing from the programs' own help.
+#
+# Tier: check
 use strict;
 use warnings;
 use File::Temp qw(tempdir);

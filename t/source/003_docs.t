@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Checks the documentation, without a build: links and anchors resolve, every page that a source
 # file names exists, and the introductory pages belong to a test that runs their commands.
+#
+# Tier: check
 use strict;
 use warnings;
 use File::Basename qw(dirname);

@@ -4,6 +4,8 @@
 # If `flag` is a bool or has the form `x & 1`, gcc turns `flag ? p->n + y : y` into `flag * p->n + y`,
 # and likewise with | and ^. That reads p->n when `flag` is false and `p` may be NULL. Write an `if`
 # statement instead. Conditions that are comparisons are not affected.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that no hot path (put, get, replicate, apply, …) takes over 10 % more instructions than bench/hotpath.tsv says, and that the
 # comparison notices if one does. Counts once under callgrind, then judges the same counts by altered tables.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows which SELECTs and mgets are validated instead of taking a read snapshot, by the nodes'
 # counters, and that their results are exact while rows move between partitions. It also covers users
 # with grants, and a node of 0.2.0.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

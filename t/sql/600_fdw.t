@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # The foreign data wrapper against three real nodes: concurrency of two backends, cancelling and timeouts while the cluster is paused, a
 # cluster that is down, nodes killed under a scan, bulk loads, generic plans, leaks. What one session sees is in sql/regress (610).
+#
+# Tier: check
 use strict;
 use warnings;
 use lib 't/lib';

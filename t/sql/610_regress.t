@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # The pg_regress suite of the foreign data wrapper (sql/regress) passes against a standalone cairnd, from an empty cluster and in a private
 # PostgreSQL: today's, and the released build, which knows less of what the wrapper asks.
+#
+# Tier: check
 use strict;
 use warnings;
 use lib 't/lib';

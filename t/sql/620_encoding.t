@@ -2,6 +2,8 @@
 # Shows that databases in encodings other than UTF-8 write and read the same bytes as all other
 # clients. That covers keys, values, JSON members and their names, prefixes, and the bounds of
 # scans. Text that an encoding cannot represent is reported, and does not hide other data.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

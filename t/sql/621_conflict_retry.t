@@ -2,6 +2,8 @@
 # Shows what happens when a client that takes no row locks changes a row before the commit. An
 # autocommit statement is rolled back and run again, and a block's only statement is computed again
 # if that is certain to be right. Everything else fails with 40001, and nothing is applied.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

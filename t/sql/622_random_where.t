@@ -5,6 +5,8 @@
 # failure prints its seed.
 #
 #   SEED=n ROUNDS=n prove -v t/sql/622_random_where.t
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

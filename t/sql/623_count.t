@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that the nodes compute count(*) correctly: over several responses, with directories and
 # unrelated keys among the rows, and with the transaction's own writes.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,6 +3,8 @@
 # different partitions while each node in turn is killed. The test also covers a COMMIT that is
 # cancelled while no node answers, large transactions, and a cluster of the released build, which
 # has no transactions.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

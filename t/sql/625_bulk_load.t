@@ -3,6 +3,8 @@
 # and the backend's memory does not grow with the values. The load is still one transaction: it is
 # invisible before COMMIT and applied completely or not at all, whatever else the transaction did
 # with the rows.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

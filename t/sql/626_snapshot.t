@@ -2,6 +2,8 @@
 # Shows that a statement reads from one snapshot, and that a whole transaction does under REPEATABLE
 # READ. It covers sums during money transfers, the checks of SERIALIZABLE at COMMIT, pg_dump, and a
 # load like TPC-B whose four sums must stay equal.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

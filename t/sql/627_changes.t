@@ -2,6 +2,8 @@
 # Shows that cairn_changes can maintain a local copy of a table. Each round applies the changes and
 # saves the next token in one transaction. No change is lost with two writers, a killed node, and
 # rounds that are rolled back. A token that is too old raises a distinct error.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows that an UPDATE of a key is a rename: the row keeps the metadata that no column shows. The
 # test creates files with `cairn import` and inspects them with `cairn export`, which prints type,
 # mode, owner, time, extended attributes and hard links.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

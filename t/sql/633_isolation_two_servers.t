@@ -2,6 +2,8 @@
 # Replays the permutations of sql/isolation with session b on a second PostgreSQL server, and expects
 # the rows, errors and waits that local tables give. PostgreSQL's own tester takes only one server.
 # Permutations that use a local table are left out, because the servers do not share it.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

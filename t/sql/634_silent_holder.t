@@ -2,6 +2,8 @@
 # Shows that a node tells an idle holder of row locks from one whose machine is dead. The test drops
 # the packets of one backend, in a network namespace of its own. CAIRN_IDLE_SECONDS makes the other
 # holder idle for longer.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows that large writes and TRUNCATE take row locks, that a waiter gets no deleted row, and that
 # requests pass waiters, as on local tables. Each story runs on local tables, and then on Cairn tables
 # with its sessions on one or two servers. All runs must give the same waits, rows and errors.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows that an idle holder keeps its row locks after the planned restart of their node, for longer
 # than the 12 seconds for which the next primary protects them by itself. CAIRN_IDLE_SECONDS makes
 # it idle for longer still.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,6 +4,8 @@
 # scripts run on the private server's copy of the library directory.
 #
 # CAIRN_PGBOUNCER=/usr/sbin/pgbouncer also tests upserts through a connection pool.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

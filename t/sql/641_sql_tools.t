@@ -2,6 +2,8 @@
 # Shows that PostgreSQL's tools work on Cairn tables or say what they cannot do: pg_dump and its
 # restore, `pgbench -i`, statement_timeout in a procedure, and IMPORT FOREIGN SCHEMA over files that
 # SQL cannot create (links, large values, internal keys).
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

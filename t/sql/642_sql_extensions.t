@@ -2,6 +2,8 @@
 # Shows that the wrapper works beside other parts of PostgreSQL. pg_stat_statements, auto_explain and
 # pgaudit report an autocommit write once and correctly, whether they are loaded before or after it.
 # A logical replication worker can upsert if the wrapper is in shared_preload_libraries.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

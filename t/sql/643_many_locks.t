@@ -2,6 +2,8 @@
 # Shows that locking never stops silently. A load passes the 1,048,576 locks after which it leaves new
 # keys to its COMMIT. An UPDATE locks more rows than that, and a request beyond the limit of the node
 # fails.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

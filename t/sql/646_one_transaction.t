@@ -3,6 +3,8 @@
 # commits after everything that can fail with a retryable error; that each PostgreSQL snapshot has
 # one Cairn snapshot; and that SERIALIZABLE checks keys and ranges. Where a local table can show the
 # right result, the same statements run on one.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

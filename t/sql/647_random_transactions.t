@@ -9,6 +9,8 @@
 #
 #   SEED=n          the seed for the transactions (default 1); their interleaving is up to the system
 #   TRANSACTIONS=n  per session (default 30)
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows that CSV files, JSON lines and logs can be queried as tables: which files are read, what
 # happens to files as people save them and to invalid lines, and that such a table behaves like any
 # other in transactions, plans, ANALYZE, pg_dump and IMPORT FOREIGN SCHEMA.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

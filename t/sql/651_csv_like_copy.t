@@ -3,6 +3,8 @@
 # The reader works in blocks of 64 KiB. In each round, padding moves a block border across every byte
 # of some random records, so that it falls inside quotes, escapes, CRLF and characters. The last
 # round has a file of several chunks. Set SEED and ROUNDS for other and longer runs.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

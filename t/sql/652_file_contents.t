@@ -2,6 +2,8 @@
 # Shows that file tables give the right values for files as programs and people write them, and say
 # so where a file is ambiguous: unfinished records, hidden files, headers, titles, gzip, encodings,
 # numbers and dates. Each case is read by a declared table or by the one that IMPORT guesses.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

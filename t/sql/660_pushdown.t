@@ -2,6 +2,8 @@
 # Shows what the nodes do for a query, by the rows that they examine and send, and that filters are
 # exact on the command line and over HTTP. It covers large values, hard links, expiry, snapshots,
 # users' rights, a node that dies, and nodes of a release that ignores queries.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

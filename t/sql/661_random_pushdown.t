@@ -5,6 +5,8 @@
 # of the wrong type, invalid JSON, odd keys and a large value. The default seed is fixed.
 #
 #   SEED=n QUERIES=20000 prove -v t/sql/661_random_pushdown.t
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -4,6 +4,8 @@
 # and indexes are dropped and created. Some files have members in forms that the nodes cannot convert.
 #
 #   SEED=n STATEMENTS=10000 prove -v t/sql/663_random_indexes.t
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

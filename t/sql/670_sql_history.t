@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # History in SQL: cairn.as_of, the table option as_of, the functions that show and undo changes, and
 # the privileges that they need.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # The history functions take timestamps and intervals without casts, and cairn_undo_row undoes one
 # row. Calls that worked in version 1.3 of the extension resolve as before.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows that a unique index on a Cairn table behaves like one on a local table. The same statements
 # run in the schemas "here" (local) and "there" (Cairn), and must give the same rows and errors.
 # STATEMENTS sets the number of random ones.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

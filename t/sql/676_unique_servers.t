@@ -2,6 +2,8 @@
 # Shows that a unique index binds the writers of two PostgreSQL servers: when they have not heard of
 # it yet, while it is being created, and while nodes are killed. NAMES sets how many names each of
 # the eight clients inserts, and KILLS how many nodes are killed meanwhile.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

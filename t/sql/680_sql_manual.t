@@ -2,6 +2,8 @@
 # Checks the manual's SQL pages against a real database. Their `sql` blocks run in the order of the
 # pages, and print what the `text` block after them shows. The reference has every function, view and
 # setting of the extension, with the arguments and columns that PostgreSQL's catalog has.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

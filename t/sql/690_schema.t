@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Sequences, ALTER TABLE, published definitions and plans without ANALYZE, on two PostgreSQL servers.
 # Each migration also runs on a local table, and must give the same rows or the same SQLSTATE.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -2,6 +2,8 @@
 # Shows transactions on the command line: both input syntaxes, conditions, the reads of the `else`
 # branch, and outcomes. Then several processes transfer money while each node in turn is killed.
 # Every atomic read of all accounts must find the same sum, and no lock may be left behind.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

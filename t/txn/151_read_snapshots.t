@@ -2,6 +2,8 @@
 # Shows read snapshots across all partitions, first on the command line. Then it sums accounts while
 # other clients transfer money between them, primaries are killed, and a node that takes snapshots
 # is paused.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

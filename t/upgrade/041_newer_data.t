@@ -3,6 +3,8 @@
 # The current build then exits with a clear message and changes no byte of the data directory,
 # except in LMDB's lock.mdb. It does not mistake the newer data for damage: the future build still
 # finds all of it.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -8,6 +8,8 @@
 # build. There must be no error and no lost write, and the builds must repair each other's stores.
 # After the upgrade, the released client still works. If the feature level has risen, the released
 # node refuses to start; otherwise the cluster can go back to it.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

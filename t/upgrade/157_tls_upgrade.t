@@ -2,6 +2,8 @@
 # Shows a node-by-node upgrade of a 0.1.0 cluster that uses TLS. n1 has a certificate without
 # extensions, and n2 and n3 share one with a subject alternative name. All three remain accepted as
 # nodes, but other plain certificates are not.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

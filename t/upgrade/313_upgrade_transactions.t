@@ -2,6 +2,8 @@
 # Released nodes are upgraded one by one while transfers between partitions run. The nodes are
 # killed, not stopped, so parts stay prepared while builds change and the feature level rises. All
 # are settled whole, and history works for the transactions that follow.
+#
+# Tier: gate
 use strict;
 use warnings;
 use List::Util qw(sum);

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that released and current mounts share a directory coherently, on released nodes and on
 # current ones. There are enough current mounts for some to take name leases where nodes have them.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that the PostgreSQL extension of 0.2.0, which knows only local row locks, loses no update
 # beside the current one. Both run against a node of 0.2.0 first, and then against a current one.
+#
+# Tier: gate
 use strict;
 use warnings;
 use lib 't/lib';

@@ -3,6 +3,8 @@
 # every key, value, version and attribute: after a clean stop, after SIGKILL, and with damage.
 # Scripts, a C program and SQL that were written for it give the same results. t/released/README.md
 # describes these files. The ports are fixed by the topology in the data.
+#
+# Tier: check
 use strict;
 use warnings;
 use FindBin;

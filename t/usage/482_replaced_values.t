@@ -1,6 +1,8 @@
 #!/usr/bin/perl
 # Shows that a user within her quota cannot fill the store with replaced large values, with those
 # of hard-linked files, or with those of failed transactions, and that the operator sees the cause.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

@@ -2,6 +2,8 @@
 # Shows watches on the command line and over HTTP. Each key's changes arrive in order, with none
 # missing or repeated, while nodes are killed, paused and restarted. Tokens resume a watch unless
 # they are too old. Many watchers can run at once, and a paused one does not affect the others.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;

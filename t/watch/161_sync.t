@@ -2,6 +2,8 @@
 # Shows `cairn sync`, which mirrors the keys below a prefix into a local directory. It covers file
 # names (the same as on a mount), atomic replacement of files, files that other programs put there,
 # symbolic links that point outside, outages, a killed process, and programs that use inotify.
+#
+# Tier: gate
 use strict;
 use warnings;
 use Test::More;
