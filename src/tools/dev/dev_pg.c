@@ -507,6 +507,11 @@ static int set_up_sql(const struct dev_pg *pg, struct err *err)
 
 int dev_pg_up(struct dev_pg *pg, struct err *err)
 {
+    if (!PG_MAJOR[0]) {
+        return err_set(err, ERR_UNSUPPORTED,
+                       "cannot start PostgreSQL: Cairn was built without its extension (install "
+                       "PostgreSQL 15 to 18 with its server headers, and build again)");
+    }
     int status = make_temp(pg, err);
     char *root = NULL;
 

@@ -7,9 +7,35 @@
 #ifndef TOOLS_LIBPQ_H
 #define TOOLS_LIBPQ_H
 
-#include <libpq-fe.h>
+#include <stddef.h>
 
 #include "base/err.h"
+
+#if __has_include(<libpq-fe.h>)
+#include <libpq-fe.h>
+#else
+/* The part of libpq.so.5's interface that is used, so that `cairn` builds without PostgreSQL and
+ * can still set up a server on another machine. */
+typedef struct pg_conn PGconn;
+typedef struct pg_result PGresult;
+typedef enum { CONNECTION_OK = 0 } ConnStatusType;
+typedef enum { PGRES_COMMAND_OK = 1, PGRES_TUPLES_OK = 2 } ExecStatusType;
+typedef enum { PQPING_OK = 0 } PGPing;
+
+void PQclear(PGresult *result);
+PGconn *PQconnectdb(const char *settings);
+PGconn *PQconnectdbParams(const char *const *names, const char *const *values, int expands);
+char *PQerrorMessage(const PGconn *connection);
+char *PQescapeLiteral(PGconn *connection, const char *text, size_t size);
+PGresult *PQexec(PGconn *connection, const char *statements);
+void PQfinish(PGconn *connection);
+void PQfreemem(void *memory);
+char *PQgetvalue(const PGresult *result, int row, int column);
+int PQntuples(const PGresult *result);
+PGPing PQping(const char *settings);
+ExecStatusType PQresultStatus(const PGresult *result);
+ConnStatusType PQstatus(const PGconn *connection);
+#endif
 
 #define LIBPQ_FUNCTIONS(FUNCTION)                                                                  \
     FUNCTION(PQclear)                                                                              \
