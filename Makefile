@@ -12,6 +12,7 @@ SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer
 endif
 
 include mk/toolchain.mk
+include mk/parts.mk
 include mk/layers.mk
 NEEDS_sim := $(sort server client $(call needs,server) $(call needs,client))
 
@@ -23,10 +24,17 @@ PROTOS  := $(patsubst proto/%.proto,%,$(wildcard proto/*.proto))
 PROTO_C := $(PROTOS:%=$(BUILD)/proto/%.pb-c.c)
 PROTO_H := $(PROTOS:%=$(BUILD)/proto/%.pb-c.h)
 
-BINARIES := $(BUILD)/bin/cairnd $(BUILD)/bin/cairn $(BUILD)/bin/cairn-fuse
+BINARIES := $(BUILD)/bin/cairnd $(BUILD)/bin/cairn $(if $(MOUNT_LACKS),,$(BUILD)/bin/cairn-fuse)
 
-.PHONY: all
-all: $(BINARIES) $(BUILD)/lib/libcairn.a pgext ## build the programs, the client library and the PostgreSQL extension into build/
+# Targets that users type build through mk/build.sh, which uses all cores and shows progress. Other
+# rules depend on `programs`.
+.DEFAULT_GOAL := all
+.PHONY: all programs
+all: node-libraries ## main: build the programs, the client library and the PostgreSQL extension into build/
+	@mk/build.sh building $(MAKE) programs
+	@$(call name_absent_parts,left out)
+
+programs: $(BINARIES) $(BUILD)/lib/libcairn.a $(if $(EXTENSION_LACKS),,pgext)
 
 # --- Generated protobuf code
 $(BUILD)/proto/%.pb-c.c $(BUILD)/proto/%.pb-c.h: proto/%.proto
@@ -36,7 +44,8 @@ $(BUILD)/proto/%.pb-c.c $(BUILD)/proto/%.pb-c.h: proto/%.proto
 
 $(BUILD)/obj/proto/%.o: $(BUILD)/proto/%.pb-c.c | $(PROTO_H)
 	@mkdir -p $(@D)
-	@$(CC) $(ALL_CPPFLAGS) -std=gnu11 $(OPT) -g -fPIC $(MACHINE) $(SANFLAGS) $(STAGE_CFLAGS) $(CFLAGS) -c -o $@ $<
+	@echo "  CC      $<"
+	@$(CC) $(ALL_CPPFLAGS) -std=gnu11 $(OPT) $(DEBUG_INFO) -fPIC $(MACHINE) $(SANFLAGS) $(STAGE_CFLAGS) $(CFLAGS) -c -o $@ $<
 
 # --- Objects and archives, one archive a layer
 $(BUILD)/obj/%.o: %.c | $(PROTO_H)
@@ -77,7 +86,7 @@ $(BUILD)/bin/cairn-fuse: $(FUSE_OBJECTS) $(call links,$(call needs,fuse))
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(FUSE_OBJECTS) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS) $(FUSE_LIBS)
 
-$(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += -I$(shell $(PG_CONFIG) --includedir 2>/dev/null)
+$(BUILD)/obj/src/tools/%.o: ALL_CPPFLAGS += $(LIBPQ_CPPFLAGS)
 
 # The client library as one archive, for the extension and for others.
 CLIENT_LAYERS := client $(call needs,client)
@@ -89,9 +98,9 @@ $(BUILD)/lib/libcairn.a: $(call links,$(CLIENT_LAYERS))
 endif
 
 .PHONY: pgext
-pgext: $(BUILD)/lib/libcairn.a ## build the PostgreSQL extension into build/pgext
+pgext: $(BUILD)/lib/libcairn.a ## build: build the PostgreSQL extension into build/pgext
 	@$(MAKE) --no-print-directory -C pgext BUILD=$(abspath $(BUILD)) PG_CONFIG=$(PG_CONFIG) WERROR=$(WERROR) \
-	  LD='$(LD)' NM='$(NM)' OBJCOPY='$(OBJCOPY)'
+	  OPT='$(OUTER_OPT) $(DEBUG_INFO)' LD='$(LD)' NM='$(NM)' OBJCOPY='$(OBJCOPY)'
 
 # --- Tests: t/unit/LAYER/test_*.c links the layer's archive and what stands to its right.
 UNIT_SOURCES := $(wildcard t/unit/*/test_*.c t/unit/*/*/test_*.c)
@@ -125,41 +134,46 @@ $(BUILD)/t/forget: $(BUILD)/obj/t/lib/forget.o $(call links,store $(call needs,s
 TEST_PROGRAMS := $(CLIENT_PROGRAMS) $(BUILD)/t/forget $(BUILD)/t/file_ids_fake
 
 .PHONY: unit
-unit: $(UNIT_TESTS) ## run the unit tests
+unit: $(UNIT_TESTS) ## test: run the unit tests
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove --exec '' $(UNIT_TESTS)
 
-include $(filter-out mk/layers.mk mk/toolchain.mk,$(wildcard mk/*.mk))
+include $(filter-out mk/layers.mk mk/parts.mk mk/toolchain.mk,$(wildcard mk/*.mk))
 
-.PHONY: test-programs
-test-programs: all $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(SIMFS_BINARY) $(LINEAR_BINARY) ## build everything that the tests need
+# Other releases take long to build, so only the tests of the gate may use them.
+OTHER_RELEASES := $(filter $(BUILD)/released/% $(NEXT_BINARY),$(TEST_PROGRAMS))
+TEST_PROGRAMS  := $(filter-out $(OTHER_RELEASES),$(TEST_PROGRAMS))
+.PHONY: check-programs test-programs
+check-programs: programs $(UNIT_TESTS) $(TEST_PROGRAMS) $(SIM_BINARY) $(SIMFS_BINARY) $(LINEAR_BINARY)
+test-programs: check-programs $(OTHER_RELEASES) ## build: build everything that the tests need
 
 .PHONY: lint
-lint: all ## check the includes between layers, and that only src/env calls the operating system
+lint: programs ## lint: check the includes between layers, and that only src/env calls the operating system
 	@BUILD=$(abspath $(BUILD)) prove -It/lib t/source/001_lint.t
 
 .PHONY: fmt
-fmt: ## format all C sources
+fmt: ## lint: format all C sources
 	clang-format -i $(shell git ls-files '*.c')
 
 # --- Trying it
 .PHONY: deps
-deps: ## install missing build and test packages with apt; on other systems, name what is missing
-	@mk/deps.sh
+deps: ## main: install missing build and test packages with apt; on other systems, name what is missing
+	@mk/deps.sh check tests
 
 .PHONY: deps-doors
-deps-doors: ## install optional tools for the HTTP tests, such as promtool and Chromium
+deps-doors: ## build: install optional tools for the HTTP tests, such as promtool and Chromium
 	@mk/deps.sh doors
 
 .PHONY: run
-run: ## install missing packages, build, start a local cluster and run the tour
+run: ## main: install missing packages, build, start a local cluster and run the tour
 	@mk/deps.sh
-	@$(MAKE) --no-print-directory WERROR= all
+	@$(MAKE) --no-print-directory every-part
+	@mk/build.sh building $(MAKE) WERROR= programs
 	@mk/tour.sh $(TOUR_DIR)
 
 TOUR_DIR ?= .cairn
 
 .PHONY: stop
-stop: ## stop the cluster that `make run` started; its data is kept
+stop: ## main: stop the cluster that `make run` started; its data is kept
 	@$(BUILD)/bin/cairn dev down --dir $(TOUR_DIR)
 
 # --- Fuzzing (clang's libFuzzer). The corpus of past findings runs in make check through the unit tests.
@@ -174,7 +188,7 @@ fuzz_json fuzz_program fuzz_where: FUZZ_SAMPLES = t/fuzz/query
 fuzz_json: FUZZ_LIBS += $(JSON_LIBS)
 
 .PHONY: fuzz $(FUZZ_TARGETS)
-fuzz: $(FUZZ_TARGETS) ## run each fuzz target (FUZZ_SECONDS=60)
+fuzz: $(FUZZ_TARGETS) ## test: run each fuzz target (FUZZ_SECONDS=60)
 
 $(FUZZ_TARGETS): $(PROTO_C)
 	@mk/deps.sh fuzz
@@ -182,12 +196,8 @@ $(FUZZ_TARGETS): $(PROTO_C)
 	@clang $(ALL_CPPFLAGS) -std=gnu11 -O1 -g $(INSTRUCTIONS) -fsanitize=fuzzer,address,undefined -o $(BUILD)/fuzz/$@ t/fuzz/$@.c $(FUZZ_SOURCES) $(FUZZ_LIBS)
 	@$(BUILD)/fuzz/$@ -max_total_time=$(FUZZ_SECONDS) -artifact_prefix=$(BUILD)/fuzz/ $(BUILD)/fuzz/corpus-$@ $(FUZZ_SAMPLES)
 
-.PHONY: help
-help: ## list the targets
-	@grep -hE '^[a-z][a-z0-9 -]*:.*## ' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | sort | awk -F'\t' '{printf "%-16s %s\n", $$1, $$2}'
-
 .PHONY: clean
-clean: ## remove build/
+clean: ## main: remove build/
 	rm -rf build
 
 .SECONDARY:

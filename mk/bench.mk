@@ -33,34 +33,37 @@ $(BENCH_GAPS) $(BENCH_TRANSFER): $(BUILD)/bench/%: $(BUILD)/obj/bench/%.o $(BUIL
 	@$(CC) $(ALL_LDFLAGS) -o $@ $(filter %.o,$^) -Wl,--start-group $(filter %.a,$^) -Wl,--end-group $(LIBS)
 
 .PHONY: deps-bench
-deps-bench: ## install etcd, Redis, sshfs, MooseFS, GlusterFS and perf for the benchmarks with apt (starts no service)
+deps-bench: ## bench: install etcd, Redis, sshfs, MooseFS, GlusterFS and perf for the benchmarks with apt (starts no service)
 	@mk/deps.sh bench
 
-# The published figures. `figures` builds nothing, because it needs an idle machine from the start.
+# The published figures.
 FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BENCH_RELAY) $(BUILD)/t/failover
 .PHONY: figures-programs
-figures-programs: release $(FIGURES_TOOLS) ## build the release and the load generators for `make figures`
-	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit
+figures-programs: ## bench: install the peers, and build the release and the load generators, for `make figures`
+	@mk/deps.sh bench
+	@$(MAKE) --no-print-directory release
+	@mk/build.sh 'building the load generators' $(MAKE) $(FIGURES_TOOLS)
+	@git describe --always --dirty --exclude '*' >$(RELEASE)/commit 2>/dev/null || echo unknown >$(RELEASE)/commit
 
 .PHONY: figures
-figures: ## measure on an idle machine and write bench/RESULTS.md: 15 minutes (FIGURES_FLAGS="sql mount")
+figures: figures-programs ## bench: measure on an idle machine and write bench/RESULTS.md: 15 minutes (FIGURES_FLAGS="sql mount")
 	@BUILD=$(BUILD) bench/figures $(FIGURES_FLAGS)
 
 .PHONY: figures-smoke
-figures-smoke: all $(FIGURES_TOOLS) ## check that `make figures` works, with the development build; publishes nothing
+figures-smoke: programs $(FIGURES_TOOLS) ## bench: check that `make figures` works, with the development build; publishes nothing
 	@BUILD=$(BUILD) bench/figures --smoke --programs $(BUILD) $(FIGURES_FLAGS)
 
 BENCH_PROGRAMS := $(BENCH_LOAD) $(BENCH_FLOOR) $(BUILD)/t/shim.so
 .PHONY: bench
-bench: release $(BENCH_PROGRAMS) ## run the 80-minute benchmark with profiles; results go to build/bench/full (BENCH_FLAGS=…)
+bench: release $(BENCH_PROGRAMS) ## bench: run the 80-minute benchmark with profiles; results go to build/bench/full (BENCH_FLAGS=…)
 	@BUILD=$(BUILD) bench/run $(BENCH_FLAGS)
 
 .PHONY: bench-quick
-bench-quick: release $(BENCH_PROGRAMS) ## run a three-minute version of `make bench`; results go to build/bench/quick
+bench-quick: release $(BENCH_PROGRAMS) ## bench: run a three-minute version of `make bench`; results go to build/bench/quick
 	@BUILD=$(BUILD) bench/run --quick $(BENCH_FLAGS)
 
 .PHONY: bench-long
-bench-long: release $(BENCH_PROGRAMS) ## compare ten million keys with one million; results go to build/bench/long
+bench-long: release $(BENCH_PROGRAMS) ## bench: compare ten million keys with one million; results go to build/bench/long
 	@BUILD=$(BUILD) bench/run --long $(BENCH_FLAGS)
 
 # What the hot paths take, in instructions (bench/hotpath.c says how they are driven).
@@ -75,9 +78,9 @@ $(HOTPATH): $(HOTPATH_SOURCES:%.c=$(BUILD)/obj/%.o) $(call links,$(NEEDS_sim))
 test-programs: $(HOTPATH)
 
 .PHONY: hotpath
-hotpath: $(HOTPATH) ## count the instructions of the hot paths (RENEW="reason" rewrites bench/hotpath.tsv)
+hotpath: $(HOTPATH) ## bench: count the instructions of the hot paths (RENEW="reason" rewrites bench/hotpath.tsv)
 	@BUILD=$(BUILD) bench/hotpath $(if $(RENEW),--renew '$(RENEW)')
 
 .PHONY: flame
-flame: $(BINARIES) ## record flame graphs of put-50 and get-50 into build/bench (FLAME_FLAGS="--rows put-200")
+flame: $(BINARIES) ## bench: record flame graphs of put-50 and get-50 into build/bench (FLAME_FLAGS="--rows put-200")
 	@BUILD=$(BUILD) bench/flame $(FLAME_FLAGS)

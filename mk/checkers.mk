@@ -9,12 +9,12 @@ VALGRIND_TESTS ?= $(filter-out $(VALGRIND_LEAVES_OUT),$(UNIT_TESTS))
 valgrind: export LOG_SEEDS ?= 20
 valgrind: export LOG_DAMAGE_SEEDS ?= 20
 valgrind: export MODEL_SEEDS ?= 40
-valgrind: $(UNIT_TESTS) ## run the unit tests under valgrind (VALGRIND_TESTS="build/t/log/test_log …")
+valgrind: $(UNIT_TESTS) ## test: run the unit tests under valgrind (VALGRIND_TESTS="build/t/log/test_log …")
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove --exec 'valgrind -q --error-exitcode=99 --leak-check=full --errors-for-leak-kinds=definite' \
 	  $(VALGRIND_TESTS)
 
 THREAD_TESTS := env/test_env_uv log/test_log_uv store/test_store_uv
 .PHONY: threads
-threads: ## run the unit tests of threaded code under ThreadSanitizer
+threads: ## test: run the unit tests of threaded code under ThreadSanitizer
 	@$(MAKE) --no-print-directory SAN=thread $(THREAD_TESTS:%=build/san-thread/t/%)
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove --exec '' $(THREAD_TESTS:%=build/san-thread/t/%)

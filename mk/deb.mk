@@ -8,12 +8,14 @@ define build_packages
 @rm -rf $(DEB)
 @mkdir -p $(DEB_STAGE)
 @cp -r debian $(DEB_STAGE)
-cd $(DEB_STAGE) && MAKEFLAGS= CAIRN_SOURCE=$(CURDIR) CAIRN_BUILT=$(1) dpkg-buildpackage --build=binary --no-sign
+@cd $(DEB_STAGE) && MAKEFLAGS= CAIRN_SOURCE=$(CURDIR) CAIRN_BUILT=$(1) dpkg-buildpackage \
+  --build=binary --no-sign --jobs=$(CORES) $(if $(filter 1,$(V)),,>../build.log) || \
+  { echo "cannot build the packages; $(DEB)/build.log has the steps before the error" >&2; exit 1; }
 @ls $(DEB)/*.deb
 endef
 
 .PHONY: deb
-deb: ## build the Debian packages into build/deb
+deb: ## main: build the Debian packages into build/deb
 	@mk/deps.sh deb
 	$(call build_packages,)
 
@@ -24,13 +26,13 @@ deb-built:
 
 # The checks below are not part of the tests, because they need root and take minutes.
 .PHONY: deb-check
-deb-check: ## install the packages of build/deb into a fresh Debian of this machine's release, and test them
+deb-check: ## system: install the packages of build/deb into a fresh Debian of this machine's release, and test them
 	@mk/deps.sh deb-check
 	@mk/deb-check.sh $(DEB)
 
 SUITE ?= trixie
 TREE  ?= $(BUILD)/debian-$(SUITE)
 .PHONY: debian-check
-debian-check: ## build, test and package the current commit in a fresh Debian (SUITE=trixie STEPS="deps run check packages")
+debian-check: ## system: build, test and package the current commit in a fresh Debian (SUITE=trixie STEPS="deps run check packages")
 	@mk/deps.sh deb-check
 	@mk/debian-check.sh $(SUITE) $(TREE) $(STEPS)

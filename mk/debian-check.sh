@@ -14,7 +14,6 @@ suite=$1 root=$(realpath -m "$2")
 shift 2
 [ $# -gt 0 ] || set -- deps run check packages
 here=$(dirname "$0")
-jobs=$(nproc)
 
 inside() { "$here/debian-tree.sh" "$1" "$root" sh -ec "$2"; }
 
@@ -36,8 +35,8 @@ for step; do
     echo "== $step"
     case $step in
     deps) inside online 'make -C /src/cairn deps' ;;
-    run) inside run "cd /src/cairn; make -j$jobs run; make stop" ;;
-    check) inside run "cd /src/cairn; make -j$jobs check" ;;
+    run) inside run "cd /src/cairn; make run; make stop" ;;
+    check) inside run "cd /src/cairn; make check" ;;
     packages)
         update_clone /src/packages/cairn
         inside online 'apt-get update -qq; cd /src/packages/cairn

@@ -11,7 +11,7 @@ image-programs:
 # Not part of the tests, because it needs a Debian mirror and takes minutes.
 IMAGE_TREES ?= $(BUILD)/image-trees
 .PHONY: image-check
-image-check: $(BUILD)/bin/cairn ## run the Dockerfile's steps in bare Debian trees, then the container tests on the result; needs root
+image-check: $(BUILD)/bin/cairn ## system: run the Dockerfile's steps in bare Debian trees, then the container tests on the result; needs root
 	@mk/deps.sh deb-check
 	@perl -It/lib t/lib/build-image $(IMAGE_TREES)
 	@CAIRN_IMAGE=$(abspath $(IMAGE_TREES))/image $(PROVE) $(call numbered,920 921)

@@ -1,32 +1,56 @@
 #!/bin/sh
-# Usage: mk/deps.sh [lint|fuzz|doors|deb|deb-check|bench|monitoring]
+# Usage: mk/deps.sh [check|tests|lint|coverage|fuzz|doors|deb|deb-check|bench|monitoring]…
 #
-# Installs what is missing to build and test Cairn, and the tools of the named group. It prints the apt
-# command first, and asks before it uses sudo. Without root or a terminal it exits with 2. It starts no
-# service and creates no PostgreSQL cluster.
+# Installs what is missing to build and run Cairn, and the tools of the named groups. `check` is what
+# `make check` needs, and `tests` what the other tests need too. It prints the apt command first. On a
+# terminal it asks before it uses sudo; elsewhere it uses sudo only if that needs no password. If it
+# cannot install, it exits with 2. It starts no service and creates no PostgreSQL cluster.
 #
-# On a system without apt it installs nothing: mk/deps-other.sh names what is missing.
+# On a system without apt it installs nothing. It names what is missing, and exits with 2 if the node
+# cannot be built, or with the group `check` if the tests cannot run.
 set -eu
 
+require() { # PART PURPOSE
+    lacking=$("$(dirname "$0")/missing.sh" "$1")
+    [ -n "$lacking" ] || return 0
+    echo "cannot $2; install these with this system's package manager:" >&2
+    echo "$lacking" | sed 's/^/    /' >&2
+    exit 2
+}
+
 if ! command -v apt-get >/dev/null || ! command -v dpkg-query >/dev/null; then
-    exec "$(dirname "$0")/deps-other.sh" "$@"
+    require node 'build Cairn'
+    for group; do
+        case $group in
+        check) require tests 'run the tests' ;;
+        *) echo "the tools of the group \"$group\" were not checked; mk/deps.sh lists their Debian packages" >&2 ;;
+        esac
+    done
+    exit 0
 fi
 
 # PostgreSQL's headers include ICU's, but its packages do not depend on them.
-# The tests build the earlier releases, which need http_parser even where llhttp exists.
 packages="build-essential pkg-config libuv1-dev liblmdb-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler
-libxxhash-dev libssl-dev libfuse3-dev fuse3 attr libpq-dev libicu-dev libcmocka-dev libjansson-dev libnghttp2-dev libhttp-parser-dev curl python3-grpcio python3-protobuf
-python3-yaml python3-jsonschema nodejs perl valgrind
-zlib1g-dev iproute2 procps python3-django python3-sqlalchemy python3-psycopg2
-inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils"
-[ "${1:-}" = lint ] && packages="$packages clang-tidy shellcheck flake8 mypy eslint systemd"
-[ "${1:-}" = fuzz ] && packages="$packages clang libclang-rt-dev"
-[ "${1:-}" = doors ] && packages="$packages prometheus chromium wrk nghttp2-client"
-[ "${1:-}" = monitoring ] && packages="$packages prometheus"
-[ "${1:-}" = deb ] && packages="$packages debhelper po-debconf"
-[ "${1:-}" = deb-check ] && packages="$packages dpkg-dev mmdebstrap"
-[ "${1:-}" = bench ] && packages="$packages redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf
-moosefs-master moosefs-chunkserver moosefs-client glusterfs-server"
+libxxhash-dev libssl-dev libfuse3-dev fuse3 libpq-dev libicu-dev libjansson-dev libnghttp2-dev libhttp-parser-dev
+zlib1g-dev curl perl"
+for group; do
+    case $group in
+    check) more="libcmocka-dev attr procps git openssl python3-grpcio python3-protobuf" ;;
+    tests) more="python3-yaml python3-jsonschema nodejs valgrind iproute2 python3-django python3-sqlalchemy
+        python3-psycopg2 inotify-tools python3-watchdog dnsmasq-base bind9-dnsutils" ;;
+    lint) more="clang-tidy shellcheck flake8 mypy eslint systemd" ;;
+    coverage) more=gcovr ;;
+    fuzz) more="clang libclang-rt-dev" ;;
+    doors) more="prometheus chromium wrk nghttp2-client" ;;
+    monitoring) more=prometheus ;;
+    deb) more="debhelper po-debconf" ;;
+    deb-check) more="dpkg-dev mmdebstrap" ;;
+    bench) more="redis-server etcd-server etcd-client sshfs openssh-sftp-server strace linux-perf git
+        moosefs-master moosefs-chunkserver moosefs-client glusterfs-server" ;;
+    *) echo "mk/deps.sh: unknown group $group" >&2; exit 2 ;;
+    esac
+    packages="$packages $more"
+done
 
 # The PostgreSQL that pg_config names, or the distribution's if none is installed. One that does not come
 # from packages needs none.
@@ -34,7 +58,7 @@ case $("${PG_CONFIG:-pg_config}" --bindir 2>/dev/null || true) in
 /usr/lib/postgresql/*/bin)
     major=$("${PG_CONFIG:-pg_config}" --bindir | cut -d/ -f5)
     packages="$packages postgresql-$major postgresql-server-dev-$major"
-    [ "${1:-}" = monitoring ] && packages="$packages postgresql-$major-pgaudit"
+    case " $* " in *" monitoring "*) packages="$packages postgresql-$major-pgaudit" ;; esac
     ;;
 '') packages="$packages postgresql postgresql-server-dev-all" ;;
 esac
@@ -61,13 +85,14 @@ echo "    apt-get install -y --no-install-recommends$missing"
 
 as_root=
 if [ "$(id -u)" != 0 ]; then
-    if [ ! -t 0 ] || ! command -v sudo >/dev/null; then
-        echo "cannot install them without root, or sudo and a terminal: run the command above as root, then try again" >&2
+    if [ -t 0 ] && command -v sudo >/dev/null; then
+        printf 'run it with sudo? [Y/n] '
+        read -r answer
+        case $answer in '' | [yY] | [yY][eE][sS]) ;; *) exit 2 ;; esac
+    elif ! sudo -n true 2>/dev/null; then
+        echo "cannot install them without root or sudo: run the command above as root, then try again" >&2
         exit 2
     fi
-    printf 'run it with sudo? [y/N] '
-    read -r answer
-    [ "$answer" = y ] || [ "$answer" = Y ] || exit 2
     as_root=sudo
 fi
 

@@ -38,25 +38,3 @@ fuzz_http: FUZZ_SOURCES = $(wildcard src/base/*.c src/base/*/*.c src/door/*.c sr
                           src/client/scan/client_query.c $(QUERY_SOURCES)
 fuzz_http: FUZZ_LIBS += $(HTTP_LIBS) -lcrypto
 fuzz_http: FUZZ_SAMPLES = t/fuzz/http
-
-# The HTTP, gRPC and TLS system tests, against programs built with sanitizers. A test may not notice
-# that a node has died, and it deletes the node's log. So every process writes its reports into one
-# directory, and any file there fails the target. A process that is killed reports no leaks.
-SANITIZED_BUILD   := build/san-address-undefined
-SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
-SANITIZED_TESTS   ?= $(sort $(wildcard t/http/7[0-35]*.t t/security/15?_tls*.t))
-SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
-                     ASAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:handle_abort=1 \
-                     UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
-
-.PHONY: check-sanitized
-check-sanitized: pgext $(BUILD)/released/c341629/build/bin/cairnd ## run the HTTP, gRPC and TLS tests under ASan and UBSan (SANITIZED_TESTS="t/http/700_http.t …")
-	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED_BUILD) \
-	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
-	@ln -sfnT $(abspath $(BUILD))/pgext $(SANITIZED_BUILD)/pgext # PostgreSQL cannot load a sanitized one
-	@ln -sfnT $(abspath $(BUILD))/released $(SANITIZED_BUILD)/released
-	@rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS)
-	@failed=0; $(SANITIZED_ENV) timeout 2700 prove -It/lib $(PROVE_FLAGS) $(SANITIZED_TESTS) || failed=1; \
-	  for report in $(SANITIZED_REPORTS)/*; do \
-	    if [ -e "$$report" ]; then echo "sanitizer report $$report:"; cat "$$report"; failed=1; fi; \
-	  done; exit $$failed

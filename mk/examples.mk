@@ -3,7 +3,7 @@
 PYTHON_EXAMPLES := $(wildcard examples/*_example.py)
 
 .PHONY: lint-examples
-lint-examples: ## run flake8, mypy and eslint on examples/, the tests' Python and the status page
+lint-examples: ## lint: run flake8, mypy and eslint on examples/, the tests' Python and the status page
 	@mk/deps.sh lint
 	@/usr/bin/python3 -m flake8 --max-line-length=100 $(PYTHON_EXAMPLES)
 	@/usr/bin/python3 -m mypy --strict --ignore-missing-imports --follow-imports=skip \

@@ -1,7 +1,7 @@
 # Real processes under faults, longer than make check-full allows.
 KILLS ?= 300
 .PHONY: kills
-kills: all $(TEST_PROGRAMS) ## kill primaries repeatedly and judge the failover time (KILLS=300)
+kills: programs $(TEST_PROGRAMS) ## sim: kill primaries repeatedly and judge the failover time (KILLS=300)
 	@KILLS=$(KILLS) BUILD=$(abspath $(BUILD)) perl -It/lib t/faults/260_failover.t 2>&1 | tee $(BUILD)/kills.log | grep -v '^1\.\.'
 	@line=$$(grep -o 'without a primary.*' $(BUILD)/kills.log | tail -1); \
 	if grep -q '^not ok' $(BUILD)/kills.log; then echo "FAILED: $$line"; exit 1; else echo "passed: $$line"; fi
@@ -10,7 +10,7 @@ kills: all $(TEST_PROGRAMS) ## kill primaries repeatedly and judge the failover 
 FAULTS_SECONDS ?= 60
 FAULT_TESTS := $(sort $(wildcard t/*/26[1-9]_*.t t/interfaces/53[02]_*.t))
 .PHONY: faults
-faults: all $(TEST_PROGRAMS) $(LINEAR_BINARY) ## inject faults into real processes and check the clients' histories (FAULTS_SECONDS=60 per test)
+faults: programs $(TEST_PROGRAMS) $(LINEAR_BINARY) ## sim: inject faults into real processes and check the clients' histories (FAULTS_SECONDS=60 per test)
 	@FAULTS_SECONDS=$(FAULTS_SECONDS) BUILD=$(abspath $(BUILD)) prove -It/lib $(PROVE_FLAGS) $(FAULT_TESTS)
 
 # Preloaded into daemons by tests (t/lib/shim.c): clock jumps, a slow disk.
@@ -18,4 +18,5 @@ SHIM := $(BUILD)/t/shim.so
 $(SHIM): $(BUILD)/obj/t/lib/shim.o
 	@mkdir -p $(@D)
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ $< -ldl
-test-programs faults: $(SHIM)
+TEST_PROGRAMS += $(SHIM)
+faults: $(SHIM)

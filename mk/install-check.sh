@@ -27,7 +27,7 @@ for dir in /usr /sbin; do
 done
 
 git -c advice.detachedHead=false clone -q "file://$source" "$work/clone"
-make -C "$work/clone" -j"$(nproc)" install "$@"
+make -C "$work/clone" install "$@"
 cp "$work/clone/mk/tour.sh" "$work"
 cd "$work"
 rm -rf clone

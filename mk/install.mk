@@ -16,32 +16,47 @@ $(BUILD)/lib/$(SONAME): $(BUILD)/lib/libcairn.a src/client/cairn.map
 	@echo "  LINK    $@"
 	@$(CC) $(ALL_LDFLAGS) -shared -o $@ -Wl,-soname,$(SONAME) -Wl,--version-script=src/client/cairn.map \
 	  $$(sed -n 's/^ *\(cairn_[a-z_]*\);$$/-Wl,-u,\1/p' src/client/cairn.map) $< $(CLIENT_LIBS) $(if $(SANFLAGS),,-Wl,-z,defs)
-all: $(BUILD)/lib/$(SONAME)
+programs: $(BUILD)/lib/$(SONAME)
 
 .PHONY: install
-install: release ## install the release build under DESTDIR and PREFIX, and the extension where pg_config says
+install: release ## main: build the optimized programs and install them (PREFIX=/usr/local, DESTDIR)
 	@$(MAKE) --no-print-directory install-built
 
 # Installs without building anything.
-.PHONY: install-built
-install-built:
-	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(PREFIX)/include $(DESTDIR)$(COMPLETIONS) $(DESTDIR)/sbin
-	install -m 755 $(BINARIES:$(BUILD)/%=$(FROM)/%) $(DESTDIR)$(PREFIX)/bin
-	ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.cairn
-	ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.fuse.cairn
-	install -m 644 src/client/cairn.h $(DESTDIR)$(PREFIX)/include/cairn.h
-	install -m 644 $(FROM)/lib/libcairn.a $(DESTDIR)$(LIBDIR)
-	$(if $(SHARED),install -m 644 $(FROM)/lib/$(SONAME) $(DESTDIR)$(LIBDIR) && ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libcairn.so)
-	printf '%s\n' 'prefix=$(PREFIX)' 'libdir=$(LIBDIR)' 'Name: cairn' 'Description: client library of Cairn' 'Version: $(VERSION)' \
+.PHONY: install-built install-node install-mount install-extension
+install-built: install-node $(if $(MOUNT_LACKS),,install-mount) $(if $(EXTENSION_LACKS),,install-extension)
+	@$(call name_absent_parts,left out)
+
+install-node:
+	@install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(PREFIX)/include $(DESTDIR)$(COMPLETIONS)
+	@install -m 755 $(FROM)/bin/cairnd $(FROM)/bin/cairn $(DESTDIR)$(PREFIX)/bin
+	@install -m 644 src/client/cairn.h $(DESTDIR)$(PREFIX)/include/cairn.h
+	@install -m 644 $(FROM)/lib/libcairn.a $(DESTDIR)$(LIBDIR)
+	@$(if $(SHARED),install -m 644 $(FROM)/lib/$(SONAME) $(DESTDIR)$(LIBDIR) && ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libcairn.so)
+	@printf '%s\n' 'prefix=$(PREFIX)' 'libdir=$(LIBDIR)' 'Name: cairn' 'Description: client library of Cairn' 'Version: $(VERSION)' \
 	  'Libs: -L$${libdir} -lcairn$(if $(SHARED),, $(CLIENT_LIBS))' $(if $(SHARED),'Libs.private: $(CLIENT_LIBS)') \
 	  'Cflags: -I$${prefix}/include' > $(DESTDIR)$(LIBDIR)/pkgconfig/cairn.pc
-	mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR)
-	$(FROM)/bin/cairn completion bash > $(DESTDIR)$(COMPLETIONS)/cairn
-	install -d $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir) $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
-	install -m 755 $(FROM)/pgext/cairn_fdw.so $(FROM)/pgext/cairn_preload.so $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
-	install -m 644 $(FROM)/pgext/cairn_fdw.control $(FROM)/pgext/cairn_fdw--*.sql $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
+	@mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR) cairnd.8 cairn.1
+	@$(FROM)/bin/cairn completion bash > $(DESTDIR)$(COMPLETIONS)/cairn
+	@echo "installed cairnd, cairn and the client library under $(DESTDIR)$(PREFIX)"
+
+install-mount:
+	@install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)/sbin
+	@install -m 755 $(FROM)/bin/cairn-fuse $(DESTDIR)$(PREFIX)/bin
+	@ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.cairn
+	@ln -sf $(PREFIX)/bin/cairn-fuse $(DESTDIR)/sbin/mount.fuse.cairn
+	@mk/man/pages $(FROM)/bin $(DESTDIR)$(MANDIR) cairn-fuse.1
+	@echo "installed cairn-fuse under $(DESTDIR)$(PREFIX), and $(DESTDIR)/sbin/mount.cairn"
+
+PG_LIBDIR     = $(DESTDIR)$(shell $(PG_CONFIG) --pkglibdir)
+PG_EXTENSIONS = $(DESTDIR)$(shell $(PG_CONFIG) --sharedir)/extension
+install-extension:
+	@install -d $(PG_LIBDIR) $(PG_EXTENSIONS)
+	@install -m 755 $(FROM)/pgext/cairn_fdw.so $(FROM)/pgext/cairn_preload.so $(PG_LIBDIR)
+	@install -m 644 $(FROM)/pgext/cairn_fdw.control $(FROM)/pgext/cairn_fdw--*.sql $(PG_EXTENSIONS)
+	@echo "installed the extension cairn_fdw in $(PG_LIBDIR)"
 
 .PHONY: install-check
-install-check: ## clone the current commit, run `make install` on an overlay of /usr, and use the result; needs root
+install-check: ## system: clone the current commit, run `make install` on an overlay of /usr, and use the result; needs root
 	@mk/deps.sh
 	@mk/install-check.sh

@@ -5,7 +5,7 @@ MATRIX_SEEDS ?= 12
 MATRIX_FIRST ?= 1000
 
 .PHONY: matrix
-matrix: ## run matrix-postgres, matrix-clang, matrix-arm64 and matrix-kernels, and list those that failed
+matrix: ## system: run matrix-postgres, matrix-clang, matrix-arm64 and matrix-kernels, and list those that failed
 	@failed=; for part in postgres clang arm64 kernels; do \
 	  $(MAKE) --no-print-directory matrix-$$part || failed="$$failed matrix-$$part"; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
@@ -28,10 +28,10 @@ CLANG_BUILD  = $(BUILD)/$(notdir $(CLANG))
 .PHONY: matrix-clang matrix-clang-build
 matrix-clang-build:
 	@$(call matrix_require,$(CLANG),clang)
-	@$(MAKE) -s --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror all \
+	@$(MAKE) -s --no-print-directory BUILD=$(CLANG_BUILD) CC=$(CLANG) WERROR=-Werror programs \
 	  $(call matrix_files,$(CLANG_BUILD),$(MATRIX_PROGRAMS) $(HOTPATH) $(UNIT_TESTS))
 
-matrix-clang: matrix-clang-build $(SIM_BINARY) ## build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
+matrix-clang: matrix-clang-build $(SIM_BINARY) ## system: build with clang, run the unit tests, compare simulator traces (CLANG=clang-19)
 	@CMOCKA_MESSAGE_OUTPUT=TAP prove -j$(TEST_JOBS) --exec '' $(call matrix_files,$(CLANG_BUILD),$(UNIT_TESTS))
 	@$(call matrix_traces,$(CLANG_BUILD)/t/sim)
 
@@ -49,7 +49,7 @@ $(ARM64_SYSROOT):
 	@mk/arm64-sysroot.sh $@
 
 .PHONY: matrix-arm64 matrix-arm64-tools matrix-arm64-build matrix-arm64-unit matrix-arm64-sim matrix-arm64-data
-matrix-arm64: matrix-arm64-unit matrix-arm64-sim matrix-arm64-data ## build for arm64; under qemu-user, run the unit tests, compare traces and exchange data
+matrix-arm64: matrix-arm64-unit matrix-arm64-sim matrix-arm64-data ## system: build for arm64; under qemu-user, run the unit tests, compare traces and exchange data
 
 matrix-arm64-tools:
 	@$(call matrix_require,$(firstword $(ARM64_CC)),gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
@@ -94,7 +94,7 @@ $(BUILD)/kernels/%/vmlinuz:
 	@mk/kernel-vm.sh fetch $(@D) $*
 
 .PHONY: matrix-kernels
-matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## run tests of the mount on Debian's kernels in QEMU (KERNELS, KERNEL_TESTS)
+matrix-kernels: test-programs $(KERNELS:%=$(BUILD)/kernels/%/vmlinuz) ## system: run tests of the mount on Debian's kernels in QEMU (KERNELS, KERNEL_TESTS)
 	@$(call matrix_require,qemu-system-x86_64,qemu-system-x86)
 	@failed=; for kernel in $(KERNELS); do \
 	  mk/kernel-vm.sh run $(BUILD)/kernels/$$kernel \

@@ -5,12 +5,12 @@
 MUTANT_SECONDS ?= 60
 JOBS           ?= 1
 .PHONY: mutants
-mutants: $(BUILD)/t/sim $(BUILD)/t/simfs ## apply each bug in t/sim/mutants and check that the simulator finds it (MUTANT=101-199 JOBS=2 RESUME=1)
+mutants: $(BUILD)/t/sim $(BUILD)/t/simfs ## sim: apply each bug in t/sim/mutants and check that the simulator finds it (MUTANT=101-199 JOBS=2 RESUME=1)
 	@SAN='$(SAN)' t/sim/mutants/run.pl --build '$(BUILD)' --only '$(MUTANT)' \
 	  --seconds $(MUTANT_SECONDS) --jobs $(JOBS) --sim-flags '$(SIM_FLAGS)' \
 	  $(if $(RESUME),--resume) $(if $(LEARN),--learn)
 
 .PHONY: mutants-sql
-mutants-sql: all ## apply each bug in t/sql/mutants and check that its test fails (MUTANT=101-199 JOBS=2 RESUME=1)
+mutants-sql: programs ## sim: apply each bug in t/sql/mutants and check that its test fails (MUTANT=101-199 JOBS=2 RESUME=1)
 	@PG_CONFIG='$(PG_CONFIG)' t/sim/mutants/run.pl --dir t/sql/mutants --build '$(BUILD)' \
 	  --work '$(BUILD)/mutants-sql' --only '$(MUTANT)' --jobs $(JOBS) $(if $(RESUME),--resume)

@@ -6,6 +6,7 @@ NEXT_BINARY  := $(BUILD)/t/cairnd-next
 
 $(BUILD)/next/%.o: %.c | $(PROTO_H)
 	@mkdir -p $(@D)
+	@echo "  CC      $<"
 	@$(CC) $(ALL_CPPFLAGS) -DFORMAT_STEP=1 $(ALL_CFLAGS) -c -o $@ $<
 
 # These objects come first, so the linker skips their counterparts in the archives.

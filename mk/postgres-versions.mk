@@ -19,11 +19,11 @@ $(call postgres_config,%):
 	@micromamba create --quiet --yes --prefix $(abspath $(POSTGRES_CACHE))/$* --override-channels --channel conda-forge postgresql=$*
 
 .PHONY: pgext-newest
-pgext-newest: $(BUILD)/lib/libcairn.a $(call postgres_config,$(lastword $(POSTGRES_VERSIONS))) ## compile the extension for the newest PostgreSQL (needs micromamba)
+pgext-newest: $(BUILD)/lib/libcairn.a $(call postgres_config,$(lastword $(POSTGRES_VERSIONS))) ## system: compile the extension for the newest PostgreSQL (needs micromamba)
 	+@$(call postgres_make,$(lastword $(POSTGRES_VERSIONS)),BUILD=$(call postgres_build,newest) CFLAGS=-O0)
 
 .PHONY: matrix-postgres $(POSTGRES_VERSIONS:%=regress-postgres-%)
-matrix-postgres: $(POSTGRES_VERSIONS:%=regress-postgres-%) ## build the extension and run its regression tests on PostgreSQL 15 to 18 (needs micromamba)
+matrix-postgres: $(POSTGRES_VERSIONS:%=regress-postgres-%) ## system: build the extension and run its regression tests on PostgreSQL 15 to 18 (needs micromamba)
 
 $(POSTGRES_VERSIONS:%=regress-postgres-%): regress-postgres-%: $(BINARIES) $(BUILD)/lib/libcairn.a $(call postgres_config,%)
 	+@$(call postgres_make,$*)

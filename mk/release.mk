@@ -10,9 +10,9 @@
 # PROFILE=no also selects it.
 STAGE_CFLAGS_plain  := -DCAIRN_RELEASE
 STAGE_CFLAGS_learn  := -DCAIRN_RELEASE -flto -fprofile-generate -w
-STAGE_LDFLAGS_learn := -flto=2 -fprofile-generate -w
+STAGE_LDFLAGS_learn  = -flto=$(CORES) -fprofile-generate -w
 STAGE_CFLAGS_use    := -DCAIRN_RELEASE -flto -fprofile-use -fprofile-partial-training -fno-plt -w
-STAGE_LDFLAGS_use    = -flto=2 $(OPT) $(MACHINE) -fprofile-use -fprofile-partial-training -fno-plt -Wl,-z,now -w
+STAGE_LDFLAGS_use    = -flto=$(CORES) $(OPT) $(MACHINE) -fprofile-use -fprofile-partial-training -fno-plt -Wl,-z,now -w
 STAGE_CFLAGS  = $(STAGE_CFLAGS_$(STAGE))
 STAGE_LDFLAGS = $(STAGE_LDFLAGS_$(STAGE))
 
@@ -42,8 +42,8 @@ RELEASE_OUTPUTS := $(addprefix $(RELEASE)/,bin bench/hotpath bench/scan lib obj 
 # All or nothing: one changed file changes what becomes of others.
 $(RELEASE)/learnt: $(RELEASE_SOURCES)
 	@rm -rf $(RELEASE_OUTPUTS)
-	@echo "  LEARN   $@"
-	+@$(PROFILED_MAKE) BUILD=$(TRAINING) STAGE=learn $(TRAINING)/bench/hotpath
+	+@mk/build.sh 'step 1 of 3, building for a profile' $(PROFILED_MAKE) BUILD=$(TRAINING) STAGE=learn $(TRAINING)/bench/hotpath
+	@echo 'step 2 of 3, recording the profile' >&2
 	@timeout 300 $(SAME_ADDRESSES) $(TRAINING)/bench/hotpath --train
 	@cd $(TRAINING) && find obj -name '*.gcda' -exec cp --parents -t .. {} +
 	@touch $@
@@ -53,16 +53,16 @@ $(RELEASE)/unprofiled:
 	@rm -rf $(RELEASE_OUTPUTS)
 	@mkdir -p $(@D) && touch $@
 
-RELEASE_GOALS := all $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
+RELEASE_GOALS := programs $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
 .PHONY: release release-profiled release-plain
-release: ## build the optimized programs for install and bench into build/release (takes minutes; PROFILE=no is quicker)
+release: node-libraries ## build: build the optimized programs for install and bench into build/release (takes minutes; PROFILE=no is quicker)
 	@$(MAKE) --no-print-directory $(if $(filter yes,$(PROFILE)),release-profiled,release-plain)
 
 release-profiled: $(RELEASE)/learnt
-	+@$(PROFILED_MAKE) BUILD=$(RELEASE) STAGE=use $(RELEASE_GOALS)
+	+@mk/build.sh 'step 3 of 3, building the release' $(PROFILED_MAKE) BUILD=$(RELEASE) STAGE=use $(RELEASE_GOALS)
 
 release-plain: $(RELEASE)/unprofiled
-	+@$(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
+	+@mk/build.sh 'building the release' $(RELEASE_MAKE) BUILD=$(RELEASE) STAGE=plain $(RELEASE_GOALS)
 
 # The installed client library: one object of machine code, in which only the public names are global.
 # The extension also calls the index_match functions, so it links a copy in which all names are global.
@@ -81,6 +81,6 @@ endif
 # The same tests that the development build passes, on these programs: one node, three, bad input, the mount, SQL, kills.
 RELEASE_TESTS := $(foreach number,010 030 100 130 200 500 600 700 910,$(wildcard t/*/$(number)_*.t))
 .PHONY: release-check
-release-check: release $(TEST_PROGRAMS) ## run the main system tests against the release build
+release-check: release prepare-tests ## test: run the main system tests against the release build
 	@rm -rf $(RELEASE)/t && ln -sfn ../t $(RELEASE)/t && ln -sfn ../released $(RELEASE)/released
 	@BUILD=$(abspath $(RELEASE)) timeout 1500 prove -It/lib $(PROVE_FLAGS) $(RELEASE_TESTS)

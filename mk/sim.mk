@@ -24,7 +24,7 @@ $(SIMFS_BINARY): $(SIMFS_OBJECTS) $(call links,$(sort fsformat $(NEEDS_sim)))
 # The same sources compiled as one program, with a profile of what runs do: for long campaigns. The same traces, a tenth cheaper, but each build
 # takes a minute of two cores. (Warnings are the plain build's business: over all files gcc guesses more of them.)
 SIM_WHOLE := $(BUILD)/t/sim-whole
-WHOLE_CFLAGS = $(filter-out -fPIC -fno-semantic-interposition -g -MMD -MP,$(ALL_CFLAGS)) -fno-pie -flto -w $(STAGE_FLAGS)
+WHOLE_CFLAGS = $(filter-out -fPIC -fno-semantic-interposition $(DEBUG_INFO) -MMD -MP,$(ALL_CFLAGS)) -fno-pie -flto -w $(STAGE_FLAGS)
 WHOLE_OBJECTS := $(patsubst $(BUILD)/obj/%,$(BUILD)/whole/%,$(SIM_OBJECTS) $(PROTOS:%=$(BUILD)/obj/proto/%.o) \
                    $(foreach layer,$(filter-out proto,$(NEEDS_sim)),$(call objects,$(layer))))
 
@@ -52,7 +52,7 @@ $(SIM_WHOLE): $(SIM_BINARY)
 # SEEDS=n runs of at least 60 simulated seconds each, with trouble for 50 of them. FIRST=n begins there.
 CAMPAIGN_SEEDS = $(if $(SEEDS),$(SEEDS),10000)
 .PHONY: campaign
-campaign: $(SIM_WHOLE) ## run 10,000 long simulations with fresh seeds, about an hour on two cores, then campaign-tests (SEEDS, FIRST)
+campaign: $(SIM_WHOLE) ## sim: run 10,000 long simulations with fresh seeds, about an hour on two cores, then campaign-tests (SEEDS, FIRST)
 	$(SIM_WHOLE) --seeds $(CAMPAIGN_SEEDS) --first $(or $(FIRST),$(shell shuf -i 1000000-999999999 -n 1)) --trouble 50 --least 60 $(SIM_FLAGS)
 	@$(MAKE) --no-print-directory campaign-tests
 
@@ -68,16 +68,16 @@ $(LINEAR_BINARY): $(BUILD)/obj/t/sim/checkers/linear_main.o $(BUILD)/obj/t/sim/c
 SIM_ARGUMENTS = $(if $(SEED),--seed $(SEED)) $(if $(TRACE),--trace) $(if $(SEEDS),--seeds $(SEEDS)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(filter command% environment,$(origin JOBS)),--jobs $(JOBS)) $(SIM_FLAGS)
 .PHONY: sim simfs
-sim: $(SIM_BINARY) ## simulate clusters under faults (SEEDS=200 SECONDS=60; one run: SEED=n TRACE=1)
+sim: $(SIM_BINARY) ## sim: simulate clusters under faults (SEEDS=200 SECONDS=60; one run: SEED=n TRACE=1)
 	@$(SIM_BINARY) $(SIM_ARGUMENTS)
-simfs: $(SIMFS_BINARY) ## simulate mounts and their kernels under faults (the same variables as sim)
+simfs: $(SIMFS_BINARY) ## sim: simulate mounts and their kernels under faults (the same variables as sim)
 	@$(SIMFS_BINARY) $(SIM_ARGUMENTS)
 
 # The same seeds plain and under the sanitizers, leaks included, each twice: clean, and with the same traces. FIRST=n begins there.
 SANITIZED := $(BUILD)/san-address-undefined
 SANITIZED_SEEDS = $(if $(SEEDS),$(SEEDS),20)
 .PHONY: sim-sanitized
-sim-sanitized: $(SIM_BINARY) ## run the simulator under ASan and UBSan and compare its traces with the normal build's (SEEDS=20)
+sim-sanitized: $(SIM_BINARY) ## sim: run the simulator under ASan and UBSan and compare its traces with the normal build's (SEEDS=20)
 	@$(MAKE) --no-print-directory SAN=address,undefined BUILD=$(SANITIZED) $(SANITIZED)/t/sim
 	@t/sim/compare.pl --seeds $(SANITIZED_SEEDS) $(if $(FIRST),--first $(FIRST)) $(SIM_FLAGS) $(SIM_BINARY) $(SANITIZED)/t/sim
 

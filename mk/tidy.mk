@@ -24,9 +24,22 @@ TIDY_NODES ?= 225000
 # Each file gets its own process. The analyzer of clang 14 remembers functions such as va_start by an
 # address that is valid only in the first file, and mistakes other functions for them in later files.
 .PHONY: tidy
-tidy: $(PROTO_H) ## run clang-tidy and shellcheck on the files added after release 98c23db
+tidy: $(PROTO_H) ## lint: run clang-tidy and shellcheck on the files added after release 98c23db
 	@git cat-file -e $(LINTED_SINCE) || { echo "make tidy: needs the history back to $(LINTED_SINCE)" >&2; exit 1; }
 	@mk/deps.sh lint
 	@printf '%s\n' $(NEW_C) | xargs -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy
 	@$(if $(NEW_SHELL),shellcheck $(NEW_SHELL))
 	@echo "$(words $(NEW_C)) C files and $(words $(NEW_SHELL)) shell scripts are clean"
+
+# The workflow for hosted CI. Debian has no package of actionlint.
+ACTIONLINT ?= $(or $(shell command -v actionlint),$(abspath $(BUILD))/actionlint/bin/actionlint)
+$(abspath $(BUILD))/actionlint/bin/actionlint:
+	@command -v micromamba >/dev/null || { \
+	  echo "cannot install actionlint: micromamba is not in PATH (install either of them)" >&2; exit 2; }
+	@micromamba create --quiet --yes --prefix $(abspath $(BUILD))/actionlint --override-channels --channel conda-forge actionlint
+
+.PHONY: lint-workflows
+lint-workflows: $(ACTIONLINT) ## lint: run actionlint on the workflow for hosted CI
+	@$(ACTIONLINT) $(wildcard .github/workflows/*.yml)
+
+tidy: lint-workflows

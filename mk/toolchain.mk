@@ -6,6 +6,7 @@
 #   PKG_CONFIG                 finds the libraries
 #   PG_CONFIG                  the PostgreSQL to build for and to test with
 #   HTTP_PARSER                llhttp or http_parser; default: llhttp if pkg-config finds it
+#   OPT                        the optimization level of all code, such as -O0
 #   WERROR                     empty: warnings are not errors
 #
 # Rules use ALL_CPPFLAGS, ALL_CFLAGS and ALL_LDFLAGS, and never assign to the user's variables.
@@ -15,6 +16,9 @@ export PKG_CONFIG PG_CONFIG
 
 # Warnings are errors only in a git checkout, and never for `make run`, `make install` or packages.
 WERROR ?= $(if $(wildcard .git),-Werror)
+
+# The number that was given with -j, or else all cores. Only recipes can see -j.
+CORES = $(or $(patsubst -j%,%,$(lastword $(filter -j%,$(MAKEFLAGS)))),$(shell nproc))
 
 # --- The compiler. Its predefined macros say what it is and what it compiles for; its name does not.
 CC_TRAITS := $(filter __clang__ __x86_64__,$(shell $(CC) $(CFLAGS) -dM -E -x c /dev/null 2>/dev/null))
@@ -58,6 +62,7 @@ endif
 
 LIBS_CPPFLAGS := $(call pkg_cflags,libuv lmdb libprotobuf-c libxxhash openssl libnghttp2 jansson cmocka) $(PARSER_CPPFLAGS)
 FUSE_CPPFLAGS := -I. $(call pkg_cflags,fuse3)
+LIBPQ_CPPFLAGS := $(addprefix -I,$(shell $(PG_CONFIG) --includedir 2>/dev/null))
 
 CLIENT_LIBS  := $(call pkg_libs,libprotobuf-c,-lprotobuf-c) $(call pkg_libs,openssl,-lssl -lcrypto)
 LMDB_LIBS    := $(call pkg_libs,lmdb,-llmdb)
@@ -70,8 +75,16 @@ LIBS         := $(call pkg_libs,libuv,-luv) $(LMDB_LIBS) $(call pkg_libs,libxxha
 HTTP_LIBS    := $(PARSER_LIBS) $(NGHTTP2_LIBS) $(JSON_LIBS)
 
 # --- The flags
-OPT ?= -O2
+# The development build is what a new user waits for. It optimizes fully only where the simulators
+# and bench/hotpath spend their time. The code around that (OUTER_OPT) compiles in half the time with
+# -Og. -g1 is enough for backtraces; add CFLAGS=-g to see variables in a debugger. Release builds
+# (STAGE) have -O2 and -g throughout.
+OUTER_OPT  := $(or $(OPT),$(if $(STAGE),-O2,-Og))
+OPT        ?= -O2
+DEBUG_INFO := $(if $(STAGE),-g,-g1)
+$(foreach dir,src/daemon src/door src/tools fuse t/unit t/lib,$(BUILD)/obj/$(dir)/%.o): OPT := $(OUTER_OPT)
+
 ALL_CPPFLAGS = -D_GNU_SOURCE -Isrc -I$(BUILD) $(LIBS_CPPFLAGS) $(CPPFLAGS)
-ALL_CFLAGS   = -std=gnu11 $(OPT) -g -pthread -fPIC -fno-semantic-interposition $(MACHINE) -MMD -MP -Wall -Wextra -Wshadow \
+ALL_CFLAGS   = -std=gnu11 $(OPT) $(DEBUG_INFO) -pthread -fPIC -fno-semantic-interposition $(MACHINE) -MMD -MP -Wall -Wextra -Wshadow \
                -Wmissing-prototypes -Wvla -Wno-unused-parameter $(WERROR) $(SANFLAGS) $(STAGE_CFLAGS) $(CFLAGS)
 ALL_LDFLAGS  = -pthread $(SANFLAGS) $(STAGE_LDFLAGS) $(CFLAGS) $(LDFLAGS)

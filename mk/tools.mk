@@ -10,13 +10,13 @@ tidy: | $(BUILD)/embedded/completion.bash.h
 $(BUILD)/t/tools/%: LIBS += $(JSON_LIBS)
 
 # Where `cairn dev --pg` finds the PostgreSQL that the extension is built for. The file is rewritten
-# only when that changes.
+# only when that changes. Without the extension, all values are empty.
 .PHONY: pg-dirs
 $(BUILD)/pg_dirs.h: pg-dirs
 	@mkdir -p $(@D)
-	@major=$$($(PG_CONFIG) --version | sed -n 's/^PostgreSQL \([0-9]*\).*/\1/p'); \
-	  [ -n "$$major" ] || { echo "cannot run $(PG_CONFIG): install PostgreSQL (make deps), or set PG_CONFIG" >&2; exit 1; }; \
-	  text=$$(printf '#define PG_%s "%s"\n' MAJOR "$$major" BIN "$$($(PG_CONFIG) --bindir)" \
-	    LIB "$$($(PG_CONFIG) --pkglibdir)" SHARE "$$($(PG_CONFIG) --sharedir)"); \
+	@ask() { $(if $(EXTENSION_LACKS),:,$(PG_CONFIG) "$$1"); }; \
+	  major=$$(ask --version | sed -n 's/^PostgreSQL \([0-9]*\).*/\1/p'); \
+	  text=$$(printf '#define PG_%s "%s"\n' MAJOR "$$major" BIN "$$(ask --bindir)" \
+	    LIB "$$(ask --pkglibdir)" SHARE "$$(ask --sharedir)"); \
 	  [ "$$text" = "$$(cat $@ 2>/dev/null)" ] || echo "$$text" >$@
 $(BUILD)/obj/src/tools/dev/dev_pg.o: $(BUILD)/pg_dirs.h

@@ -2,6 +2,7 @@
 #   BUILD      the build directory, absolute
 #   PG_CONFIG  the PostgreSQL to build for
 #   CAIRN_LIB  the client library to link: an archive, or objects (default: the real one)
+#   OPT        the flags for optimization and debug data
 #   WERROR     if not empty, warnings are errors
 #   CC, LD, NM, OBJCOPY, PKG_CONFIG, CFLAGS, CPPFLAGS and LDFLAGS have their usual meaning.
 
@@ -10,6 +11,7 @@ PG_CONFIG ?= pg_config
 CAIRN_LIB ?= $(BUILD)/lib/libcairn.a
 OUT       := $(BUILD)/pgext
 OBJ       := $(OUT)/obj
+OPT       ?= -O2 -g
 NM        ?= nm
 OBJCOPY   ?= objcopy
 
@@ -31,7 +33,7 @@ OWN_CPPFLAGS += $(shell $(PKG_CONFIG) --cflags zlib)
 OWN_CPPFLAGS += $(shell grep -qs WCO_VIEW_CONFLICT_CHECK $(PG_SERVER_HEADERS)/nodes/parsenodes.h && \
                         echo -DHAVE_WCO_VIEW_CONFLICT_CHECK)
 # PostgreSQL's macros and inline functions rely on -fno-strict-aliasing and -fwrapv.
-OWN_CFLAGS := -std=gnu11 -O2 -g -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshadow -Wmissing-prototypes -Wpointer-arith -Wvla \
+OWN_CFLAGS := -std=gnu11 $(OPT) -fPIC -fno-strict-aliasing -fwrapv -Wall -Wshadow -Wmissing-prototypes -Wpointer-arith -Wvla \
               -Wformat-security $(if $(WERROR),-Werror)
 COMPILE := $(CC) $(OWN_CPPFLAGS) $(CPPFLAGS) $(OWN_CFLAGS) $(CFLAGS)
 

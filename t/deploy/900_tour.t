@@ -41,12 +41,12 @@ sub make {
 }
 
 # The commands that make would run for a target, without building anything.
-sub recipe { return (make('--dry-run', '--old-file=test-programs', 'MAKE=:', @_))[1] }
+sub recipe { return (make('--dry-run', 'MAKE=true', @_))[1] }
 
 # The make targets that the pages may name, and what ties each to a test. A test cannot run
 # `make check` itself, so it checks that the target starts the tests.
 my %targets = (
-    run          => sub { recipe('run') =~ m{\Amk/deps\.sh\n:.* all\nmk/tour\.sh \Q$dir\E\n\z} },    # run by tour()
+    run          => sub { recipe('run') =~ m{\Amk/deps\.sh\ntrue.*\nmk/build\.sh .* programs\nmk/tour\.sh \Q$dir\E\n\z} },    # run by tour()
     stop         => sub { recipe('stop') =~ /dev down/ },                                            # run below
     check        => sub { recipe('check') =~ m{prove .* t/cli/010_kv\.t} },
     'check-full' => sub { my $recipe = recipe('check-full'); !grep { index($recipe, $_) < 0 } glob 't/*/[0-9]*.t' },

@@ -23,7 +23,7 @@ for my $page (qw(options commands errors metrics)) {
     ok($? == 0, "docs/reference/$page.md is up to date") or diag "run `make reference`:\n$difference";
 }
 
-is(system('mk/man/pages', $bin, $dir), 0, 'the manual pages are generated');
+is(system('mk/man/pages', $bin, $dir, map { s{.*/}{}r } glob 'mk/man/*.[18]'), 0, 'the manual pages are generated');
 my $reference = slurp("$dir/options.md");
 
 my @variables = qx('$bin/cairnd' --help) =~ /\[(CAIRN_\w+)/g;

@@ -11,6 +11,7 @@ use Cairn::Cluster qw(run_command);
 use Cairn::Pages qw(read_page);
 
 my $directory = tempdir(CLEANUP => 1);
+delete $ENV{FAILURE_LOG};    # the samples' failures are not the gate's
 my %samples   = (
     'good.t' => 'use Test::More; use Cairn::Seed; warn "not ok, but only a message\n"; pass; done_testing',
     'bad.t'  => 'use Test::More; diag "noise" for 1 .. 50; is 3, 4, "the sum"; diag "log" for 1 .. 50; die "gave up"',
@@ -38,6 +39,13 @@ for my $jobs (1, 3) {
     unlike($summary, qr/good|noise/, 'but nothing that went well');
     cmp_ok($summary =~ tr/\n//, '<=', 16, 'and it is short');
 }
+
+my ($failed, undef, $progress) = run_command(
+    [ $^X, qw(-It/lib -S prove --harness Cairn::Harness -It/lib --QUIET), map {"$directory/$_"} sort keys %samples ]);
+is($failed, 1, 'a quiet run fails too');
+like($progress, qr/^testing: 1 of 3 files; \S+bad\.t failed$/m, 'its progress names a failure at once');
+like($progress, qr/the sum/, "with that test's standard error");
+unlike($progress, qr/only a message/, 'but not with that of a test that passed');
 
 # The first test ends only after the third has run, which needs the second one's slot.
 my ($status) = run_command([ $^X, qw(-It/lib -S prove --harness Cairn::Harness -j2),

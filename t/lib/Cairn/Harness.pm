@@ -5,6 +5,9 @@ package Cairn::Harness;
 #
 # A test's standard error is printed when the test ends, and for a failed test again, in short, after
 # the last one. If FAILURE_LOG names a file, that summary is also appended to it.
+#
+# With prove's --QUIET, the harness shows how many files are done, and leaves out the standard error
+# of tests that pass.
 use strict;
 use warnings;
 use parent 'TAP::Harness';
@@ -22,17 +25,6 @@ my @ALLOWED = (
     [qr/282_/, qr/^needs root$/,                sub { $> != 0 }],
     [qr/240_/, qr/^no tmpfs can be mounted/,    sub { !succeeds('unshare -m true') }],
     [qr/./,    qr/^no network namespaces here/, sub { !succeeds('unshare -n true') }],
-
-    # Optional tools, which are too large for `make deps`.
-    [qr/710_/,     qr/^promtool is not installed/,  sub { !succeeds('command -v promtool') }],
-    [qr/642_/,     qr/^pgaudit is not installed/,   sub { !succeeds('test -e "$(pg_config --pkglibdir)/pgaudit.so"') }],
-    [qr/906_|922_/, qr/^prometheus is not installed/, sub { !succeeds('command -v prometheus') }],
-    [qr/387_|7[46]0_/, qr/^chromium is not installed/,  sub { !succeeds('command -v chromium') }],
-    [qr/90[56]_/, qr/^debhelper is not installed/, sub { !succeeds('command -v dh') }],
-    [qr/905_/,     qr/^systemd is not installed/,   sub { !succeeds('command -v systemd-analyze') }],
-
-    # These interrupt a command midway. On a busy machine it can finish before the signal is sent.
-    [qr/29[23]_/, qr/^it was too fast$/, sub { 1 }],
 );
 
 sub succeeds {
@@ -49,7 +41,7 @@ sub is_allowed {
 # into the TAP stream a program's message could pass for a result. The shell must outlive the test and
 # keep its own standard error open: prove takes a closed pipe for output, and blocks on that one test.
 sub collect_diagnostics {
-    my ($self, $diagnostics) = @_;
+    my ($self, $diagnostics, $progress) = @_;
     my %files;
     $self->exec(sub {
         my (undef, $test) = @_;
@@ -60,9 +52,27 @@ sub collect_diagnostics {
         my ($job, $parser) = @_;
         my $file = delete $files{ $job->[0] };
         my $text = read_page("$file");
-        print STDERR $text;
+        $progress->($job->[0], $parser->has_problems) if $progress;
+        print STDERR $text if !$progress || $parser->has_problems;
         $diagnostics->{ $job->[0] } = $text if $parser->has_problems;
     });
+}
+
+# Returns a function to call when a test has ended. On a terminal it rewrites one line, and elsewhere
+# it prints a line for each tenth of the tests.
+sub progress_of {
+    my ($total) = @_;
+    my ($done, $tenths) = (0, 0);
+    my $erase = -t STDERR ? "\r\e[K" : '';
+    print STDERR "testing: 0 of $total files", $erase ? '' : "\n";
+    return sub {
+        my ($test, $has_failed) = @_;
+        my $line = 'testing: ' . ++$done . " of $total files";
+        my $ends = $done == $total || $has_failed || !$erase && 10 * $done >= ($tenths + 1) * $total;
+        $tenths = int 10 * $done / $total;
+        $line .= "; $test failed" if $has_failed;
+        print STDERR $erase, $line, $ends ? "\n" : '' if $erase || $ends;
+    };
 }
 
 sub report {
@@ -76,7 +86,7 @@ sub report {
 sub runtests {
     my ($self, @tests) = @_;
     my (%skips, %diagnostics, %failed_checks);
-    $self->collect_diagnostics(\%diagnostics);
+    $self->collect_diagnostics(\%diagnostics, $self->formatter->really_quiet && progress_of(scalar @tests));
     # The raw lines are matched, because the parser does not look into subtests.
     $self->callback(made_parser => sub {
         my ($parser, $job) = @_;

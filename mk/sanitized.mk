@@ -1,0 +1,31 @@
+# System tests against programs built with ASan and UBSan. A test may not notice that a node has
+# died, and it deletes the node's log. So every process writes its reports into one directory, and
+# any file there fails the target. A process that is killed reports no leaks.
+SANITIZED_BUILD   := build/san-address-undefined
+SANITIZED_REPORTS := $(abspath $(SANITIZED_BUILD))/reports
+SANITIZED_TESTS   ?= $(call long_first,$(call marked,sanitized))
+SANITIZED_ENV     := BUILD=$(abspath $(SANITIZED_BUILD)) \
+                     ASAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:handle_abort=1 \
+                     UBSAN_OPTIONS=log_path=$(SANITIZED_REPORTS)/report:print_stacktrace=1:abort_on_error=1
+
+# The tests' own programs and the extension come from the normal build. PostgreSQL could not load a
+# sanitized extension.
+.PHONY: sanitized-programs
+sanitized-programs: prepare-tests
+	@mk/build.sh 'building with sanitizers' $(MAKE) SAN=address,undefined OPT=-O1 WERROR= \
+	  $(addprefix $(SANITIZED_BUILD)/bin/,cairnd cairn cairn-fuse)
+	@mkdir -p $(SANITIZED_BUILD)/t
+	@for file in $(patsubst $(BUILD)/%,%,$(TEST_PROGRAMS) $(LINEAR_BINARY)) pgext released; do \
+	  [ -e $(SANITIZED_BUILD)/$$file ] || ln -sfn $(abspath $(BUILD))/$$file $(SANITIZED_BUILD)/$$file; \
+	done
+
+.PHONY: check-sanitized
+check-sanitized: sanitized-programs ## test: run the tests marked "sanitized" under ASan and UBSan (SANITIZED_TESTS="t/http/*.t")
+	@rm -rf $(SANITIZED_REPORTS) && mkdir $(SANITIZED_REPORTS)
+	@failed=0; $(SANITIZED_ENV) $(PROVE_COMMAND) -j$(TEST_JOBS) $(SANITIZED_TESTS) || failed=1; \
+	  for report in $(SANITIZED_REPORTS)/*; do \
+	    [ -e "$$report" ] || continue; \
+	    cat "$$report"; failed=1; \
+	    echo "FAILED under sanitizers: $$(grep -m 1 -E 'SUMMARY|runtime error' "$$report") ($$report)" | \
+	      tee -a "$${FAILURE_LOG:-/dev/null}"; \
+	  done; exit $$failed

@@ -1,0 +1,141 @@
+#!/usr/bin/perl
+# Shows how the build behaves for a new user: it uses all cores unless told otherwise, prints progress
+# and errors but not every step, installs missing packages, and installs the node where the mount or
+# the extension cannot be built. Small stand-ins take the place of the sources, apt and sudo.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cwd qw(abs_path);
+use File::Path qw(make_path);
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(run_command);
+use Cairn::Pages qw(read_page);
+
+my $build = abs_path($ENV{BUILD} // 'build');
+my $dir   = tempdir('/tmp/cairn-build-XXXXXX', CLEANUP => 1);
+delete @ENV{qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL V)};
+
+sub write_file {
+    my ($name, $text) = @_;
+    make_path("$dir/$name" =~ s{/[^/]*$}{}r);
+    open my $file, '>', "$dir/$name" or die "$name: $!";
+    print $file $text;
+    chmod 0755, $file;
+    close $file or die "$name: $!";
+    return "$dir/$name";
+}
+
+sub make { return run_command([ qw(make --no-print-directory), @_ ], timeout => 240) }
+
+subtest 'cores and progress' => sub {
+    my $script = abs_path('mk/build.sh');
+    write_file('bin/nproc', "#!/bin/sh\necho 7\n");
+    write_file('sample/Makefile', <<~"END");
+        .PHONY: many broken
+        outer:
+        \t\@$script building \$(MAKE) \$(GOAL)
+        jobs:
+        \t\@echo 'jobs \$(filter -j%,\$(MAKEFLAGS))'
+        many: \$(shell seq -f %g.o 300)
+        %.o:
+        \t\@echo "  CC      \$@"
+        broken: 1.o
+        \t\@echo 'x.c:1: error: a message' >&2; exit 1
+        END
+    local $ENV{PATH} = "$dir/bin:$ENV{PATH}";
+    my $run = sub { my ($exit, $out, $err) = make('-C', "$dir/sample", @_); return ($exit, "$out$err") };
+    like(($run->('GOAL=jobs'))[1], qr/^jobs -j7$/m, 'all cores by default');
+    like(($run->("-j$_", 'GOAL=jobs'))[1], qr/^jobs -j$_$/m, "-j$_ is obeyed") for 1, 3;
+    like(($run->('GOAL=jobs', 'OTHER=a -j1'))[1], qr/^jobs -j7/m, "a variable's value is no option");
+
+    my ($exit, $text) = $run->('GOAL=many');
+    is($exit, 0, 'a build succeeds');
+    like($text, qr/^building: 150 of 300 files\n(?s:.*)^building: 300 files in \d+ s$/m, 'it shows progress');
+    cmp_ok($text =~ tr/\n//, '<=', 12, 'in a few lines');
+    is(scalar(() = ($run->('GOAL=many', 'V=1'))[1] =~ /^  CC/mg), 300, 'V=1 prints every step');
+    ($exit, $text) = $run->('GOAL=broken');
+    isnt($exit, 0, 'a failed step fails the build');
+    like($text, qr/^x\.c:1: error: a message$/m, 'and its message is shown');
+    unlike($text, qr/files in/, 'but no summary');
+};
+
+subtest 'make help' => sub {
+    my (undef, $help) = make('help');
+    my ($main, @groups) = split /\n\n/, $help;
+    is(scalar(() = $main =~ /^  \S/mg), 10, 'ten targets come first');
+    cmp_ok(scalar @groups, '>=', 5, 'the others are in groups');
+    my @described = map { read_page($_) =~ /^([a-z][a-z0-9-]*):.*## /mg } 'Makefile', glob 'mk/*.mk';
+    is_deeply([ sort $help =~ /^  (\S+)/mg ], [ sort @described ], 'every described target is listed once');
+};
+
+subtest 'missing packages, for an ordinary user without a terminal' => sub {
+    write_file('apt/id',         "#!/bin/sh\necho 1000\n");
+    write_file('apt/dpkg-query', "#!/bin/sh\n[ \"\$4\" = libcmocka-dev ] || echo installed\n");
+    write_file('apt/apt-get',    "#!/bin/sh\necho \"\$AS apt-get \$*\" >>$dir/calls\n");
+    write_file('apt/apt-cache',  "#!/bin/sh\n");
+    local $ENV{PATH} = "$dir/apt:$ENV{PATH}";
+    my $deps = sub { run_command([ 'sh', '-c', "mk/deps.sh @_ </dev/null" ]) };
+
+    write_file('apt/sudo', "#!/bin/sh\nexit 1\n");
+    is(($deps->())[0], 0, 'the tour needs no test library');
+    my ($exit, $out) = $deps->('check');
+    is($exit, 2, 'if sudo wants a password, the tests are refused');
+    like($out, qr/apt-get install .* libcmocka-dev$/m, 'with the command to run');
+    ok(!-e "$dir/calls", 'and nothing is installed');
+
+    write_file('apt/sudo', "#!/bin/sh\n[ \"\$1\" != -n ] || shift\nAS=root exec \"\$@\"\n");
+    is(($deps->('check'))[0], 0, 'otherwise sudo is used');
+    like(read_page("$dir/calls"), qr/^root apt-get install .* libcmocka-dev$/m, 'to install the package');
+};
+
+subtest 'make check builds no earlier release' => sub {
+    my (undef, $steps) = make('--dry-run', '--keep-going', "BUILD=$dir/empty", 'check');
+    like($steps, qr{LINK +\Q$dir\E/empty/t/sim\b}, 'the steps are listed');
+    unlike($steps, qr/git archive/, 'none needs the history');
+};
+
+# A system like Ubuntu 22.04. The objects of the build under test are reused, except those that
+# depend on PostgreSQL.
+subtest 'libfuse is too old, and PostgreSQL absent' => sub {
+    write_file('pc/fuse3.pc', "Name: fuse3\nDescription: fuse3\nVersion: 3.10.5\n");
+    local $ENV{PKG_CONFIG_PATH} = "$dir/pc";
+    make_path("$dir/old");
+    is(system('cp', '-a', (map {"$build/$_"} qw(embedded obj proto)), "$dir/old"), 0, 'objects are copied');
+    unlink glob "$dir/old/obj/src/tools/sql/* $dir/old/obj/src/tools/dev/dev_pg.*";
+    my @old = ("BUILD=$dir/old", 'PG_CONFIG=/nonexistent/pg_config');
+
+    my ($exit, $out, $err) = make(@old);
+    is($exit, 0, 'make succeeds') or diag $out, $err;
+    ($exit, $out, $err) = make(@old, qw(--old-file=release install), "FROM=$dir/old", "DESTDIR=$dir/root");
+    is($exit, 0, 'make install succeeds') or diag $out, $err;
+    like($err, qr/^left out the mount: it needs libfuse 3\.14 or later \(found 3\.10\.5\)$/m, 'it names the mount');
+    like($err, qr/^left out the PostgreSQL extension: it needs .*PostgreSQL 15 to 18/m, 'and the extension');
+    is_deeply([ sort map { s{^\Q$dir\E/root/usr/local/}{}r } split /\n/, `find $dir/root ! -type d` ],
+        [ qw(bin/cairn bin/cairnd include/cairn.h lib/libcairn.a lib/pkgconfig/cairn.pc
+             share/bash-completion/completions/cairn share/man/man1/cairn.1 share/man/man8/cairnd.8) ],
+        'and installs the rest');
+
+    my $cairn = "$dir/root/usr/local/bin/cairn";
+    ($exit, undef, $err) = run_command([ $cairn, qw(sql setup), "host=$dir" ]);
+    isnt($exit, 0, 'sql setup fails without a server');
+    like($err, qr{\Q$dir\E/\.s\.PGSQL}, 'but it has used libpq');
+
+    ($exit, undef, $err) = make(@old, 'every-part');
+    isnt($exit, 0, 'the tour and the tests are refused');
+    like($err, qr/^cannot build the mount: .*^cannot build the PostgreSQL extension/ms, 'with the reasons');
+
+    write_file('pg14/pg_config.h', qq(#define PG_MAJORVERSION "14"\n));
+    local $ENV{PG_CONFIG} = write_file('pg14/pg_config', "#!/bin/sh\necho $dir/pg14\n");
+    like((run_command([qw(mk/missing.sh extension)]))[1], qr/15 to 18 \(found 14;/, 'PostgreSQL 14 is too old');
+};
+
+subtest 'the manual names the oldest version of each library' => sub {
+    my %oldest = read_page('mk/missing.sh') =~ /\bneed_library \S+ (\S+) ([\d.]+)/g;
+    cmp_ok(scalar keys %oldest, '>=', 8, 'the versions are found');
+    my $page = read_page('docs/operations/install.md');
+    like($page, qr/^\| \Q$_\E \| \Q$oldest{$_}\E \|/m, "$_ $oldest{$_}") for sort keys %oldest;
+};
+
+done_testing;

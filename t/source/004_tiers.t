@@ -1,0 +1,44 @@
+#!/usr/bin/perl
+# Shows that every system test names its tier in its head, and that the gate runs all of them.
+# t/README.md explains the words of that line.
+#
+# Tier: check
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command);
+use Cairn::Pages qw(read_page);
+
+sub tier {
+    my ($head) = $_[0] =~ /\A((?:#.*\n)*)/;
+    my @lines = $_[0] =~ /^(# Tier:.*\n)/mg;
+    return if @lines != 1 || index($head, $lines[0]) < 0;
+    return ($lines[0] =~ /^# Tier: (check|gate)(?:, (?:long|alone|sanitized))*$/)[0];
+}
+
+is(scalar tier("# A test.\n# Tier: gate, long, sanitized\nuse strict;\n"), 'gate', 'a tier is read');
+ok(!tier($_), 'not accepted: ' . s/\n/|/gr)
+    for "# A test.\n", "# Tier: nightly\n", "# Tier: gate, lnog\n", "use strict;\n# Tier: gate\n",
+    "# Tier: gate\n# Tier: check\n";
+
+# t/matrix needs builds for two architectures.
+my @tests = grep { !m{^t/matrix/} } glob 't/*/*.t t/*/*/*.t';
+my %tier  = map { $_ => scalar tier(read_page($_)) } @tests;
+cmp_ok(scalar @tests, '>', 250, 'the tests are found');
+is(join(' ', grep { !$tier{$_} } @tests), '', 'each names its tier');
+
+sub run_by {
+    my ($target) = @_;
+    my (undef, $recipe) = run_command([ 'env', (map { ('-u', $_) } qw(BUILD MAKEFLAGS MFLAGS MAKELEVEL)),
+        qw(make --dry-run --old-file=prepare-check --old-file=prepare-tests), $target ], timeout => 60);
+    return [ sort $recipe =~ m{ (t/\S+\.t)\b}g ];
+}
+
+sub of_tier { my ($name) = @_; return [ sort grep { ($tier{$_} // '') eq $name } @tests ] }
+
+is_deeply(run_by('check'),      of_tier('check'), 'make check runs its tier');
+is_deeply(run_by('check-rest'), of_tier('gate'),  'make check-rest runs the others');
+is_deeply(run_by('check-full'), [ sort @tests ],  'make check-full runs both');
+like(read_page('.ci/run'), qr/^step make $_( |$)/m, "the gate runs make $_") for qw(check check-rest check-sanitized);
+
+done_testing;
