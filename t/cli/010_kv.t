@@ -2,7 +2,7 @@
 # Shows that the verbs work from the command line against three real nodes: put, get, del, conditions, ls and scan over all
 # partitions, exit codes and error names, and that any node answers any request.
 #
-# Tier: check
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # that return to their preferred nodes, and starts that are refused: another cluster's data, a node that lost its disk, a folder in
 # use, an address that is not loopback.
 #
-# Tier: check
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # protoc generates from proto/. The calls are in t/lib/grpc_client.py.
 # With CAIRN_TIMING (make check-timing), t/lib/grpc_client.py also bounds elapsed time.
 #
-# Tier: check
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -2,7 +2,7 @@
 # Shows that a mount of a three-node cluster behaves as a file system: shell commands, editors' ways of saving, appending, attributes, bad
 # input, two mounts side by side, a cluster that is gone, and coming back after a remount.
 #
-# Tier: check
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;

@@ -3,7 +3,7 @@
 # and the HTTP gateway's internal client work with certificates from `cairn cert`. A wrong, expired
 # or missing certificate is refused with the reason. Certificates can be replaced without a restart.
 #
-# Tier: check
+# Tier: check, sanitized
 use strict;
 use warnings;
 use Test::More;
