@@ -28,6 +28,7 @@
 #include <sys/epoll.h>
 #include <sys/random.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <time.h>
@@ -730,7 +731,9 @@ static int set_wait(struct sockets_set *set, struct epoll_event *events, int64_t
     }
     if (timeout_us > 0 && timeout_us % 1000 != 0 && !set->is_coarse) {
         struct timespec most = { timeout_us / 1000000, timeout_us % 1000000 * 1000 };
-        int count = epoll_pwait2(set->epoll_fd, events, SOCKETS_EVENTS, &most, NULL);
+        /* glibc has a wrapper only from 2.35 on. */
+        int count = (int)syscall(SYS_epoll_pwait2, set->epoll_fd, events, SOCKETS_EVENTS, &most,
+                                 NULL, (size_t)0);
         set->is_coarse = count < 0 && (errno == ENOSYS || errno == EPERM);
         if (!set->is_coarse) {
             return count;

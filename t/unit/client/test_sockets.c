@@ -1,5 +1,5 @@
 /* Tests the client's sockets against listeners on loopback. This program replaces getaddrinfo and
- * epoll_pwait2, to simulate host names with several addresses, a slow name server, and kernels
+ * syscall, to simulate host names with several addresses, a slow name server, and kernels
  * without epoll_pwait2. */
 #include "client/cairn.h"
 
@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -73,9 +74,18 @@ static void set_names(bool is_slow, const char *first, const char *second)
 
 static int fine_waits, fine_wait_errno;
 
-int epoll_pwait2(int fd, struct epoll_event *events, int count, const struct timespec *timeout,
-                 const sigset_t *mask)
+/* The client makes only one call this way. */
+long syscall(long sysno, ...)
 {
+    assert_int_equal(sysno, SYS_epoll_pwait2);
+    va_list arguments;
+    va_start(arguments, sysno);
+    int fd = va_arg(arguments, int);
+    struct epoll_event *events = va_arg(arguments, struct epoll_event *);
+    int count = va_arg(arguments, int);
+    const struct timespec *timeout = va_arg(arguments, const struct timespec *);
+    const sigset_t *mask = va_arg(arguments, const sigset_t *);
+    va_end(arguments);
     fine_waits++;
     if (fine_wait_errno) {
         errno = fine_wait_errno;
