@@ -4,7 +4,7 @@
  *
  * One step reads SCRUB_STEP_BYTES in a job; the next begins SCRUB_PAUSE_US later, so that a scrub
  * takes a small part of the disk whatever the size of the store. It pins LMDB's pages like an
- * image: what is not done by SCRUB_AGE_US is given up and taken up again in the next round. */
+ * image, and is likewise given up only if writes need the space (scrub_give_way). */
 #include "node/repair/scrub.h"
 
 #include "base/check.h"
@@ -14,7 +14,6 @@
 enum {
     SCRUB_STEP_BYTES = 1 << 20,
     SCRUB_PAUSE_US = 50 * 1000,
-    SCRUB_AGE_US = 30 * 60 * 1000 * 1000,
 };
 
 struct scrub {
@@ -101,8 +100,6 @@ static void on_step(void *ctx, int status, const struct err *err)
         LOG_DEBUG(node->logger, "part=%u scrub index=%lu found no damage", scrub->group,
                   store_scrub_index(scrub->open));
         node->counters.scrubs++;
-        close_it(scrub);
-    } else if (now_us - scrub->opened_us > SCRUB_AGE_US) {
         close_it(scrub);
     } else {
         scrub->step_us = now_us + SCRUB_PAUSE_US;
