@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/level.h"
 #include "base/limits.h"
+#include "store/store_format.h"
 
 #define MAP_BYTES_DEFAULT (64ull << 30)
 #define OVERLAY_BYTES_DEFAULT (768ull << 20)
@@ -41,7 +42,7 @@ int store_lmdb_error(struct err *err, int rc, const char *what)
     case MDB_INCOMPATIBLE: /* a database's flags have changed */
         code = ERR_CORRUPT;
         break;
-    case MDB_VERSION_MISMATCH: /* of the whole file */
+    case MDB_VERSION_MISMATCH: /* of the lock file; store_format.c has checked the data file */
         code = ERR_FORMAT;
         break;
     case ENOMEM:
@@ -201,6 +202,7 @@ int store_open(const struct store_config *config, struct store **out, struct err
     }
     int rc = env_dir_make(config->env, config->directory, err);
     rc = rc == 0 ? store_check_condemned(config, err) : rc;
+    rc = rc == 0 ? store_format_check(config->env, config->directory, err) : rc;
     rc = rc == 0 ? open_environment(store, err) : rc;
     rc = rc == 0 ? open_databases(store, err) : rc;
     rc = rc == 0 ? store_find_map(store, err) : rc;

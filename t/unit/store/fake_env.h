@@ -99,6 +99,14 @@ static inline int fake_file_open(struct env *env, const char *path, int flags,
     return fd > 0 ? 0 : err_set(err, ERR_IO, "open %s", path);
 }
 
+static inline int fake_file_read(struct env_file *file, uint64_t offset, void *out, size_t size,
+                                 size_t *got, struct err *err)
+{
+    ssize_t count = pread((int)(intptr_t)file, out, size, (off_t)offset);
+    *got = count < 0 ? 0 : (size_t)count;
+    return count < 0 ? err_set(err, ERR_IO, "read") : 0;
+}
+
 static inline void fake_file_close(struct env_file *file)
 {
     close((int)(intptr_t)file);
@@ -135,6 +143,7 @@ static inline void fake_env_init(struct fake_env *fake)
                                         .job_start = fake_job_start,
                                         .defer = fake_defer,
                                         .file_open = fake_file_open,
+                                        .file_read = fake_file_read,
                                         .file_close = fake_file_close,
                                         .file_rename = fake_file_rename,
                                         .file_remove = fake_file_remove,
