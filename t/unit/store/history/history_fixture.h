@@ -6,7 +6,7 @@
 #include "store/history/store_history.h"
 #include "store/txn/txn_table.h"
 
-#include "store_fixture.h"
+#include "../store_fixture.h"
 
 enum { HISTORY_CHUNK_BYTES = 100000 };
 
