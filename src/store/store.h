@@ -355,7 +355,7 @@ uint64_t store_flush_paused_us(const struct store *store);
  * Sending: open, read chunk after chunk at the position that the receiver asks for, close. The receiver keeps the place, so that after
  * a broken connection any chunk can be asked for again. A chunk of another replica with the same group and index fits as well. */
 
-/* Pins the replica's state in LMDB, and with it all pages that flushes replace meanwhile: the caller bounds an image's age. ERR_BUSY:
+/* Pins the replica's state in LMDB, and with it all pages that flushes replace meanwhile: the caller watches store_pinned. ERR_BUSY:
  * LIMIT_STORE_IMAGES are open; ERR_NOT_FOUND: nothing of the replica was flushed yet; ERR_CORRUPT, ERR_IO. Loop thread. */
 int store_image_open(struct store_replica *replica, struct store_image **out, struct err *err);
 uint64_t store_image_index(const struct store_image *image); /* of the last entry that is in it */

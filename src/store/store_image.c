@@ -31,6 +31,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/level.h"
+#include "store/store_image.h"
 
 enum {
     CHUNK_HEAD_BYTES = 40,
@@ -417,6 +418,12 @@ int store_image_read(struct store_image *image, struct span position, size_t byt
     image->found = rc == ERR_CORRUPT || rc == ERR_FORMAT ? rc : image->found;
     atomic_store(&image->state, IMAGE_IDLE);
     return rc;
+}
+
+bool store_image_chunk_is_last(struct span chunk)
+{
+    CHECK(chunk.size >= CHUNK_HEAD_BYTES);
+    return get_u32(chunk.data + 28) & CHUNK_IS_LAST;
 }
 
 /* --- Unpacking */

@@ -4,8 +4,9 @@
  * that the follower needs may lie above that (a store to be healed whose log begins later): then a
  * flush is asked for, and the follower's next call finds a newer one. A question is answered by a
  * read job, when the bucket has tokens. An image is closed when the core has it no longer on offer,
- * when nobody asked for a while, or when it is old: it pins pages of LMDB, and of the log what
- * follows it. One of a move keeps to the pace of those, too (replica/move_pace.h).
+ * when the transfer makes no progress, or when space is short: it pins pages of LMDB, and of the log
+ * what follows it. Its age is never a reason, because the next transfer would take as long. One of a
+ * move keeps to the pace of those, too (replica/move_pace.h).
  *
  * Receiving: a state per group.
  *
@@ -22,8 +23,8 @@
  * without the follower, for then nothing is written anyway; and a stage that is complete, whose swap
  * lets the log be cut.
  *
- * Users' writes go before an image where it pins so much of LMDB's map that flushes come to an end of it
- * (store_pinned): the oldest is given up, the scrub too, and begun anew later, for a while one at a time: together they share the
+ * Users' writes go before an image where it pins so much of LMDB's map or of the disk that flushes come to an end of it
+ * (measure_pinned): the oldest is given up, the scrub too, and begun anew later, for a while one at a time: together they share the
  * rate, so each takes longer and the oldest keeps more. Likewise what is being received, where it takes room
  * that they need, or finds none itself (store_crowd): the newest is given up, so that the others can become whole. None
  * is begun for a while then. One that is complete only goes where a flush waits for its room.
@@ -33,6 +34,7 @@
 
 #include "base/check.h"
 #include "node/node_private.h"
+#include "store/store_image.h"
 #include "wire/message.h"
 #include "proto/peer.pb-c.h"
 
@@ -46,11 +48,15 @@ enum {
      * piece is written and swapped in, behind those of other groups and a flush. Withdrawn meanwhile, it comes too late: the log is
      * not kept behind it any more. So does the next one, as long as others want its place. */
     BEGUN_US = 5 * 1000 * 1000,
-    /* Pages of LMDB that an image pins can't be used again: the file grows with what is written
-       meanwhile. */
-    AGE_US_MAX = 15 * 60 * 1000 * 1000,
-    /* The image of a move keeps to their pace for so long at most, which leaves it time to end. */
-    PACED_US_MAX = AGE_US_MAX / 3,
+    /* A transfer has stalled if the follower still asks for a piece this long after it was sent. */
+    STALL_US = 60 * 1000 * 1000,
+    /* A long transfer is costly to repeat. It may therefore pause for this part of the time that it
+     * has run, up to STALL_US, even if that exceeds the limits above. */
+    PAUSE_PART = 10,
+    /* A move is throttled for this long at most, because the store and the log grow meanwhile. */
+    PACED_US_MAX = 5 * 60 * 1000 * 1000,
+    /* No move is throttled for this long after a snapshot was abandoned for the pages it pinned. */
+    UNPACED_US = 15 * 60 * 1000 * 1000,
     /* An answer that is so late is asked for again. Longer than the throttle may hold one back. */
     ANSWER_US = 15 * 1000 * 1000,
     /* The bucket holds what may be read in such a time: the largest burst. */
@@ -78,6 +84,9 @@ struct sending {
     uint64_t id;
     struct store_image *image;
     uint64_t opened_us, asked_us;
+    uint64_t sent_us; /* when the piece at `position` was first sent; 0: not yet */
+    uint64_t bytes;   /* sent so far */
+    bool has_sent_last;
     bool is_reading, is_over;
     bool is_paced;     /* the piece that is read counts for the pace of moves */
     bool has_question; /* it waits for tokens or a read in flight */
@@ -164,12 +173,57 @@ static struct sending *find_sending(struct images *images, uint32_t group, uint6
     return NULL;
 }
 
+/* Counts and logs a transfer that ends before the follower has installed the snapshot. */
+static void note_abandoned(const struct sending *sending, const char *why)
+{
+    struct node *node = sending->images->node;
+    LOG_WARN(node->logger, "part=%u image=%lu bytes=%lu replica snapshot abandoned: %s",
+             sending->group, sending->id, sending->bytes, why);
+    node->counters.images_given_up++;
+}
+
+/* Takes the offer back. An offer of which nothing was sent is routine, and is not reported. */
+static void sending_withdraw(struct sending *sending, const char *why)
+{
+    if (sending->bytes > 0) {
+        note_abandoned(sending, why);
+    }
+    replica_image_withdraw(node_find_replica(sending->images->node, sending->group), sending->to);
+    sending_end(sending);
+}
+
+/* Closes a snapshot that Raft no longer offers, which is also how a successful transfer ends. */
+static void sending_finish(struct sending *sending)
+{
+    if (sending->bytes > 0 && !sending->has_sent_last) {
+        const struct raft *raft =
+            replica_raft(node_find_replica(sending->images->node, sending->group));
+        const char *why = "the receiver is unreachable, or no longer needs it";
+        if (raft->role != RAFT_LEADER) {
+            why = "this node is no longer the primary";
+        } else if (raft->log_start > store_image_index(sending->image) + 1) {
+            why = "the log has no room for the writes since it began (raise --log-bytes or "
+                  "--image-bytes-per-second)";
+        }
+        note_abandoned(sending, why);
+    }
+    sending_end(sending);
+}
+
+/* Whether the follower has asked nothing for `least_us`, and for longer than PAUSE_PART allows. */
+static bool is_silent(const struct sending *sending, uint64_t now_us, uint64_t least_us)
+{
+    uint64_t silent_us = now_us - sending->asked_us;
+    uint64_t earned_us = (sending->asked_us - sending->opened_us) / PAUSE_PART;
+    return silent_us > least_us && (silent_us > earned_us || silent_us > STALL_US);
+}
+
 /* Whether nobody seems to want the image, so that its place may go to another. */
 static bool is_unused(const struct sending *sending, uint64_t now_us)
 {
     bool is_begun = sending->asked_us != sending->opened_us;
     return !sending->is_reading && !sending->has_question &&
-           now_us - sending->asked_us > (is_begun ? BEGUN_US : STALE_US);
+           is_silent(sending, now_us, is_begun ? BEGUN_US : STALE_US);
 }
 
 /* Withdraws one image that nobody asks for. */
@@ -180,8 +234,7 @@ static void sending_make_room(struct images *images)
     {
         struct sending *sending = container_of(at, struct sending, link);
         if (is_unused(sending, now_us)) {
-            replica_image_withdraw(node_find_replica(images->node, sending->group), sending->to);
-            sending_free(sending);
+            sending_withdraw(sending, "the receiver makes no progress, and others are waiting");
             return;
         }
     }
@@ -215,13 +268,26 @@ static bool may_send(const struct images *images, const struct replica *replica)
             !raft_needs_no_image(replica_raft(replica)));
 }
 
+/* Like store_pinned, but the disk may have less room than the map. The store's file never shrinks
+ * by itself, so readers may pin only half of what is free on the disk and inside the file. */
+static enum store_pinned measure_pinned(const struct node *node)
+{
+    enum store_pinned pinned = store_pinned(node->store);
+    uint64_t bytes = store_counters(node->store)->pinned_bytes;
+    uint64_t room = disk_reserve_room(node->reserve);
+    if (pinned != STORE_PINNED_LITTLE || bytes <= room / 2) {
+        return pinned;
+    }
+    uint64_t file = store_file_bytes(node->store), used = store_used_bytes(node->store);
+    uint64_t inside = file > used ? file - used : 0; /* includes the pinned pages */
+    return bytes > (room + inside) / 2 ? STORE_PINNED_MUCH : STORE_PINNED_LITTLE;
+}
+
 static void sending_give_up(struct sending *sending)
 {
     struct node *node = sending->images->node;
-    LOG_WARN(node->logger,
-             "part=%u image=%lu replica snapshot abandoned: it pins store pages that writes need",
-             sending->group, sending->id);
-    node->counters.images_given_up++;
+    note_abandoned(sending, "it pins store pages that writes need (free disk space, or raise "
+                            "--map-bytes or --image-bytes-per-second)");
     sending->images->given_up_us = env_now_us(node->env);
     replica_image_withdraw(node_find_replica(node, sending->group), sending->to);
     sending_end(sending);
@@ -231,7 +297,7 @@ static void sending_give_up(struct sending *sending)
 static void give_way(struct images *images)
 {
     struct node *node = images->node;
-    enum store_pinned pinned = store_pinned(node->store);
+    enum store_pinned pinned = measure_pinned(node);
     LIST_FOR_SAFE(at, &images->sendings)
     {
         struct sending *sending = container_of(at, struct sending, link);
@@ -255,7 +321,7 @@ void images_want(struct images *images, struct replica *replica, const struct ra
     struct node *node = images->node;
     struct sending *old = find_sending(images, replica_group(replica), want->to);
     if (old) { /* the core has it no longer on offer */
-        sending_end(old);
+        sending_finish(old);
         return;
     }
     if (replica_holds_move_to(replica, want->to) || !may_send(images, replica) ||
@@ -350,6 +416,10 @@ static void read_done(struct env_job *job)
     if (sending->status != 0) {
         LOG_WARN(node->logger, "part=%u image=%lu cannot be read: %s", sending->group, sending->id,
                  sending->err.text);
+    } else {
+        sending->bytes += sending->chunk.size;
+        sending->has_sent_last = store_image_chunk_is_last(buf_span(&sending->chunk));
+        sending->sent_us = sending->sent_us ? sending->sent_us : env_now_us(node->env);
     }
     answer(node, sending->node_id, sending->request_id, sending->status,
            sending->status == 0 ? buf_span(&sending->chunk) : (struct span){ 0 });
@@ -366,7 +436,7 @@ static bool is_paced(const struct sending *sending)
     const struct images *images = sending->images;
     uint64_t now_us = env_now_us(images->node->env);
     return now_us - sending->opened_us < PACED_US_MAX &&
-           (images->given_up_us == 0 || now_us - images->given_up_us > AGE_US_MAX) &&
+           (images->given_up_us == 0 || now_us - images->given_up_us > UNPACED_US) &&
            replica_is_moving_to(node_find_replica(images->node, sending->group), sending->to);
 }
 
@@ -389,6 +459,20 @@ static void read_if_due(struct sending *sending)
     sending->job.work = read_work;
     sending->job.done = read_done;
     env_job_start(node->env, ENV_JOB_READ, &sending->job);
+}
+
+/* Notes the position that the follower asks for, and returns whether it is stuck there: it cannot
+ * write the piece, or the piece never arrives. Waiting for this node's throttle is no stall. */
+static bool is_stuck_at(struct sending *sending, struct span position)
+{
+    if (sending->is_reading) {
+        return false;
+    }
+    if (!span_equal(position, buf_span(&sending->position))) {
+        sending->sent_us = 0;
+    }
+    return sending->sent_us != 0 && !sending->has_question &&
+           env_now_us(sending->images->node->env) - sending->sent_us > STALL_US;
 }
 
 void images_question(struct images *images, struct peer_link *link, const struct frame *frame)
@@ -416,14 +500,19 @@ void images_question(struct images *images, struct peer_link *link, const struct
                 sending_end(sending);
                 break;
             }
+            if (is_stuck_at(sending, span_of(asked->position.data, asked->position.len))) {
+                sending_withdraw(sending, "the receiver keeps asking for the same piece (see its "
+                                          "log, and check the network)");
+                break;
+            }
             /* One piece at a time: while one is read, the asker has given that one up. */
             status = sending->is_reading ? ERR_BUSY : 0;
-            buf_clear(&sending->position);
             if (status == 0 &&
                 !buf_try_reserve(&sending->position, image_gate(images), asked->position.len)) {
                 status = ERR_NO_MEMORY;
             }
             if (status == 0) {
+                buf_clear(&sending->position);
                 buf_append(&sending->position, asked->position.data, asked->position.len);
                 sending->request_id = frame->request_id;
                 sending->has_question = true;
@@ -454,22 +543,18 @@ static void tick_sending(struct sending *sending, uint64_t now_us)
 {
     struct node *node = sending->images->node;
     struct replica *replica = node_find_replica(node, sending->group);
-    bool is_offered = replica_image_is_offered(replica, sending->to, sending->id);
-    bool is_stale = now_us - sending->asked_us > IDLE_US ||
-                    now_us - sending->opened_us > AGE_US_MAX || !may_send(sending->images, replica);
-    if (is_offered && !is_stale) {
-        read_if_due(sending);
-        return;
-    }
     if (sending->is_over) {
         return;
     }
-    if (is_offered) {
-        LOG_DEBUG(node->logger, "part=%u image=%lu withdrawn from replica %lu", sending->group,
-                  sending->id, sending->to);
-        replica_image_withdraw(replica, sending->to);
+    if (!replica_image_is_offered(replica, sending->to, sending->id)) {
+        sending_finish(sending);
+    } else if (is_silent(sending, now_us, IDLE_US)) {
+        sending_withdraw(sending, "the transfer makes no progress");
+    } else if (!may_send(sending->images, replica)) {
+        sending_withdraw(sending, "this node's disk is nearly full (free disk space)");
+    } else {
+        read_if_due(sending);
     }
-    sending_end(sending);
 }
 
 /* --- Receiving */
@@ -612,6 +697,19 @@ static void on_written(void *ctx, int status, const struct err *err)
     receiving_rest(receiving, RETRY_US);
 }
 
+/* Counts and logs that a part of a snapshot was received in vain. The sender logs the cause, unless
+ * it has crashed. */
+static void note_discarded(const struct receiving *receiving, const char *why)
+{
+    struct node *node = receiving->images->node;
+    if (receiving->stage && receiving->bytes > 0 && !is_complete(receiving)) {
+        LOG_WARN(node->logger,
+                 "part=%u image=%lu bytes=%lu incoming replica snapshot abandoned: %s",
+                 receiving->group, receiving->image.id, receiving->bytes, why);
+        node->counters.images_given_up++;
+    }
+}
+
 /* Takes the offer into an idle state: the stage goes on if it is the same image, whoever offers it.
  */
 static bool adopt(struct receiving *receiving, struct replica *replica,
@@ -619,6 +717,7 @@ static bool adopt(struct receiving *receiving, struct replica *replica,
 {
     bool is_same = receiving->image.index == image->index && receiving->image.term == image->term;
     if (receiving->stage && !is_same) {
+        note_discarded(receiving, "the primary offers another one, so the transfer restarts");
         store_stage_abort(receiving->stage);
         receiving->stage = NULL;
     }
@@ -645,6 +744,7 @@ static void receiving_make_room(struct images *images, uint64_t now_us)
     {
         struct receiving *receiving = container_of(at, struct receiving, link);
         if (receiving->state == IDLE && now_us - receiving->offered_us > STALE_US) {
+            note_discarded(receiving, "it is no longer offered");
             receiving_free(receiving);
             return;
         }
@@ -805,9 +905,10 @@ void images_tick(struct images *images)
             receiving->state = IDLE;
         }
         /* It was caught up otherwise, or the primary is gone; or the stage takes room from others. */
-        bool is_over = now_us - receiving->offered_us > IDLE_US ||
-                       (is_full(images) && !is_complete(receiving));
-        if (receiving->state == IDLE && is_over) {
+        bool has_no_room = is_full(images) && !is_complete(receiving);
+        if (receiving->state == IDLE && (has_no_room || now_us - receiving->offered_us > IDLE_US)) {
+            note_discarded(receiving, has_no_room ? "this node's disk is full (free disk space)"
+                                                  : "it is no longer offered");
             receiving_free(receiving);
         }
     }

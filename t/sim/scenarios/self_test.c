@@ -14,6 +14,7 @@
 #include "sim/scenarios/lookup_test.h"
 #include "sim/scenarios/memory_test.h"
 #include "sim/scenarios/quota_test.h"
+#include "sim/scenarios/repair_test.h"
 #include "sim/env/random.h"
 #include "sim/env/schedule.h"
 #include "sim/scenarios/self_test_private.h"
@@ -90,6 +91,7 @@ int self_test(void)
     self_test_linear(&tally);
     self_test_world(&tally);
     memory_test(tell, &tally);
+    repair_test(tell, &tally);
     lookup_test(tell, &tally);
     lease_test(tell, &tally);
     distance_test(tell, &tally);

@@ -25,7 +25,7 @@ enum { GROUPS = 6, FROM_NODE = 1, TO_NODE = 2, REPLICA = 100, TERM = 5, HEARTBEA
 struct replica {
     uint32_t group;
     struct store_replica *store;
-    struct raft raft; /* nobody looks into it */
+    struct raft raft; /* only `role` and `log_start` are read */
     bool needs_no_image;
     /* The primary's: */
     int offer_status; /* what the core answers to an offer */
@@ -40,6 +40,7 @@ struct replica {
 
 struct disk_reserve {
     bool is_tight, is_spent;
+    uint64_t room;
 };
 
 struct scrub {
@@ -67,6 +68,7 @@ struct side {
     struct mem_gates gates;
     struct images *images;
     unsigned observed;
+    char warning[400]; /* the last one since side_keep_warnings */
 };
 
 uint32_t replica_group(const struct replica *replica)
@@ -163,6 +165,11 @@ bool disk_reserve_is_spent(const struct disk_reserve *reserve)
     return reserve->is_spent;
 }
 
+uint64_t disk_reserve_room(const struct disk_reserve *reserve)
+{
+    return reserve->room;
+}
+
 bool scrub_give_way(struct scrub *scrub, uint64_t before_us)
 {
     return false;
@@ -229,7 +236,7 @@ static inline void side_open_store(struct side *side, uint64_t map_bytes)
 
 static inline void side_init(struct side *side, uint64_t other_node, uint64_t map_bytes)
 {
-    *side = (struct side){ 0 };
+    *side = (struct side){ .reserve.room = UINT64_MAX };
     fixture_init(&side->store);
     side->store.logger.level = LOGGER_ERROR;
     side->store.env.env.gates = &side->gates;
@@ -286,6 +293,26 @@ static inline void side_pass(struct side *side, uint64_t us)
         fake_env_pass(&side->store.env, left_us < HEARTBEAT_US ? left_us : HEARTBEAT_US);
         images_tick(side->images);
     }
+}
+
+static inline void side_keep_line(void *ctx, enum logger_level level, const char *line)
+{
+    struct side *side = ctx;
+    snprintf(side->warning, sizeof side->warning, "%s", line);
+}
+
+/* Asserts how many transfers were abandoned, and what the last warning says. */
+static inline void side_assert_abandoned(const struct side *side, uint64_t count, const char *why)
+{
+    assert_int_equal(side->node.counters.images_given_up, count);
+    assert_non_null(strstr(side->warning, "replica snapshot abandoned"));
+    assert_non_null(strstr(side->warning, why));
+}
+
+static inline void side_keep_warnings(struct side *side)
+{
+    side->store.logger =
+        (struct logger){ .level = LOGGER_WARN, .write = side_keep_line, .ctx = side };
 }
 
 static inline void side_put(struct side *side, uint32_t group, const char *key, const char *value)

@@ -482,6 +482,83 @@ static void a_slow_disk_loses_no_place(void **state)
     assert_int_equal(pair->from.node.counters.images_offered, GROUPS);
 }
 
+/* --- Long transfers */
+
+/* Receives one piece of group 1 every ten seconds, while its sender writes and flushes. */
+static void receive_slowly(struct pair *pair, int pieces)
+{
+    for (int i = 0; i < pieces; i++) {
+        offer(pair, 1);
+        assert_true(step(pair));
+        side_put(&pair->from, 1, "written", "meanwhile");
+        fixture_flush(&pair->from.store);
+        pass(pair, 10 * SECOND_US);
+    }
+}
+
+static void begin_long_transfer(struct pair *pair, int more_pieces)
+{
+    char key[16];
+    for (int i = 0; i < more_pieces; i++) {
+        snprintf(key, sizeof key, "more-%d", i);
+        side_put(&pair->from, 1, key, "value");
+    }
+    fixture_flush(&pair->from.store);
+    side_keep_warnings(&pair->from);
+    side_keep_warnings(&pair->to);
+}
+
+static void one_that_makes_progress_may_take_an_hour(void **state)
+{
+    struct pair *pair = *state;
+    begin_long_transfer(pair, 400);
+    receive_slowly(pair, 360);
+    run(pair);
+    assert_whole(pair, 1);
+    pair->from.partitions[1].offered_id = 0;
+    pass(pair, HEARTBEAT_US);
+    assert_int_equal(pair->from.node.counters.images_offered, 1);
+    assert_int_equal(pair->from.node.counters.images_given_up, 0);
+    assert_int_equal(pair->to.node.counters.images_given_up, 0);
+}
+
+/* Other partitions wait for its place all the while. */
+static void a_long_one_may_pause_for_a_minute(void **state)
+{
+    struct pair *pair = *state;
+    begin_long_transfer(pair, 400);
+    receive_slowly(pair, 100);
+    for (int second = 10; second < 59; second++) {
+        for (uint32_t group = 2; group <= GROUPS; group++) {
+            if (!side_is_offering(&pair->from, group)) {
+                side_want(&pair->from, group);
+            }
+        }
+        pass(pair, SECOND_US);
+        assert_true(side_is_offering(&pair->from, 1));
+    }
+    pass(pair, 2 * SECOND_US);
+    assert_false(side_is_offering(&pair->from, 1));
+    side_assert_abandoned(&pair->from, 1, "no progress");
+    side_assert_abandoned(&pair->to, 1, "no longer offered");
+}
+
+static void both_nodes_report_a_restart(void **state)
+{
+    struct pair *pair = *state;
+    struct replica *primary = &pair->from.partitions[1];
+    begin_long_transfer(pair, 0);
+    receive_slowly(pair, 3);
+    primary->raft.role = RAFT_LEADER;
+    primary->raft.log_start = primary->offered_index + 2;
+    primary->offered_id = 0;
+    pass(pair, HEARTBEAT_US);
+    side_assert_abandoned(&pair->from, 1, "raise --log-bytes");
+    offer(pair, 1);
+    side_assert_abandoned(&pair->to, 1, "restarts");
+    run(pair);
+}
+
 /* --- Room */
 
 static void a_full_disk_keeps_only_what_is_complete(void **state)
@@ -492,9 +569,11 @@ static void a_full_disk_keeps_only_what_is_complete(void **state)
     run(pair);
     receive_some(pair, 2, 3);
     pair->to.reserve.is_spent = true;
+    side_keep_warnings(&pair->to);
     step(pair); /* asks no more */
     assert_int_equal(pair->to.conn.count, 0);
     pass(pair, HEARTBEAT_US);
+    side_assert_abandoned(&pair->to, 1, "disk is full");
     assert_false(has_stage(&pair->to, 2));
     offer(pair, 2);
     assert_false(has_stage(&pair->to, 2));
@@ -600,6 +679,9 @@ int main(void)
         TEST(a_place_goes_to_another_when_nothing_is_offered_for_it),
         TEST(one_that_nobody_offers_ends),
         TEST(a_slow_disk_loses_no_place),
+        TEST(one_that_makes_progress_may_take_an_hour),
+        TEST(a_long_one_may_pause_for_a_minute),
+        TEST(both_nodes_report_a_restart),
         TEST(a_full_disk_keeps_only_what_is_complete),
         cmocka_unit_test_setup_teardown(one_for_which_there_is_no_room_is_given_up, setup_small,
                                         teardown),

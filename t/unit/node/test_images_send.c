@@ -222,20 +222,42 @@ static void one_that_nobody_asks_for_ends_by_itself(void **state)
     assert_int_equal(count_withdrawn(side), 2);
 }
 
-/* However slowly it goes on: it keeps pages. */
-static void one_ends_after_a_quarter_of_an_hour(void **state)
+/* The follower cannot write the piece, and asks for it again and again. */
+static void one_that_stays_at_the_same_piece_ends(void **state)
 {
-    enum { PAUSE_S = 10, END_S = 15 * 60 };
+    enum { PAUSE_S = 9, END_S = 60 };
     struct side *side = *state;
+    side_keep_warnings(side);
     side_want(side, 1);
     for (int second = 0; second < END_S; second += PAUSE_S) {
-        assert_true(side_is_offering(side, 1));
         ask(side, 1);
         side_work(side);
         assert_int_equal(answered_status(side), 0);
         side_pass(side, PAUSE_S * SECOND_US);
     }
+    ask(side, 1);
+    assert_int_equal(answered_status(side), ERR_NOT_FOUND);
     assert_false(side_is_offering(side, 1));
+    side_assert_abandoned(side, 1, "the same piece");
+}
+
+/* The follower repeats its question because this node's own throttle holds the answer back. */
+static void waiting_for_the_throttle_is_no_stall(void **state)
+{
+    struct side *side = *state;
+    side->partitions[1].is_moving = true;
+    side->node.move_pace.tokens = 1;
+    side_want(side, 1);
+    ask(side, 1);
+    side_work(side);
+    side_forget_mails(side); /* the answer is lost */
+    for (int i = 0; i < 12; i++) {
+        side_pass(side, 15 * SECOND_US);
+        ask(side, 1);
+    }
+    side_work(side);
+    assert_int_equal(side->conn.count, 0);
+    assert_true(side_is_offering(side, 1));
 }
 
 static void what_the_core_offers_no_more_is_closed(void **state)
@@ -394,6 +416,31 @@ static void the_oldest_gives_way_to_flushes(void **state)
     assert_true(side_is_offering(side, 1) && side_is_offering(side, 2));
 }
 
+/* The map is large, but the disk has only 4 MiB left. The second attempt reuses the pages that the
+ * first one pinned, so repeated attempts do not fill the disk either. */
+static void one_that_would_fill_the_disk_ends(void **state)
+{
+    enum { ROOM = 4 << 20 };
+    static char text[100000];
+    struct side *side = *state;
+    uint64_t disk_bytes = store_file_bytes(side->store.store) + ROOM;
+    memset(text, 'x', sizeof text - 1);
+    side_keep_warnings(side);
+    for (uint64_t attempt = 1; attempt <= 2; attempt++) {
+        side_want(side, 1);
+        int flushes = 0;
+        for (; side_is_offering(side, 1); flushes++) {
+            side_put(side, GROUPS, "large", text);
+            fixture_flush(&side->store);
+            assert_true(store_file_bytes(side->store.store) < disk_bytes - ROOM / 3);
+            side->reserve.room = disk_bytes - store_file_bytes(side->store.store);
+            images_tick(side->images);
+        }
+        assert_true(flushes > 10);
+        side_assert_abandoned(side, attempt, "free disk space");
+    }
+}
+
 /* --- Pieces */
 
 static void questions_must_fit_an_image(void **state)
@@ -519,7 +566,8 @@ int main(void)
         TEST(a_place_is_kept_while_its_question_waits),
         TEST(a_place_is_not_kept_for_a_lost_question),
         TEST(one_that_nobody_asks_for_ends_by_itself),
-        TEST(one_ends_after_a_quarter_of_an_hour),
+        TEST(one_that_stays_at_the_same_piece_ends),
+        TEST(waiting_for_the_throttle_is_no_stall),
         TEST(what_the_core_offers_no_more_is_closed),
         TEST(what_cannot_be_offered_is_closed),
         TEST(a_newer_one_waits_for_a_flush),
@@ -527,6 +575,7 @@ int main(void)
         TEST(one_that_cannot_be_read_is_closed),
         TEST(a_full_disk_is_left_to_others),
         cmocka_unit_test_setup_teardown(the_oldest_gives_way_to_flushes, setup_small, teardown),
+        TEST(one_that_would_fill_the_disk_ends),
         TEST(questions_must_fit_an_image),
         TEST(pieces_leave_no_faster_than_the_rate),
         TEST(a_move_waits_for_its_pace_and_a_repair_does_not),
