@@ -91,11 +91,6 @@ void node_abandon(struct node *node);
 struct conn;
 struct frame;
 bool node_accept_peer(struct node *node, struct conn *conn, const struct frame *frame);
-/* To be asked before node_accept_peer: whether the connection's certificate may send this greeting.
- * False: a refusal was sent, and the caller closes the connection. */
-struct Cairn__V1__Hello;
-bool node_admit_peer(struct node *node, struct conn *conn, const struct Cairn__V1__Hello *hello,
-                     uint64_t request_id);
 /* Replaces node_config.join_names. */
 void node_set_join_names(struct node *node, const char *patterns);
 /* What serves the requests of clients. */

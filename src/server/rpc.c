@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/membership/trust.h"
 #include "request/lock/row_locks.h"
 #include "request/request.h"
 #include "proto/client.pb-c.h"

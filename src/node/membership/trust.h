@@ -10,8 +10,8 @@
  * Without TLS these functions do nothing, and every greeting is admitted.
  *
  * The node owns one struct trust. greeting.c calls trust_admit for greetings on links between
- * nodes. A greeting on a newly accepted connection is checked by node_admit_peer (node/node.h),
- * which sends and logs the refusal itself. A revoked certificate is never admitted. */
+ * nodes. A greeting on a newly accepted connection is checked by node_admit_peer, which sends
+ * and logs the refusal itself. A revoked certificate is never admitted. */
 #ifndef NODE_TRUST_H
 #define NODE_TRUST_H
 
@@ -35,6 +35,10 @@ void trust_tick(struct trust *trust);
 /* Returns 0, or ERR_DENIED if the certificate on `conn` may not send this greeting. */
 int trust_admit(struct trust *trust, const struct conn *conn, const Cairn__V1__Hello *hello,
                 struct err *err);
+/* To be asked before node_accept_peer: whether the connection's certificate may send this greeting.
+ * False: a refusal was sent, and the caller closes the connection. */
+bool node_admit_peer(struct node *node, struct conn *conn, const Cairn__V1__Hello *hello,
+                     uint64_t request_id);
 /* Notes the certificate and the address that an admitted node reports. */
 void trust_note_greeting(struct trust *trust, const Cairn__V1__Hello *hello);
 /* The certificate that this node or another one reported last; NULL: none. */
