@@ -167,7 +167,7 @@ deps-doors: ## build: install optional tools for the HTTP tests, such as promtoo
 run: ## main: install missing packages, build, start a local cluster and run the tour
 	@mk/deps.sh
 	@$(MAKE) --no-print-directory every-part
-	@mk/build.sh building $(MAKE) WERROR= programs
+	@mk/build.sh building $(MAKE) programs
 	@mk/tour.sh $(TOUR_DIR)
 
 TOUR_DIR ?= .cairn

@@ -5,7 +5,7 @@ numbered = $(foreach number,$(1),$(wildcard t/*/$(number)_*.t))
 
 # The system tests whose head has the word $(1) in its line "# Tier: …". t/source/004_tiers.t
 # checks that every test has such a line.
-marked = $(shell grep -lE '^\# Tier:.* $(1)(,|$$)' $(SYSTEM_TESTS) /dev/null)
+marked = $(shell grep -lE '^. Tier:.* $(1)(,|$$)' $(SYSTEM_TESTS) /dev/null)
 # Long tests start first, so that the jobs end together.
 long_first = $(filter $(call marked,long),$(1)) $(filter-out $(call marked,long),$(1))
 

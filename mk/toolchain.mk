@@ -7,15 +7,15 @@
 #   PG_CONFIG                  the PostgreSQL to build for and to test with
 #   HTTP_PARSER                llhttp or http_parser; default: llhttp if pkg-config finds it
 #   OPT                        the optimization level of all code, such as -O0
-#   WERROR                     empty: warnings are not errors
+#   WERROR                     -Werror makes warnings errors
 #
 # Rules use ALL_CPPFLAGS, ALL_CFLAGS and ALL_LDFLAGS, and never assign to the user's variables.
 PKG_CONFIG ?= pkg-config
 PG_CONFIG  ?= pg_config
 export PKG_CONFIG PG_CONFIG
 
-# Warnings are errors only in a git checkout, and never for `make run`, `make install` or packages.
-WERROR ?= $(if $(wildcard .git),-Werror)
+# Warnings are errors only in the gate. Another compiler has other warnings, and must not stop a user.
+WERROR ?=
 
 # The number that was given with -j, or else all cores. Only recipes can see -j.
 CORES = $(or $(patsubst -j%,%,$(lastword $(filter -j%,$(MAKEFLAGS)))),$(shell nproc))
