@@ -4,7 +4,7 @@
  *       [--cpu SECONDS] [--patience SECONDS] [--bias none|reigns|leaders|images|scans|disks|cutoff|logs|txns|snapshots|watches|expiry|chunks|history]
  *       [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage] [--break-sync] [--expect-violation]
  *   sim --calendar DAYS [--seed N] [--seeds N] …
- *   sim --self-test
+ *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
@@ -42,6 +42,7 @@ struct arguments {
     uint64_t cpu_seconds, patience_seconds; /* 0: unlimited; RUN_SECONDS_MAX */
     uint64_t twice_every; /* the n-th seed is run twice and its trace hashes compared; 0: none */
     uint32_t calendar_days; /* 0: ordinary runs */
+    const char *part;       /* of the self-test; NULL: all */
     bool has_seed, expects_violation;
 };
 
@@ -336,7 +337,7 @@ static int usage(void)
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
         "           [--break-sync] [--expect-violation]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
-        "       sim --self-test\n"
+        "       sim --self-test[=PART]\n"
         "biases:");
     for (enum world_bias bias = 0; bias < BIAS_COUNT; bias++) {
         fprintf(stderr, " %s", world_bias_name(bias));
@@ -383,12 +384,12 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "damage", no_argument, NULL, 'm' },
                                              { "break-sync", no_argument, NULL, 'b' },
                                              { "expect-violation", no_argument, NULL, 'e' },
-                                             { "self-test", no_argument, NULL, 'x' },
+                                             { "self-test", optional_argument, NULL, 'x' },
                                              { NULL, 0, NULL, 0 } };
     int option, status = 0;
     uint64_t number = 0;
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
-        if (optarg && option != 'i' && !parse_number(optarg, &number)) {
+        if (optarg && option != 'i' && option != 'x' && !parse_number(optarg, &number)) {
             return -1;
         }
         switch (option) {
@@ -447,6 +448,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             arguments->expects_violation = true;
             break;
         case 'x':
+            arguments->part = optarg;
             status = 1;
             break;
         default:
@@ -497,7 +499,7 @@ int main(int argc, char **argv)
     case 0:
         break;
     case 1:
-        return world_program.self_test();
+        return world_program.self_test(arguments.part);
     default:
         return usage();
     }

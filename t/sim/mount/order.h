@@ -47,6 +47,6 @@ const char *order_kind_name(enum order_kind kind);
 bool order_apply(const struct order_op *op, uint16_t *values);
 
 /* order_test.c */
-int order_self_test(void);
+int order_self_test(const char *part);
 
 #endif

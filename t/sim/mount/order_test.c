@@ -41,8 +41,12 @@ static struct order_op draw_op(struct random *random)
     return op;
 }
 
-int order_self_test(void)
+int order_self_test(const char *part)
 {
+    if (part) {
+        fprintf(stderr, "the self-test has no part \"%s\": it can only run as a whole\n", part);
+        return 2;
+    }
     struct random random = random_stream(1, 0);
     int valid = 0, wrong = 0;
     for (int i = 0; i < HISTORIES; i++) {

@@ -4,9 +4,11 @@
 #include "sim/scenarios/self_test.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "sim/scenarios/deposed_test.h"
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/handover_test.h"
 #include "sim/scenarios/unique_test.h"
@@ -79,22 +81,49 @@ static void tell(void *ctx, bool passed, const char *name)
     self_test_ok(ctx, passed, name);
 }
 
-int self_test(void)
+/* Each part is either a test of the simulator or a scenario on a cluster. */
+static const struct {
+    const char *name;
+    void (*test)(struct tally *tally);
+    void (*scenario)(void (*ok)(void *ctx, bool passed, const char *name), void *ctx);
+} parts[] = {
+    { "schedule", .test = test_schedule },
+    { "disk", .test = self_test_disk },
+    { "network", .test = self_test_network },
+    { "handover", .scenario = handover_test },
+    { "unique", .scenario = unique_test },
+    { "quota", .scenario = quota_test },
+    { "linear", .test = self_test_linear },
+    { "world", .test = self_test_world },
+    { "memory", .scenario = memory_test },
+    { "repair", .scenario = repair_test },
+    { "lookup", .scenario = lookup_test },
+    { "deposed", .scenario = deposed_test },
+    { "lease", .scenario = lease_test },
+    { "distance", .scenario = distance_test },
+};
+
+int self_test(const char *part)
 {
     struct tally tally = { 0 };
-    test_schedule(&tally);
-    self_test_disk(&tally);
-    self_test_network(&tally);
-    handover_test(tell, &tally);
-    unique_test(tell, &tally);
-    quota_test(tell, &tally);
-    self_test_linear(&tally);
-    self_test_world(&tally);
-    memory_test(tell, &tally);
-    repair_test(tell, &tally);
-    lookup_test(tell, &tally);
-    lease_test(tell, &tally);
-    distance_test(tell, &tally);
+    for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+        if (part && strcmp(part, parts[i].name) != 0) {
+            continue;
+        }
+        if (parts[i].test) {
+            parts[i].test(&tally);
+        } else {
+            parts[i].scenario(tell, &tally);
+        }
+    }
+    if (tally.count == 0) {
+        fprintf(stderr, "the self-test has no part \"%s\"; its parts are:", part ? part : "");
+        for (size_t i = 0; i < sizeof parts / sizeof *parts; i++) {
+            fprintf(stderr, " %s", parts[i].name);
+        }
+        fputc('\n', stderr);
+        return 2;
+    }
     printf("1..%d\n", tally.count);
     return tally.failed > 0;
 }

@@ -90,7 +90,7 @@ struct world_program {
      * `bend` adjusts what was drawn, and `live` replaces the workloads and the course of the run. */
     void (*bend)(struct world *world);
     void (*live)(struct world *world);
-    int (*self_test)(void); /* prints TAP, and returns the exit code */
+    int (*self_test)(const char *part); /* NULL: all parts; prints TAP, returns the exit code */
 };
 extern const struct world_program world_program;
 

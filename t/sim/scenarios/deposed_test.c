@@ -1,0 +1,433 @@
+/* Shows that gets, lookups and scans see an acknowledged write although a primary that they ask
+ * lacks it. Random runs rarely get there: a deposed primary steps down within an election timeout,
+ * and a new one commits its first entry within a round trip.
+ *
+ * Each case has its own cluster. The reader first caches the nodes' terms (client/read_quorum.h).
+ * The writer then creates or deletes a key in each partition that the first node leads, and the
+ * reader asks for one of them in one of three situations:
+ *
+ *   deposed   The old primary is cut off from the other nodes, and its clock almost stands still,
+ *             so it does not step down. Its successor acknowledges the write. The reader reaches
+ *             all nodes, and the old primary answers first.
+ *   alone     The same, but the reader reaches only the old primary.
+ *   early     The old primary acknowledges the write, and is cut off before the followers learn
+ *             of the commit. Its successor is elected, but cannot commit an entry of its term.
+ *
+ * The faults end a second after the read begins, so every read must succeed in the end. A case also
+ * fails if its situation did not arise. */
+#include "sim/scenarios/deposed_test.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "client/read_quorum.h"
+#include "node/node_private.h"
+#include "server/server.h"
+#include "sim/env/caller.h"
+#include "sim/scenarios/small_cluster.h"
+
+enum {
+    NODES = SMALL_CLUSTER_NODES,
+    READER = NODES, /* machines */
+    WRITER = NODES + 1,
+    OLD = 0, /* the node that is replaced as primary */
+    PARTITIONS = 16,
+    MS = 1000,
+    SECOND_US = 1000 * MS,
+    STEP_US = 5,     /* shorter than a message takes */
+    FAR_US = 5 * MS, /* from the reader to the nodes other than the old primary */
+    PATIENCE_US = 20 * SECOND_US,
+    STANDSTILL_PPM = -990 * 1000,
+};
+
+/* A key in a partition that the old primary leads at first. */
+struct target {
+    char key[16];
+    uint32_t group;
+    uint64_t term; /* of the old primary */
+};
+
+struct scenario {
+    struct small_cluster cluster;
+    struct caller reader, writer;
+    struct target targets[PARTITIONS];
+    size_t target_count;
+    const struct target *asked; /* by the reader */
+    bool exists;                /* the keys, after the latest write */
+    uint64_t heal_us;           /* when the faults end; 0: not scheduled */
+    int pending, status;        /* calls in flight; an error of one of them, or 0 */
+    bool is_seen;               /* the latest read has found the key */
+};
+
+/* --- The cluster */
+
+static uint64_t now_us(const struct scenario *scenario)
+{
+    return scenario->cluster.schedule.now_us;
+}
+
+static const struct replica *replica_at(const struct scenario *scenario, uint32_t node,
+                                        uint32_t group)
+{
+    return node_find_replica(server_node(scenario->cluster.nodes[node].server), group);
+}
+
+static const struct raft *raft_at(const struct scenario *scenario, uint32_t node, uint32_t group)
+{
+    return replica_raft(replica_at(scenario, node, group));
+}
+
+/* Returns the node that leads the partition in a later term than the old primary, or NODES. */
+static uint32_t find_successor(const struct scenario *scenario, const struct target *target)
+{
+    for (uint32_t node = 0; node < NODES; node++) {
+        const struct raft *raft = raft_at(scenario, node, target->group);
+        if (raft->role == RAFT_LEADER && raft->term > target->term) {
+            return node;
+        }
+    }
+    return NODES;
+}
+
+static void cut(struct scenario *scenario, uint32_t one, uint32_t other)
+{
+    network_block(&scenario->cluster.network, one, other, true);
+    network_block(&scenario->cluster.network, other, one, true);
+}
+
+/* Blocks or opens each direction between the old primary and the other nodes. */
+static void block_old(struct scenario *scenario, bool is_mute, bool is_deaf)
+{
+    for (uint32_t node = OLD + 1; node < NODES; node++) {
+        network_block(&scenario->cluster.network, OLD, node, is_mute);
+        network_block(&scenario->cluster.network, node, OLD, is_deaf);
+    }
+}
+
+static void step(struct scenario *scenario, uint64_t us)
+{
+    small_cluster_run(&scenario->cluster, us);
+    if (scenario->heal_us != 0 && now_us(scenario) >= scenario->heal_us) {
+        scenario->heal_us = 0;
+        env_sim_drift(scenario->cluster.nodes[OLD].env, 0);
+        network_unblock_all(&scenario->cluster.network);
+    }
+}
+
+/* Stops the cluster as soon as the condition holds for all targets. Returns the last target for
+ * which it came to hold, or NULL if it held from the start or never does. */
+static const struct target *run_until(struct scenario *scenario,
+                                      bool (*holds)(const struct scenario *scenario,
+                                                    const struct target *target))
+{
+    const struct target *last = NULL;
+    for (uint64_t end_us = now_us(scenario) + PATIENCE_US; now_us(scenario) < end_us;) {
+        size_t i = 0;
+        while (i < scenario->target_count && holds(scenario, &scenario->targets[i])) {
+            i++;
+        }
+        if (i == scenario->target_count) {
+            return last;
+        }
+        last = &scenario->targets[i];
+        step(scenario, STEP_US);
+    }
+    return NULL;
+}
+
+/* --- Calls */
+
+static void on_done(void *arg, int status)
+{
+    struct scenario *scenario = arg;
+    scenario->pending--;
+    scenario->status = status != 0 ? status : scenario->status;
+}
+
+static void on_result(void *arg, struct cairn_result *result)
+{
+    on_done(arg, result->status);
+}
+
+static void on_looked(void *arg, int status, const struct cairn_look *found)
+{
+    ((struct scenario *)arg)->is_seen = status == 0 && found->has_key;
+    on_done(arg, status);
+}
+
+/* Notes a call whose submission returned `status`. */
+static void begin_call(struct scenario *scenario, struct caller *caller, int status)
+{
+    scenario->pending++;
+    if (status != 0) {
+        on_done(scenario, status);
+    }
+    caller_rouse(caller);
+}
+
+/* Waits for all calls. Returns 0, or the error of one of them. */
+static int await(struct scenario *scenario)
+{
+    while (scenario->pending > 0) {
+        step(scenario, MS);
+    }
+    int status = scenario->status;
+    scenario->status = 0;
+    return status;
+}
+
+static void submit(struct scenario *scenario, struct caller *caller, enum cairn_verb verb,
+                   const char *key)
+{
+    struct cairn_request request = { .verb = verb, .key = key, .key_size = strlen(key) };
+    int status =
+        core_submit(caller->core, &request, on_result, scenario, caller_now_us(caller), NULL);
+    begin_call(scenario, caller, status);
+}
+
+/* Starts to create the keys if they are absent, or else to delete them. */
+static void begin_writes(struct scenario *scenario)
+{
+    scenario->exists = !scenario->exists;
+    for (size_t i = 0; i < scenario->target_count; i++) {
+        submit(scenario, &scenario->writer, scenario->exists ? CAIRN_PUT : CAIRN_DELETE,
+               scenario->targets[i].key);
+    }
+}
+
+/* Each of the three reads returns 0 or an error, and sets is_seen. */
+static int read_by_get(struct scenario *scenario)
+{
+    submit(scenario, &scenario->reader, CAIRN_GET, scenario->asked->key);
+    int status = await(scenario);
+    scenario->is_seen = status == 0;
+    return status == CAIRN_NOT_FOUND ? 0 : status;
+}
+
+/* A lookup does not wait for an election. It reports that its result is uncertain. */
+static int read_by_lookup(struct scenario *scenario)
+{
+    struct caller *reader = &scenario->reader;
+    uint64_t end_us = now_us(scenario) + PATIENCE_US;
+    for (;;) {
+        struct core_lookup *lookup;
+        int status = core_lookup(reader->core, span_of_string(scenario->asked->key), on_looked,
+                                 scenario, caller_now_us(reader), &lookup);
+        begin_call(scenario, reader, status);
+        status = await(scenario);
+        if (status != ERR_UNAVAILABLE || now_us(scenario) >= end_us) {
+            return status;
+        }
+        step(scenario, MS);
+    }
+}
+
+static int read_by_scan(struct scenario *scenario)
+{
+    struct caller *reader = &scenario->reader;
+    struct cairn_scan_options options = { .prefix = "d/", .prefix_size = 2 };
+    struct core_scan *scan;
+    struct cairn_entry entry;
+    int status = core_scan_open(reader->core, &options, caller_now_us(reader), &scan);
+    CHECK(status == 0);
+    scenario->is_seen = false;
+    while ((status = core_scan_try(scan, &entry)) == 1 || status == ERR_BUSY) {
+        if (status == 1) {
+            scenario->is_seen |= span_compare(span_of(entry.key, entry.key_size),
+                                              span_of_string(scenario->asked->key)) == 0;
+            continue;
+        }
+        status = cursor_fetch(core_scan_cursor(scan), on_done, scenario, caller_now_us(reader));
+        begin_call(scenario, reader, status);
+        status = await(scenario);
+        if (status != 0) {
+            break;
+        }
+    }
+    core_scan_close(scan);
+    return status;
+}
+
+/* --- Situations: each makes the writes, and returns whether the situation arose */
+
+static bool stage_deposed(struct scenario *scenario)
+{
+    const struct target *asked = scenario->asked;
+    const struct raft *old = raft_at(scenario, OLD, asked->group);
+    env_sim_drift(scenario->cluster.nodes[OLD].env, STANDSTILL_PPM);
+    block_old(scenario, true, true);
+    cut(scenario, WRITER, OLD);
+    begin_writes(scenario);
+    return await(scenario) == 0 && find_successor(scenario, asked) != NODES &&
+           old->role == RAFT_LEADER && old->term == asked->term;
+}
+
+static bool stage_alone(struct scenario *scenario)
+{
+    for (uint32_t node = OLD + 1; node < NODES; node++) {
+        cut(scenario, READER, node);
+    }
+    return stage_deposed(scenario);
+}
+
+static bool is_durable_but_uncommitted(const struct scenario *scenario, const struct target *target)
+{
+    const struct raft *old = raft_at(scenario, OLD, target->group);
+    for (uint32_t node = 0; node < NODES; node++) {
+        if (raft_at(scenario, node, target->group)->durable_index != old->last_index) {
+            return false;
+        }
+    }
+    return old->commit < old->last_index;
+}
+
+static bool has_successor(const struct scenario *scenario, const struct target *target)
+{
+    return find_successor(scenario, target) != NODES;
+}
+
+/* The reader asks for the partition that is the last to get a new primary. All others have one
+ * then, which a lookup needs to be certain. */
+static bool stage_early(struct scenario *scenario)
+{
+    block_old(scenario, false, true);
+    begin_writes(scenario);
+    bool is_held = run_until(scenario, is_durable_but_uncommitted) != NULL;
+    block_old(scenario, true, false); /* it commits, and can tell only the writer */
+    if (await(scenario) != 0 || !is_held) {
+        return false;
+    }
+    block_old(scenario, true, true);
+    cut(scenario, READER, OLD);
+    scenario->asked = run_until(scenario, has_successor);
+    if (!scenario->asked) {
+        return false;
+    }
+    uint32_t group = scenario->asked->group, successor = find_successor(scenario, scenario->asked);
+    uint32_t follower = successor == OLD + 1 ? OLD + 2 : OLD + 1;
+    network_block(&scenario->cluster.network, follower, successor, true);
+    step(scenario, FAR_US); /* the follower learns who leads, so it can confirm the term */
+    uint64_t applied = replica_applied(replica_at(scenario, successor, group));
+    return applied < raft_at(scenario, OLD, group)->commit &&
+           raft_at(scenario, follower, group)->leader != 0 &&
+           raft_at(scenario, follower, group)->term == raft_at(scenario, successor, group)->term;
+}
+
+/* --- Cases */
+
+static void connect_caller(struct scenario *scenario, struct caller *caller, uint32_t machine)
+{
+    caller_init(caller, &(struct caller_config){ .schedule = &scenario->cluster.schedule,
+                                                 .network = &scenario->cluster.network,
+                                                 .random = &scenario->cluster.random,
+                                                 .machine = machine,
+                                                 .seed = machine,
+                                                 .endpoints = scenario->cluster.endpoints,
+                                                 .timeout_ms = PATIENCE_US / MS });
+    submit(scenario, caller, CAIRN_PUT, "k");
+    int status = await(scenario);
+    CHECK(status == 0);
+}
+
+static void choose_targets(struct scenario *scenario)
+{
+    const struct topology *topology = core_topology(scenario->reader.core);
+    for (size_t i = 1; i < topology->partition_count; i++) {
+        uint32_t group = topology->partitions[i].group;
+        const struct raft *raft = raft_at(scenario, OLD, group);
+        if (raft->role != RAFT_LEADER) {
+            continue;
+        }
+        struct target *target = &scenario->targets[scenario->target_count++];
+        *target = (struct target){ .group = group, .term = raft->term };
+        unsigned number = 0;
+        do {
+            snprintf(target->key, sizeof target->key, "d/%u", number++);
+        } while (topology_locate(topology, span_of_string(target->key)) != i);
+    }
+    CHECK(scenario->target_count > 0);
+    scenario->asked = &scenario->targets[0];
+}
+
+/* Starts a cluster in which the keys exist or not, and a reader that confirms its own reads. */
+static void begin(struct scenario *scenario, bool exists)
+{
+    *scenario = (struct scenario){ .cluster.partitions = PARTITIONS };
+    small_cluster_begin(&scenario->cluster, "deposed");
+    step(scenario, 5 * (uint64_t)SECOND_US);
+    connect_caller(scenario, &scenario->reader, READER);
+    connect_caller(scenario, &scenario->writer, WRITER);
+    choose_targets(scenario);
+    do { /* at least once, so that the writer is connected to the primary */
+        begin_writes(scenario);
+        int status = await(scenario);
+        CHECK(status == 0);
+    } while (scenario->exists != exists);
+    int status = read_by_scan(scenario);
+    CHECK(status == 0 && scenario->is_seen == exists);
+    step(scenario, SECOND_US);
+    status = read_by_lookup(scenario);
+    CHECK(status == 0 && scenario->is_seen == exists);
+    CHECK(scenario->reader.core->quorum && quorum_is_usable(scenario->reader.core));
+    for (uint32_t node = OLD + 1; node < NODES; node++) {
+        scenario->cluster.network.distance_us[READER][node] = FAR_US;
+    }
+}
+
+static void end(struct scenario *scenario)
+{
+    caller_kill(&scenario->reader);
+    caller_kill(&scenario->writer);
+    small_cluster_end(&scenario->cluster);
+    caller_fini(&scenario->reader);
+    caller_fini(&scenario->writer);
+    schedule_fini(&scenario->cluster.schedule);
+}
+
+/* Returns NULL if the read sees the write, or else what went wrong. */
+static const char *run_case(struct scenario *scenario, bool (*stage)(struct scenario *scenario),
+                            int (*read_key)(struct scenario *scenario))
+{
+    if (!stage(scenario)) {
+        return "the situation did not arise";
+    }
+    scenario->heal_us = now_us(scenario) + SECOND_US;
+    int status = read_key(scenario);
+    if (status != 0) {
+        return err_info(status)->text;
+    }
+    return scenario->is_seen == scenario->exists ? NULL : "stale result";
+}
+
+void deposed_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
+{
+    static const struct {
+        const char *name;
+        bool (*stage)(struct scenario *scenario);
+    } situations[] = {
+        { "beside a deposed primary", stage_deposed },
+        { "that reaches only a deposed primary", stage_alone },
+        { "before the new primary's first commit", stage_early },
+    };
+    static const struct {
+        const char *name;
+        int (*read_key)(struct scenario *scenario);
+    } reads[] = { { "get", read_by_get }, { "lookup", read_by_lookup }, { "scan", read_by_scan } };
+    struct scenario *scenario = MEM_NEW(struct scenario);
+    for (size_t i = 0; i < sizeof situations / sizeof *situations; i++) {
+        for (size_t j = 0; j < sizeof reads / sizeof *reads; j++) {
+            for (int is_delete = 0; is_delete <= 1; is_delete++) {
+                begin(scenario, is_delete);
+                const char *fault = run_case(scenario, situations[i].stage, reads[j].read_key);
+                end(scenario);
+                char name[256];
+                snprintf(name, sizeof name, "deposed: a %s %s sees a %s%s%s", reads[j].name,
+                         situations[i].name, is_delete ? "delete" : "put", fault ? ": " : "",
+                         fault ? fault : "");
+                ok(ctx, fault == NULL, name);
+            }
+        }
+    }
+    mem_free(scenario);
+}
