@@ -1,6 +1,7 @@
 #!/usr/bin/perl
-# Shows that every planted bug of t/sim/mutants and t/sql/mutants still applies to the sources: what a patch replaces stands there, exactly once. Whether
-# the simulator finds them is `make mutants`'s business, which takes long. Also: a patch that does not apply is noticed.
+# Shows that every planted bug of t/sim/mutants and t/sql/mutants still applies to the sources, and
+# that none was deleted. It also shows that the check notices each such fault. It needs neither a
+# build nor git. `make mutants` shows that the bugs are found.
 #
 # Tier: check
 use strict;
@@ -9,37 +10,68 @@ use File::Temp qw(tempdir);
 use Test::More;
 
 sub check {
-    my ($folder) = @_;
-    my @lines = `t/sim/mutants/run.pl --check --dir $folder 2>&1`;
+    my ($directory) = @_;
+    my @lines = `$^X t/sim/mutants/run.pl --check --dir $directory 2>&1`;
     return ($? >> 8, @lines);
 }
 
-my %LEAST = ('t/sim/mutants' => 40, 't/sql/mutants' => 10);
-for my $directory (sort keys %LEAST) {
+# A register only grows. These bounds catch a patch that was deleted together with its line.
+my %REGISTERED = ('t/sim/mutants' => 424, 't/sql/mutants' => 24);
+for my $directory (sort keys %REGISTERED) {
     my ($status, @lines) = check($directory);
     for (@lines) {
         ok !/^not/, $1 if /^(?:not )?ok \d+ - (.*)/;
         diag $_ if /^#/;
     }
-    is $status, 0, "all of $directory apply";
-    cmp_ok scalar(grep { /^ok/ } @lines), '>=', $LEAST{$directory}, "and they are at least $LEAST{$directory}";
+    is $status, 0, "$directory passes the check";
+    open my $register, '<', "$directory/register.txt" or die "$directory/register.txt: $!";
+    cmp_ok scalar(grep { /^\d/ } <$register>), '>=', $REGISTERED{$directory}, 'its register has not shrunk';
 }
 
-my $folder = tempdir(CLEANUP => 1);
-open my $out, '>', "$folder/001-stale.patch" or die $!;
-print {$out} <<'END';
-# bug: none
-# row: none
-# effect: none
---- a/src/raft/raft.c
-+++ b/src/raft/raft.c
-@@ -1,1 +1,1 @@
--a line that is nowhere
-+another
-END
-close $out;
-my ($status, @lines) = check($folder);
-is $status, 1, 'a patch whose text is gone is refused';
-like join('', @lines), qr/^not ok 1/m, 'and named';
+sub patch {
+    my ($line) = @_;
+    return "# bug: none\n# row: none\n# effect: none\n--- a/t/sim/program.c\n+++ b/t/sim/program.c\n"
+      . "\@\@ -1,1 +1,1 \@\@\n-$line\n+another\n";
+}
+my $patch = patch('#include "sim/world/world.h"');
+
+# Checks a directory with one registered patch and these files. Returns the status and the output.
+sub check_files {
+    my %files     = ('001-one.patch' => $patch, 'register.txt' => "001 one\n", @_);
+    my $directory = tempdir(CLEANUP => 1);
+    for my $name (keys %files) {
+        open my $out, '>', "$directory/$name" or die "$directory/$name: $!";
+        print {$out} $files{$name};
+        close $out or die "$directory/$name: $!";
+    }
+    my ($status, @lines) = check($directory);
+    return ($status, join '', @lines);
+}
+
+my ($status, $output) = check_files(
+    'register.txt'  => "001 one\n002 two removed: f in\n    g.c\n003 three renamed: 001\n",
+    'survivors.txt' => "001 no workload\n    reaches it\n");
+is $status, 0, 'retired bugs and survivors are accepted with their reasons' or diag $output;
+
+for my $case (
+    [ 'a patch whose text is gone', qr/^not ok 1 .*\n# .* does not apply/m, '001-one.patch' => patch('nowhere') ],
+    [ 'a deleted patch',            qr/002-two.patch was deleted/, 'register.txt' => "001 one\n002 two\n" ],
+    [ 'an unregistered patch',      qr/add the line "002 two"/,    '002-two.patch' => $patch ],
+    [ 'a reused number',            qr/has the number of one/,     '001-two.patch' => $patch ],
+    [ 'a number listed twice',      qr/001 is listed twice/,       'register.txt' => "001 one\n001 one\n" ],
+    [ 'a retired bug with a patch', qr/says that it is removed/,   'register.txt' => "001 one removed: f\n" ],
+    [ 'a removal without details',  qr/cannot parse "002/, 'register.txt' => "001 one\n002 two removed:\n" ],
+    [ 'a retired survivor',         qr/cannot parse "002/, 'register.txt' => "001 one\n002 two survived: yes\n" ],
+    [ 'a rename to nothing',        qr/renamed to 003/,    'register.txt' => "001 one\n002 two renamed: 003\n" ],
+    [ 'a survivor without a patch', qr/survivors.txt lists 002/, 'survivors.txt' => "002 rare\n" ],
+    [ 'a survivor without a reason', qr/cannot parse "001"/,     'survivors.txt' => "001\n" ],
+    [ 'a malformed seed',           qr/cannot parse "001 5"/,    'seeds.txt' => "001 5\n" ],
+    [ 'a seed without a patch',     qr/seeds.txt lists 002/,     'seeds.txt' => "002 5 5\n" ],
+) {
+    my ($name, $message, @files) = @$case;
+    ($status, $output) = check_files(@files);
+    is $status, 1, "$name is refused";
+    like $output, $message, 'with the reason';
+}
 
 done_testing;

@@ -8,6 +8,8 @@
 # rebuilds what depends on it, and runs the simulator until a run fails or the budget of processor
 # time ends. The failing seed must then pass without the patch.
 #
+# A patch with a "# scenario:" line must fail that part of the simulator's self-test instead.
+#
 # A patch with a "# test:" line is a bug in the PostgreSQL wrapper, which has no simulator. The named
 # system test must pass without it and fail with it (t/sql/mutants/README.md).
 #
@@ -17,13 +19,17 @@
 #   --learn   writes the seeds that found mutants to seeds.txt
 #   --keep    leaves the copies
 #   --brief   holds to --seconds also where a patch asks for more
-#   --check   only says, as TAP, whether every patch still applies; needs no build
+#   --check   only says, as TAP, whether every patch still applies, and whether register.txt and
+#             survivors.txt agree with the patches; needs no build and no git
 #
-# Exit 0: all found (or all apply); 1: not so; 2: usage, or something else went wrong.
+# Exit 0: exactly those of survivors.txt survived (or the check passed); 1: not so; 2: usage, or
+# something else went wrong.
 use strict;
 use warnings;
-use File::Basename qw(dirname);
+use Cwd qw(getcwd);
+use File::Basename qw(basename dirname);
 use File::Path qw(make_path remove_tree);
+use File::Spec;
 use Digest::MD5;
 use Errno;
 use Getopt::Long;
@@ -47,6 +53,11 @@ sub die_usage {
     exit 2;
 }
 
+# In a mutant's tree, the build directory needs a relative name. With an absolute one, make would
+# compile the bug into the real build.
+my $tree_build = File::Spec->abs2rel($option{build});
+$tree_build = 'build' if $tree_build =~ m{^\.\.(/|$)};
+
 $option{work} //= "$option{build}/mutants";
 my $seeds_path   = "$option{dir}/seeds.txt";
 my $results_path = "$option{work}/results";
@@ -62,7 +73,7 @@ sub mutant_read {
     open my $in, '<', $path or die "$path: $!\n";
     my ($file, $hunk);
     while (my $line = <$in>) {
-        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|program|seconds|check|test): (.*\S)/) {
+        if (!defined $file && $line =~ /^# (bug|row|effect|flags|bias|program|seconds|check|test|scenario): (.*\S)/) {
             $mutant{$1} = $2;
         } elsif ($line =~ m{^--- a/}) {
             undef $hunk;
@@ -137,27 +148,32 @@ sub tree_make {
     my ($tree) = @_;
     my $build = $option{build};
     remove_tree($tree);
-    make_path("$tree/$build/t");
+    make_path("$tree/$tree_build/t");
     my @shared = grep { -e } qw(Makefile mk proto t);
     symlink absolute($_), "$tree/$_" or die "$tree/$_: $!\n" for @shared;
     system('cp', '-a', 'src', 'fuse', $tree) == 0 or die "cannot copy the sources\n";
     for my $part (qw(obj lib proto)) {
-        system('cp', '-a', "$build/$part", "$tree/$build/$part") == 0 or die "cannot copy $build/$part: build first\n";
+        system('cp', '-a', "$build/$part", "$tree/$tree_build/$part") == 0 or die "cannot copy $build/$part: build first\n";
     }
 }
 
 sub absolute {
     my ($path) = @_;
-    return $path =~ m{^/} ? $path : "$ENV{PWD}/$path";
+    return $path =~ m{^/} ? $path : getcwd() . "/$path";
 }
 
+# Builds the mutant's simulator, and returns its path.
 sub tree_build {
-    my ($tree, $simulator) = @_;
-    my @san = $ENV{SAN} ? "SAN=$ENV{SAN}" : "BUILD=$option{build}";
+    my ($mutant, $tree) = @_;
+    my $simulator = "$tree_build/t/$mutant->{program}";
+    tree_make($tree);
+    mutant_apply($mutant, $tree, 0);
+    my @san = ("BUILD=$tree_build", $ENV{SAN} ? "SAN=$ENV{SAN}" : ());
     my @quick = $option{keep} || $ENV{SAN} ? () : ('STAGE_CFLAGS=-g0', 'STAGE_LDFLAGS=-Wl,-S');
     my ($status, @lines) =
       run_quietly($option{'build-seconds'}, 'make', '-s', '-C', $tree, @san, @quick, $simulator);
     die "it does not build:\n", @lines > 20 ? @lines[-20 .. -1] : @lines if $status != 0;
+    return "$tree/$simulator";
 }
 
 # The same for the wrapper, which has its own Makefile. The other programs are shared.
@@ -250,7 +266,7 @@ sub test_run {
     return ($status, map { join ' ', split } grep { /^[\s#]*not ok |\.\.\. FAILED/ } @lines);
 }
 
-# Each of these two builds the mutant in $tree and tries it. They return { verdict, text, seed, like }.
+# Each of these three builds the mutant in $tree and tries it. They return { verdict, text, seed, like }.
 sub try_with_test {
     my ($mutant, $tree) = @_;
     wrapper_build($mutant, $tree);
@@ -261,12 +277,22 @@ sub try_with_test {
              text    => "SURVIVED $mutant->{test}" . ($status != 0 ? "; only other checks failed: @failures" : '') };
 }
 
+sub try_with_scenario {
+    my ($mutant, $tree) = @_;
+    my $part = "--self-test=$mutant->{scenario}";
+    my ($status, @lines) = run_quietly($option{elapsed}, $mutant->{binary}, $part);
+    die "$part fails without the patch, too:\n", grep { !/^ok / } @lines if $status != 0;
+    ($status, @lines) = run_quietly($option{elapsed}, tree_build($mutant, $tree), $part);
+    my @failures  = map { /^not ok \d+ - (.*)/ ? $1 : /^(PANIC: .*)/ ? $1 : () } @lines;
+    my ($failure) = grep { index($_, $mutant->{check}) >= 0 } @failures;
+    return { verdict => 'found', text => "found by $part: $failure" } if defined $failure;
+    return { verdict => 'survived',
+             text    => "SURVIVED $part" . (@failures ? "; only other checks failed: @failures" : '') };
+}
+
 sub try_with_simulator {
     my ($mutant, $tree) = @_;
-    tree_make($tree);
-    mutant_apply($mutant, $tree, 0);
-    tree_build($tree, $mutant->{binary});
-    my $result = search($mutant, "$tree/$mutant->{binary}");
+    my $result = search($mutant, tree_build($mutant, $tree));
     my $effort = sprintf '%d seeds in %.1f s', $result->{runs}, processor_seconds();
     if (!defined $result->{seed}) {
         my $other = defined $result->{other} ? "; only other checks found it: $result->{other}" : '';
@@ -280,8 +306,8 @@ sub try_with_simulator {
 sub mutant_run {
     my ($mutant) = @_;
     my $tree   = "$option{work}/$mutant->{number}";
-    my $result = eval { $mutant->{test} ? try_with_test($mutant, $tree) : try_with_simulator($mutant, $tree) }
-      // { verdict => 'error', text => "ERROR $@" };
+    my $try    = $mutant->{test} ? \&try_with_test : $mutant->{scenario} ? \&try_with_scenario : \&try_with_simulator;
+    my $result = eval { $try->($mutant, $tree) } // { verdict => 'error', text => "ERROR $@" };
     my ($verdict, $text) = @$result{qw(verdict text)};
     my $took = sprintf '%.1f', processor_seconds();
     remove_tree($tree) if !$option{keep};
@@ -331,12 +357,39 @@ sub run_all {
     }
 }
 
-# --- Known seeds
+# --- The lists beside the patches
+
+# Reads a file with one entry for each number. An indented line continues the one before it.
+# Returns { number => [ what $pattern captures in the rest of the entry ] }, which is empty if there
+# is no such file. Dies if an entry is malformed or repeats a number.
+sub list_read {
+    my ($name, $pattern) = @_;
+    my $path = "$option{dir}/$name";
+    return {} if !-e $path;
+    open my $in, '<', $path or die "$path: $!\n";
+    my %entries;
+    for my $entry (split /\n/, join('', grep { !/^(#|$)/ } <$in>) =~ s/\n +/ /gr) {
+        my ($number, @fields) = $entry =~ /^(\d{3}) $pattern$/ or die "$path: cannot parse \"$entry\"\n";
+        !$entries{$number} or die "$path: $number is listed twice\n";
+        $entries{$number} = \@fields;
+    }
+    return \%entries;
+}
+
+# { number => [ name, why it has no patch, details ] }
+sub register_read {
+    return list_read('register.txt', qr/([a-z0-9-]+)(?: (removed|equivalent|renamed): (\S.*))?/);
+}
+
+# { number => [ reason ] }
+sub survivors_read {
+    return list_read('survivors.txt', qr/(\S.*)/);
+}
 
 # { number => { seed, like } }
 sub seeds_read {
-    open my $in, '<', $seeds_path or return {};
-    return { map { /^(\d{3}) (\d+) (\d+)$/ ? ($1 => { seed => $2, like => $3 }) : () } <$in> };
+    my $seeds = list_read('seeds.txt', qr/(\d+) (\d+)/);
+    return { map { $_ => { seed => $seeds->{$_}[0], like => $seeds->{$_}[1] } } keys %$seeds };
 }
 
 sub seeds_write {
@@ -355,17 +408,47 @@ sub digest_file {
 
 # --- Check
 
+# Returns a line for each disagreement between the patches and the lists.
+sub lists_compare {
+    my ($register, $survivors, $seeds) = (register_read(), survivors_read(), seeds_read());
+    my (%planted, @faults);
+    for my $file (map { basename($_) } sort glob "$option{dir}/*.patch") {
+        my ($number, $name) = $file =~ /^(\d{3})-(.*)\.patch$/ or next;    # mutant_read refuses it
+        my ($registered, $retired) = @{ $register->{$number} // [] };
+        $planted{$number} = 1;
+        push @faults,
+            !defined $registered ? "$file is not in register.txt: add the line \"$number $name\""
+          : $registered ne $name ? "$file has the number of $registered: take an unused number"
+          : $retired             ? "$file exists, but register.txt says that it is $retired"
+          :                        ();
+    }
+    for my $number (grep { !$planted{$_} } sort keys %$register) {
+        my ($name, $retired, $details) = @{ $register->{$number} };
+        push @faults, "$number-$name.patch was deleted: restore it, and list it in survivors.txt if it survives"
+          if !$retired;
+        push @faults, "$number is renamed to $details, which is not in register.txt"
+          if $retired && $retired eq 'renamed' && ($details eq $number || !$register->{$details});
+    }
+    push @faults, map { "survivors.txt lists $_, which has no patch" } grep { !$planted{$_} } sort keys %$survivors;
+    push @faults, map { "seeds.txt lists $_, which has no patch" } grep { !$planted{$_} } sort keys %$seeds;
+    return map { "$_\n" } @faults;
+}
+
 sub check_all {
     my @paths  = @_;
     my $number = 0;
     my $failed = 0;
-    print '1..', scalar @paths, "\n";
+    print '1..', @paths + 1, "\n";
     for my $path (@paths) {
         my $fine = eval { mutant_apply(mutant_read($path), '.', 1); 1 };
         print $fine ? 'ok ' : 'not ok ', ++$number, " - $path applies\n", $fine ? '' : "# $@";
         $failed ||= !$fine;
     }
-    return $failed ? 1 : 0;
+    my @faults = eval { lists_compare() };
+    push @faults, $@ if $@;
+    print @faults ? 'not ok ' : 'ok ', ++$number, " - the lists in $option{dir} agree with its patches\n";
+    print "# $_" for @faults;
+    return $failed || @faults ? 1 : 0;
 }
 
 # --- All of it
@@ -383,14 +466,14 @@ exit check_all(@paths) if $option{check};
 
 make_path(dirname($results_path));
 my @mutants = map { mutant_read($_) } @paths;
-my ($seeds, $earlier, %digests) = (seeds_read(), results_read());
+my ($seeds, $survivors, $earlier, %digests) = (seeds_read(), survivors_read(), results_read());
 for my $mutant (@mutants) {
     -x $mutant->{binary} or die "$mutant->{binary} is not built\n";
     my $build    = $digests{ $mutant->{binary} } //= digest_file($mutant->{binary});
     my $result   = $earlier->{ $mutant->{number} };
     my $is_found = $result && $result->{verdict} eq 'found';
     $mutant->{key}    = Digest::MD5::md5_hex($build, digest_file($mutant->{path}), $option{'sim-flags'});
-    $mutant->{known}  = $is_found ? $result : $seeds->{ $mutant->{number} } if !defined $option{first};
+    $mutant->{known}  = $is_found && $result->{seed} ? $result : $seeds->{ $mutant->{number} } if !defined $option{first};
     $mutant->{result} = $result if $option{resume} && $is_found && $result->{key} eq $mutant->{key};
 }
 my @left = grep { !$_->{result} } @mutants;
@@ -406,13 +489,21 @@ for my $test (sort keys %tests) {
 run_all((grep { !$_->{seconds} } @left), sort { $b->{seconds} <=> $a->{seconds} } grep { $_->{seconds} } @left);
 
 my @found = grep { $_->{result}{verdict} eq 'found' } @mutants;
-seeds_write({ %$seeds, map { $_->{number} => $_->{result} } @found }) if $option{learn};
+seeds_write({ %$seeds, map { $_->{number} => $_->{result} } grep { $_->{result}{seed} } @found }) if $option{learn};
 my @slowest = sort { $b->{result}{seconds} <=> $a->{result}{seconds} } @mutants;
 splice @slowest, 10 if @slowest > 10;
 print 'slowest: ', join(', ', map { "$_->{number} ($_->{result}{seconds} s)" } @slowest), "\n";
-for my $verdict (qw(survived error)) {
-    my @numbers = map { $_->{number} } grep { $_->{result}{verdict} eq $verdict } @mutants;
-    print "$verdict: ", join(',', @numbers), "\n" if @numbers;
+my %unexpected;
+for my $mutant (@mutants) {
+    my ($number, $verdict) = ($mutant->{number}, $mutant->{result}{verdict});
+    my $listed = $survivors->{$number};
+    print "known survivor $number $mutant->{name}: @$listed\n" if $listed && $verdict eq 'survived';
+    my $kind = $verdict eq 'error'                ? 'error'
+             : $verdict eq 'survived' && !$listed ? 'survived, but not in survivors.txt'
+             : $verdict eq 'found' && $listed     ? 'found, so remove from survivors.txt'
+             :                                      next;
+    push @{ $unexpected{$kind} }, $number;
 }
+print "$_: ", join(',', @{ $unexpected{$_} }), "\n" for sort keys %unexpected;
 printf "found %d of %d\n", scalar @found, scalar @mutants;
-exit(@found == @mutants ? 0 : 1);
+exit(%unexpected ? 1 : 0);
