@@ -1,7 +1,7 @@
 # Planted bugs that the simulator must find (t/sim/mutants/README.md). MUTANT=NNN[-NNN],… picks some,
 # MUTANT_SECONDS is the budget of each in processor time, JOBS how many run at a time. RESUME=1 skips
-# those that were found with this build; LEARN=1 records the seeds that found them. Not part of make
-# check: that only sees whether the patches still apply.
+# those that were found with this build; LEARN=1 records the seeds that found them. The gate plants
+# only four of them.
 MUTANT_SECONDS ?= 60
 JOBS           ?= 1
 .PHONY: mutants
