@@ -18,6 +18,7 @@
  *   estimate.c          how many rows there are; ANALYZE
  *   column_sample.c     statistics for the columns of a table that was never analyzed
  *   effects.c           what a statement's functions may do
+ *   system_column.c     refuses ctid, xmin and the like
  *   unique.c            tells the planner that keys are unique
  *   upsert.c            ON CONFLICT: what the planner must not see of it
  *

@@ -71,6 +71,33 @@ static inline Oid compat_scan_user(EState *estate, const ForeignScan *scan)
 #endif
 }
 
+/* These two return the columns of a table that the statement needs the SELECT privilege for. */
+static inline Bitmapset *compat_query_selected_columns(const Query *query, Index index)
+{
+    RangeTblEntry *entry = list_nth(query->rtable, (int)index - 1);
+
+#if PG_VERSION_NUM >= 160000
+    return entry->perminfoindex != 0
+               ? getRTEPermissionInfo(query->rteperminfos, entry)->selectedCols
+               : NULL;
+#else
+    return entry->selectedCols;
+#endif
+}
+
+static inline Bitmapset *compat_executor_selected_columns(EState *estate, Index index)
+{
+    RangeTblEntry *entry = exec_rt_fetch(index, estate);
+
+#if PG_VERSION_NUM >= 160000
+    return entry->perminfoindex != 0
+               ? getRTEPermissionInfo(estate->es_rteperminfos, entry)->selectedCols
+               : NULL;
+#else
+    return entry->selectedCols;
+#endif
+}
+
 /* PostgreSQL 15 has separate types for subcommands that also apply to a table's descendants. */
 static inline AlterTableType compat_alter_type(const AlterTableCmd *command)
 {

@@ -41,6 +41,8 @@
 #include "pgext/lock/cluster_lock.h"
 #include "pgext/lock/key_lock.h"
 #include "pgext/plan/column_sample.h"
+#include "pgext/plan/fdw_plan.h"
+#include "pgext/plan/system_column.h"
 #include "pgext/plan/unique.h"
 #include "pgext/plan/upsert.h"
 #include "pgext/scan/lookahead.h"
@@ -91,7 +93,10 @@ static PlannedStmt *on_planner(Query *query, const char *text, int cursor_option
 
 static void on_relation_info(PlannerInfo *root, Oid relid, bool is_parent, RelOptInfo *rel)
 {
-    file_table_route(rel, relid); /* first, because the rows of a file table have no unique key */
+    if (plan_is_ours(rel)) { /* includes file tables, until they are routed */
+        system_column_check_plan(root, rel->relid);
+    }
+    file_table_route(rel, relid); /* early, because the rows of a file table have no unique key */
     if (next.relation_info != NULL) {
         next.relation_info(root, relid, is_parent, rel);
     }

@@ -33,6 +33,7 @@
 #include "pgext/lock/row_lock.h"
 #include "pgext/row/segment.h"
 #include "pgext/txn/serial.h"
+#include "pgext/plan/system_column.h"
 #include "pgext/plan/upsert.h"
 #include "pgext/unique/unique_check.h"
 #include "pgext/write/write_buffer.h"
@@ -135,6 +136,9 @@ static List *plan_modify(PlannerInfo *root, ModifyTable *plan, Index result_rela
     Relation relation = RelationIdGetRelation(rte->relid);
     struct table *table = table_describe(relation);
 
+    if (plan->operation == CMD_INSERT) { /* any other target was checked for its scan */
+        system_column_check_plan(root, result_relation);
+    }
     if (plan->onConflictAction == ONCONFLICT_UPDATE) {
         check_upsert(root->parse, relation);
     }
@@ -288,6 +292,7 @@ static void begin_insert(ModifyTableState *mtstate, ResultRelInfo *target)
     if (target->ri_FdwState != NULL) {
         return;
     }
+    system_column_check_routing(mtstate, target->ri_RelationDesc);
     state = begin(estate, target, plan != NULL ? estate->es_output_cid : GetCurrentCommandId(true),
                   user_of(estate, target));
     old = MemoryContextSwitchTo(estate->es_query_cxt);
