@@ -1,22 +1,25 @@
 #!/usr/bin/perl
-# The foreign data wrapper against three real nodes: concurrency of two backends, cancelling and timeouts while the cluster is paused, a
-# cluster that is down, nodes killed under a scan, bulk loads, generic plans, leaks. What one session sees is in sql/regress (610).
+# The foreign data wrapper against three real nodes: conflicts with other clients, cancels and
+# timeouts while the cluster is paused, a cluster that is down, nodes killed under a scan, bulk loads,
+# generic plans and leaks. sql/regress has what one session sees, and 601_cancelled_commit.t has
+# cancelled commits. No timeout expires unless a check is about it.
 #
 # Tier: check
 use strict;
 use warnings;
 use lib 't/lib';
-use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Cluster qw(wait_until);
 use Cairn::Postgres;
 use Cairn::Seed;
 use Cairn::Timing qw(timing_ok);
 use Test::More;
 use Time::HiRes qw(time);
 
-my $cluster  = Cairn::Cluster->new(nodes => 3);
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '5s', commit_timeout '5s'");
+my $cluster  = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '50s', commit_timeout '50s'");
 
 sub psql { return $postgres->run(@_); }
+sub cairn { return $cluster->cairn(qw(--timeout 50s), @_); }
 
 sub value {
     my ($sql) = @_;
@@ -32,13 +35,13 @@ SQL
 
 subtest 'the same keys as the other doors' => sub {
     value("INSERT INTO users VALUES (42, 'Ann')");
-    is(($cluster->cairn('get', 'users/42'))[1], qq({"name":"Ann"}\n), 'a row is the JSON object that the command line reads');
-    $cluster->cairn('put', 'users/43', '{"name":"Bob","extra":[1]}');
+    is((cairn('get', 'users/42'))[1], qq({"name":"Ann"}\n), 'a row is the JSON object that the command line reads');
+    cairn('put', 'users/43', '{"name":"Bob","extra":[1]}');
     is(value('SELECT name FROM users WHERE id = 43'), 'Bob', 'and back');
     value("UPDATE users SET name = 'Bo' WHERE id = 43");
-    is(($cluster->cairn('get', 'users/43'))[1], qq({"name":"Bo","extra":[1]}), 'the rest of the object stays as it is');
+    is((cairn('get', 'users/43'))[1], qq({"name":"Bo","extra":[1]}), 'the rest of the object stays as it is');
     my $random = join '', map { chr int rand 256 } 1 .. 1 << 20;
-    my ($code) = $cluster->cairn('put', 'blob', '-', { input => $random });
+    my ($code) = cairn('put', 'blob', '-', { input => $random });
     is($code, 0, '1 MiB of random bytes is put');
     is(value("SELECT md5(value) FROM kvb WHERE key = 'blob'"), do { require Digest::MD5; Digest::MD5::md5_hex($random) }, 'and read equal');
     like((psql("SELECT value FROM kv WHERE key = 'blob'"))[2], qr/22021.*"blob"|22021:[^\n]*\n(?s:.*)"blob"/, 'as text it is NULL, and a warning names the key');
@@ -46,31 +49,34 @@ subtest 'the same keys as the other doors' => sub {
 };
 
 subtest 'a backend and another client' => sub {
-    value("INSERT INTO kv VALUES ('counter', '0')");
     my $one = $postgres->session;
-    $one->ask('BEGIN');
-    is($one->ask("UPDATE kv SET value = (value::int + 1)::text WHERE key = 'counter' RETURNING value"), "1\n", 'one updates');
-    is(($cluster->cairn('put', 'counter', '1'))[0], 0, 'the command line does not wait for it');
-    my $answer = $one->ask('COMMIT');
+    # Runs a transaction that the command line overtakes, and returns the answers to its statements
+    # and to COMMIT. An election can take the row lock away. That is another conflict, so it starts again.
+    my $overtake = sub {
+        my ($setup, $sql, @command) = @_;
+        my @answers;
+        wait_until('a transaction that keeps its locks', sub {
+            cairn(@$setup);
+            @answers = $one->ask("BEGIN; $sql");
+            push @answers, (cairn(@command))[0], $one->ask('COMMIT');
+            return "@answers" !~ /row lock was lost/;
+        }, 120);
+        is($answers[1], 0, "the command line does not wait for it (@command)");
+        return @answers[ 0, 2 ];
+    };
+    my ($updated, $answer) = $overtake->([qw(put counter 0)], "UPDATE kv SET value = (value::int + 1)::text WHERE key = 'counter' RETURNING value", qw(put counter 7));
+    is($updated, "1\n", 'one updates');
     like($answer, qr/ERROR:  40001:.*\n(?s:.*)DETAIL:  Key "counter" had version \d+ when it was read and has version \d+ now/, 'the later commit is told');
-    is(value("SELECT value FROM kv WHERE key = 'counter'"), '1', 'the first commit stands');
+    is(value("SELECT value FROM kv WHERE key = 'counter'"), '7', 'the first commit stands');
 
-    $one->ask('BEGIN');
-    $one->ask("DELETE FROM kv WHERE key = 'counter'");
-    $cluster->cairn('del', 'counter');
-    like($one->ask('COMMIT'), qr/40001.*\n(?s:.*)is gone/, 'a row deleted meanwhile');
+    like(($overtake->([qw(put counter 0)], "DELETE FROM kv WHERE key = 'counter'", qw(del counter)))[1], qr/40001.*\n(?s:.*)is gone/, 'a row deleted meanwhile');
 
-    $one->ask('BEGIN');
-    $one->ask("INSERT INTO kv VALUES ('same', 'one')");
-    $cluster->cairn('put', 'same', 'two');
-    like($one->ask('COMMIT'), qr/23505.*\n(?s:.*)Key \(key\)=\(same\) already exists/, 'the same key inserted by both');
+    like(($overtake->([qw(del same)], "INSERT INTO kv VALUES ('same', 'one')", qw(put same two)))[1],
+         qr/23505.*\n(?s:.*)Key \(key\)=\(same\) already exists/, 'the same key inserted by both');
     is(value("SELECT value FROM kv WHERE key = 'same'"), 'two', 'the first commit stands');
 
-    $one->ask('BEGIN');
-    $one->ask("INSERT INTO kv VALUES ('m1', 'x'), ('m2', 'x')");
-    $one->ask("UPDATE kv SET value = 'one' WHERE key = 'same'");
-    $cluster->cairn('put', 'same', 'again');
-    like($one->ask('COMMIT'), qr/^ERROR:  40001.*\n(?s:.*)Key "same" had version \d+ when it was read and has changed since/, 'a conflict among several keys');
+    like(($overtake->([qw(put same 0)], "INSERT INTO kv VALUES ('m1', 'x'), ('m2', 'x'); UPDATE kv SET value = 'one' WHERE key = 'same'", qw(put same again)))[1],
+         qr/^ERROR:  40001.*\n(?s:.*)Key "same" had version \d+ when it was read and has changed since/, 'a conflict among several keys');
     is(value("SELECT count(*) FROM kv WHERE key IN ('m1', 'm2')"), '0', 'nothing of it was applied');
     is($one->ask("INSERT INTO kv VALUES ('m1', 'x'), ('m2', 'x')"), '', 'without it');
     is($one->ask("DELETE FROM kv WHERE key IN ('m1', 'm2', 'same')"), '', 'and they are written');
@@ -100,7 +106,6 @@ subtest 'a backend and another client' => sub {
 };
 
 subtest 'bulk' => sub {
-    value("ALTER SERVER cairn OPTIONS (SET timeout '60s', SET commit_timeout '60s')");
     my $rows = join '', map { sprintf "bulk/%05d\tvalue %d\n", $_, $_ } 1 .. 10000;
     my ($code, undef, $problem) = psql("COPY kv (key, value) FROM stdin;\n$rows\\.\n");
     is($code, 0, 'COPY of 10,000 rows') or diag $problem;
@@ -119,7 +124,6 @@ subtest 'bulk' => sub {
               EXECUTE p('bulk/00001'); EXECUTE p('bulk/00002')"), "value 1!\nvalue 2!", 'generic plans');
     is(value("SELECT sum(n) FROM (SELECT count(*) AS n FROM generate_series(1, 300) i, LATERAL (SELECT 1 FROM kv WHERE key >= 'bulk/' || lpad(i::text, 5, '0') LIMIT 1) s GROUP BY i) t"),
        '300', '300 scans that are left early');
-    value("ALTER SERVER cairn OPTIONS (SET timeout '5s', SET commit_timeout '5s')");
 };
 
 subtest 'memory' => sub {
@@ -156,54 +160,41 @@ subtest 'descriptors' => sub {
     $session->close;
 };
 
+# A signal takes effect some time after it was sent.
+sub is_stopped {
+    my ($pid) = @_;
+    return !grep { open(my $file, '<', $_) or die "$_: $!"; <$file> !~ /\) T / } glob "/proc/$pid/task/*/stat";
+}
+
 subtest 'a paused cluster' => sub {
     my $session = $postgres->session;
-    my $pid = $session->ask('SELECT pg_backend_pid()');
+    chomp(my $pid = $session->ask('SELECT pg_backend_pid()'));
     $session->ask('SELECT count(*) FROM kv WHERE key = $$n$$');
     $cluster->pause($_) for $cluster->nodes;
-    my $start = time;
-    like($session->ask("SET statement_timeout = '300ms'; SELECT count(*) FROM kv"), qr/57014.*statement timeout/, 'statement_timeout ends a scan');
-    timing_ok(time - $start, '<', 3, 'in time');
-    $start = time;
-    like($session->ask("SELECT * FROM kv WHERE key IN ('a', 'b')"), qr/57014.*statement timeout/, 'and a multi-get');
-    timing_ok(time - $start, '<', 3, 'in time');
-    $session->ask('SET statement_timeout = 0');
+    wait_until("n$_ to stop", sub { is_stopped($cluster->pid($_)) }) for $cluster->nodes;
+    for (['a scan', 'SELECT count(*) FROM kv'], ['a multi-get', "SELECT * FROM kv WHERE key IN ('a', 'b')"]) {
+        my ($what, $sql) = @$_;
+        my $start = time;
+        # The error ends the setting, so that a stall cannot make a later statement time out.
+        like($session->ask("BEGIN; SET LOCAL statement_timeout = '300ms'; $sql; ROLLBACK"),
+             qr/57014.*statement timeout/, "statement_timeout ends $what");
+        timing_ok(time - $start, '<', 3, 'in time');
+    }
     $session->send("SELECT value FROM kv WHERE key = 'n'");
     $postgres->wait_blocked($pid);
-    run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
-    $start = time;
+    value("SELECT pg_cancel_backend($pid)");
+    my $start = time;
     like($session->receive, qr/57014.*user request/, 'a cancel ends a get');
     timing_ok(time - $start, '<', 2, 'at once');
-    # Connections that are silent for three seconds are closed, and a write would then never be sent.
-    my $pause_afresh = sub {
-        $cluster->resume($_) for $cluster->nodes;
-        $cluster->wait_settled;
-        $session->ask('SELECT count(*) FROM kv');
-        $cluster->pause($_) for $cluster->nodes;
-    };
-    $pause_afresh->();
-    $session->ask("UPDATE kv SET value = '5' WHERE false");
-    $session->send("INSERT INTO kv VALUES ('cancelled', 'x')");
-    $postgres->wait_blocked($pid);
-    run_command(['psql', '-Xqc', "SELECT pg_cancel_backend($pid)"]);
-    like($session->receive, qr/57014.*user request.*\n(?s:.*)may have been applied/, 'a cancelled commit says that it may have been applied');
-    $pause_afresh->();
-    $start = time;
-    like($session->ask("SET statement_timeout = '300ms'; INSERT INTO kv VALUES ('late', 'x')"), qr/57014.*statement timeout(?s:.*)write to key "late" may have been applied/,
-         'statement_timeout holds for the commit of a statement');
-    timing_ok(time - $start, '<', 3, 'in time');
-    $session->ask('SET statement_timeout = 0');
     $session->send("SELECT count(*) FROM kv");
     $postgres->wait_blocked($pid);
-    run_command(['psql', '-Xqc', "SELECT pg_terminate_backend($pid)"]);
+    value("SELECT pg_terminate_backend($pid)");
     $start = time;
-    wait_until('the backend to end', sub { value("SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' });
-    timing_ok(time - $start, '<', 5, 'the backend ends at once');
-    pass('a terminated backend ends');
+    ok(wait_until('the backend to end', sub { value("SELECT count(*) FROM pg_stat_activity WHERE pid = $pid") eq '0' }),
+       'a terminated backend ends');
+    timing_ok(time - $start, '<', 5, 'at once');
     $cluster->resume($_) for $cluster->nodes;
-    $cluster->wait_ready;
     is(value("SELECT value FROM kv WHERE key = 'n'"), '100', 'the cluster goes on');
-    value("DELETE FROM kv WHERE key IN ('cancelled', 'late')");
 };
 
 subtest 'nodes that die' => sub {
@@ -216,26 +207,31 @@ subtest 'nodes that die' => sub {
     is(scalar(grep { /^bulk/ } @keys) == 9997 || $rest =~ /ERROR:  (?:08|72000)/ ? 1 : 0, 1, 'after kill -9 of a node it goes on to the end, or says so; never a silent end')
         or diag substr($rest, 0, 500);
     $session->ask('ROLLBACK');
-    wait_until('writes to resume', sub { (psql("INSERT INTO kv VALUES ('after', 'kill')"))[0] eq '0' || value("SELECT count(*) FROM kv WHERE key = 'after'") eq '1' }, 30);
+    is(value("INSERT INTO kv VALUES ('after', 'kill') RETURNING value"), 'kill', 'writes resume');
     is($session->ask("SELECT value FROM kv WHERE key = 'after'"), "kill\n", 'the same session reads again');
-    $cluster->start(1);
-    $cluster->wait_ready;
 
-    # Each statement waits for its timeout, so they run side by side.
-    my ($getter, $inserter) = map { $postgres->session } 1, 2;
-    $_->ask("SELECT * FROM kv WHERE key = 'n'") for $getter, $inserter;
-    $cluster->kill9($_) for $cluster->nodes;
+    # Only the server `brief` has short timeouts. A stall can exceed them, so its reads are awaited.
+    value("CREATE SERVER brief FOREIGN DATA WRAPPER cairn_fdw OPTIONS (endpoints '${\ $cluster->endpoints }', timeout '1s', commit_timeout '1s');
+           CREATE FOREIGN TABLE brief (key text, value text) SERVER brief");
+    my @brief = map { $postgres->session } 1 .. 3;
+    my $await_read = sub {
+        my ($reader) = @_;
+        return wait_until('a read', sub { $reader->ask("SELECT value FROM brief WHERE key = 'n'") eq "100\n" }, 60);
+    };
+    $await_read->($_) for @brief;
+    $cluster->kill9($_) for 2, 3;
     my $start = time;
-    $getter->send("SELECT * FROM kv WHERE key = 'n'");
-    $inserter->send("INSERT INTO kv VALUES ('down', 'x')");
-    like($session->ask("SELECT count(*) FROM kv"), qr/ERROR:  08\d\d\d/, 'with no node left a scan is an error');
-    like($getter->receive, qr/ERROR:  08\d\d\d/, 'and a get');
-    like($inserter->receive, qr/ERROR:  08\d\d\d/, 'and an insert');
-    timing_ok(time - $start, '<', 25, 'within the timeouts');
+    $brief[0]->send('SELECT count(*) FROM brief');
+    $brief[1]->send("SELECT * FROM brief WHERE key = 'n'");
+    $brief[2]->send("INSERT INTO brief VALUES ('down', 'x')");
+    like($brief[0]->receive, qr/ERROR:  08\d\d\d/, 'with no node left a scan is an error');
+    like($brief[1]->receive, qr/ERROR:  08\d\d\d/, 'and a get');
+    like($brief[2]->receive, qr/ERROR:  08\d\d\d/, 'and an insert');
+    timing_ok(time - $start, '<', 5, 'within the timeouts');
     $cluster->start($_) for $cluster->nodes;
-    $cluster->wait_ready;
-    is($_->ask("SELECT value FROM kv WHERE key = 'n'"), "100\n", 'the session reconnects') for $session, $getter, $inserter;
-    $_->close for $session, $getter, $inserter;
+    is($session->ask("SELECT value FROM kv WHERE key = 'n'"), "100\n", 'an idle session reconnects');
+    ok($await_read->($_), 'so does one that has failed') for @brief;
+    $_->close for $session, @brief;
 };
 
 done_testing;
