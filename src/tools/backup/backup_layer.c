@@ -216,16 +216,6 @@ static int add_end(struct layer_writer *writer, const struct layer_end *end, str
     return layer_add(writer, LAYER_END, span_of(NULL, 0), span_of(body, sizeof body), err);
 }
 
-static int sync_directory(const char *directory, struct err *err)
-{
-    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int code = fd >= 0 && fsync(fd) == 0 ? 0 : local_file_fail(err, directory, "syncing");
-    if (fd >= 0) {
-        close(fd);
-    }
-    return code;
-}
-
 /* Gives the values file its final name, if it does not have it yet. */
 static int rename_values(struct layer_writer *writer, struct err *err)
 {
@@ -240,7 +230,7 @@ static int rename_values(struct layer_writer *writer, struct err *err)
     return 0;
 }
 
-int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err)
+int layer_seal(struct layer_writer *writer, struct layer_end *end, struct err *err)
 {
     end->values_size = writer->values.size;
     end->added = writer->added;
@@ -248,9 +238,14 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     end->count_bytes = writer->count_bytes;
     int code = add_end(writer, end, err);
     code = code ? code : stream_end(&writer->values, err);
-    code = code ? code : stream_end(&writer->keys, err);
-    code = code ? code : rename_values(writer, err);
-    code = code ? code : sync_directory(writer->directory, err);
+    return code ? code : stream_end(&writer->keys, err);
+}
+
+int layer_commit(struct layer_writer *writer, struct err *err)
+{
+    CHECK(writer->keys.fd < 0 && writer->values.fd < 0);
+    int code = rename_values(writer, err);
+    code = code ? code : local_file_sync_directory(writer->directory, err);
     if (code != 0) {
         return code;
     }
@@ -260,7 +255,13 @@ int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err 
     }
     mem_free(path);
     writer->is_there = code == 0;
-    return code ? code : sync_directory(writer->directory, err);
+    return code ? code : local_file_sync_directory(writer->directory, err);
+}
+
+int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err)
+{
+    int code = layer_seal(writer, end, err);
+    return code ? code : layer_commit(writer, err);
 }
 
 uint64_t layer_file_bytes(const struct layer_writer *writer)
@@ -358,23 +359,22 @@ static int read_end(struct layer_reader *reader, struct layer_end *end, struct e
     return 0;
 }
 
-int layer_open(struct layer_reader *reader, const char *directory, struct layer_name name,
-               struct layer_end *end, struct err *err)
+static int open_keys(struct layer_reader *reader, const char *path, struct layer_name name,
+                     struct layer_end *end, struct err *err)
 {
     *reader = (struct layer_reader){ .values = { .fd = -1 } };
-    char *path = layer_keys_path(directory, name);
     int code = stream_open(&reader->keys, path, 0, err);
-    mem_free(path);
     code = code ? code : read_head(reader, err);
     code = code ? code : read_end(reader, end, err);
     reader->head.first = name.first;
     stream_seek(&reader->keys, HEAD_BYTES);
-    if (code != 0) {
-        return code;
-    }
-    path = layer_values_path(directory, name, reader->keys.id);
-    code = stream_open(&reader->values, path, reader->keys.id, err);
-    mem_free(path);
+    return code;
+}
+
+static int open_values(struct layer_reader *reader, const char *path, const struct layer_end *end,
+                       struct err *err)
+{
+    int code = stream_open(&reader->values, path, reader->keys.id, err);
     if (code == ERR_NOT_FOUND) {
         err->code = code = ERR_CORRUPT; /* the keys file exists, so missing values are damage */
     }
@@ -383,6 +383,28 @@ int layer_open(struct layer_reader *reader, const char *directory, struct layer_
             err_set(err, ERR_CORRUPT, "%s is damaged: it has the wrong size", reader->values.path);
     }
     return code;
+}
+
+int layer_open(struct layer_reader *reader, const char *directory, struct layer_name name,
+               struct layer_end *end, struct err *err)
+{
+    char *path = layer_keys_path(directory, name);
+    int code = open_keys(reader, path, name, end, err);
+    mem_free(path);
+    if (code != 0) {
+        return code;
+    }
+    path = layer_values_path(directory, name, reader->keys.id);
+    code = open_values(reader, path, end, err);
+    mem_free(path);
+    return code;
+}
+
+int layer_open_sealed(struct layer_reader *reader, const struct layer_writer *writer,
+                      struct layer_end *end, struct err *err)
+{
+    int code = open_keys(reader, writer->keys.path, writer->name, end, err);
+    return code ? code : open_values(reader, writer->values.path, end, err);
 }
 
 static int read_into(struct layer_reader *reader, struct buf *out, size_t size, struct err *err)

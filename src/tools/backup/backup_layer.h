@@ -181,7 +181,12 @@ int layer_add_written(struct layer_writer *writer, struct span key, const struct
 /* Adds a record without a value: LAYER_GONE, or one of the kinds without a key. */
 int layer_add(struct layer_writer *writer, enum layer_kind kind, struct span key, struct span body,
               struct err *err);
-/* Syncs both files, then commits the layer. Sets the fields of `end` that the writer counts. */
+/* Ends, syncs and closes both files. Sets the fields of `end` that the writer counts. */
+int layer_seal(struct layer_writer *writer, struct layer_end *end, struct err *err);
+/* Renames a sealed layer into place. That destroys a layer with the same name, so read the new one
+ * back first in that case (backup_verify_sealed). */
+int layer_commit(struct layer_writer *writer, struct err *err);
+/* Seals and commits a layer with a new name. */
 int layer_finish(struct layer_writer *writer, struct layer_end *end, struct err *err);
 /* Returns the total size of the layer's two files. Call it after layer_finish. */
 uint64_t layer_file_bytes(const struct layer_writer *writer);
@@ -201,6 +206,9 @@ struct layer_reader {
  * Call layer_reader_fini even after an error. */
 int layer_open(struct layer_reader *reader, const char *directory, struct layer_name name,
                struct layer_end *end, struct err *err);
+/* Does the same for a layer between layer_seal and layer_commit. */
+int layer_open_sealed(struct layer_reader *reader, const struct layer_writer *writer,
+                      struct layer_end *end, struct err *err);
 /* Returns 1 with the next record of any known kind, 0 at the end, or an error. */
 int layer_next(struct layer_reader *reader, struct layer_record *record, struct err *err);
 /* Makes the record at offset `at` (from layer_record.at) the next one to be read. */

@@ -135,7 +135,11 @@ int backup_merge(const struct backup_set *set, size_t first, size_t last, bool i
     code = code ? code : copy_front(merge, err);
     code = code ? code : copy_keys(merge, err);
     code = code ? code : copy_fences(merge, set, last, err);
-    code = code ? code : layer_finish(&merge->writer, &end, err);
+    code = code ? code : layer_seal(&merge->writer, &end, err);
+    if (code == 0 && first == last) {
+        code = backup_verify_sealed(&merge->writer, err); /* M4 */
+    }
+    code = code ? code : layer_commit(&merge->writer, err);
     if (code == 0 && first == last) {
         /* If this fails, the next run removes the file. */
         unlink(merge->walk.readers[merge->walk.count - 1].values.path);

@@ -9,6 +9,7 @@
  *     only unfinished files, which backup_set_lock removes.
  * M3  A replaced layer is removed only after the merged one has been read back intact, and after a
  *     delay in which a copy of the directory can get the merged one.
+ * M4  A layer that is rewritten under its own name is read back intact before it takes that name.
  *
  * The caller must hold the directory's lock. The functions may run beside the writing of a new
  * layer, but not beside each other. They return 0, or an error with its text in `err`, and the set

@@ -1,10 +1,12 @@
 /* See backup_retention.h. A crash at any point leaves all retained backups intact. A new full
  * layer replaces the incremental one atomically. The other layers are then removed from last to
- * first, so those that remain are usable too. */
+ * first, so those that remain are usable too. Nothing is replaced or removed before all retained
+ * backups have been read back. */
 #include "tools/backup/backup_retention.h"
 
 #include "base/mem.h"
 #include "tools/backup/backup_merge.h"
+#include "tools/backup/backup_verify.h"
 
 /* A layer that completes no backup shares the fate of the backup before it. */
 static void choose_retained(const struct backup_set *set, size_t keep, bool *stays)
@@ -19,6 +21,30 @@ static void choose_retained(const struct backup_set *set, size_t keep, bool *sta
     }
 }
 
+static bool loses_base(const struct backup_set *set, const bool *stays, size_t at)
+{
+    return at > 0 && stays[at] && !stays[at - 1] && !set->layers[at].head.is_full;
+}
+
+/* Checks that each retained backup has all its layers, and reads those that stay as they are.
+ * backup_merge reads the others back. A layer that cannot be opened is no retained backup. */
+static int verify_retained(const struct backup_set *set, const bool *stays, struct err *err)
+{
+    int code = 0;
+    for (size_t i = 0; i < set->count && code == 0; i++) {
+        uint64_t done = 0;
+        size_t first;
+        if (!stays[i] || set->layers[i].err.code != 0) {
+            continue;
+        }
+        code = set->layers[i].end.is_complete ? backup_set_chain(set, i, &first, err) : 0;
+        if (code == 0 && !loses_base(set, stays, i)) {
+            code = backup_verify(set, i, NULL, NULL, &done, err);
+        }
+    }
+    return code;
+}
+
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
 {
     for (size_t i = 0; i < set->count; i++) {
@@ -28,16 +54,19 @@ int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
                            "count as backups; use another directory for --keep");
         }
     }
+    const struct err *newest = &set->layers[set->count - 1].err;
+    if (newest->code != 0) {
+        return err_set(err, newest->code, "%s", newest->text);
+    }
     if (set->backup_count / 2 < keep) {
         return 0;
     }
     bool *stays = mem_zalloc(set->count * sizeof *stays);
-    int code = 0;
     choose_retained(set, keep, stays);
+    int code = verify_retained(set, stays, err);
     /* Later layers come first, because each is read through the unchanged earlier ones. */
     for (size_t i = set->count; i-- > 1 && code == 0;) {
-        bool loses_base = stays[i] && !stays[i - 1] && !set->layers[i].head.is_full;
-        code = loses_base ? backup_merge(set, i, i, true, NULL, err) : 0;
+        code = loses_base(set, stays, i) ? backup_merge(set, i, i, true, NULL, err) : 0;
     }
     /* These would reappear without the merged layers that hide them. */
     for (size_t i = 0; i < set->replaced_count && code == 0; i++) {

@@ -13,7 +13,9 @@
  * must be locked and `set` must be current; it is stale afterwards. A retained backup that follows
  * a removed one is rewritten as a full one, which copies all its values. To limit that cost,
  * nothing is removed until there are 2 * keep backups. A directory with layers of
- * `backup --follow` is refused, because its own policy decides what stays (backup_tiers.h). */
+ * `backup --follow` is refused, because its own policy decides what stays (backup_tiers.h). If a
+ * retained backup is damaged, it returns ERR_CORRUPT and removes nothing. The set must have a
+ * layer. */
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err);
 
 #endif

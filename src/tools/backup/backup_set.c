@@ -114,15 +114,28 @@ static int clean(const char *directory, struct err *err)
     return 0;
 }
 
+static int create_directory(const char *directory, struct err *err)
+{
+    if (mkdir(directory, 0700) != 0) {
+        return errno == EEXIST ? 0 : fail(err, "creating the directory", directory);
+    }
+    int code = local_file_sync_parent(directory, err);
+    if (code != 0) {
+        rmdir(directory); /* or the next run would take its name for durable */
+    }
+    return code;
+}
+
 int backup_set_lock(struct backup_set *set, const char *directory, struct err *err)
 {
     *set = (struct backup_set){ .lock = -1 };
-    if (mkdir(directory, 0700) != 0 && errno != EEXIST) {
-        return fail(err, "creating the directory", directory);
+    int code = create_directory(directory, err);
+    if (code != 0) {
+        return code;
     }
     char *path = mem_printf("%s/lock", directory);
     set->lock = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    int code = set->lock < 0 ? fail(err, "opening", path) : 0;
+    code = set->lock < 0 ? fail(err, "opening", path) : 0;
     mem_free(path);
     if (code == 0 && flock(set->lock, LOCK_EX | LOCK_NB) != 0) {
         code = errno == EWOULDBLOCK

@@ -35,7 +35,7 @@ struct stream_writer {
 /* Creates the file, or truncates an existing one. All writing functions return 0 or ERR_IO. */
 int stream_create(struct stream_writer *writer, const char *path, uint64_t id, struct err *err);
 int stream_write(struct stream_writer *writer, const void *data, size_t size, struct err *err);
-/* Writes the last block and syncs the file. */
+/* Writes the last block, and syncs and closes the file. It is stored only if this succeeds. */
 int stream_end(struct stream_writer *writer, struct err *err);
 /* Frees the writer and leaves the file. Safe on a zeroed writer. */
 void stream_writer_fini(struct stream_writer *writer);

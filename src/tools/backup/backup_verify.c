@@ -12,7 +12,7 @@ struct observer {
 static int advance(struct observer *observer, uint64_t bytes, struct err *err)
 {
     observer->done += bytes;
-    return observer->on_progress(observer->ctx, observer->done)
+    return !observer->on_progress || observer->on_progress(observer->ctx, observer->done)
                ? 0
                : err_set(err, ERR_CANCELLED, "interrupted");
 }
@@ -49,33 +49,51 @@ static int name_key(int code, struct span key, struct err *err)
     return err_set(err, code, "%s%s)", text, size < key.size ? "…" : "");
 }
 
+static int read_all(struct layer_reader *reader, const struct layer_end *end,
+                    struct observer *observer, struct err *err)
+{
+    struct layer_record record;
+    uint64_t added = 0, gone = 0;
+    int got = 0, code = 0;
+    while (code == 0 && (got = layer_next(reader, &record, err)) == 1) {
+        if (layer_is_key(&record)) {
+            code = read_to(&reader->values, record.value_at + record.stored, observer, err);
+            code = name_key(code, record.key, err);
+        }
+        added += layer_is_key(&record) && !layer_is_count(record.key);
+        gone += record.kind == LAYER_GONE && !layer_is_count(record.key);
+        code = code ? code : advance(observer, record.key.size + record.body.size, err);
+    }
+    code = code ? code : got < 0 ? got : 0;
+    code = code ? code : read_to(&reader->values, reader->values.size, observer, err);
+    code = code ? code : read_to(&reader->keys, reader->keys.size, observer, err);
+    if (code == 0 && (added != end->added || gone != end->gone)) {
+        code = err_set(err, ERR_CORRUPT, "%s is damaged: records are missing", reader->keys.path);
+    }
+    return code;
+}
+
 int backup_verify(const struct backup_set *set, size_t at,
                   bool (*on_progress)(void *ctx, uint64_t done), void *ctx, uint64_t *done,
                   struct err *err)
 {
     struct layer_reader reader;
-    struct layer_record record;
     struct layer_end end;
     struct observer observer = { on_progress, ctx, *done };
-    uint64_t added = 0, gone = 0;
-    int got = 0,
-        code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
-    while (code == 0 && (got = layer_next(&reader, &record, err)) == 1) {
-        if (layer_is_key(&record)) {
-            code = read_to(&reader.values, record.value_at + record.stored, &observer, err);
-            code = name_key(code, record.key, err);
-        }
-        added += layer_is_key(&record) && !layer_is_count(record.key);
-        gone += record.kind == LAYER_GONE && !layer_is_count(record.key);
-        code = code ? code : advance(&observer, record.key.size + record.body.size, err);
-    }
-    code = code ? code : got < 0 ? got : 0;
-    code = code ? code : read_to(&reader.values, reader.values.size, &observer, err);
-    code = code ? code : read_to(&reader.keys, reader.keys.size, &observer, err);
-    if (code == 0 && (added != end.added || gone != end.gone)) {
-        code = err_set(err, ERR_CORRUPT, "%s is damaged: records are missing", reader.keys.path);
-    }
+    int code = layer_open(&reader, set->directory, backup_layer_name(&set->layers[at]), &end, err);
+    code = code ? code : read_all(&reader, &end, &observer, err);
     *done = observer.done;
+    layer_reader_fini(&reader);
+    return code;
+}
+
+int backup_verify_sealed(const struct layer_writer *writer, struct err *err)
+{
+    struct layer_reader reader;
+    struct layer_end end;
+    struct observer observer = { 0 };
+    int code = layer_open_sealed(&reader, writer, &end, err);
+    code = code ? code : read_all(&reader, &end, &observer, err);
     layer_reader_fini(&reader);
     return code;
 }

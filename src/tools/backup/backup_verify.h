@@ -11,9 +11,12 @@
 
 /* Reads every byte of both files of set->layers[at]. ERR_CORRUPT names the file, the offset and the
  * key whose value is damaged. Adds the bytes read to *done, and passes that total to the callback
- * after each record and each block. Returns ERR_CANCELLED if the callback returns false. */
+ * after each record and each block. Returns ERR_CANCELLED if the callback returns false. The
+ * callback may be NULL. */
 int backup_verify(const struct backup_set *set, size_t at,
                   bool (*on_progress)(void *ctx, uint64_t done), void *ctx, uint64_t *done,
                   struct err *err);
+/* Does the same for a layer between layer_seal and layer_commit. */
+int backup_verify_sealed(const struct layer_writer *writer, struct err *err);
 
 #endif

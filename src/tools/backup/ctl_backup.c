@@ -85,14 +85,20 @@ static void report(const struct run *run)
     }
 }
 
-/* Applies --keep. Returns 0 or an exit code; the new backup exists in either case. */
+/* Applies --keep. Returns 0 or an exit code; the new layer stays in either case. */
 static int apply_retention(struct run *run, uint64_t keep)
 {
     struct backup_set set = { .lock = -1 };
     struct err err = { 0 };
-    int code = keep ? backup_set_read(&set, run->source.directory, true, &err) : 0;
+    int code = keep ? backup_set_read(&set, run->source.directory, false, &err) : 0;
     code = code || !keep ? code : backup_retain(&set, keep, &err);
     backup_set_fini(&set);
+    if (code == ERR_CORRUPT) {
+        return ctl_fail(code,
+                        "old backups were not removed, because their replacement cannot be read "
+                        "back: %s; run `cairn verify`",
+                        err.text);
+    }
     return code ? ctl_fail(code, "the backup succeeded, but old ones could not be removed: %s",
                            err.text)
                 : 0;

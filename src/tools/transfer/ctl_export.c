@@ -89,7 +89,8 @@ static void describe_settings(struct export *export)
 static int write_note(const struct export *export)
 {
     FILE *file = fopen(export->note, "we");
-    bool is_written = file && fprintf(file, "%s\n%s", export->settings, export->prefix) > 0;
+    bool is_written = file && fprintf(file, "%s\n%s", export->settings, export->prefix) > 0 &&
+                      fflush(file) == 0 && fsync(fileno(file)) == 0;
     bool is_closed = file && fclose(file) == 0;
     return is_written && is_closed ? 0 : fail_file(export, "writing the resume information for");
 }
@@ -320,6 +321,62 @@ static int write_rows(struct export *export, int *exit_code)
     return *exit_code ? 0 : status;
 }
 
+/* Closes standard output, a device or a FIFO. Returns 0 or an exit code. */
+static int close_stream(struct export *export)
+{
+    FILE *file = export->file;
+    export->file = NULL;
+    /* Closing a copy reports the same errors, and leaves standard output usable. */
+    bool is_closed = file == stdout ? close(dup(STDOUT_FILENO)) == 0 : fclose(file) == 0;
+    return is_closed ? 0 : fail_file(export, "closing");
+}
+
+/* Syncs and closes the part, because some file systems report a failed write only at the close.
+ * After a failure any of its rows may be lost, so it is removed. Returns 0 or an exit code. */
+static int store_part(struct export *export)
+{
+    int exit_code = fsync(fileno(export->file)) == 0 ? 0 : fail_file(export, "syncing");
+    if (fclose(export->file) != 0 && exit_code == 0) {
+        exit_code = fail_file(export, "closing");
+    }
+    export->file = NULL;
+    if (exit_code != 0) {
+        unlink(export->part);
+        unlink(export->note);
+    }
+    return exit_code;
+}
+
+static int rename_part(const struct export *export)
+{
+    struct err err;
+    if (rename(export->part, export->place) != 0) {
+        return fail_file(export, "renaming");
+    }
+    int code = local_file_sync_parent(export->place, &err);
+    return code ? ctl_fail(code, "%s", err.text) : 0;
+}
+
+/* Stores the part, and renames it if `exit_code` is 0. Returns the command's exit code. */
+static int finish_part(struct export *export, int exit_code)
+{
+    int lock = fcntl(fileno(export->file), F_DUPFD_CLOEXEC, 0); /* keeps other exports out */
+    if (lock < 0) {
+        return fail_file(export, "finishing");
+    }
+    int store_code = store_part(export);
+    if (exit_code != 0 && store_code == 0) {
+        fprintf(stderr, "cairn: %s has %llu keys; to continue, repeat the command with --resume\n",
+                export->part, (unsigned long long)export->rows);
+    }
+    exit_code = exit_code ? exit_code : store_code;
+    exit_code = exit_code ? exit_code : rename_part(export);
+    if (close(lock) != 0 && exit_code == 0) {
+        exit_code = fail_file(export, "closing");
+    }
+    return exit_code;
+}
+
 static int run(struct export *export)
 {
     int exit_code = open_file(export), status = CAIRN_SNAPSHOT_LOST;
@@ -349,14 +406,10 @@ static int run(struct export *export)
         exit_code = status == CAIRN_CANCELLED ? ctl_fail(status, "interrupted")
                                               : outage_fail(export->ctl, status);
     }
-    if (export->part && exit_code == 0 &&
-        (fsync(fileno(export->file)) != 0 || rename(export->part, export->place) != 0)) {
-        exit_code = fail_file(export, "finishing");
-    } else if (export->part && exit_code != 0) {
-        fprintf(stderr, "cairn: %s has %llu keys; to continue, repeat the command with --resume\n",
-                export->part, (unsigned long long)export->rows);
+    if (export->part) {
+        return finish_part(export, exit_code);
     }
-    return exit_code;
+    return exit_code ? exit_code : close_stream(export);
 }
 
 int ctl_export(struct ctl *ctl)

@@ -1,4 +1,4 @@
-/* Reports errors of files on the machine where the command runs.
+/* Syncs files on the machine where the command runs, and reports their errors.
  *
  * The backup modules and `cairn export` call local_file_fail directly after a failed system call,
  * while errno is still set. It writes the text into the caller's `err` and prints nothing. */
@@ -20,5 +20,10 @@ static inline int local_file_fail(struct err *err, const char *path, const char 
     }
     return err_set(err, ERR_IO, "%s %s: %s", doing, path, strerror(errno));
 }
+
+/* These make the names in a directory durable: in the given one, or in the one that contains
+ * `path`. They return 0 or ERR_IO. */
+int local_file_sync_directory(const char *directory, struct err *err);
+int local_file_sync_parent(const char *path, struct err *err);
 
 #endif

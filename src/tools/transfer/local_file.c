@@ -1,0 +1,36 @@
+/* See local_file.h. */
+#include "tools/transfer/local_file.h"
+
+#include <fcntl.h>
+#include <libgen.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+
+/* EINVAL means that the file system has no way to sync the file. */
+static int sync_path(const char *path, int (*sync_fd)(int), struct err *err)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    bool is_synced = fd >= 0 && (sync_fd(fd) == 0 || errno == EINVAL);
+    int code = is_synced ? 0 : local_file_fail(err, path, "syncing");
+    if (fd >= 0) {
+        close(fd);
+    }
+    return code;
+}
+
+int local_file_sync_directory(const char *directory, struct err *err)
+{
+    return sync_path(directory, fsync, err);
+}
+
+int local_file_sync_parent(const char *path, struct err *err)
+{
+    char *copy = mem_strdup(path);
+    const char *parent = dirname(copy);
+    /* A user may be allowed to add files to a directory, but not to open it. */
+    bool is_denied = access(parent, R_OK) != 0 && errno == EACCES;
+    int code = is_denied ? sync_path(path, syncfs, err) : sync_path(parent, fsync, err);
+    mem_free(copy);
+    return code;
+}
