@@ -9,8 +9,10 @@ use Test::More;
 use Encode qw(encode);
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Cluster qw(wait_until);
+use Cairn::FileShim qw(start_held);
 use Cairn::Seed;
+use Cairn::Standby;
 
 my $folder  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1);
@@ -161,48 +163,33 @@ my $many = 60_000;
 cairn('mput', { input => join '', map { sprintf "many/%06d\tvalue, \\n%d\n", $_, $_ } 1 .. $many });
 for my $format (qw(jsonl csv)) {
     my $path = "$folder/many.$format";
-    my $pid  = fork // die;
-    if (!$pid) {
-        open STDERR, '>', "$folder/err";
-        open STDOUT, '>', '/dev/null';
-        exec bin('cairn'), '--endpoints', $cluster->endpoints, 'export', $path, 'many/';
+    my $export = start_held($cluster, '*.part', 100_000, 'export', $path, 'many/');
+    $export->signal($format eq 'csv' ? 'KILL' : 'INT');
+    is($export->stop('CONT'), $format eq 'csv' ? 'signal 9' : 1, "the export as $format ends early");
+    ok(!-e $path, 'and leaves only a part');
+    truncate "$path.part", (-s "$path.part") - 5;    # as after a full disk or a crash
+    my $part = content("$path.part");
+    for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
+        like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
     }
-    wait_until('some of it', sub { -s "$path.part" || -e $path });
-    kill $format eq 'csv' ? 'KILL' : 'INT', $pid;
-    waitpid $pid, 0;
-    SKIP: {
-        skip 'it was too fast', 6 if -e $path;
-        truncate "$path.part", (-s "$path.part") - 5;    # as after a full disk or a crash
-        my $part = content("$path.part");
-        for my $other (['there/'], ['m'], ['many/', '--format', $format eq 'csv' ? 'jsonl' : 'csv']) {
-            like(join(' ', (cairn('export', '--resume', $path, @$other))[0, 2]), qr{^2 .*started as $format with the prefix "many/"}, "not with @$other");
-        }
-        ok(content("$path.part") eq $part, 'which leaves the part alone');
-        my ($status, undef, $said) = cairn('export', '--resume', $path, 'many/');
-        is($status, 0, "$format goes on");
-        like($said, qr/later snapshot/, 'and says what that means');
-    }
+    ok(content("$path.part") eq $part, 'which leaves the part alone');
+    my ($status, undef, $said) = cairn('export', '--resume', $path, 'many/');
+    is($status, 0, "$format goes on");
+    like($said, qr/later snapshot/, 'and says what that means');
     cairn('export', "$folder/whole.$format", 'many/');
     ok(content($path) eq content("$folder/whole.$format"), 'the file is as if nothing had been');
 }
 cairn('del', '--prefix', 'many/');
-my $pid = fork // die;
-if (!$pid) {
-    open STDERR, '>', "$folder/err";
-    open STDOUT, '>', '/dev/null';
-    exec bin('cairn'), '--endpoints', $cluster->endpoints, 'import', "$folder/many.csv";
-}
-wait_until('some keys', sub { length((cairn('ls', 'many/', '--limit', 1))[1]) });
-kill 'INT', $pid;
-waitpid $pid, 0;
-if ((content("$folder/err") // '') =~ /--from-line (\d+)/) {
-    is((cairn('import', '--from-line', $1, "$folder/many.csv"))[0], 0, 'an import goes on');
-}
+my $import = start_held($cluster, '*/many.csv', (-s "$folder/many.csv") / 2, 'import', "$folder/many.csv");
+$import->signal('INT');
+is($import->stop('CONT'), 1, 'an interrupted import fails');
+my ($line) = $import->output =~ /--from-line (\d+)/;
+ok($line && $line < $many, 'and says where to continue') or diag $import->output;
+is((cairn('import', '--from-line', $line, "$folder/many.csv"))[0], 0, 'an import goes on');
 is((cairn('export', '-', 'many/'))[1] =~ tr/\n//, $many, 'all keys are there');
 
 # --- Two exports into one file. The first has opened it, and waits for the paused node.
 {
-    require Cairn::Standby;
     my $path = "$folder/twice.jsonl";
     cairn('put', "twice/$_", 'v') for 1, 2;
     $cluster->pause(1);

@@ -8,7 +8,8 @@ use warnings;
 use Test::More;
 use File::Temp qw(tempdir);
 use JSON::PP qw(decode_json);
-use Cairn::Cluster qw(run_command bin wait_until);
+use Cairn::Cluster qw(run_command bin);
+use Cairn::FileShim qw(start_held);
 
 my $folder  = tempdir(CLEANUP => 1);
 my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
@@ -16,35 +17,22 @@ my $keys    = 60_000;
 my $value   = 'x' x 300;
 $cluster->cairn('mput', { input => join '', map { "k/$_\t$value\n" } 1 .. $keys });
 
-# Starts a backup, and runs the given code once some values are stored. Returns the backup's final
-# output, or undef if it finished too early.
+# Starts a backup, and runs the given code while it is held after its first values. Returns the exit
+# code and the report, if there is one.
 sub disturb {
     my ($name, $what) = @_;
-    my $pid = fork // die;
-    if (!$pid) {
-        open STDOUT, '>', "$folder/$name.out";
-        open STDERR, '>', "$folder/$name.err";
-        exec bin('cairn'), '--endpoints', $cluster->endpoints, 'backup', '-o', 'jsonl', "$folder/$name" or POSIX::_exit(127);
-    }
-    wait_until('some values', sub { my ($file) = glob "$folder/$name/*.values"; $file && -s $file > 1e6 });
-    $what->($pid);
-    waitpid $pid, 0;
-    my ($exit, $said) = ($? >> 8, '');
-    open my $in, '<', "$folder/$name.out" or die;
-    $said = <$in> // '';
-    return ($exit, $said ? decode_json($said) : undef);
+    my $backup = start_held($cluster, '*.values', 1_000_000, qw(backup -o jsonl), "$folder/$name");
+    $what->($backup);
+    my $exit = $backup->stop('CONT');
+    return ($exit, map { decode_json($_) } $backup->output =~ /^(\{.*)/m);
 }
 
-my ($exit, $said) = disturb('interrupted', sub { kill 'INT', $_[0] });
-SKIP: {
-    skip 'it was too fast', 4 if $said;
-    is($exit, 1, 'an interrupted run fails');
-    is((run_command([bin('cairn'), 'verify', "$folder/interrupted"]))[0], 0, 'and leaves nothing damaged');
-    is((run_command([bin('cairn'), 'restore', "$folder/interrupted"]))[0], 3, 'nor anything that passes for a backup');
-    my (undef, $out) = $cluster->cairn('backup', '-o', 'jsonl', "$folder/interrupted");
-    my $next = decode_json($out);
-    ok($next->{keys} == $keys && $next->{changed} < $keys, "the next one fetches $next->{changed} of $keys values");
-}
+my ($exit, $said) = disturb('interrupted', sub { $_[0]->signal('INT') });
+is($exit, 1, 'an interrupted run fails');
+is((run_command([bin('cairn'), 'verify', "$folder/interrupted"]))[0], 0, 'and leaves nothing damaged');
+is((run_command([bin('cairn'), 'restore', "$folder/interrupted"]))[0], 3, 'nor anything that passes for a backup');
+my $next = decode_json(($cluster->cairn('backup', '-o', 'jsonl', "$folder/interrupted"))[1]);
+ok($next->{keys} == $keys && $next->{changed} < $keys, "the next one fetches $next->{changed} of $keys values");
 
 ($exit, $said) = disturb('killed', sub { $cluster->kill9(1) });
 is($exit, 0, 'a run outlives a node');
