@@ -67,7 +67,7 @@ like(join(' ', attempt(qw(restore --merge --at now), $kept, 'none/')), qr/\A0 0\
     'nor with a time');
 like(join(' ', attempt(qw(restore --merge --at 4), $kept)), qr/\A3 .*000004\.keys is damaged/, 'its number names the damage');
 is((attempt(qw(restore --merge --at 0), $backups))[0], 3, 'number 0 is not the newest backup');
-like((attempt('verify', $kept))[1], qr/take a new backup first/, 'and verify asks for a new one');
+like((attempt('verify', $kept))[1], qr/take a new backup: /, 'and verify asks for a new one');
 
 SKIP: {
     my $released = bin('../released/030688dd/build/bin/cairn');

@@ -1,5 +1,5 @@
 /* `cairn verify`: reports which backups in a directory (backup_set.h) can be restored, and what to
- * do about the others. */
+ * do about the others. It advises deleting a layer only if a newer good backup replaces it. */
 #include "tools/backup/ctl_verify.h"
 
 #include "base/mem.h"
@@ -56,8 +56,7 @@ int verify_layers(const struct backup_set *set, size_t from, size_t last, int *c
     return exit_code ? exit_code : follow_is_over() ? ctl_fail(CAIRN_CANCELLED, "interrupted") : 0;
 }
 
-/* Marks each layer that depends on a bad one as bad. Afterwards no good layer needs a bad one, so
- * all bad ones can be deleted. */
+/* Marks each layer that depends on a bad one as bad. Afterwards no good layer needs a bad one. */
 static void spread_damage(const struct backup_set *set, bool *is_bad)
 {
     for (size_t i = 1; i < set->count; i++) {
@@ -90,6 +89,37 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
 }
 
 /* --- The verdict */
+
+/* Returns the id of the cluster that a layer was taken from. A layer without a readable header is
+ * taken to belong with the layers before it, or else with those after it. */
+static const uint8_t *find_cluster(const struct backup_set *set, size_t at)
+{
+    while (at > 0 && set->layers[at].head.id == 0) {
+        at--;
+    }
+    while (at + 1 < set->count && set->layers[at].head.id == 0) {
+        at++;
+    }
+    return set->layers[at].head.cluster_id;
+}
+
+/* Marks the bad layers after which a good backup of the same cluster was taken. A backup of the
+ * past does not count, because its data may be older. Any other bad layer may have the only copy of
+ * some values. */
+static void find_deletable(const struct backup_set *set, const bool *is_bad, bool *is_deletable)
+{
+    const struct backup_layer *newer = NULL;
+    for (size_t i = set->count; i-- > 0;) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (!is_bad[i] && layer->end.is_complete && !layer->end.is_past) {
+            newer = layer;
+        } else if (newer && memcmp(find_cluster(set, i), newer->head.cluster_id,
+                                   sizeof newer->head.cluster_id) != 0) {
+            newer = NULL;
+        }
+        is_deletable[i] = is_bad[i] && newer;
+    }
+}
 
 /* Lists the numbers of the good backups or, with wants_bad, of all bad layers. */
 static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bool wants_bad)
@@ -140,32 +170,82 @@ static const struct backup_layer *find_hiding(const struct backup_set *set, cons
     return NULL;
 }
 
-static void print_damage(const struct backup_set *set, const bool *is_bad, const json_t *good,
-                         const json_t *bad, bool is_newest_bad)
+/* Whether `restore --skip-damaged` can read a backup. It skips values, but needs all keys. */
+static bool has_intact_keys(const struct backup_set *set, size_t at)
 {
-    const char *directory = set->directory;
-    print_numbers("good backups", good);
-    print_numbers("damaged, or dependent on a damaged one", bad);
-    const struct backup_layer *hiding = find_hiding(set, is_bad);
-    if (hiding) {
-        printf("move the files %06u-%06u* out of %s, and verify again; the layers that they "
-               "were merged from are still there\n",
-               hiding->head.first, hiding->number, directory);
-        return;
+    struct backup_links links = { 0 };
+    struct backup_walk walk = { 0 };
+    struct layer_record record;
+    struct err err = { 0 };
+    int code = backup_links_open(&links, set, at, span_of(NULL, 0), &err);
+    backup_links_fini(&links);
+    int got = code ? code : backup_walk_open(&walk, set, at, &err);
+    while (got >= 0 && (got = backup_walk_next(&walk, &record, &err)) == 1) {
     }
-    if (is_newest_bad) {
-        printf("take a new backup first: cairn backup --full %s\n", directory);
-    }
-    printf("no good backup needs these files of %s; delete them:", directory);
+    backup_walk_fini(&walk);
+    return got == 0;
+}
+
+/* Prints the advice and patterns for the files of the marked layers, if there are any. */
+static void print_files(const struct backup_set *set, const bool *is_marked, const char *advice)
+{
+    bool has_any = false;
     for (size_t i = 0; i < set->count; i++) {
         const struct backup_layer *layer = &set->layers[i];
-        if (is_bad[i] && layer->head.first != 0) {
+        if (!is_marked[i]) {
+            continue;
+        }
+        if (!has_any) {
+            printf("these files of %s %s:", set->directory, advice);
+        }
+        has_any = true;
+        if (layer->head.first != 0) {
             printf(" %06u-%06u*", layer->head.first, layer->number);
-        } else if (is_bad[i]) {
+        } else {
             printf(" %06u*", layer->number);
         }
     }
-    putchar('\n');
+    if (has_any) {
+        putchar('\n');
+    }
+}
+
+static void print_rescue(const struct backup_set *set, const bool *is_needed)
+{
+    for (size_t i = set->backup_count; i-- > 0;) {
+        size_t at = set->backups[i];
+        if (is_needed[at] && has_intact_keys(set, at)) {
+            printf("to restore the intact values: cairn restore --skip-damaged --at %u %s\n",
+                   set->layers[at].number, set->directory);
+            return;
+        }
+    }
+}
+
+static void print_advice(const struct backup_set *set, const bool *is_bad, const bool *is_deletable,
+                         bool is_newest_bad)
+{
+    const char *directory = set->directory;
+    const struct backup_layer *hiding = find_hiding(set, is_bad);
+    if (hiding) {
+        printf("move the files %06u-%06u* out of %s but keep them, and verify again; the layers "
+               "that they were merged from are still there\n",
+               hiding->head.first, hiding->number, directory);
+        return;
+    }
+    bool *is_needed = mem_zalloc(set->count * sizeof *is_needed);
+    for (size_t i = 0; i < set->count; i++) {
+        is_needed[i] = is_bad[i] && !is_deletable[i];
+    }
+    print_files(set, is_needed, "may have the only copy of some data; keep them");
+    print_rescue(set, is_needed);
+    if (is_newest_bad) {
+        printf("if the cluster still has its data, take a new backup: cairn backup --full %s\n",
+               directory);
+    }
+    print_files(set, is_deletable,
+                "are older than a good backup that does not need them; delete them");
+    mem_free(is_needed);
 }
 
 /* Whether the newest data may be damaged, or the layer on which the next backup would build is. */
@@ -178,6 +258,8 @@ static bool needs_new_backup(const struct backup_set *set, const bool *is_bad)
 static void print_verdict(const struct ctl *ctl, const struct backup_set *set, const bool *is_bad)
 {
     json_t *good = list_numbers(set, is_bad, false), *bad = list_numbers(set, is_bad, true);
+    bool *is_deletable = mem_zalloc(set->count * sizeof *is_deletable);
+    find_deletable(set, is_bad, is_deletable);
     size_t count = json_array_size(good);
     bool is_whole = json_array_size(bad) == 0;
     char text[UNITS_TEXT_BYTES];
@@ -186,15 +268,19 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
         bytes += is_bad[i] ? 0 : layer_bytes_added(&set->layers[i].end);
     }
     if (ctl_is_json(ctl)) {
-        ctl_print_json(json_pack("{s:b, s:O, s:O, s:I}", "whole", is_whole, "good", good, "damaged",
-                                 bad, "bytes", (json_int_t)bytes),
+        ctl_print_json(json_pack("{s:b, s:O, s:O, s:o, s:I}", "whole", is_whole, "good", good,
+                                 "damaged", bad, "deletable", list_numbers(set, is_deletable, true),
+                                 "bytes", (json_int_t)bytes),
                        ctl->output == CTL_JSON);
     } else if (is_whole) {
         printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
                units_format_bytes(bytes, text));
     } else {
-        print_damage(set, is_bad, good, bad, needs_new_backup(set, is_bad));
+        print_numbers("good backups", good);
+        print_numbers("damaged, or dependent on a damaged one", bad);
+        print_advice(set, is_bad, is_deletable, needs_new_backup(set, is_bad));
     }
+    mem_free(is_deletable);
     json_decref(good);
     json_decref(bad);
 }

@@ -995,7 +995,8 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_verify,
         .details =
             "Needs no cluster. If anything is damaged or missing, exits with 1 and reports the "
-            "damage, the backups that are still good, and the files that can be deleted.",
+            "damage, the backups that are still good, and which files to keep. It advises deleting "
+            "files only if a newer good backup does not need them.",
         .examples = { "cairn verify ./backups" },
     },
     {
