@@ -13,6 +13,15 @@
  *   early     The old primary acknowledges the write, and is cut off before the followers learn
  *             of the commit. Its successor is elected, but cannot commit an entry of its term.
  *
+ * Two more situations concern reads that the nodes confirm:
+ *
+ *   minority  There are five replicas. The old primary still reaches one follower of its term, and
+ *             the reader reaches only these two.
+ *   witness   The old primary asks a node that has voted for its successor, and gets the response
+ *             before it hears of any new term.
+ *
+ * A last case deposes the primary while a response that confirms it is delayed.
+ *
  * The faults end a second after the read begins, so every read must succeed in the end. A case also
  * fails if its situation did not arise. */
 #include "sim/scenarios/deposed_test.h"
@@ -28,10 +37,12 @@
 #include "sim/scenarios/small_cluster.h"
 
 enum {
-    NODES = SMALL_CLUSTER_NODES,
-    READER = NODES, /* machines */
-    WRITER = NODES + 1,
-    OLD = 0, /* the node that is replaced as primary */
+    NODES_MAX = 5,
+    READER = NODES_MAX, /* machines */
+    WRITER = NODES_MAX + 1,
+    OLD = 0,     /* the node that is replaced as primary */
+    WITNESS = 1, /* the node that it asks first to confirm a lookup */
+    RIVAL = 2,   /* its successor, if the witness does not campaign */
     PARTITIONS = 16,
     MS = 1000,
     SECOND_US = 1000 * MS,
@@ -56,6 +67,9 @@ struct scenario {
     const struct target *asked; /* by the reader */
     bool exists;                /* the keys, after the latest write */
     uint64_t heal_us;           /* when the faults end; 0: not scheduled */
+    uint64_t witness_us;        /* when the old primary reaches the witness again; likewise */
+    struct read_all round;      /* see run_overtaken_round */
+    bool is_round_stale;        /* it has confirmed a partition that the node no longer leads */
     int pending, status;        /* calls in flight; an error of one of them, or 0 */
     bool is_seen;               /* the latest read has found the key */
 };
@@ -67,10 +81,15 @@ static uint64_t now_us(const struct scenario *scenario)
     return scenario->cluster.schedule.now_us;
 }
 
+static struct node *node_at(const struct scenario *scenario, uint32_t node)
+{
+    return server_node(scenario->cluster.nodes[node].server);
+}
+
 static const struct replica *replica_at(const struct scenario *scenario, uint32_t node,
                                         uint32_t group)
 {
-    return node_find_replica(server_node(scenario->cluster.nodes[node].server), group);
+    return node_find_replica(node_at(scenario, node), group);
 }
 
 static const struct raft *raft_at(const struct scenario *scenario, uint32_t node, uint32_t group)
@@ -78,16 +97,16 @@ static const struct raft *raft_at(const struct scenario *scenario, uint32_t node
     return replica_raft(replica_at(scenario, node, group));
 }
 
-/* Returns the node that leads the partition in a later term than the old primary, or NODES. */
+/* Returns the node that leads the partition in a later term than the old primary, or NODES_MAX. */
 static uint32_t find_successor(const struct scenario *scenario, const struct target *target)
 {
-    for (uint32_t node = 0; node < NODES; node++) {
+    for (uint32_t node = 0; node < scenario->cluster.node_count; node++) {
         const struct raft *raft = raft_at(scenario, node, target->group);
         if (raft->role == RAFT_LEADER && raft->term > target->term) {
             return node;
         }
     }
-    return NODES;
+    return NODES_MAX;
 }
 
 static void cut(struct scenario *scenario, uint32_t one, uint32_t other)
@@ -99,7 +118,7 @@ static void cut(struct scenario *scenario, uint32_t one, uint32_t other)
 /* Blocks or opens each direction between the old primary and the other nodes. */
 static void block_old(struct scenario *scenario, bool is_mute, bool is_deaf)
 {
-    for (uint32_t node = OLD + 1; node < NODES; node++) {
+    for (uint32_t node = OLD + 1; node < scenario->cluster.node_count; node++) {
         network_block(&scenario->cluster.network, OLD, node, is_mute);
         network_block(&scenario->cluster.network, node, OLD, is_deaf);
     }
@@ -108,9 +127,16 @@ static void block_old(struct scenario *scenario, bool is_mute, bool is_deaf)
 static void step(struct scenario *scenario, uint64_t us)
 {
     small_cluster_run(&scenario->cluster, us);
+    if (scenario->witness_us != 0 && now_us(scenario) >= scenario->witness_us) {
+        scenario->witness_us = 0;
+        network_block(&scenario->cluster.network, OLD, WITNESS, false);
+        network_block(&scenario->cluster.network, WITNESS, OLD, false);
+    }
     if (scenario->heal_us != 0 && now_us(scenario) >= scenario->heal_us) {
         scenario->heal_us = 0;
-        env_sim_drift(scenario->cluster.nodes[OLD].env, 0);
+        for (uint32_t node = 0; node < scenario->cluster.node_count; node++) {
+            env_sim_drift(scenario->cluster.nodes[node].env, 0);
+        }
         network_unblock_all(&scenario->cluster.network);
     }
 }
@@ -206,9 +232,8 @@ static int read_by_get(struct scenario *scenario)
 }
 
 /* A lookup does not wait for an election. It reports that its result is uncertain. */
-static int read_by_lookup(struct scenario *scenario)
+static int look_up(struct scenario *scenario, struct caller *reader)
 {
-    struct caller *reader = &scenario->reader;
     uint64_t end_us = now_us(scenario) + PATIENCE_US;
     for (;;) {
         struct core_lookup *lookup;
@@ -221,6 +246,11 @@ static int read_by_lookup(struct scenario *scenario)
         }
         step(scenario, MS);
     }
+}
+
+static int read_by_lookup(struct scenario *scenario)
+{
+    return look_up(scenario, &scenario->reader);
 }
 
 static int read_by_scan(struct scenario *scenario)
@@ -251,21 +281,26 @@ static int read_by_scan(struct scenario *scenario)
 
 /* --- Situations: each makes the writes, and returns whether the situation arose */
 
-static bool stage_deposed(struct scenario *scenario)
+static bool write_at_successor(struct scenario *scenario)
 {
     const struct target *asked = scenario->asked;
     const struct raft *old = raft_at(scenario, OLD, asked->group);
-    env_sim_drift(scenario->cluster.nodes[OLD].env, STANDSTILL_PPM);
-    block_old(scenario, true, true);
     cut(scenario, WRITER, OLD);
     begin_writes(scenario);
-    return await(scenario) == 0 && find_successor(scenario, asked) != NODES &&
+    return await(scenario) == 0 && find_successor(scenario, asked) != NODES_MAX &&
            old->role == RAFT_LEADER && old->term == asked->term;
+}
+
+static bool stage_deposed(struct scenario *scenario)
+{
+    env_sim_drift(scenario->cluster.nodes[OLD].env, STANDSTILL_PPM);
+    block_old(scenario, true, true);
+    return write_at_successor(scenario);
 }
 
 static bool stage_alone(struct scenario *scenario)
 {
-    for (uint32_t node = OLD + 1; node < NODES; node++) {
+    for (uint32_t node = OLD + 1; node < scenario->cluster.node_count; node++) {
         cut(scenario, READER, node);
     }
     return stage_deposed(scenario);
@@ -274,7 +309,7 @@ static bool stage_alone(struct scenario *scenario)
 static bool is_durable_but_uncommitted(const struct scenario *scenario, const struct target *target)
 {
     const struct raft *old = raft_at(scenario, OLD, target->group);
-    for (uint32_t node = 0; node < NODES; node++) {
+    for (uint32_t node = 0; node < scenario->cluster.node_count; node++) {
         if (raft_at(scenario, node, target->group)->durable_index != old->last_index) {
             return false;
         }
@@ -284,7 +319,7 @@ static bool is_durable_but_uncommitted(const struct scenario *scenario, const st
 
 static bool has_successor(const struct scenario *scenario, const struct target *target)
 {
-    return find_successor(scenario, target) != NODES;
+    return find_successor(scenario, target) != NODES_MAX;
 }
 
 /* The reader asks for the partition that is the last to get a new primary. All others have one
@@ -312,6 +347,63 @@ static bool stage_early(struct scenario *scenario)
     return applied < raft_at(scenario, OLD, group)->commit &&
            raft_at(scenario, follower, group)->leader != 0 &&
            raft_at(scenario, follower, group)->term == raft_at(scenario, successor, group)->term;
+}
+
+static bool stage_minority(struct scenario *scenario)
+{
+    for (uint32_t node = OLD; node <= WITNESS; node++) {
+        env_sim_drift(scenario->cluster.nodes[node].env, STANDSTILL_PPM);
+    }
+    for (uint32_t node = WITNESS + 1; node < scenario->cluster.node_count; node++) {
+        cut(scenario, OLD, node);
+        cut(scenario, WITNESS, node);
+        cut(scenario, READER, node);
+    }
+    cut(scenario, WRITER, WITNESS);
+    bool is_deposed = write_at_successor(scenario);
+    env_sim_drift(scenario->cluster.nodes[OLD].env, 0); /* it may wait for silent peers first */
+    return is_deposed &&
+           raft_at(scenario, WITNESS, scenario->asked->group)->term == scenario->asked->term;
+}
+
+/* From now on the nodes confirm the caller's lookups, as after a failure of its own round. The
+ * lookups here let each node that it reaches learn which partitions a peer's response confirms. */
+static void let_nodes_confirm(struct scenario *scenario, struct caller *caller)
+{
+    caller->core->quorum_again_us = UINT64_MAX;
+    for (int i = 0; i < 2; i++) {
+        int status = look_up(scenario, caller);
+        CHECK(status == 0);
+    }
+    step(scenario, 2 * (uint64_t)FAR_US);
+}
+
+/* Cuts the old primary off, and lets the rival win all its elections. The witness only votes, so
+ * it sends the old primary nothing that names a new term. */
+static bool elect_rival(struct scenario *scenario)
+{
+    block_old(scenario, true, true);
+    step(scenario, MS);
+    for (uint32_t group = 0; group < node_at(scenario, OLD)->groups.count; group++) {
+        if (raft_at(scenario, OLD, group)->role == RAFT_LEADER) {
+            raft_step_down((struct raft *)raft_at(scenario, WITNESS, group));
+        }
+    }
+    step(scenario, SECOND_US);
+    return find_successor(scenario, scenario->asked) == RIVAL;
+}
+
+static bool stage_witness(struct scenario *scenario)
+{
+    let_nodes_confirm(scenario, &scenario->reader);
+    const struct read_index *reads = &node_at(scenario, OLD)->reads;
+    env_sim_drift(scenario->cluster.nodes[OLD].env, STANDSTILL_PPM);
+    if (!elect_rival(scenario) || !write_at_successor(scenario)) {
+        return false;
+    }
+    let_nodes_confirm(scenario, &scenario->writer); /* else the reader's lookup is uncertain */
+    scenario->witness_us = now_us(scenario) + MS;   /* the old primary has asked by then */
+    return reads->links->items[0]->peer.conn && reads->cover.changes == *reads->changes;
 }
 
 /* --- Cases */
@@ -351,9 +443,11 @@ static void choose_targets(struct scenario *scenario)
 }
 
 /* Starts a cluster in which the keys exist or not, and a reader that confirms its own reads. */
-static void begin(struct scenario *scenario, bool exists)
+static void begin(struct scenario *scenario, uint32_t nodes, bool exists)
 {
-    *scenario = (struct scenario){ .cluster.partitions = PARTITIONS };
+    *scenario = (struct scenario){
+        .cluster = { .node_count = nodes, .replicas = nodes, .partitions = PARTITIONS }
+    };
     small_cluster_begin(&scenario->cluster, "deposed");
     step(scenario, 5 * (uint64_t)SECOND_US);
     connect_caller(scenario, &scenario->reader, READER);
@@ -370,7 +464,7 @@ static void begin(struct scenario *scenario, bool exists)
     status = read_by_lookup(scenario);
     CHECK(status == 0 && scenario->is_seen == exists);
     CHECK(scenario->reader.core->quorum && quorum_is_usable(scenario->reader.core));
-    for (uint32_t node = OLD + 1; node < NODES; node++) {
+    for (uint32_t node = OLD + 1; node < scenario->cluster.node_count; node++) {
         scenario->cluster.network.distance_us[READER][node] = FAR_US;
     }
 }
@@ -400,6 +494,48 @@ static const char *run_case(struct scenario *scenario, bool (*stage)(struct scen
     return scenario->is_seen == scenario->exists ? NULL : "stale result";
 }
 
+static void on_round(struct read_all *read, const uint64_t *groups)
+{
+    struct scenario *scenario = container_of(read, struct scenario, round);
+    uint32_t group = scenario->asked->group;
+    scenario->is_round_stale = groups && (groups[group / 64] >> group % 64 & 1);
+    on_done(scenario, 0);
+}
+
+/* The witness confirms the old primary, but the response arrives only after the rival has deposed
+ * it. The node must not read that partition any more: it checks for committed entries that are not
+ * yet applied only in the partitions that it leads. A client gives a lookup up before an election
+ * can end, so this case starts the round itself. Returns NULL, or what went wrong. */
+static const char *run_overtaken_round(struct scenario *scenario)
+{
+    let_nodes_confirm(scenario, &scenario->reader);
+    env_sim_drift(scenario->cluster.nodes[OLD].env, STANDSTILL_PPM);
+    block_old(scenario, false, true);
+    scenario->round.done = on_round;
+    scenario->pending++;
+    read_index_all(&node_at(scenario, OLD)->reads, &scenario->round);
+    step(scenario, FAR_US);
+    bool is_elected = elect_rival(scenario);
+    network_block(&scenario->cluster.network, RIVAL, OLD, false);
+    step(scenario, FAR_US);
+    bool is_overtaken = is_elected && scenario->pending == 1 &&
+                        raft_at(scenario, OLD, scenario->asked->group)->role != RAFT_LEADER;
+    scenario->heal_us = now_us(scenario);
+    await(scenario);
+    if (!is_overtaken) {
+        return "the situation did not arise";
+    }
+    return scenario->is_round_stale ? "stale confirmation" : NULL;
+}
+
+static void report(void (*ok)(void *ctx, bool passed, const char *name), void *ctx,
+                   const char *claim, const char *fault)
+{
+    char name[256];
+    snprintf(name, sizeof name, "deposed: %s%s%s", claim, fault ? ": " : "", fault ? fault : "");
+    ok(ctx, fault == NULL, name);
+}
+
 void deposed_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
 {
     static const struct {
@@ -418,16 +554,27 @@ void deposed_test(void (*ok)(void *ctx, bool passed, const char *name), void *ct
     for (size_t i = 0; i < sizeof situations / sizeof *situations; i++) {
         for (size_t j = 0; j < sizeof reads / sizeof *reads; j++) {
             for (int is_delete = 0; is_delete <= 1; is_delete++) {
-                begin(scenario, is_delete);
+                begin(scenario, SMALL_CLUSTER_NODES, is_delete);
                 const char *fault = run_case(scenario, situations[i].stage, reads[j].read_key);
                 end(scenario);
-                char name[256];
-                snprintf(name, sizeof name, "deposed: a %s %s sees a %s%s%s", reads[j].name,
-                         situations[i].name, is_delete ? "delete" : "put", fault ? ": " : "",
-                         fault ? fault : "");
-                ok(ctx, fault == NULL, name);
+                char claim[128];
+                snprintf(claim, sizeof claim, "a %s %s sees a %s", reads[j].name,
+                         situations[i].name, is_delete ? "delete" : "put");
+                report(ok, ctx, claim, fault);
             }
         }
     }
+    begin(scenario, NODES_MAX, true);
+    report(ok, ctx, "a get that reaches a deposed primary and one of four followers sees a delete",
+           run_case(scenario, stage_minority, read_by_get));
+    end(scenario);
+    begin(scenario, SMALL_CLUSTER_NODES, true);
+    report(ok, ctx, "a lookup that the nodes confirm beside a deposed primary sees a delete",
+           run_case(scenario, stage_witness, read_by_lookup));
+    end(scenario);
+    begin(scenario, SMALL_CLUSTER_NODES, true);
+    report(ok, ctx, "a round does not confirm a partition that the node has lost meanwhile",
+           run_overtaken_round(scenario));
+    end(scenario);
     mem_free(scenario);
 }

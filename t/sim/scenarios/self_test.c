@@ -9,11 +9,13 @@
 #include "base/list.h"
 #include "base/mem.h"
 #include "sim/scenarios/deposed_test.h"
+#include "sim/scenarios/directory_test.h"
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/handover_test.h"
 #include "sim/scenarios/unique_test.h"
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/lookup_test.h"
+#include "sim/scenarios/majority_test.h"
 #include "sim/scenarios/memory_test.h"
 #include "sim/scenarios/quota_test.h"
 #include "sim/scenarios/repair_test.h"
@@ -99,6 +101,8 @@ static const struct {
     { "repair", .scenario = repair_test },
     { "lookup", .scenario = lookup_test },
     { "deposed", .scenario = deposed_test },
+    { "directory", .scenario = directory_test },
+    { "majority", .scenario = majority_test },
     { "lease", .scenario = lease_test },
     { "distance", .scenario = distance_test },
 };

@@ -49,7 +49,7 @@ void small_cluster_boot(struct small_cluster *cluster, uint32_t number)
         .insecure = true,
         .cluster_name = cluster->name,
         .partitions = cluster->partitions ? cluster->partitions : 16,
-        .replicas = REPLICAS,
+        .replicas = cluster->replicas ? cluster->replicas : REPLICAS,
         .flush_bytes = 64 << 10,
         .overlay_bytes = 64 << 20,
         .flush_idle_ms = 200,
