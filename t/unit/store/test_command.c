@@ -200,8 +200,10 @@ static void unknown_forms_are_told_from_damage(void **state)
     struct blob *blob = command_pack(&in);
     blob->data[0] = 0;
     expect(blob, ERR_FORMAT);
-    blob->data[0] = COMMAND_LAST + 1;
-    expect(blob, ERR_FORMAT);
+    for (int type = COMMAND_LAST + 1; type <= UINT8_MAX; type++) { /* the reserved ones too */
+        blob->data[0] = (uint8_t)type;
+        expect(blob, ERR_FORMAT);
+    }
     blob->data[0] = COMMAND_PUT;
     blob->data[1] = COMMAND_VERSION + 1;
     expect(blob, ERR_FORMAT);
