@@ -7,6 +7,9 @@
  * proposed, sent or stored, so until it rises any node can be downgraded to its previous build. A
  * build that finds a level above LEVEL_KNOWN stops before it applies or changes anything.
  *
+ * With --feature-level-max, a node announces that level instead, and stops at a higher one. So all
+ * nodes can run a new build while the level, and with it the way back, stays as it was.
+ *
  * Every new command, record kind or verb between nodes must name the level that introduced it.
  *
  * Code that needs a feature compares topology->feature_level with the feature's constant. Below

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/level.h"
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/units.h"
@@ -294,6 +295,7 @@ void config_to_node(const struct config *config, struct node_config *out)
         .joins_empty = config->weight == 0,
         .zone = config->zone,
         .host = config->host,
+        .feature_level_max = (uint32_t)config->feature_level_max,
         .insecure = config->insecure,
         .cluster_name = config->cluster_name,
         .partitions = (uint32_t)config->partitions,

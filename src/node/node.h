@@ -65,7 +65,7 @@ struct node_config {
     const char *local_token;   /* who shows it is an administrator here, whatever the users say; NULL: none */
     struct tls_env *tls;       /* the TLS layer of the node's env; outlives the node; NULL: no TLS */
     const char *join_names;    /* --tls-join-names; NULL: any certificate may join */
-    uint32_t known_level;      /* the simulator only: as if its build knew no higher feature level; 0: LEVEL_KNOWN */
+    uint32_t feature_level_max; /* the highest level that it announces and accepts; 0: LEVEL_KNOWN */
     /* Every applied entry, for the simulator's checkers; NULL in production. */
     void (*observe)(void *ctx, uint32_t group, uint64_t index, uint64_t term, struct span payload);
     /* With observe: an image took the place of all entries up to index. */

@@ -106,6 +106,7 @@ void node_count(void *ctx, struct counters *out)
     for (size_t i = 0; i < node->links.count; i++) {
         out->peers_unreachable += !peer_link_works(node->links.items[i]);
     }
+    out->feature_level_max = node_level_cap(node);
     out->users_version = node_users_version(node);
     if (node->config.tls) {
         out->tls_expiry_time_seconds = tls_expires_us(tls_env_current(node->config.tls)) / 1000000;

@@ -179,6 +179,12 @@ int node_open_cluster(struct node *node, struct err *err)
         status = node_follow_topology(node, err);
     }
     rollback_sleep(node->recall);
+    if (status == 0 && node_level_cap(node) != 0) {
+        LOG_INFO(node->logger,
+                 "event=feature_level_capped level=%u max=%u supported=%d: --feature-level-max "
+                 "keeps the features of higher levels off",
+                 node->groups.topology->feature_level, node_level_cap(node), LEVEL_KNOWN);
+    }
     if (status == 0) {
         node_check_settings(node); /* before the first client is heard */
         node_follow_role(node);

@@ -245,10 +245,13 @@ void node_update_topology(struct node *node);
 int node_take_topology(struct node *node, struct span packed, struct err *err);
 /* The same while the node runs. */
 void node_hear_topology(struct node *node, struct span packed);
-/* For people: ERR_FORMAT; ERR_CLUSTER_MISMATCH, since this node isn't in it. */
-int node_refuse_level(uint32_t level, struct err *err);
-/* The feature level that this node's build knows. */
+/* The feature level that this node announces: its build's, or a lower --feature-level-max. */
 uint32_t node_known_level(const struct node *node);
+/* The value of --feature-level-max if it is below the build's level, otherwise 0. */
+uint32_t node_level_cap(const struct node *node);
+/* Returns ERR_FORMAT if this node must not run in a cluster at this feature level. */
+int node_check_level(const struct node *node, uint32_t level, struct err *err);
+/* For people: ERR_CLUSTER_MISMATCH, since this node isn't in it. */
 int node_refuse_stranger(const struct node *node, const struct topology *topology, struct err *err);
 /* The control group is led here from now on. */
 void node_publish_topology(struct node *node);
@@ -318,6 +321,8 @@ void genesis_adopt(struct node *node);
 void node_hear_greetings(struct peer_link_events *events);
 /* Says hello once more to all that are connected: there is news. */
 void node_greet_again(struct node *node);
+/* Returns ERR_FORMAT if the sender announces a feature level below the cluster's. */
+int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err);
 
 /* balance.c */
 

@@ -67,17 +67,31 @@ void node_publish_topology(struct node *node)
 
 /* --- The feature level */
 
-int node_refuse_level(uint32_t level, struct err *err)
-{
-    return err_set(err, ERR_FORMAT,
-                   "the cluster uses feature level %u, but this version of Cairn supports only up "
-                   "to %d: start a newer version",
-                   level, LEVEL_KNOWN);
-}
-
 uint32_t node_known_level(const struct node *node)
 {
-    return node->config.known_level ? node->config.known_level : LEVEL_KNOWN;
+    return node->config.feature_level_max ? node->config.feature_level_max : LEVEL_KNOWN;
+}
+
+uint32_t node_level_cap(const struct node *node)
+{
+    return node_known_level(node) < LEVEL_KNOWN ? node_known_level(node) : 0;
+}
+
+int node_check_level(const struct node *node, uint32_t level, struct err *err)
+{
+    if (level > LEVEL_KNOWN) {
+        return err_set(err, ERR_FORMAT,
+                       "the cluster uses feature level %u, but this version of Cairn supports only "
+                       "up to %d: start a newer version",
+                       level, LEVEL_KNOWN);
+    }
+    if (level > node_known_level(node)) {
+        return err_set(err, ERR_FORMAT,
+                       "the cluster uses feature level %u, but --feature-level-max is %u: the "
+                       "level cannot be lowered, so raise or remove the option",
+                       level, node_known_level(node));
+    }
+    return 0;
 }
 
 /* What every node of the topology knows; a node that isn't connected may come back as any build. */
@@ -265,8 +279,9 @@ int node_refuse_stranger(const struct node *node, const struct topology *topolog
 /* What is wrong with a sound one, for this node. */
 static int judge(const struct node *node, const struct topology *topology, struct err *err)
 {
-    if (topology->feature_level > LEVEL_KNOWN) {
-        return node_refuse_level(topology->feature_level, err);
+    int status = node_check_level(node, topology->feature_level, err);
+    if (status != 0) {
+        return status;
     }
     /* A node whose replicas others still count with stays. */
     if (!topology_find_node(topology, node->id) && !node_has_replicas(node)) {

@@ -228,23 +228,27 @@ static int check_cluster(struct node *node, struct peer_link *link, const Cairn_
     return 0;
 }
 
-/* Checks feature levels in both directions. If this build does not support the cluster's level, the
- * node stops before it accepts anything from its peers. A peer that does not support the level is
- * refused. */
-static int check_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+int node_check_peer_level(const struct node *node, const Cairn__V1__Hello *hello, struct err *err)
 {
     uint32_t known = hello->level ? hello->level : LEVEL_FIRST;
     uint32_t used = node->groups.topology ? node->groups.topology->feature_level : LEVEL_FIRST;
-    if (hello->cluster_level > LEVEL_KNOWN) {
-        node_refuse_level(hello->cluster_level, err);
-        node_fail(node, err);
-        return err->code;
-    }
     return known >= used ? 0
                          : err_set(err, ERR_FORMAT,
                                    "%s supports feature level %u, but the cluster uses %u: upgrade "
-                                   "Cairn on that node",
+                                   "Cairn on that node, or remove its --feature-level-max",
                                    hello->name, known, used);
+}
+
+/* Checks feature levels in both directions. If the cluster's level is above the one that this node
+ * announces, the node stops before it accepts anything from its peers. A peer that announces less
+ * than the cluster's level is refused. */
+static int check_level(struct node *node, const Cairn__V1__Hello *hello, struct err *err)
+{
+    if (node_check_level(node, hello->cluster_level, err) != 0) {
+        node_fail(node, err);
+        return err->code;
+    }
+    return node_check_peer_level(node, hello, err);
 }
 
 static int on_judge(void *ctx, struct peer_link *link, const Cairn__V1__Hello *hello, int refusal,

@@ -39,6 +39,7 @@ enum {
 struct request {
     uint64_t id, boot_id, asked_us;
     uint32_t weight, weight_option;
+    uint32_t level; /* the feature level that the node announces */
     struct join_probe probe;
     char name[LIMIT_NAME_BYTES + 1], address[256];
 };
@@ -164,17 +165,16 @@ int join_handle_greeting(struct join *join, const Cairn__V1__Hello *hello, int r
 {
     struct node *node = join->node;
     struct topology *topology;
+    if (node_check_level(node, hello->cluster_level, err) != 0) {
+        node_fail(node, err);
+        return err->code;
+    }
     if (refusal != 0 && refusal != ERR_BUSY) {
         err_set(err, refusal, "%s",
                 hello->refusal[0] ? hello->refusal
                                   : "the cluster refused this node's join request");
         node_fail(node, err);
         return refusal;
-    }
-    if (hello->cluster_level > LEVEL_KNOWN) {
-        node_refuse_level(hello->cluster_level, err);
-        node_fail(node, err);
-        return err->code;
     }
     if (hello->topology.len == 0 || join->topology.size > 0 ||
         topology_unpack(span_of(hello->topology.data, hello->topology.len), &topology, err) != 0) {
@@ -371,7 +371,7 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
         err_set(err, ERR_USAGE,
                 "cannot join: a node needs a valid --name and an --advertise address that the "
                 "other nodes can reach");
-    } else if (check_claim(node, hello, err) != 0) {
+    } else if (node_check_peer_level(node, hello, err) != 0 || check_claim(node, hello, err) != 0) {
         return;
     } else if (topology->feature_level < LEVEL_MEMBERS) {
         err_set(err, ERR_BUSY, /* the node asks again */
@@ -393,7 +393,8 @@ void join_ask(struct join *join, const Cairn__V1__Hello *hello, struct err *err)
             *request = (struct request){ .id = hello->node_id,
                                          .boot_id = hello->boot_id,
                                          .weight = hello->weight ? hello->weight - 1 : 1,
-                                         .weight_option = hello->weight_option };
+                                         .weight_option = hello->weight_option,
+                                         .level = hello->level };
             snprintf(request->name, sizeof request->name, "%s", hello->name);
             snprintf(request->address, sizeof request->address, "%s", hello->address);
         }
@@ -541,8 +542,9 @@ bool join_change(struct join *join, struct topology *changed)
     changed->node_count = kept;
     for (size_t i = 0; i < REQUESTS_MAX && changed->node_count < LIMIT_NODES; i++) {
         struct request *request = &join->join_requests[i];
+        /* The level may have risen since the node asked, or may rise in this very change. */
         if (request->probe.is_reached && now_us - request->asked_us < REQUEST_TTL_US &&
-            is_free(changed, request)) {
+            request->level >= changed->feature_level && is_free(changed, request)) {
             char address[ACCESS_TEXT_BYTES], name[ACCESS_TEXT_BYTES];
             logger_audit(node->logger,
                          "action=node_join user=(node) from=%s result=proposed subject=\"%s\"",

@@ -161,6 +161,28 @@ static int load_node(struct ctl *ctl, const char *node, json_t **out)
     return *out ? 0 : ctl_fail(-2, "cannot parse the node's status: it is not valid JSON");
 }
 
+/* Names the nodes whose --feature-level-max limits the cluster's level, if there are any. */
+static void print_level_caps(const json_t *status)
+{
+    size_t i, count = 0;
+    json_t *node;
+    json_array_foreach(json_object_get(status, "nodes"), i, node)
+    {
+        long long cap = cluster_number(json_object_get(node, "counters"), "feature_level_max");
+        if (cap == 0) {
+            continue;
+        }
+        if (count++ == 0) {
+            printf("the feature level is %lld, and --feature-level-max limits it:",
+                   cluster_number(status, "feature_level"));
+        }
+        printf("%s to %lld on %s", count > 1 ? "," : "", cap, cluster_text(node, "name"));
+    }
+    if (count > 0) {
+        putchar('\n');
+    }
+}
+
 /* What concerns the cluster as a whole, a line each. */
 static void print_remarks(const json_t *status)
 {
@@ -180,6 +202,7 @@ static void print_remarks(const json_t *status)
     if (cluster_is_paused(status)) {
         printf("%s\n", cluster_paused_text);
     }
+    print_level_caps(status);
 }
 
 int ctl_status(struct ctl *ctl)

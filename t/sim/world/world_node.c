@@ -201,7 +201,7 @@ static void run_start(struct schedule_event *event)
         .keep_replaced_ms = WORKLOAD_KEEP_REPLACED_MS,
         .upload_ms = UPLOAD_MS,
         .store_no_sync = true,
-        .known_level = node->known_level,
+        .feature_level_max = node->known_level,
         .observe = on_observe,
         .observe_image = on_observe_image,
         .observe_turn = on_observe_turn,

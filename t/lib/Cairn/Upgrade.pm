@@ -1,0 +1,57 @@
+package Cairn::Upgrade;
+
+# Helpers for the tests of feature levels. All but released_build take a Cairn::Cluster first.
+use strict;
+use warnings;
+use Cwd qw(abs_path);
+use Digest::SHA;
+use Exporter 'import';
+use File::Find;
+use Test::More;
+use Cairn::HistoryAdmin qw(json_of);
+
+our @EXPORT_OK = qw(released_build level_of wait_level start_refused);
+
+# Returns the build directory of a release (mk/released.mk), or skips the whole test.
+sub released_build {
+    my ($commit) = @_;
+    my $build = abs_path($ENV{BUILD} // 'build') . "/released/$commit/build";
+    plan skip_all => "$commit is not built, because the git history is missing"
+        if !-x "$build/bin/cairnd";
+    return $build;
+}
+
+sub level_of { return json_of($_[0], qw(topology show))->{feature_level} }
+
+# Waits until every running node uses this level.
+sub wait_level {
+    my ($cluster, $level) = @_;
+    $cluster->wait_log($_, qr/event=feature_level now=$level /, 60)
+        for grep { $cluster->pid($_) } $cluster->nodes;
+}
+
+# Returns the checksums of a directory's files. LMDB's lock file holds no data.
+sub checksums {
+    my ($directory) = @_;
+    my %sums;
+    my $add = sub {
+        $sums{$_} = Digest::SHA->new(1)->addfile($_)->hexdigest if -f && !m{/lock\.mdb$};
+    };
+    find({ no_chdir => 1, wanted => $add }, $directory);
+    return \%sums;
+}
+
+# Starts a node with these options. Checks that it exits with 1, logs the reason, and leaves its
+# data directory as it was.
+sub start_refused {
+    my ($cluster, $n, $reason, @options) = @_;
+    local $Test::Builder::Level = $Test::Builder::Level + 1;
+    my $before = checksums($cluster->folder($n));
+    my $logged = length $cluster->log_text($n);
+    $cluster->start($n, @options);
+    is($cluster->reap($n, 60), 1, "n$n refuses to start");
+    like(substr($cluster->log_text($n), $logged), $reason, 'and says why');
+    is_deeply(checksums($cluster->folder($n)), $before, 'and changes no byte');
+}
+
+1;
