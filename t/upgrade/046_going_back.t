@@ -1,0 +1,337 @@
+#!/usr/bin/perl
+# Shows that this release can be tried on all nodes and taken back. Three nodes go from 0.3.0 to
+# this build with --feature-level-max, back to 0.3.0, forward again, and then lose the option. They
+# are restarted one by one under load, and every acknowledged write must be there at the end.
+#
+# In each phase, that phase's own nodes and clients check all that earlier phases wrote, and then
+# write every stored format themselves. A new format needs an entry in @formats. If it belongs to a
+# higher level, its `write` must still succeed or be refused cleanly at level 14.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cwd qw(abs_path);
+use Digest::MD5 qw(md5_hex);
+use Fcntl;
+use JSON::PP qw(decode_json);
+use POSIX ();
+use Time::HiRes qw(sleep);
+use Cairn::Cluster qw(known_level wait_until);
+use Cairn::Follow qw(one_cycle);
+use Cairn::HistoryAdmin qw(fails json_of must);
+use Cairn::Mount qw(read_bytes write_bytes xattr);
+use Cairn::Postgres;
+use Cairn::Upgrade qw(level_of released_build start_refused wait_level);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+my $current  = abs_path($ENV{BUILD} // 'build');
+my $released = released_build('17da73e4');
+my $known    = known_level();
+my @cap      = qw(--feature-level-max 14);
+my @small    = qw(--partitions 16 --reserve-bytes 1MiB);
+
+# A phase's name is also the prefix of its keys.
+my @phases = (
+    { name => 'before',  build => $released, level => 14 },
+    { name => 'trial',   build => $current,  level => 14, options => \@cap },
+    { name => 'back',    build => $released, level => 14 },
+    { name => 'again',   build => $current,  level => 14, options => \@cap },
+    { name => 'forward', build => $current,  level => $known },
+);
+
+# With small flushes, a node that changes its build has data both in its store and in its log.
+my $cluster = Cairn::Cluster->new(args => [ @small, qw(--flush-bytes 1MiB) ], start => 0);
+my $scratch = $cluster->folder;
+my ($mount, $postgres);    # the clients of the present phase
+
+sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }    # over 8 MiB
+sub listed { my ($at, $command, $member, $value) = @_;
+    return (grep { $_->{$member} eq $value } @{ json_of($at, @$command) })[0] // {};
+}
+sub write_file { my $result = write_bytes(@_); $result eq '1' or die "$_[0]: $result" }
+sub sql { my ($exit, $out, $err) = $postgres->run(@_); return $exit eq '0' ? $out : die $err }
+
+# --- The formats
+#
+# `write` gets the name of the present phase. `check` gets the name of the phase that wrote, and a
+# cluster. That is the one under test or, with `is_in_backups`, also a restored one. With
+# `is_overwritten`, only the last phase that wrote is checked.
+
+my @formats = (
+    {   name          => 'TTLs and fences',
+        is_in_backups => 1,
+        write         => sub {
+            my ($p) = @_;
+            must($cluster, qw(put --ttl 10d), "$p/expires", 'later');
+            must($cluster, qw(put --fence 9), "$p/fenced",  'with 9');
+        },
+        check => sub {
+            my ($p, $at) = @_;
+            like(must($at, 'ttl', "$p/expires"), qr/^86\d{4}\b/, 'the TTL runs');
+            is(($at->cairn(qw(--timeout 30s put --fence 8), "$p/fenced", 'x'))[0], 4, 'the fence holds');
+        },
+    },
+    {   name          => 'large values',
+        is_in_backups => 1,
+        write         => sub {
+            my ($p) = @_;
+            must($cluster, 'put', "$p/large", '-', { input => large_value($p) });
+            write_file($mount->path("$p/large"), 'appended', O_WRONLY | O_APPEND);
+        },
+        check => sub {
+            my ($p, $at) = @_;
+            is(md5_hex(must($at, 'get', "$p/large")), md5_hex(large_value($p) . 'appended'), 'all bytes');
+        },
+    },
+    {   name          => 'transactions',
+        is_in_backups => 1,
+        write         => sub {
+            my ($p) = @_;
+            must($cluster, 'put', "$p/txn/gone", 'x');
+            my $puts = join '', map { "put $p/txn/$_ $_\n" } 10 .. 29;
+            must($cluster, 'txn', { input => "if $p/txn/gone value x\ndelete $p/txn/gone\n$puts" });
+        },
+        check => sub {
+            my ($p, $at) = @_;
+            is(must($at, 'scan', "$p/txn/"), join('', map { "$p/txn/$_\t$_\n" } 10 .. 29), 'all writes');
+        },
+    },
+    {   name  => 'links, attributes and renames',
+        write => sub {
+            my $directory = $mount->path($_[0], 'unnamed');
+            mkdir $directory or die "mkdir: $!";
+            write_file("$directory/file", 'linked');
+            link "$directory/file", "$directory/hard" or die "link: $!";
+            symlink 'file', "$directory/soft" or die "symlink: $!";
+            chmod 0640, "$directory/file" or die "chmod: $!";
+            system(qw(setfattr -n user.note -v noted), "$directory/file") == 0 or die 'setfattr failed';
+            rename $directory, $mount->path($_[0], 'files') or die "rename: $!";
+        },
+        check => sub {
+            my ($file, $hard, $soft) = map { $mount->path($_[0], 'files', $_) } qw(file hard soft);
+            my ($inode, $mode, $links) = (stat $hard)[ 1 .. 3 ];
+            is(sprintf('%d %o %d', $inode, $mode, $links), (stat $file)[1] . ' 100640 2', 'one inode');
+            is(read_bytes($soft) . ' ' . xattr($hard, 'user.note'), 'linked noted', 'its contents');
+        },
+    },
+    {   name  => 'history, labels and named snapshots',
+        write => sub {
+            my ($p) = @_;
+            must($cluster, qw(history keep --for 1d --versions 5 --exclude *.o), "$p/past/");
+            must($cluster, 'put', "$p/past/key", 'first');
+            must($cluster, qw(snapshot create --for 1d), $p, "$p/past/");
+            local $ENV{CAIRN_LABEL} = $p;
+            must($cluster, 'put', "$p/past/key", 'second');
+        },
+        check => sub {
+            my ($p) = @_;
+            is(must($cluster, 'get', "$p/past/key", '--at', $p), 'first', 'the snapshot');
+            is(join(' ', map { "$_->{kind}:" . ($_->{label} // '') } @{ json_of($cluster, 'log', "$p/past/") }),
+                "update:$p create:", 'the log of changes');
+        },
+    },
+    {   name          => 'schedules',
+        is_in_backups => 1,
+        write => sub { must($cluster, qw(snapshot schedule --weekly 4 --name), $_[0], "$_[0]/past/") },
+        check => sub {
+            my ($p, $at) = @_;
+            is(listed($at, [qw(snapshot schedules)], name => "$p-weekly")->{keep}, 4, 'the schedule');
+        },
+    },
+    {   name          => 'indexes',
+        is_in_backups => 1,
+        write         => sub {
+            my ($p) = @_;
+            my $rows = join '', map { qq($p/rows/$_\t{"n":@{[ $_ % 20 ]},"e":"$_"}\n) } 10 .. 59;
+            must($cluster, 'mput', { input => $rows });
+            must($cluster, qw(index create), "$p/rows/", @$_) for ['n'], [qw(e --unique)];
+        },
+        check => sub {
+            my ($p, $at) = @_;
+            my @indexes = @{ json_of($at, qw(index list), "$p/rows/") };
+            is(join(' ', map { $_->{name} . ($_->{unique} ? ':unique' : '') } @indexes),
+                'n_idx e_idx:unique', 'the definitions');
+            is(must($at, qw(scan --keys-only --where), 'n = 7', "$p/rows/"),
+                "$p/rows/27\n$p/rows/47\n", 'a lookup');
+        },
+    },
+    {   name          => 'quotas',
+        is_in_backups => 1,
+        write         => sub { must($cluster, qw(quota set --bytes 1GiB --keys 1000), "$_[0]/rows/") },
+        check         => sub {
+            my ($p, $at) = @_;
+            my $quota = listed($at, [qw(quota list)], prefix => "$p/rows/");
+            is("@$quota{qw(max_bytes max_keys)}", '1073741824 1000', 'the limits');
+        },
+    },
+    {   name          => 'users',
+        is_in_backups => 1,
+        write         => sub {
+            my ($p) = @_;
+            must($cluster, qw(user add), $p, '--read', "$p/", '--save', "$scratch/$p.token");
+        },
+        check => sub {
+            my ($p, $at) = @_;
+            like(must($at, qw(user show), $p), qr{^  read $p/$}m, 'the grant');
+            is(must($at, '--token-file', "$scratch/$p.token", 'get', "$p/fenced"), 'with 9', 'the token');
+        },
+    },
+    {   name  => 'published SQL tables',
+        write => sub {
+            my ($p) = @_;
+            sql(<<"SQL");
+CREATE FOREIGN TABLE ${p}_bills (
+    id bigint OPTIONS (key '1') DEFAULT cairn_nextval('$p/sql/.sequences/bills'), code text)
+    SERVER cairn OPTIONS (prefix '$p/sql/bills/', format 'json', keep_fields 'true');
+CREATE UNIQUE INDEX ${p}_code ON ${p}_bills (code);
+INSERT INTO ${p}_bills (code) VALUES ('a'), ('b');
+ALTER TABLE ${p}_bills ADD currency text DEFAULT 'EUR';
+SELECT cairn_publish('${p}_bills');
+SQL
+        },
+        check => sub {
+            my ($p) = @_;
+            is(sql(<<"SQL"), "1|a|EUR\n2|b|EUR\n", 'an imported copy has the rows and the unique index');
+CREATE SCHEMA copy;
+IMPORT FOREIGN SCHEMA "$p/sql" FROM SERVER cairn INTO copy;
+INSERT INTO copy.${p}_bills (code) VALUES ('a') ON CONFLICT (code) DO NOTHING;
+SELECT * FROM copy.${p}_bills ORDER BY id;
+DROP SCHEMA copy CASCADE;
+SQL
+        },
+    },
+
+    # Backups come last, so that they have all of the above. Each phase adds a layer to the same
+    # directory, and the next phase restores it.
+    {   name           => 'backups',
+        is_overwritten => 1,
+        write          => sub { must($cluster, 'backup', "$scratch/backup") },
+        check          => sub { check_backup("$scratch/backup", $_[0]) },
+    },
+    {   name           => 'continuous backups',
+        is_overwritten => 1,
+        write          => sub { one_cycle($cluster, "$scratch/follow") },
+        check          => sub { check_backup("$scratch/follow", $_[0]) },
+    },
+);
+
+sub check_backup {
+    my ($directory, $name) = @_;
+    my $restored = Cairn::Cluster->new(standalone => 1, args => \@small);
+    is(fails($restored, qw(--timeout 60s restore), $directory), '', 'it is restored');
+    $_->{check}->($name, $restored) for grep { $_->{is_in_backups} } @formats;
+    $restored->destroy;
+}
+
+sub check_formats {
+    my (@names) = @_;
+    for my $format (@formats) {
+        subtest "$format->{name} of '$_'" => $format->{check}, $_, $cluster
+            for $format->{is_overwritten} ? $names[-1] : @names;
+    }
+}
+
+# --- The load
+
+my $writer;
+END { kill 'TERM', -$writer if $writer }
+
+sub start_load {
+    $writer = fork // die "fork: $!";
+    return if $writer;
+    setpgrp;
+    open STDOUT, '>', "$scratch/answers" or POSIX::_exit(126);
+    for (my $round = 0; !-e "$scratch/end"; $round++) {
+        system("$current/t/writer", $cluster->endpoints, "load/$round/", 20, 4, 60_000) == 0
+            or POSIX::_exit(1);
+        sleep 0.02;
+    }
+    POSIX::_exit(0);
+}
+
+sub wait_for_load {
+    my $size = -s "$scratch/answers" || 0;
+    wait_until('more writes', sub { (-s "$scratch/answers" || 0) > $size }, 90);
+}
+
+sub check_load {
+    write_file("$scratch/end", '');
+    waitpid $writer, 0;
+    undef $writer;
+    is($?, 0, 'the writer ends well');
+    my @answers = grep { !/^gap / } split /\n/, read_bytes("$scratch/answers");
+    is(join("\n", grep { !/^ok / } @answers), '', 'all ' . @answers . ' writes were acknowledged');
+    my %stored = map { ("ok $_->{key} $_->{version}" => $_->{value} eq "value of $_->{key}") }
+        map { decode_json($_) } split /\n/, must($cluster, qw(-o jsonl scan load/));
+    is(join("\n", grep { !$stored{$_} } @answers), '', 'and each has its value and version');
+}
+
+# --- The phases
+
+sub start_node {
+    my ($n, $phase) = @_;
+    $cluster->program($n, "$phase->{build}/bin/cairnd");
+    $cluster->start($n, @{ $phase->{options} // [] });
+}
+
+# n2 is killed, so that the next build also recovers a log that was cut short.
+sub restart_nodes {
+    my ($phase) = @_;
+    for my $n ($cluster->nodes) {
+        wait_for_load();
+        $n == 2 ? $cluster->kill9($n) : is($cluster->stop($n), 0, "n$n stops");
+        wait_for_load();
+        start_node($n, $phase);
+        $cluster->wait_back;
+        $cluster->wait_caught_up($n);
+    }
+}
+
+# A node that cannot read its data would get it from the others, and no client would notice.
+sub check_nothing_repaired {
+    my @names = qw(replicas_damaged replicas_repaired digests_differed store_checksum_failures);
+    for my $n ($cluster->nodes) {
+        my $counters = json_of($cluster, 'status', "n$n")->{counters};
+        is("@$counters{@names}", '0 0 0 0', "n$n has found no damage");
+    }
+}
+
+start_node($_, $phases[0]) for $cluster->nodes;
+$cluster->wait_back;
+must($cluster, qw(user add root --admin --save), "$scratch/root.token");
+local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
+for my $n ($cluster->nodes) {
+    wait_until("n$n to know root", sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
+}
+start_load();
+
+my (@written, %servers);
+for my $phase (@phases) {
+    note "phase '$phase->{name}'";
+    restart_nodes($phase) if @written;
+    wait_level($cluster, $known) if $phase->{level} == $known;
+
+    local $ENV{BUILD} = $phase->{build};    # selects the command line, the mount and the extension
+    $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
+    $servers{ $phase->{build} } //=
+        Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s'");
+    $postgres = $servers{ $phase->{build} }->select;
+
+    check_formats(@written) if @written;
+    $_->{write}->($phase->{name}) for @formats;
+    push @written, $phase->{name};
+    check_formats($phase->{name}) if $phase == $phases[-1];
+
+    is(level_of($cluster), $phase->{level}, "'$phase->{name}' ends at level $phase->{level}");
+    check_nothing_repaired();
+    is($mount->unmount, 0, 'umount');
+}
+check_load();
+
+for my $n ($cluster->nodes) {
+    $n == 2 ? $cluster->kill9($n) : $cluster->stop($n);
+    $cluster->program($n, "$released/bin/cairnd");
+    start_refused($cluster, $n, qr/level $known, but this version of Cairn supports only up to 14/);
+}
+done_testing;
