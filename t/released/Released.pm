@@ -1,29 +1,37 @@
 package Released;
 
 # Opens the data directories of a release, and runs the scripts and programs that were written for
-# it. t/released/record does this with the released build, and t/upgrade/910_released.t with the current
-# one. Both use this module, so that they do exactly the same.
+# it. t/released/record does this with the released build, and the tests t/upgrade/91*.t with the
+# current one. All use this module, so that they do exactly the same.
 #
 #   Released::take_ports();                                    # must come first
 #   my $cluster = Released::open_folder($release, 'clean');    # a cluster on a copy of the data
 #   is(Released::digest($cluster), …);
-#   my %texts = Released::use_as_written($release, $cluster, 'src/client');
+#   my %texts = Released::use_as_written($release, $cluster, $scratch, 'src/client');
 use strict;
 use warnings;
 use Carp;
 use Cwd qw(abs_path);
 use Digest::SHA qw(sha256_hex);
+use Exporter 'import';
+use File::Basename qw(dirname);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP ();
 use MIME::Base64 qw(decode_base64);
-use Cairn::Cluster qw(run_command wait_until bin);
+use Test::More ();
+use Cairn::Cluster qw(run_command wait_until bin data_root known_level);
 use Cairn::Mount qw(read_bytes names xattr);
 use Cairn::Network;
 use Cairn::Postgres;
+use Cairn::Upgrade qw(wait_level);
+
+our @EXPORT_OK = qw(check_same releases slurp stop_all);
+
+my $here = dirname(abs_path(__FILE__));
 
 # The stored topology contains addresses, so each kind of data directory has fixed ports. They are
-# below the range of ephemeral ports.
+# below the range of ephemeral ports, and free_ports in Cairn::Cluster leaves them out.
 our %folders = (
     clean   => { nodes => 3, port => 17811, what => 'three nodes that were stopped' },
     killed  => { nodes => 3, port => 17821, what => 'three nodes that were killed' },
@@ -35,6 +43,29 @@ my $http_port = 17819;
 my $lock_port = 17810;
 my $lock;
 
+# Returns the directories of all releases.
+sub releases { return grep { -d } glob "$here/*" }
+
+sub slurp {
+    my ($path) = @_;
+    open my $file, '<:raw', $path or croak "$path: $!";
+    local $/;
+    return scalar(<$file>) // '';
+}
+
+# Like `is` for texts, but shows only the first lines that differ.
+sub check_same {
+    my ($came, $right) = map { [ split /\n/, $_, -1 ] } splice @_, 0, 2;
+    my ($name) = @_;
+    my @differences;
+    for my $i (0 .. ($#$right > $#$came ? $#$right : $#$came)) {
+        my ($wanted, $got) = map { $_ // '(nothing)' } $right->[$i], $came->[$i];
+        push @differences, 'line ' . ($i + 1) . ":\n  right $wanted\n  came  $got" if $wanted ne $got;
+    }
+    local $Test::Builder::Level = $Test::Builder::Level + 1;
+    return Test::More::is(join("\n", splice @differences, 0, 5), '', $name);
+}
+
 # Returns all kinds, or those that $release has. Older releases may lack some.
 sub kinds {
     my ($release) = @_;
@@ -43,12 +74,12 @@ sub kinds {
 
 # Reserves the fixed ports. As root, this enters a new network namespace, where all ports are free.
 # Otherwise a socket that listens on the first port serves as a lock, which the kernel releases if
-# the test dies.
+# the test dies. The tests that use this module then run one after the other.
 sub take_ports {
     return if Cairn::Network->unshare;
-    wait_until("port $lock_port: another run of this test has it", sub {
+    wait_until("port $lock_port: another test of released data has it", sub {
         $lock //= IO::Socket::INET->new(Listen => 1, LocalAddr => '127.0.0.1', LocalPort => $lock_port, ReuseAddr => 1);
-    }, 120);
+    }, 900);
 }
 
 # Returns a cluster of this kind in $folder, which is created if necessary. No node is started.
@@ -60,16 +91,38 @@ sub cluster {
     return $cluster;
 }
 
-# Starts all nodes on a copy of the released data; the caller waits until they are ready.
+# Starts all nodes on a temporary copy of the released data. The caller then calls wait_open.
 sub open_folder {
-    my ($release, $kind, $scratch, @args) = @_;
-    my $folder = "$scratch/$kind";
-    mkdir $folder or croak "$folder: $!";
+    my ($release, $kind, @args) = @_;
+    my $folder = tempdir('cairn-released-XXXXXX', DIR => data_root());
     system('tar', '-C', $folder, '-xJSf', "$release/$kind.tar.xz") == 0 or croak "$release/$kind.tar.xz can't be read";
     my $cluster = cluster($kind, $folder, @args);
+    $cluster->{kept} = 0;
     my @http = $kind eq 'clean' && has_http() ? ('--http', "127.0.0.1:$http_port") : ();
     $cluster->start($_, $_ == 1 ? @http : ()) for $cluster->nodes;
     return $cluster;
+}
+
+# Waits until every partition answers and all nodes use the current feature level, without which a
+# mount or a script may be refused. Otherwise croaks with the nodes' warnings and errors.
+sub wait_open {
+    my ($cluster) = @_;
+    return if eval { $cluster->wait_ready; wait_level($cluster, known_level()); 1 };
+    croak $@, map { "$_\n" } grep { /warn|error/ } map { split /\n/, $cluster->log_text($_) } $cluster->nodes;
+}
+
+# Stops all nodes at once. Returns how many did not exit cleanly.
+sub stop_all {
+    my ($cluster) = @_;
+    $cluster->wait_back;    # a node that is still starting has no signal handler
+    $cluster->signal($_, 'TERM') for $cluster->nodes;
+    return 0 + grep { $cluster->reap($_, 60) ne '0' } $cluster->nodes;
+}
+
+# For prelude.sh: waits until every node of the running cluster of kind `clean` has all writes.
+sub wait_for_followers {
+    my $cluster = cluster('clean', $ENV{SCRATCH});
+    $cluster->wait_caught_up($_) for $cluster->nodes;
 }
 
 # Returns whether the build has an HTTP gateway. Release 98c23db has none.
@@ -95,7 +148,7 @@ sub digest {
     my @lines;
     # The keys tree/large* are left out, because they are 136 MB as JSON. tree() has them.
     for my $range ([qw(--to tree/large)], [qw(--from tree/largf)]) {
-        my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 20s -o jsonl scan), @$range);
+        my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s -o jsonl scan), @$range);
         return "exit $exit: $err" if $exit ne '0';
         push @lines, split /\n/, $out;
     }
@@ -112,7 +165,7 @@ sub digest {
 # Returns one line for each name below tree/, as a mount shows it.
 sub tree {
     my ($cluster) = @_;
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/tree');
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/tree', options => 'timeout=60s');
     my $text = '';
     for my $name (split ' ', names($mount->root)) {
         my $path = $mount->path($name);
@@ -127,25 +180,40 @@ sub tree {
 # Returns these members of each object that a command prints, one line per object.
 sub columns {
     my ($cluster, $command, @names) = @_;
-    my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 20s -o json), @$command);
+    my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s -o json), @$command);
     return "@$command: exit $exit: $err" if $exit ne '0';
-    return join '', map { join(' ', $command->[0], map { ($_ // '-') =~ s/\n\z//r } @$_{@names}) . "\n" } @{ JSON::PP->new->utf8->decode($out) };
+    return join '', map { join(' ', $command->[0], map { (ref eq 'ARRAY' ? "[@$_]" : $_ // '-') =~ s/\n\z//r } @$_{@names}) . "\n" } @{ JSON::PP->new->utf8->decode($out) };
 }
 
 # Returns the history rules, the named snapshots, the logs of changes, the keys below past/ in each
-# snapshot, and the inode numbers that a mount derives from file ids.
+# snapshot, and the inode numbers that a mount derives from file ids. It leaves out the snapshots of
+# schedules and backups, which come and go with the date.
 sub past {
     my ($cluster) = @_;
     my $snapshots = columns($cluster, [qw(snapshot list)], qw(name prefix created_at));
+    $snapshots =~ s/^snapshot (?:weekly|backup)-.*\n//mg;
     my $text = columns($cluster, [qw(history list)], qw(prefix keep_ms max_bytes)) . $snapshots;
     $text .= columns($cluster, [ 'log', $_ ], qw(key kind transaction time claim version size renamed_from renamed_to)) for qw(past/ users/01);
     for my $name ($snapshots =~ /^snapshot (\S+)/mg) {
         $text .= "at $name\n" . columns($cluster, [ qw(scan past/ --at), $name ], qw(key value version mode));
     }
-    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/past');
+    my $mount = Cairn::Mount->new(source => $cluster->endpoints . '/past', options => 'timeout=60s');
     $text .= sprintf "inode %s %s\n", $_, (lstat $mount->path($_))[1] for split(' ', names($mount->root)), 'moved/file';
     $mount->unmount;
     return $text;
+}
+
+# Returns the indexes, quotas, schedules and filters of history rules, the result of a lookup in an
+# index, and the duplicates in a unique one.
+sub settings {
+    my ($cluster) = @_;
+    my $text = columns($cluster, [qw(index list)], qw(name prefix fields unique))
+        . columns($cluster, [qw(quota list)],          qw(prefix max_bytes max_keys))
+        . columns($cluster, [qw(snapshot schedules)],  qw(name prefix every_ms keep))
+        . columns($cluster, [qw(history list)],        qw(prefix exclude max_versions))
+        . columns($cluster, [ qw(scan rows/ --where), 'n = 7' ], qw(key value));
+    my ($exit, $out) = $cluster->cairn(qw(--timeout 60s index check));
+    return "$text${out}exit $exit\n";
 }
 
 # --- Scripts and programs written for the release
@@ -162,7 +230,7 @@ sub members_of_outputs {
     my ($cluster) = @_;
     my %seen;
     for my $command ('status', 'status n1', 'node list', 'partition list', 'topology show') {
-        my ($exit, $out, $err) = $cluster->cairn('-o', 'json', split / /, $command);
+        my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s -o json), split / /, $command);
         my $document = $exit eq '0' ? eval { JSON::PP->new->utf8->decode($out) } : undef;
         $seen{"$command: $_"} = 1 for $document ? members($document, '') : "exit $exit $err";
     }
@@ -192,13 +260,14 @@ sub run_script {
     local $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
     local $ENV{CAIRN_URL} = "http://127.0.0.1:$http_port";
     local $ENV{SCRATCH} = $scratch;
-    my ($exit, $out, $err) = run_command(['bash', $path]);
+    local $ENV{PERL5LIB} = "$here:$here/../lib";
+    my ($exit, $out, $err) = run_command([ 'bash', '-c', '. "$1"; . "$0"', $path, "$here/prelude.sh" ], timeout => 180);
     return "$out${err}exit $exit\n";
 }
 
 sub run_sql {
     my ($path, $cluster) = @_;
-    my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints);
+    my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '60s'");
     open my $file, '<', $path or croak "$path: $!";
     my ($exit, $out, $err) = run_command(['psql', '-XqAt', '-v', 'endpoints=' . $cluster->endpoints], input => do { local $/; <$file> });
     $postgres->destroy;
@@ -210,7 +279,6 @@ sub run_sql {
 sub use_as_written {
     my ($release, $cluster, $scratch, $include) = @_;
     return (
-        'members.out' => members_of_outputs($cluster),
         'commands.out' => run_script("$release/commands.sh", $cluster, $scratch),
         -e '/dev/fuse' ? ('files.out' => run_script("$release/files.sh", $cluster, $scratch)) : (),
         'program.out' => run_program($release, $cluster, $scratch, $include),

@@ -53,6 +53,7 @@ sub free_ports {
     for my $step (0 .. 19999) {
         last if @ports == $count;
         my %address = (LocalAddr => '127.0.0.1', LocalPort => 10000 + ($$ * 211 + $step) % 20000);
+        next if $address{LocalPort} >= 17800 && $address{LocalPort} < 18000;    # fixed in released data
         my $reservation = IO::Socket::INET->new(%address, Proto => 'udp') or next;
         IO::Socket::INET->new(%address, Listen => 1) or next;
         push @reservations, $reservation;

@@ -1,0 +1,59 @@
+#!/usr/bin/perl
+# Shows that the scripts, the C program and the SQL that were written for each release give the same
+# results today, on that release's data. From 0.2.0 on, they also run with the release's own command
+# line, mount and extension against the current nodes. t/released/README.md describes these files.
+#
+# Tier: gate
+use strict;
+use warnings;
+use FindBin;
+use lib "$FindBin::Bin/../released";
+use Test::More;
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(wait_until);
+use Released qw(check_same releases slurp stop_all);
+
+Released::take_ports();    # may start this test again
+my $scratch = tempdir('cairn-released-XXXXXX', DIR => '/tmp', CLEANUP => 1);
+
+# Some members exist only while a node answers or has primaries, so this waits until each has
+# appeared. Additional members are allowed.
+sub check_members {
+    my ($release, $name, $cluster) = @_;
+    my %missing = map { $_ => 1 } split /\n/, slurp("$release/members.out");
+    eval {
+        wait_until('all members', sub {
+            delete @missing{ split /\n/, Released::members_of_outputs($cluster) };
+            return !%missing;
+        });
+    };
+    is(join("\n", sort keys %missing), '', "$name: JSON has all members that it had");
+}
+
+sub check_clients {
+    my ($release, $name, $cluster) = @_;
+    my $build = ($ENV{BUILD} // 'build') . "/released/$name/build";
+    SKIP: {
+        skip "$name is not built, because the git history is missing", 3 if !-x "$build/bin/cairn";
+        check_same(Released::run_script("$release/$_.sh", $cluster, $scratch, $build),
+            slurp("$release/$_.out"), "$name: its own programs give the same for $_")
+            for qw(commands files);
+        local $ENV{BUILD} = $build;
+        check_same(Released::run_sql("$release/tables.sql", $cluster), slurp("$release/tables.out"),
+            "$name: its own extension gives the same for tables");
+    }
+}
+
+for my $release (releases()) {
+    my ($name) = $release =~ m{([^/]+)$};
+    my $cluster = Released::open_folder($release, 'clean', qw(--scrub-interval-ms 1000));
+    Released::wait_open($cluster);
+    $cluster->wait_back;    # the scripts use n1's HTTP gateway
+    check_members($release, $name, $cluster);
+    my %came = Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../../src/client");
+    check_same($came{$_}, slurp("$release/$_"), "$name: $_ is as it was") for sort keys %came;
+    check_clients($release, $name, $cluster) if -e "$release/clean.past" && -e '/dev/fuse';
+    is(stop_all($cluster), 0, 'the nodes behind them stop in order');
+    $cluster->destroy;
+}
+done_testing;
