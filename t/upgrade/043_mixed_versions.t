@@ -24,7 +24,8 @@ my $coming   = $known + 1;
 # Each release: its version and feature level, and how it refuses the data of a higher level.
 my @releases = ([ '98c23db', '0.1.0', 1, qr/store of format 3, this build knows 2/ ],
                 [ 'c341629', '0.1.0', 12, qr/the cluster uses feature level $known, and this version of Cairn knows up to 12/ ],
-                [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ]);
+                [ '030688dd', '0.2.0', 13, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 13/ ],
+                [ '17da73e4', '0.3.0', 14, qr/the cluster uses feature level $known, but this version of Cairn supports only up to 14/ ]);
 
 my ($version) = (run_command([ bin('cairnd'), '--version' ]))[1] =~ /^cairnd (\S+)/;
 
@@ -34,11 +35,11 @@ END { kill 'TERM', -$writer if $writer }
 sub times_ready { my ($cluster, $n) = @_; return scalar(() = $cluster->log_text($n) =~ / ready nodes=/g); }
 
 sub restart {
-    my ($cluster, $n, $program) = @_;
+    my ($cluster, $n, $program, @options) = @_;
     my $before = times_ready($cluster, $n);
     is($cluster->stop($n), 0, "n$n stops");
     $cluster->program($n, $program);
-    $cluster->start($n);
+    $cluster->start($n, @options);
     wait_until("n$n to be ready again", sub { times_ready($cluster, $n) > $before });
     $cluster->wait_ready;
 }
@@ -139,6 +140,11 @@ for my $release (@releases) { SKIP: {
     spoil_and_mend($cluster, 3, $versions{3});    # repaired by the current build
     is(levels($cluster, $level), "$level $level $level", "while a node of $commit is there, nothing newer is used");
     like(($cluster->cairn('status'))[1], qr/^n1 .* \Q$version\E  .*^n3 [^\n]* \Q$released_version\E  /ms, 'the status shows which nodes are upgraded');
+    if ($level > 1) {    # all nodes can run the current build, and still go back
+        restart($cluster, 3, undef, '--feature-level-max', $level);
+        put_and_get($cluster, 'capped');
+        restart($cluster, 3, $released);
+    }
     restart($cluster, 2, $released);
     restart($cluster, $_, undef) for 2, 3;
     wait_until('the level to rise', sub { levels($cluster, $level) eq "$known $known $known" });
