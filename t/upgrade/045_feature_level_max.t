@@ -52,7 +52,8 @@ subtest 'values' => sub {
     my $check = sub { run_command([ bin('cairnd'), @options, @_ ]) };
     for my $value (0, 11, $known + 1, 140, -1, 14.5, '0.3.0', 'none', '') {
         my ($exit, undef, $err) = $check->("--feature-level-max=$value");
-        like("$exit $err", qr/^2 .*feature-level-max: '\Q$value\E' is not a number from 12 to $known/,
+        like("$exit $err",
+            qr/^2 .*feature-level-max: '\Q$value\E' is not a number from 12 to $known/,
             "'$value' is refused");
     }
     like(($check->("--feature-level-max=$_"))[1], qr/^feature-level-max = $_ /m, "$_ is accepted")
@@ -76,7 +77,8 @@ subtest 'a standalone node' => sub {
 
     $node->stop(1);
     $node->program(1, undef);
-    start_refused($node, 1, qr/level 14, but --feature-level-max is 13/, qw(--feature-level-max 13));
+    start_refused($node, 1, qr/level 14, but --feature-level-max is 13/,
+        qw(--feature-level-max 13));
     restart($node, 1, undef, '--feature-level-max', $known);
     wait_level($node, $known);
     is(remark($node), '', 'a cap at the level of the build holds nothing');
@@ -113,14 +115,15 @@ subtest 'a cluster' => sub {
     wait_level($cluster, $known);
     is(remark($cluster), '', 'without a cap the level rises, and the remark is gone');
 
-    for my $case ([ undef, $too_low, @cap ], [ $released, qr/level $known.* n5|n5 .*uses $known/ ]) {
+    my $refusal = qr/n5 supports feature level 14, but the cluster uses $known/;    # by a member
+    for my $case ([ undef, $too_low, @cap ], [ $released, $refusal ]) {
         my ($program, $reason, @options) = @$case;
         $cluster->program(5, $program);
         $cluster->join_node(5, @options);
         is($cluster->reap(5, 60), 1, 'a node of level 14 cannot join');
         like($cluster->log_text(5), $reason, 'and says why');
     }
-    is(join(' ', sort keys %{ { members($cluster) } }), 'n1 n2 n3 n4', 'it has not become a member');
+    is(join(' ', sort keys %{ { members($cluster) } }), 'n1 n2 n3 n4', 'it is no member');
 
     is($cluster->stop(4), 0, 'n4 stops');
     rename $cluster->folder(4), $cluster->folder . '/newer' or die "rename: $!";

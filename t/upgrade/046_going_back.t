@@ -22,7 +22,7 @@ use Cairn::Follow qw(one_cycle);
 use Cairn::HistoryAdmin qw(fails json_of must);
 use Cairn::Mount qw(read_bytes write_bytes xattr);
 use Cairn::Postgres;
-use Cairn::Upgrade qw(level_of released_build start_refused wait_level);
+use Cairn::Upgrade qw(counters_of level_of released_build start_refused wait_level);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 my $current  = abs_path($ENV{BUILD} // 'build');
@@ -45,10 +45,15 @@ my $cluster = Cairn::Cluster->new(args => [ @small, qw(--flush-bytes 1MiB) ], st
 my $scratch = $cluster->folder;
 my ($mount, $postgres);    # the clients of the present phase
 
-sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }    # over 8 MiB
-sub listed { my ($at, $command, $member, $value) = @_;
+# More than the 8 MiB that a record holds inline.
+sub large_value { return join '', map { "$_[0] $_ " . '.' x 1000 . "\n" } 1 .. 8600 }
+
+# Returns the object in a command's list whose member has this value.
+sub listed {
+    my ($at, $command, $member, $value) = @_;
     return (grep { $_->{$member} eq $value } @{ json_of($at, @$command) })[0] // {};
 }
+
 sub write_file { my $result = write_bytes(@_); $result eq '1' or die "$_[0]: $result" }
 sub sql { my ($exit, $out, $err) = $postgres->run(@_); return $exit eq '0' ? $out : die $err }
 
@@ -69,7 +74,8 @@ my @formats = (
         check => sub {
             my ($p, $at) = @_;
             like(must($at, 'ttl', "$p/expires"), qr/^86\d{4}\b/, 'the TTL runs');
-            is(($at->cairn(qw(--timeout 30s put --fence 8), "$p/fenced", 'x'))[0], 4, 'the fence holds');
+            is(($at->cairn(qw(--timeout 30s put --fence 8), "$p/fenced", 'x'))[0], 4,
+                'the fence holds');
         },
     },
     {   name          => 'large values',
@@ -81,7 +87,8 @@ my @formats = (
         },
         check => sub {
             my ($p, $at) = @_;
-            is(md5_hex(must($at, 'get', "$p/large")), md5_hex(large_value($p) . 'appended'), 'all bytes');
+            is(md5_hex(must($at, 'get', "$p/large")), md5_hex(large_value($p) . 'appended'),
+                'all bytes');
         },
     },
     {   name          => 'transactions',
@@ -94,7 +101,8 @@ my @formats = (
         },
         check => sub {
             my ($p, $at) = @_;
-            is(must($at, 'scan', "$p/txn/"), join('', map { "$p/txn/$_\t$_\n" } 10 .. 29), 'all writes');
+            is(must($at, 'scan', "$p/txn/"), join('', map { "$p/txn/$_\t$_\n" } 10 .. 29),
+                'all writes');
         },
     },
     {   name  => 'links, attributes and renames',
@@ -105,13 +113,15 @@ my @formats = (
             link "$directory/file", "$directory/hard" or die "link: $!";
             symlink 'file', "$directory/soft" or die "symlink: $!";
             chmod 0640, "$directory/file" or die "chmod: $!";
-            system(qw(setfattr -n user.note -v noted), "$directory/file") == 0 or die 'setfattr failed';
+            system(qw(setfattr -n user.note -v noted), "$directory/file") == 0
+                or die 'setfattr failed';
             rename $directory, $mount->path($_[0], 'files') or die "rename: $!";
         },
         check => sub {
             my ($file, $hard, $soft) = map { $mount->path($_[0], 'files', $_) } qw(file hard soft);
             my ($inode, $mode, $links) = (stat $hard)[ 1 .. 3 ];
-            is(sprintf('%d %o %d', $inode, $mode, $links), (stat $file)[1] . ' 100640 2', 'one inode');
+            is(sprintf('%d %o %d', $inode, $mode, $links), (stat $file)[1] . ' 100640 2',
+                'one inode');
             is(read_bytes($soft) . ' ' . xattr($hard, 'user.note'), 'linked noted', 'its contents');
         },
     },
@@ -127,16 +137,20 @@ my @formats = (
         check => sub {
             my ($p) = @_;
             is(must($cluster, 'get', "$p/past/key", '--at', $p), 'first', 'the snapshot');
-            is(join(' ', map { "$_->{kind}:" . ($_->{label} // '') } @{ json_of($cluster, 'log', "$p/past/") }),
+            my $changes = json_of($cluster, 'log', "$p/past/");
+            is(join(' ', map { "$_->{kind}:" . ($_->{label} // '') } @$changes),
                 "update:$p create:", 'the log of changes');
         },
     },
     {   name          => 'schedules',
         is_in_backups => 1,
-        write => sub { must($cluster, qw(snapshot schedule --weekly 4 --name), $_[0], "$_[0]/past/") },
+        write         => sub {
+            must($cluster, qw(snapshot schedule --weekly 4 --name), $_[0], "$_[0]/past/");
+        },
         check => sub {
             my ($p, $at) = @_;
-            is(listed($at, [qw(snapshot schedules)], name => "$p-weekly")->{keep}, 4, 'the schedule');
+            is(listed($at, [qw(snapshot schedules)], name => "$p-weekly")->{keep}, 4,
+                'the schedule');
         },
     },
     {   name          => 'indexes',
@@ -158,8 +172,10 @@ my @formats = (
     },
     {   name          => 'quotas',
         is_in_backups => 1,
-        write         => sub { must($cluster, qw(quota set --bytes 1GiB --keys 1000), "$_[0]/rows/") },
-        check         => sub {
+        write         => sub {
+            must($cluster, qw(quota set --bytes 1GiB --keys 1000), "$_[0]/rows/");
+        },
+        check => sub {
             my ($p, $at) = @_;
             my $quota = listed($at, [qw(quota list)], prefix => "$p/rows/");
             is("@$quota{qw(max_bytes max_keys)}", '1073741824 1000', 'the limits');
@@ -174,7 +190,8 @@ my @formats = (
         check => sub {
             my ($p, $at) = @_;
             like(must($at, qw(user show), $p), qr{^  read $p/$}m, 'the grant');
-            is(must($at, '--token-file', "$scratch/$p.token", 'get', "$p/fenced"), 'with 9', 'the token');
+            is(must($at, '--token-file', "$scratch/$p.token", 'get', "$p/fenced"), 'with 9',
+                'the token');
         },
     },
     {   name  => 'published SQL tables',
@@ -192,7 +209,7 @@ SQL
         },
         check => sub {
             my ($p) = @_;
-            is(sql(<<"SQL"), "1|a|EUR\n2|b|EUR\n", 'an imported copy has the rows and the unique index');
+            is(sql(<<"SQL"), "1|a|EUR\n2|b|EUR\n", 'an imported copy has the rows and the index');
 CREATE SCHEMA copy;
 IMPORT FOREIGN SCHEMA "$p/sql" FROM SERVER cairn INTO copy;
 INSERT INTO copy.${p}_bills (code) VALUES ('a') ON CONFLICT (code) DO NOTHING;
@@ -292,7 +309,7 @@ sub restart_nodes {
 sub check_nothing_repaired {
     my @names = qw(replicas_damaged replicas_repaired digests_differed store_checksum_failures);
     for my $n ($cluster->nodes) {
-        my $counters = json_of($cluster, 'status', "n$n")->{counters};
+        my $counters = counters_of($cluster, $n);
         is("@$counters{@names}", '0 0 0 0', "n$n has found no damage");
     }
 }
@@ -302,7 +319,8 @@ $cluster->wait_back;
 must($cluster, qw(user add root --admin --save), "$scratch/root.token");
 local $ENV{CAIRN_TOKEN_FILE} = "$scratch/root.token";
 for my $n ($cluster->nodes) {
-    wait_until("n$n to know root", sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
+    wait_until("n$n to know root",
+        sub { !fails($cluster, '--endpoints', $cluster->address($n), 'ls') });
 }
 start_load();
 

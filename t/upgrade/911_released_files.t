@@ -12,7 +12,8 @@ use Test::More;
 use File::Temp qw(tempdir);
 use Cairn::Cluster qw(wait_until);
 use Cairn::Follow qw(one_cycle);
-use Cairn::HistoryAdmin qw(counter fails must);
+use Cairn::HistoryAdmin qw(fails must);
+use Cairn::Upgrade qw(counters_of);
 use Released qw(check_same releases slurp stop_all);
 
 Released::take_ports();    # may start this test again
@@ -22,8 +23,10 @@ sub has_past { return -e "$_[0].past" && -e '/dev/fuse' }
 
 sub check_repair {
     my ($release, $cluster) = @_;
-    wait_until('the damaged log to be filled', sub { counter($cluster, 2, 'log_holes_filled') }, 60);
-    wait_until('the damaged store to be repaired', sub { counter($cluster, 3, 'replicas_repaired') }, 60);
+    wait_until('the damaged log to be filled',
+        sub { counters_of($cluster, 2)->{log_holes_filled} }, 60);
+    wait_until('the damaged store to be repaired',
+        sub { counters_of($cluster, 3)->{replicas_repaired} }, 60);
     check_same(Released::digest($cluster), slurp("$release/damaged.keys"),
         'every key is as it was after the repair');
 }

@@ -50,7 +50,8 @@ for my $release (releases()) {
     Released::wait_open($cluster);
     $cluster->wait_back;    # the scripts use n1's HTTP gateway
     check_members($release, $name, $cluster);
-    my %came = Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../../src/client");
+    my %came =
+        Released::use_as_written($release, $cluster, $scratch, "$FindBin::Bin/../../src/client");
     check_same($came{$_}, slurp("$release/$_"), "$name: $_ is as it was") for sort keys %came;
     check_clients($release, $name, $cluster) if -e "$release/clean.past" && -e '/dev/fuse';
     is(stop_all($cluster), 0, 'the nodes behind them stop in order');

@@ -7,10 +7,12 @@ use Cwd qw(abs_path);
 use Digest::SHA;
 use Exporter 'import';
 use File::Find;
+use JSON::PP qw(decode_json);
 use Test::More;
+use Cairn::Cluster qw(wait_until);
 use Cairn::HistoryAdmin qw(json_of);
 
-our @EXPORT_OK = qw(released_build level_of wait_level start_refused);
+our @EXPORT_OK = qw(released_build counters_of level_of wait_level start_refused);
 
 # Returns the build directory of a release (mk/released.mk), or skips the whole test.
 sub released_build {
@@ -19,6 +21,15 @@ sub released_build {
     plan skip_all => "$commit is not built, because the git history is missing"
         if !-x "$build/bin/cairnd";
     return $build;
+}
+
+# Returns a node's counters. `cairn status NODE` does not wait for a node that stalls, so this does.
+sub counters_of {
+    my ($cluster, $n) = @_;
+    return wait_until("n$n to answer", sub {
+        my ($exit, $out) = $cluster->cairn(qw(-o json status), "n$n");
+        return $exit eq '0' && decode_json($out)->{counters};
+    }, 60);
 }
 
 sub level_of { return json_of($_[0], qw(topology show))->{feature_level} }
