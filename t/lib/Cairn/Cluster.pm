@@ -11,7 +11,8 @@ package Cairn::Cluster;
 # Nodes are counted from 1. Options of new: nodes (3), args (more options for every cairnd), standalone, folder (kept by the caller),
 # start (1; 0: the caller starts), network (a Cairn::Network: each node in its own namespace), shims (1: each node under t/lib/shim.c,
 # see the methods clock_offset, disk_delay and store_hangs), delay (the round trip of every link in ms, which may be 0; see the method delay),
-# relay (the program that delays them, if it is not in BUILD).
+# relay (the program that delays them, if it is not in BUILD), timeout (the default --timeout of the
+# method cairn; a stall together with elections can use up the command's own 5 seconds).
 use strict;
 use warnings;
 use Carp;
@@ -137,6 +138,7 @@ sub new {
     $self->{standalone} = $options{standalone};
     $self->{network} = $options{network};
     $self->{shims} = $options{shims};
+    $self->{timeout} = $options{timeout};
     $self->{ports} = [free_ports($count)];
     push @clusters, $self;
     $self->start_relay(@options{qw(delay relay)}) if defined $options{delay};
@@ -318,6 +320,7 @@ sub is_settled {
 sub cairn {
     my ($self, @args) = @_;
     my %options = ref $args[-1] eq 'HASH' ? %{ pop @args } : ();
+    unshift @args, '--timeout', $self->{timeout} if $self->{timeout};
     return run_command([bin('cairn'), '--endpoints', $self->endpoints, @args], %options);
 }
 

@@ -21,12 +21,15 @@ use POSIX qw(:sys_wait_h :errno_h);
 use Time::HiRes qw(time sleep);
 use Cairn::Cluster qw(bin run_command scaled wait_until);
 
-our @EXPORT_OK = qw(read_bytes write_bytes names error_of xattr);
+our @EXPORT_OK = qw(can_mount read_bytes write_bytes names error_of xattr);
 
 use constant EXIT_UNAVAILABLE => 5;
 
 my @mounts;
 my $owner = $$;
+
+# Whether this user may mount. Without udev, as in many containers, only root may open the device.
+sub can_mount { return -r '/dev/fuse' && -w _ }
 
 sub new {
     my ($class, %options) = @_;
@@ -76,6 +79,13 @@ sub is_mounted {
     return scalar grep { (split / /)[1] eq $path } <$file>;
 }
 
+# Unmounts a path, with `is_lazy` also while it is busy. Returns whether that has worked.
+sub detach {
+    my ($path, $is_lazy) = @_;
+    my @command = $> == 0 ? ('umount', $is_lazy ? '-l' : ()) : ('fusermount3', $is_lazy ? '-uz' : '-u');
+    return system(@command, $path) == 0;
+}
+
 sub root { my ($self) = @_; return "$self->{folder}/mnt"; }
 sub path { my ($self, @names) = @_; return join '/', $self->root, @names; }
 sub pid  { my ($self) = @_; return $self->{pid}; }
@@ -98,7 +108,7 @@ sub reap {
 
 sub unmount {
     my ($self) = @_;
-    system('umount', $self->root) == 0 or system('umount', '-l', $self->root);
+    detach($self->root) or detach($self->root, 1);
     # A mount namespace that another test has made meanwhile (ip netns exec) has a copy of the mount,
     # which keeps the daemon running. Removing the mountpoint detaches all copies.
     rmdir $self->root and mkdir $self->root;
@@ -111,7 +121,7 @@ sub destroy {
         kill 'KILL', $self->{pid};
         waitpid $self->{pid}, 0;
     }
-    system('umount', '-l', $self->root) if is_mounted($self->root);
+    detach($self->root, 1) if is_mounted($self->root);
     rmdir $self->root;
     unlink "$self->{folder}/log";
     rmdir $self->{folder};
