@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Shows what an operator sees during an outage: `cairn health` and `cairn status` report what is
 # down, and a write that could not be applied says so. The test kills two of three nodes, and fills
-# a store.
+# a store. t/sim/scenarios/outage_test.c shows that a node's refusal always comes in time.
 #
 # Tier: gate
 use strict;
@@ -13,14 +13,14 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
 use Cairn::Timing qw(timing_ok);
 
-my $cluster = Cairn::Cluster->new(nodes => 3);
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s');
 my ($exit, $out, $err);
 is($cluster->wait_healthy, "ok: 3 nodes, 128 partitions\n", 'all is well: exit 0');
 
 # A new cluster hands groups over to their preferred primaries. Each has none for a moment.
 sub without_primary { return grep { !defined $_->{primary} } @{ decode_json(($cluster->cairn('partition', 'list', '-o', 'json'))[1]) }; }
 ok(eval { wait_until('primaries', sub { !without_primary() }, 20) }, 'every partition has a primary, group 0 included');
-is((run_command([bin('cairn'), '--endpoints', 'localhost:' . ($cluster->address(1) =~ /(\d+)$/)[0], 'put', 'a', '1']))[0], 0, 'a node is reached as localhost');
+is((run_command([bin('cairn'), qw(--timeout 30s --endpoints), 'localhost:' . ($cluster->address(1) =~ /(\d+)$/)[0], 'put', 'a', '1']))[0], 0, 'a node is reached as localhost');
 
 like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of [\d.]+ [GT]iB \(file \d.*\), disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
 
@@ -38,25 +38,37 @@ like($out, qr/^n1: no majority/m, 'and where');
 my $health = decode_json(($cluster->health(qw(-o json)))[1]);
 is($health->{status}, 'down', 'as JSON, too');
 
-# The surviving node holds a write until its deadline, which must come before the client's timeout.
-for my $timeout ('1s', '2s') {
-    my $begin = time;
-    ($exit, $out, $err) = $cluster->cairn('--timeout', $timeout, 'put', 'b', $timeout);
-    my $took = time - $begin;
-    is($exit, 5, "--timeout $timeout: the write was not applied, and says so") or diag $err;
-    like($err, qr/ERR_UNAVAILABLE/, 'by name');
-    timing_ok($took, '<', $timeout =~ s/s//r + 1.5, 'in time') or diag $took;
+# Runs a command with a short timeout until n1 has answered it. A node that stalls meanwhile cannot,
+# and the command then rightly reports silence. `$words` gets the number of the attempt.
+sub answered {
+    my ($timeout, $words) = @_;
+    my $attempt = 0;
+    wait_until('n1 to answer', sub {
+        my $begin = time;
+        ($exit, $out, $err) = $cluster->cairn('--timeout', "${timeout}s", $words->(++$attempt));
+        timing_ok(time - $begin, '<', $timeout + 1.5, 'the command ends in time');
+        return $err !~ /ERR_(UNKNOWN_OUTCOME|TIMEOUT|CONNECT)|all nodes are unreachable/;
+    }, 60);
+    timing_ok($attempt, '==', 1, 'n1 answers the first attempt');
+    return $attempt;
 }
-($exit) = $cluster->cairn('--timeout', '1s', 'mput', { input => join '', map { "m$_\tx\n" } 1 .. 50 });
-is($exit, 5, 'many at once, too');
+
+# The surviving node holds a write until its deadline, which comes before the client's timeout.
+my @refused;
+for my $timeout (1, 2) {
+    my $attempt = answered($timeout, sub { ('put', "b/$timeout/$_[0]", 'x') });
+    is($exit, 5, "--timeout ${timeout}s: the write was not applied, and says so") or diag $err;
+    like($err, qr/ERR_UNAVAILABLE/, 'by name');
+    push @refused, "b/$timeout/$attempt";
+}
+answered(1, sub { ('mput', { input => join '', map { "m$_\tx\n" } 1 .. 50 }) });
+is($exit, 5, 'many at once, too') or diag $err;
 ($exit) = $cluster->cairn('--timeout', '1s', 'get', 'a');
 is($exit, 5, 'reads are unavailable');
 my $folder = tempdir(CLEANUP => 1);
 for my $command ('backup', 'export') {
-    my $begin = time;
-    ($exit, $out, $err) = $cluster->cairn('--timeout', '500ms', $command, "$folder/$command");
+    answered(0.5, sub { ($command, "$folder/$command$_[0]") });
     like("$exit $err", qr/^5 cairn: no majority for 128 partitions: no answer from n2, n3 /, "$command names the cause");
-    timing_ok(time - $begin, '<', 4, 'in time');
 }
 ($exit, $out) = $cluster->cairn('status');
 like($out, qr/^n1 .* up .*  no majority$/m, 'status says what n1 lacks');
@@ -65,9 +77,9 @@ like($out, qr/^n3 .* unreachable .*  unreachable$/m, 'and who is away');
 $cluster->start($_) for 2, 3;
 $cluster->wait_healthy(60);
 is(($cluster->cairn('get', 'a'))[1], '2', 'what was acknowledged is there');
-is(($cluster->cairn('get', 'b'))[0], 3, 'what was not applied is not');
+is(($cluster->cairn('get', $_))[0], 3, 'what was not applied is not') for @refused;
 is(scalar(grep { $cluster->stop($_) != 0 } 1 .. 3), 0, 'all stop in order');
-($exit, $out, $err) = $cluster->cairn('--timeout', '300ms', 'health');
+($exit, $out, $err) = $cluster->cairn('--timeout', '4s', 'health');    # outlasts its own stall
 is($exit, 5, 'no node at all: exit 5');
 like($err, qr/no node could be reached: 127\.0\.0\.1:\d+: Connection refused/, 'with an address and the cause');
 

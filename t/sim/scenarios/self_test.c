@@ -12,6 +12,7 @@
 #include "sim/scenarios/directory_test.h"
 #include "sim/scenarios/distance_test.h"
 #include "sim/scenarios/handover_test.h"
+#include "sim/scenarios/outage_test.h"
 #include "sim/scenarios/unique_test.h"
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/lookup_test.h"
@@ -93,6 +94,7 @@ static const struct {
     { "disk", .test = self_test_disk },
     { "network", .test = self_test_network },
     { "handover", .scenario = handover_test },
+    { "outage", .scenario = outage_test },
     { "unique", .scenario = unique_test },
     { "quota", .scenario = quota_test },
     { "linear", .test = self_test_linear },
