@@ -418,6 +418,7 @@ static void run_scripts(struct run *run)
     run_alone(&run->actors[0], script_rename_to_vacated_name);
     run_alone(&run->actors[0], script_recall_behind_lock);
     run_alone(&run->actors[0], script_shrink_during_opens);
+    run_alone(&run->actors[0], script_share_spool);
 }
 
 static void run_live(struct world *world)

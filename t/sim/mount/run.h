@@ -102,6 +102,10 @@ void script_rename_to_vacated_name(struct fiber *fiber);
 void script_recall_behind_lock(struct fiber *fiber);
 void script_shrink_during_opens(struct fiber *fiber);
 
+/* --- spool.c: one more such script */
+
+void script_share_spool(struct fiber *fiber);
+
 /* --- files_sim.c: the main function of the plain client's fiber */
 
 void files_direct(struct fiber *fiber);
