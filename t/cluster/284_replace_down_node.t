@@ -10,12 +10,13 @@ use Test::More;
 use JSON::PP qw(decode_json);
 use Cairn::Cluster qw(wait_until);
 
-my $cluster = Cairn::Cluster->new(nodes => 4, args => [ '--partitions', '16', '--replace-after-ms', '2s', '--log-level', 'debug' ]);
+my $cluster = Cairn::Cluster->new(nodes => 4, timeout => '30s', args => [ '--partitions', '16', '--log-level', 'debug' ]);
+my @hasty = qw(--replace-after-ms 2s);
 
 # Returns how many partitions list the node, and the smallest replica count of any partition.
 sub copies {
     my ($name) = @_;
-    my ($exit, $out) = $cluster->cairn('--timeout', '5s', 'partition', 'list', '-o', 'json');
+    my ($exit, $out) = $cluster->cairn('partition', 'list', '-o', 'json');
     return (-1, 0) if $exit ne '0';
     my @nodes = map { [ map { $_->{node} } @{ $_->{replicas} } ] } grep { $_->{group} } @{ decode_json($out) };
     my ($fewest) = sort { $a <=> $b } map { scalar @$_ } @nodes;
@@ -30,6 +31,12 @@ sub filled { my ($n) = @_; return (($cluster->log_text($n) =~ /event=(fill\w+)/g
 
 is(($cluster->cairn('mput', { input => join '', map { "k/$_\t$_\n" } 1 .. 200 }))[0], 0, '200 keys are there');
 is(($cluster->cairn('topology', 'pause'))[0], 0, 'the topology is paused');
+
+# A stall lasts longer than --replace-after-ms, so the nodes get that option only now.
+$cluster->wait_caught_up($_) for $cluster->nodes;
+$cluster->kill9($_) for $cluster->nodes;
+$cluster->start($_, @hasty) for $cluster->nodes;
+$cluster->wait_back;
 $cluster->kill9(2);
 sleep 4;    # twice --replace-after-ms
 is_deeply([ copies('n2') ], [ 12, 3 ], 'nothing happens meanwhile');
@@ -38,16 +45,19 @@ is(($cluster->cairn('topology', 'pause', '--undo'))[0], 0, 'not any more');
 ok(eval { wait_until('n2 to be replaced', sub { my ($count, $fewest) = copies('n2'); $count == 0 && $fewest == 3 && changed() == 12 }, 60) }, 'the others have three copies of everything');
 like(($cluster->cairn('health'))[1], qr/n2: replaced/, 'health says so');
 
+# A primary logs a removal when it proposes it. All replicas must have it before the next node dies.
+is(($cluster->cairn('mput', { input => join '', map { "k/$_\t$_\n" } 1 .. 200 }))[0], 0, 'all partitions take writes');
+$cluster->wait_caught_up($_) for 1, 3, 4;
 $cluster->kill9(3);    # two nodes are left for three replicas
 sleep 4;    # twice --replace-after-ms
 my ($count, $fewest) = copies('n3');
 is("$count $fewest", '16 3', 'where too few are left nobody is replaced');
 like(($cluster->cairn('health'))[1], qr/n3: unreachable/, 'but named');
-my ($exit, $out, $err) = $cluster->cairn('--timeout', '20s', 'scan', 'k/');
+my ($exit, $out, $err) = $cluster->cairn('scan', 'k/');
 is(scalar(() = $out =~ /^k/mg), 200, 'all keys are there')
   or diag "exit $exit: $err", map { substr $cluster->log_text($_), -3000 } 1, 4;
 
 $cluster->start($_) for 2, 3;
 ok(eval { wait_until('n2 to hold its share', sub { my ($held, $least) = copies('n2'); $held >= 11 && $least == 3 && filled(2) }, 60) }, 'n2 is back, and holds its share');
-ok($cluster->wait_healthy, 'all is well');
+ok($cluster->wait_healthy(60), 'all is well');
 done_testing;

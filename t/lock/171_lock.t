@@ -4,6 +4,9 @@
 # refused. The test also covers signals and exit statuses, and shows that no process of the command
 # outlives the lock, whichever process is killed. t/lock/172_lock_terminal.t covers terminals.
 #
+# No lock has less than the default TTL of 10 seconds. It is renewed after a third of that, and the
+# rest outlasts a stall and an election.
+#
 # Tier: gate
 use strict;
 use warnings;
@@ -14,7 +17,7 @@ use Time::HiRes qw(time);
 use Cairn::Cluster qw(bin wait_until);
 use Cairn::Timing qw(timing_ok);
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16']);
+my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16'], timeout => '30s');
 $cluster->wait_settled;
 my $folder = tempdir(CLEANUP => 1);
 $ENV{CAIRN_ENDPOINTS} = $cluster->endpoints;
@@ -35,6 +38,7 @@ sub lock {
     return $pid;
 }
 sub status_of { waitpid $_[0], 0; return $? & 127 ? 'signal ' . ($? & 127) : $? >> 8 }
+sub is_running { open my $stat, '<', "/proc/$_[0]/stat" or return 0; return (readline($stat) // ') Z') !~ /\) Z/ }
 
 # --- Exit statuses and signals
 
@@ -46,18 +50,18 @@ is(status_of(lock('a', 'true', '--wait', '0s')), 125, 'others hold it: 125');
 is(status_of(lock('a', 'true', '--wait', '300ms')), 125, 'the same after a while');
 kill 'TERM', $first;
 is(status_of($first), 128 + 15, 'SIGTERM goes to the command');
-is(status_of(lock('a', 'true', '--wait', '5s')), 0, 'then others can have it');
+is(status_of(lock('a', 'true', '--wait', '0s')), 0, 'then others can have it at once');
 $first = lock('a', 'trap "echo bye > int; exit 3" INT; echo > second; while :; do sleep 0.05; done');
 wait_until('it runs', sub { -e "$folder/second" });
 kill 'INT', -$first;
 is(status_of($first), 3, "Ctrl-C: the command decides how it ends");
 is(slurp('int'), "bye\n", '... and can tidy up');
-$first = lock('a', 'echo $$ > orphan; exec sleep 100', '--ttl', '1s');
+$first = lock('orphan', 'echo $$ > orphan; exec sleep 100');
 wait_until('it runs', sub { slurp('orphan') });
 kill 'KILL', $first;
 status_of($first);
-wait_until('the command ends with its guard', sub { !kill 0, slurp('orphan') });
-is(status_of(lock('a', 'true', '--wait', '30s')), 0, 'a lock whose holder is gone ends by itself');
+wait_until('the command ends with its guard', sub { !is_running(slurp('orphan') =~ s/\n//r) });
+my $heir = lock('orphan', 'true', '--wait', '60s');    # waits beside the following steps
 is((cairn('put', 'data', 'x'))[0], 0, 'a key that is no lock');
 is(status_of(lock('data', 'true')), 125, '... can not be locked');
 is(status_of(lock('a', 'cairn lock --shared b -- cairn lock --shared b -- true')), 0, 'a shared lock is shared');
@@ -65,10 +69,9 @@ is(status_of(lock('a', 'cairn lock --shared b -- cairn lock --shared b -- true')
 # --- Child processes of the command
 
 my $parts = 'sh -c "echo \$\$ > left; exec sleep 100" | sh -c "echo \$\$ > right; exec sleep 100"';
-sub is_running { open my $stat, '<', "/proc/$_[0]/stat" or return 0; return readline($stat) !~ /\) Z/ }
 sub pipeline {
     unlink map { "$folder/$_" } 'left', 'right';
-    my $pid = lock('parts', $_[0] // $parts, '--ttl', '6s');    # outlasts a stall of 3 seconds
+    my $pid = lock('parts', $_[0] // $parts);
     wait_until('both parts run', sub { slurp('left') && slurp('right') });
     return $pid;
 }
@@ -94,19 +97,20 @@ like(slurp('later'), qr/^exclusive /, '... and has the lock until it ends');
 
 # --- A holder that is paused for longer than its TTL
 
-my $stopped = lock('job', <<'SH', '--ttl', '2s');
+my $stopped = lock('job', <<'SH');
 echo $$ > job; echo $CAIRN_FENCE > fence1
-setsid sh -c 'while [ ! -e go ]; do sleep 0.05; done
+setsid sh -c 'echo > left-group; while [ ! -e go ]; do sleep 0.05; done
     cairn put result late --fence $CAIRN_FENCE; echo $? > late
     cairn del result --fence $CAIRN_FENCE; echo $? > late-del' &
-cairn put result early --fence $CAIRN_FENCE
+cairn put result early --fence $CAIRN_FENCE && echo > early
 exec sleep 100
 SH
-wait_until('it has written', sub { (cairn('get', 'result'))[1] eq 'early' });
+wait_until('it has written', sub { slurp('early') && slurp('left-group') });
+is((cairn('get', 'result'))[1], 'early', 'a holder writes with its fence');
 kill 'STOP', $stopped;
 my $began = time;
 is(status_of(lock('job', 'echo $CAIRN_FENCE > fence2; cairn put result second --fence $CAIRN_FENCE && cairn del result')), 0, 'the next one gets the lock');
-timing_ok(time - $began, '<', 8, '... soon');
+timing_ok(time - $began, '<', 16, '... soon');
 my $job = slurp('job') =~ s/\n//r;
 timing_ok(0 + !!is_running($job), '==', 0, '... after the command of the first has ended');
 ok(wait_until('its guard', sub { !is_running($job) }), 'the command of the first was killed, though nobody else could');
@@ -120,6 +124,7 @@ is(slurp('late-del'), "4\n", 'and a delete');
 my (undef, undef, $refusal) = cairn('put', 'result', 'late', '--fence', slurp('fence1') =~ s/\n//r);
 like($refusal, qr/ERR_FENCED/, 'a fence that is too old');
 is((cairn('get', 'result'))[0], 3, 'nothing came of it');
+is(status_of($heir), 0, 'a lock whose holder is gone ends by itself');
 
 # --- In a transaction
 
@@ -141,9 +146,11 @@ unlike((cairn('ttl', 'json'))[1], qr/never/, 'with a time to live');
 my ($workers, $rounds) = (4, 6);
 cairn('put', 'count', '0');
 my $primary = $cluster->primary_of('counter');
-my @workers = map { my $number = $_; lock("worker/$number", <<"SH") } 1 .. $workers;
+# Without the killed node, a stall stops all writes, and is followed by another election.
+my @workers = map { my $number = $_; lock("worker/$number", <<"SH", '--ttl', '30s') } 1 .. $workers;
 for i in \$(seq $rounds); do
-    cairn lock counter -- sh -c 'n=\$(cairn get count) && cairn put count \$((n + 1)) --fence \$CAIRN_FENCE > /dev/null' || echo failed >> failures
+    cairn lock counter --timeout 30s --ttl 30s -- sh -c 'n=\$(cairn get --timeout 30s count) &&
+        cairn put --timeout 30s count \$((n + 1)) --fence \$CAIRN_FENCE > /dev/null' || echo failed >> failures
 done
 SH
 wait_until('the first increment', sub { (cairn('get', 'count'))[1] });

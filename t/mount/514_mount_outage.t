@@ -14,7 +14,7 @@ use Cairn::Mount qw(read_bytes write_bytes names error_of);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--map-bytes 1GiB)]);
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s', args => [qw(--map-bytes 1GiB)]);
 my $tokens = tempdir(CLEANUP => 1);
 
 sub cairn {
@@ -27,8 +27,10 @@ cairn(qw(user add root --admin --save), "$tokens/root");
 $ENV{CAIRN_TOKEN_FILE} = "$tokens/root";
 cairn(qw(user add ada --read etc/ --write etc/ --save), "$tokens/ada");
 cairn(qw(user remove anonymous));
-my $options = "stale,timeout=2s,credentials=$tokens/ada";
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "credentials=$tokens/ada");
+# A mount assumes an outage after two fifths of its timeout, which must outlast a stall and an election.
+my $timeout = 12;
+my $options = "stale,timeout=${timeout}s,credentials=$tokens/ada";
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=30s,credentials=$tokens/ada");
 
 sub space {
     my (undef, $out) = run_command([qw(df -B1), '--output=size,used,avail,iused', $mount->root]);
@@ -70,7 +72,7 @@ $mount = Cairn::Mount->new(source => $cluster->endpoints, options => $options);
 my $plain = Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=1s,noac,credentials=$tokens/ada");
 
 # A mount that has never written does not know the nodes' clock, so it cannot prove that a put is its own.
-wait_until('a write', sub { write_bytes($mount->path('etc/app/9'), 'value 9') eq '1' });
+is(write_bytes($mount->path('etc/app/9'), 'value 9'), 1, 'the mount writes');
 my $log = open_file('>>', $mount->path('etc/app/9'));
 my $stored = open_file('>>', $mount->path('etc/app/10'));
 syswrite $stored, ' and more' and $stored->sync or die "append: $!";
@@ -79,7 +81,7 @@ wait_for_n3('etc/app/10', 'value 10 and more');
 # n3 gets another version than the one that this mount appends to. It also has one if it lags, or
 # if the put of the appends lands and the reply is lost.
 my $uncached = Cairn::Mount->new(source => $cluster->endpoints, options => "noac,$options");
-wait_until('a write', sub { write_bytes($uncached->path('etc/app/12'), 'value 12') eq '1' });
+is(write_bytes($uncached->path('etc/app/12'), 'value 12'), 1, 'so does one without a cache');
 my $outdated = open_file('>>', $uncached->path('etc/app/11'));
 cairn('put', 'etc/app/11', 'other');
 wait_for_n3('etc/app/11', 'other');
@@ -87,9 +89,11 @@ my $followed = open_file('>>', $uncached->path('etc/app/12'));
 my $follower = open_file('<', $uncached->path('etc/app/12'));
 
 # One node dies and the other hangs. The appends come afterwards, so they cannot be stored.
+$cluster->wait_caught_up(3);
 $cluster->kill9(1);
 $cluster->pause(2);
 syswrite $_, ' and more' or die "write: $!" for $log, $outdated, $followed;
+my $appended = Time::HiRes::time;
 my $bytes;
 is(sysread($follower, $bytes, 100) ? $bytes : "error: $!", 'value 12 and more',
     'a read of appends succeeds if the mount notices the outage while it stores them');
@@ -114,6 +118,8 @@ is(read_bytes($late->path('app/8')), 'value 8', 'a mount can start during the ou
 like($late->log_text, qr/no majority/, 'and says so');
 unlike($late->log_text, qr/no such key/, 'with the error of the read that failed');
 
+# The puts of the appends time out, so that their outcome is unknown.
+Time::HiRes::sleep(0.1) while Time::HiRes::time < $appended + $timeout + 1;
 $cluster->resume(2);
 for my $each ($mount, $late, $uncached) {
     wait_until('the end of the outage', sub { $each->log_text =~ /a majority is back/ });
