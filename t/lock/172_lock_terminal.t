@@ -11,7 +11,7 @@ use File::Temp qw(tempdir);
 use IO::Select;
 use IPC::Open2;
 use Time::HiRes qw(sleep time);
-use Cairn::Cluster qw(bin);
+use Cairn::Cluster qw(bin wait_until);
 
 my $cluster = Cairn::Cluster->new(nodes => 1);
 my $folder = tempdir(CLEANUP => 1);
@@ -74,9 +74,7 @@ type("more\n");
 shown('got-more', '`fg` goes on');
 
 run(q{cairn lock a -- sh -c 'read x; echo got-$x' &});
-my $until = time + 20;
-sleep 0.1 while run('jobs') !~ /Stopped/ && time < $until;
-pass('who reads in the background is stopped');
+ok(wait_until('the job to stop', sub { run('jobs') =~ /Stopped/ }), 'a command that reads in the background is stopped');
 run('fg');
 sleep 0.5;
 type("third\n");
