@@ -1,18 +1,20 @@
 #!/usr/bin/perl
 # Shows that bob's requests all succeed while alice loads three nodes in each of four ways, that her
-# work goes on too, and that `cairn top` or `cairn clients` names her.
+# work goes on too, and that `cairn top` or `cairn clients` names her. A single node then shows that
+# she gets no more than her shares of time (docs/operations/tenants.md).
 #
-# With CAIRN_TIMING=1 the loads have their full size, and bob's medians must stay within three times
-# the idle ones. That takes about a minute. SHARES=writes=16 tries another value of --shares.
+# With CAIRN_TIMING=1 the loads have their full size, and the test prints bob's median latencies.
+# Shares limit what alice gets, not how long bob waits, so these have no bound. That takes about a
+# minute. SHARES=writes=16 tries another value of --shares.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Test::More;
+use Time::HiRes qw(time);
 use lib 't/lib';
 use Cairn::Cluster qw(wait_until);
 use Cairn::Tenants;
-use Cairn::Timing qw(timing_ok);
 
 my $is_full = $ENV{CAIRN_TIMING};
 my $site    = Cairn::Tenants->new(nodes => 3, args => [ '--partitions', $is_full ? 128 : 16, $ENV{SHARES} ? ('--shares', $ENV{SHARES}) : () ]);
@@ -36,7 +38,6 @@ sub probe_beside {
     my $bob = $site->run('bob', 'probe', $samples);
     is($bob->{failed}, 0, "bob's requests all succeed");
     diag "beside $load: put $bob->{put_us} us (idle $idle->{put_us}), get $bob->{get_us} us (idle $idle->{get_us})" if $is_full;
-    timing_ok($bob->{$_}, '<=', 3 * $idle->{$_}, "his median $_ is within three times the idle one") for qw(put_us get_us);
 }
 
 # Whether `cairn top` has alice first, with a figure in this column.
@@ -50,8 +51,8 @@ sub top_names_alice {
 
 sub wait_for_waits {
     my ($before) = @_;
-    wait_until('alice to wait for her turn', sub { $site->run('bob', 'probe', 2); $site->counted('alice', 'waits') > $before });
-    pass('her excess waits');
+    ok(wait_until('alice to wait for her turn', sub { $site->run('bob', 'probe', 2); $site->counted('alice', 'waits') > $before }),
+        'her excess waits');
 }
 
 subtest 'a pipelined loader' => sub {
@@ -90,5 +91,33 @@ subtest 'prefix watches over HTTP' => sub {
     is_deeply($site->held('watches', 'http'), { alice => $count }, '`cairn clients` names her');
     is($site->end($alice)->{failed}, 0, 'none of her watches ends');
 };
+
+# The shares apply for a second after bob's request. Load and stalls only use up that second, so they
+# cannot break the lower bounds below. Without shares, alice is done in a fraction of it.
+my $small = Cairn::Tenants->new(standalone => 1, args => [ '--partitions', 16, '--shares', 'writes=2,scan_ms=1' ]);
+is($small->run('alice', 'fill', 20000)->{failed}, 0, 'alice fills a single node');
+
+sub log_batches { return $small->json(qw(root status))->{nodes}[0]{counters}{log_batches} }
+
+# Runs the code after a write of bob. Returns the milliseconds since before that write.
+sub after_bob {
+    my ($code) = @_;
+    my $began = time;
+    $small->must(qw(bob put bob/active x));
+    $code->();
+    return int 1000 * (time - $began);
+}
+
+# Two writes may begin when the log has made earlier ones durable, and two more every 10 ms.
+for (1 .. 3) {
+    my $before  = log_batches();
+    my $ms      = after_bob(sub { $small->must('alice', 'mput', { input => join '', map {"alice/few/$_\tx\n"} 1 .. 200 }) });
+    my $batches = log_batches() - $before;
+    cmp_ok($batches + int($ms / 10), '>=', 99, "her 200 writes take 100 turns ($batches log batches, $ms ms)");
+}
+
+# In that second she may scan for 4 ms, which is too little for her records.
+my $ms = after_bob(sub { $small->must(qw(alice scan alice/ --where), 'n < 0') for 1 .. 3 });
+cmp_ok($ms, '>=', 1000, "her scans end only when bob has become idle ($ms ms)");
 
 done_testing;
