@@ -24,6 +24,9 @@
 #include <cmocka.h>
 
 #include "../timing.h"
+#include "client/trouble.h"
+
+enum { PATIENCE_MS = 60 * 1000 }; /* only a hang takes this long */
 
 /* --- Replacements for libc functions */
 
@@ -136,12 +139,15 @@ static void done(void *arg, struct cairn_result *result)
 }
 
 static const struct cairn_request get = { .verb = CAIRN_GET, .key = "a", .key_size = 1 };
+static const struct cairn_request patient_get = {
+    .verb = CAIRN_GET, .key = "a", .key_size = 1, .timeout_ms = PATIENCE_MS
+};
 
-/* Runs the client until it connects to the listener. Returns false after `most_ms`. */
-static bool is_reached(struct cairn *cairn, int listener, uint64_t most_ms)
+/* Runs the client until it connects to the listener. Returns false after PATIENCE_MS. */
+static bool is_reached(struct cairn *cairn, int listener)
 {
     struct pollfd one = { listener, POLLIN, 0 };
-    uint64_t end = now_ms() + most_ms;
+    uint64_t end = now_ms() + PATIENCE_MS;
     while (now_ms() < end) {
         cairn_run(cairn, 5000);
         if (poll(&one, 1, 0) == 1) {
@@ -160,9 +166,9 @@ static void the_addresses_of_a_name_are_tried_in_turn(void **state)
     int listener = bind_to("127.0.0.1", &port, 8);
     int deaf = bind_to("127.0.0.2", &port, -1);
     set_names(false, "127.0.0.2", "127.0.0.1");
-    struct cairn *cairn = open_client("two.test", port, 5000);
+    struct cairn *cairn = open_client("two.test", port, PATIENCE_MS);
     assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
-    assert_true(is_reached(cairn, listener, 3000));
+    assert_true(is_reached(cairn, listener));
     cairn_close(cairn);
     assert_int_equal(status, CAIRN_CANCELLED);
     close(deaf);
@@ -181,10 +187,10 @@ static void an_address_that_says_nothing_makes_room_for_the_next(void **state)
         (void)!connect(fillers[i], (struct sockaddr *)&to, sizeof to);
     }
     set_names(false, "127.0.0.2", "127.0.0.1");
-    struct cairn *cairn = open_client("two.test", port, 5000);
+    struct cairn *cairn = open_client("two.test", port, PATIENCE_MS);
     uint64_t begin = now_ms();
     assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
-    assert_true(is_reached(cairn, listener, 3000));
+    assert_true(is_reached(cairn, listener));
     assert_true(now_ms() - begin >= 100);
     assert_timing(now_ms() - begin <= 950); /* within the first attempt */
     cairn_close(cairn);
@@ -210,11 +216,11 @@ static void a_slow_name_server_outlasts_no_timeout(void **state)
     assert_non_null(strstr(cairn_last_error(cairn), "slow.test"));
     assert_non_null(strstr(cairn_last_error(cairn), "looked up"));
     begin = now_ms();
-    assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
+    assert_int_equal(cairn_submit(cairn, &patient_get, done, &status, NULL), 0);
     cairn_step(cairn);
     assert_timing(now_ms() - begin < 200); /* no call blocks */
     set_names(false, "127.0.0.1", NULL);
-    assert_true(is_reached(cairn, listener, 3000));
+    assert_true(is_reached(cairn, listener));
     assert_int_equal(names.asked, asked + 1); /* all shared one query */
     assert_int_equal(names.signals_open, 0);
     cairn_close(cairn);
@@ -226,7 +232,7 @@ static void closing_waits_for_no_name_server(void **state)
     int port = 0, status = 1;
     int bound = bind_to("127.0.0.1", &port, -1);
     set_names(true, "127.0.0.1", NULL);
-    struct cairn *cairn = open_client("slow.test", port, 5000);
+    struct cairn *cairn = open_client("slow.test", port, PATIENCE_MS);
     assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
     cairn_run(cairn, 1000);
     uint64_t begin = now_ms();
@@ -241,6 +247,12 @@ static void an_unknown_name_is_called_that(void **state)
     set_names(false, NULL, NULL);
     struct cairn *cairn = open_client("typo.test", 7400, 200);
     struct cairn_result result;
+    int status = 1;
+    /* The thread that looks the name up may need longer than the timeout. */
+    assert_int_equal(cairn_submit(cairn, &patient_get, done, &status, NULL), 0);
+    while (status == 1 && !strstr(client_trouble(cairn), "no such host")) {
+        cairn_run(cairn, 5000);
+    }
     assert_int_equal(cairn_call(cairn, &get, &result), CAIRN_CONNECT);
     assert_non_null(strstr(cairn_last_error(cairn), "typo.test:7400: no such host"));
     cairn_close(cairn);
@@ -252,14 +264,15 @@ static void without_the_finer_wait_nothing_spins(void **state)
     for (int i = 0; i < 2; i++) {
         int port = 0, status = 1, turns = 0;
         int listener = bind_to("127.0.0.1", &port, 8); /* never responds */
-        struct cairn *cairn = open_client("127.0.0.1", port, 5000);
+        struct cairn *cairn = open_client("127.0.0.1", port, PATIENCE_MS);
         fine_wait_errno = errors[i];
         fine_waits = 0;
         assert_int_equal(cairn_submit(cairn, &get, done, &status, NULL), 0);
         uint64_t end = now_ms() + 200;
-        for (; now_ms() < end; turns++) {
+        do {
             cairn_run(cairn, 10500);
-        }
+            turns++;
+        } while (now_ms() < end);
         assert_int_equal(fine_waits, 1);
         assert_in_range(turns, 1, 60);
         assert_timing(turns >= 2);

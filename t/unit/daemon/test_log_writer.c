@@ -7,13 +7,16 @@
 
 #include <cmocka.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -31,6 +34,21 @@ struct child {
 void panic_prepare(void)
 {
     log_writer_prepare_panic();
+}
+
+/* A crashing process waits for its log for 1,000 short sleeps, and a panic also sets an alarm. A
+ * child that sets this has neither limit in effect, so that the reader may stall. */
+static _Atomic bool is_patient;
+
+int poll(struct pollfd *fds, nfds_t count, int timeout_ms)
+{
+    long ms = is_patient && count == 0 ? 100 : timeout_ms;
+    struct timespec timeout = { ms / 1000, ms % 1000 * 1000000 };
+
+    if (is_patient) {
+        alarm(0);
+    }
+    return (int)syscall(SYS_ppoll, fds, count, ms < 0 ? NULL : &timeout, NULL, 0);
 }
 
 static struct child start(void (*run)(void))
@@ -220,8 +238,15 @@ static void panic(void)
     CHECK(getpid() == 0);
 }
 
+static void patient_panic(void)
+{
+    is_patient = true;
+    panic();
+}
+
 static void fault(void)
 {
+    is_patient = true;
     log_last_lines();
     raise(SIGBUS);
 }
@@ -247,7 +272,7 @@ static void assert_killed_by(struct child *child, int signal_number)
 
 static void a_panic_report_follows_the_last_lines(void **state)
 {
-    struct child child = start(panic);
+    struct child child = start(patient_panic);
     char line[2000];
 
     read_last_lines(&child);

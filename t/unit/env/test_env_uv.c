@@ -10,6 +10,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -156,18 +158,20 @@ static void timers_fire_in_order_and_never_early(void **state)
     struct fixture *fixture = *state;
     struct story_timer timers[6] = { 0 };
 
-    story_timer_start(fixture, &timers[0], "400", 400000);
-    story_timer_start(fixture, &timers[1], "100", 100000);
-    story_timer_start(fixture, &timers[2], "0", 0);
-    story_timer_start(fixture, &timers[3], "stopped", 200000);
+    /* A stall between two starts delays the later timer, so they start in the expected order. The
+     * crowd below covers other orders. */
     story_timer_start(fixture, &timers[4], "restarted", 50000);
-    story_timer_start(fixture, &timers[5], "end", 600000);
-    timers[5].stops = true;
+    story_timer_start(fixture, &timers[2], "0", 0);
+    story_timer_start(fixture, &timers[1], "100", 100000);
+    story_timer_start(fixture, &timers[3], "stopped", 200000);
+    story_timer_start(fixture, &timers[0], "400", 400000);
     env_timer_stop(fixture->env, &timers[3].timer);
     env_timer_stop(fixture->env, &timers[3].timer); /* idle is fine */
     assert_int_equal(timers[3].timer.due_us, 0);
     memset(&timers[3], 0xee, sizeof timers[3]); /* its memory is gone */
     story_timer_start(fixture, &timers[4], "restarted", 500000);
+    story_timer_start(fixture, &timers[5], "end", 600000);
+    timers[5].stops = true;
     env_uv_run(fixture->env);
     assert_story(fixture, "0 100 400 restarted end ");
 }
@@ -184,7 +188,9 @@ static void eager_fire(struct env_timer *timer)
 {
     struct eager *eager = container_of(timer, struct eager, timer);
 
-    eager->fired++;
+    if (++eager->fired == 2) {
+        env_timer_start(eager->fixture->env, &eager->end, 200000);
+    }
     env_timer_start(eager->fixture->env, timer, 0);
 }
 
@@ -202,29 +208,35 @@ static void a_timer_restarting_itself_leaves_room_for_others(void **state)
     struct eager eager = { .timer.fire = eager_fire, .end.fire = eager_end, .fixture = fixture };
 
     env_timer_start(fixture->env, &eager.timer, 0);
-    env_timer_start(fixture->env, &eager.end, 200000);
     env_uv_run(fixture->env);
     assert_true(eager.fired > 1);
 }
 
-/* Works in turns of 10 ms: nearly all the time until the loop counts as busy, then hardly until it doesn't. Its jobs tell which
- * policy their thread has: one that started before, one after. */
+/* Added to the CPU time of threads, because a crowded machine may not let the loop get busy. */
+static _Atomic uint64_t pretended_us;
+
+int clock_gettime(clockid_t clock, struct timespec *out)
+{
+    int status = (int)syscall(SYS_clock_gettime, clock, out);
+
+    if (status == 0 && clock == CLOCK_THREAD_CPUTIME_ID) {
+        uint64_t ns = (uint64_t)out->tv_nsec + pretended_us * 1000;
+        out->tv_sec += (time_t)(ns / 1000000000);
+        out->tv_nsec = (long)(ns % 1000000000);
+    }
+    return status;
+}
+
+/* Pretends to work all the time until the loop counts as busy, and then rests until it does not.
+ * Three jobs report the policy of their thread: before, meanwhile and afterwards. */
 struct shift {
     struct env_timer timer;
     struct fixture *fixture;
     struct env_job jobs[3];
     int policies[3];
     size_t started, told;
-    bool was_busy;
+    uint64_t fired_us;
 };
-
-static uint64_t thread_cpu_us(void)
-{
-    struct timespec used;
-
-    assert_int_equal(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used), 0);
-    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
-}
 
 static void shift_job_start(struct shift *shift)
 {
@@ -243,6 +255,9 @@ static void shift_job_done(struct env_job *job)
     the_shift->told++;
     if (the_shift->told == 3) {
         env_uv_stop(the_shift->fixture->env);
+    } else {
+        the_shift->fired_us = env_now_us(the_shift->fixture->env);
+        env_timer_start(the_shift->fixture->env, &the_shift->timer, 0);
     }
 }
 
@@ -250,19 +265,16 @@ static void shift_fire(struct env_timer *timer)
 {
     struct shift *shift = container_of(timer, struct shift, timer);
     struct env *env = shift->fixture->env;
-    int policy = sched_getscheduler(0);
+    bool is_working = shift->told == 1;
+    uint64_t now_us = env_now_us(env);
 
-    if (!shift->was_busy && policy == SCHED_BATCH) {
-        shift->was_busy = true;
-        shift_job_start(shift);
-    } else if (shift->was_busy && policy == SCHED_OTHER) {
+    if (sched_getscheduler(0) == (is_working ? SCHED_BATCH : SCHED_OTHER)) {
         shift_job_start(shift);
         return;
     }
-    uint64_t begin_us = env_now_us(env), work_us = shift->was_busy ? 0 : 9000;
-    while (env_now_us(env) - begin_us < work_us) {
-    }
-    env_timer_start(env, timer, 10000 - work_us);
+    pretended_us += is_working ? now_us - shift->fired_us : 0;
+    shift->fired_us = now_us;
+    env_timer_start(env, timer, 10000);
 }
 
 static void a_busy_env_interrupts_nobody(void **state)
@@ -276,14 +288,7 @@ static void a_busy_env_interrupts_nobody(void **state)
     }
     assert_int_equal(sched_getscheduler(0), SCHED_OTHER);
     shift_job_start(&shift);
-    env_timer_start(fixture->env, &shift.timer, 0);
-    uint64_t begin_us = env_now_us(fixture->env), begin_cpu_us = thread_cpu_us();
-    env_uv_run(fixture->env); /* or the guard ends it */
-    uint64_t passed_us = env_now_us(fixture->env) - begin_us;
-    if (!shift.was_busy && thread_cpu_us() - begin_cpu_us < passed_us / 4) {
-        print_message("# the system left it too little of a processor to be busy\n");
-        return;
-    }
+    env_uv_run(fixture->env);
     assert_int_equal(shift.told, 3);
     assert_int_equal(shift.policies[0], SCHED_OTHER);
     assert_int_equal(shift.policies[1], SCHED_BATCH);
@@ -1125,7 +1130,6 @@ struct hoard {
     struct env_job job;
     struct env_timer timer;
     long kept_kib, given_kib;
-    int looks;
 };
 
 static long anonymous_kib(void)
@@ -1139,6 +1143,12 @@ static long anonymous_kib(void)
     }
     fclose(file);
     return kib;
+}
+
+/* False under a sanitizer or valgrind. */
+static bool has_own_malloc(void)
+{
+    return mallinfo2().arena > 0;
 }
 
 static void hoard_work(struct env_job *job)
@@ -1160,7 +1170,7 @@ static void hoard_look(struct env_timer *timer)
     struct hoard *hoard = container_of(timer, struct hoard, timer);
 
     hoard->given_kib = hoard->kept_kib - anonymous_kib();
-    if (hoard->given_kib < 20000 && ++hoard->looks < 200) {
+    if (hoard->given_kib < 20000 && has_own_malloc()) {
         env_timer_start(hoard->fixture->env, timer, 10000);
     } else {
         env_uv_stop(hoard->fixture->env);
@@ -1186,7 +1196,7 @@ static void memory_of_helper_threads_is_given_back(void **state)
 
     env_job_start(hoard.fixture->env, ENV_JOB_FLUSH, &hoard.job);
     env_uv_run(hoard.fixture->env);
-    if (mallinfo2().arena > 0) { /* else it is a sanitizer's malloc, or valgrind's */
+    if (has_own_malloc()) {
         assert_true(hoard.kept_kib - before_kib > 30000);
         assert_true(hoard.given_kib >= 20000);
     }

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <unistd.h>
 #include <cmocka.h>
 
 #include "fake_cairn.h"
@@ -16,7 +15,6 @@
 
 enum { UNANSWERED = -1 };
 
-/* Longer than a busy machine lets a process wait. */
 static const struct lock_times quick = {
     .beat_us = 50 * 1000, .lost_us = 2000 * 1000, .dead_us = 3000 * 1000, .idle_us = 60 * 1000
 };
@@ -30,11 +28,20 @@ struct world {
     struct host a, b;
 };
 
+/* Time is virtual, also for the mount and the cluster: it passes only where a test adds to this. */
+static uint64_t time_us = 1000ULL * 1000 * 1000;
+
+int clock_gettime(clockid_t clock, struct timespec *out)
+{
+    uint64_t us = time_us + (clock == CLOCK_REALTIME ? 1700000000000000 : 0);
+    *out = (struct timespec){ .tv_sec = (time_t)(us / 1000000),
+                              .tv_nsec = (long)(us % 1000000) * 1000 };
+    return 0;
+}
+
 static uint64_t now_us(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+    return time_us;
 }
 
 static void wake_at(void *arg, uint64_t us)
@@ -100,7 +107,7 @@ static int settle(struct world *world, const int *answer)
     for (int i = 0; i < 10000 && *answer == UNANSWERED; i++) {
         go_on(&world->a);
         go_on(&world->b);
-        usleep(1000);
+        time_us += 1000;
     }
     return *answer;
 }
@@ -150,7 +157,7 @@ static void test_a_signal_ends_the_wait(void **state)
     ask(&world->b, 1, LOCK_TAKE, true, &waiting);
     for (int i = 0; i < 20; i++) {
         go_on(&world->b);
-        usleep(1000);
+        time_us += 1000;
     }
     assert_int_equal(waiting, UNANSWERED);
     locks_interrupt(world->b.locks, &waiting);
@@ -377,7 +384,7 @@ static void test_a_silent_mount_loses_its_locks(void **state)
     ask(&world->b, 1, LOCK_TAKE, true, &waiting);
     while (waiting == UNANSWERED && now_us() < since_us + 20000000) {
         go_on(&world->b);
-        usleep(1000);
+        time_us += 1000;
     }
     assert_int_equal(waiting, 0);
     assert_true(now_us() - since_us >= quick.dead_us);
@@ -398,11 +405,10 @@ static void test_a_living_mount_keeps_them(void **state)
     for (uint64_t until_us = now_us() + quick.dead_us * 4 / 3; now_us() < until_us;) {
         go_on(&world->a);
         go_on(&world->b);
-        usleep(500);
+        time_us += 500;
     }
-    if (locks_generation(world->a.locks) == generation) { /* else the machine stood still */
-        assert_int_equal(waiting, UNANSWERED);
-    }
+    assert_int_equal(locks_generation(world->a.locks), generation);
+    assert_int_equal(waiting, UNANSWERED);
     lock_now(world, &world->a, 1, LOCK_RELEASE);
     assert_int_equal(settle(world, &waiting), 0);
 }
@@ -414,7 +420,7 @@ static void test_nothing_is_left(void **state)
     assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
     for (int i = 0; i < 1000 && fake_cairn_keys(world->a.cairn) > 0; i++) {
         go_on(&world->a);
-        usleep(1000);
+        time_us += 1000;
     }
     assert_int_equal(fake_cairn_keys(world->a.cairn), 0);
 }

@@ -99,7 +99,7 @@ static void env_open(struct bench *bench)
     struct err err;
     assert_int_equal(env_uv_new(&bench->env, &err), 0);
     bench->deadline = (struct env_timer){ .fire = on_deadline };
-    env_timer_start(bench->env, &bench->deadline, 60000000);
+    env_timer_start(bench->env, &bench->deadline, 300000000); /* only a hang takes this long */
 }
 
 /* Ends log and env; the loop turns until the log's jobs are done. */
