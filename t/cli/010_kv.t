@@ -8,7 +8,7 @@ use warnings;
 use Test::More;
 use Cairn::Cluster qw(run_command bin);
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--value-bytes', '8MiB']);
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s', args => ['--value-bytes', '8MiB']);
 
 my ($exit, $out, $err) = $cluster->cairn('put', 'users/42', 'Ada');
 is($exit, 0, 'put succeeds') or diag $err;
@@ -23,7 +23,7 @@ is($out, 'Ada', 'and prints the bytes, nothing added');
 is($out, "$version\n", 'get --version prints the version') ;
 
 for my $n ($cluster->nodes) {
-    ($exit, $out, $err) = run_command([bin('cairn'), '--endpoints', $cluster->address($n), 'get', 'users/42']);
+    ($exit, $out, $err) = run_command([bin('cairn'), qw(--timeout 30s --endpoints), $cluster->address($n), 'get', 'users/42']);
     is("$exit $out", '0 Ada', "node $n answers for a key wherever its primary is") or diag $err;
 }
 

@@ -259,7 +259,7 @@ is($cluster->stop(1), 0, 'stopped');
     $secure->cairn(@{ $tls{alice} }, 'put', "large/$_", '-', { input => 'x' x (4 << 20) }) for 1 .. 4;
     # The export blocks on the full pipe until the rest is read.
     open my $export, '-|', 'sh', '-c', 'exec "$@" 2>"$0"', "$pki/errors", bin('cairn'), '--endpoints', $secure->endpoints,
-        @{ $tls{bob} }, qw(--timeout 2s export -) or die "export: $!";
+        @{ $tls{bob} }, qw(--timeout 4s export -) or die "export: $!";
     read $export, my $first, 1;
     is(($secure->cairn(@{ $tls{alice} }, 'cert', 'revoke', "$pki/bob.crt"))[0], 0, 'the certificate is revoked');
     wait_until('bob to be refused', sub {

@@ -14,7 +14,7 @@ use JSON::PP;
 use Cairn::Cluster qw(run_command wait_until free_ports bin data_root);
 
 # Standalone: the same code with one node.
-my $one = Cairn::Cluster->new(standalone => 1);
+my $one = Cairn::Cluster->new(standalone => 1, timeout => '30s');
 my ($exit, $out, $err) = $one->cairn('put', 'a', 'standalone');
 is($exit, 0, 'standalone: put') or diag $err;
 is($one->stop(1), 0, 'SIGTERM: exit 0');
@@ -51,7 +51,7 @@ sub start_by_environment {
 }
 sub slurp { open my $in, '<', $_[0] or return ''; local $/; return scalar <$in> // '' }
 my $endpoints = join ',', map { "127.0.0.1:$_" } @ports;
-sub cairn { return run_command([bin('cairn'), '--endpoints', $endpoints, @_]) }
+sub cairn { return run_command([bin('cairn'), qw(--timeout 30s --endpoints), $endpoints, @_]) }
 END { kill 'KILL', values %pids if %pids; }
 
 $pids{$_} = start_by_environment($_) for 1 .. 2;
@@ -61,8 +61,7 @@ for my $port (@ports[0, 1]) {
 ($exit, $out, $err) = run_command([bin('cairn'), '--endpoints', "127.0.0.1:$ports[0]", '--timeout', '1s', 'put', 'a', 'b']);
 is($exit, 5, 'before all first nodes were heard the cluster serves nothing: exit 5') or diag $err;
 $pids{3} = start_by_environment(3);
-wait_until('the cluster', sub { (cairn('--timeout', '1s', 'put', 'a', 'b'))[0] eq '0' });
-pass('three nodes from the environment alone');
+is((cairn('put', 'a', 'b'))[0], 0, 'three nodes from the environment alone');
 
 sub leaders {
     my ($exit, $out) = cairn('status', '-o', 'json');
@@ -70,19 +69,18 @@ sub leaders {
     my $status = eval { decode_json($out) } or return ();
     return map { $_->{name} => scalar grep { $_->{role} eq 'leader' && $_->{group} != 0 } @{ $_->{groups} // [] } } @{ $status->{nodes} // [] };
 }
-wait_until('primaries to be at their preferred nodes', sub { Cairn::Cluster::is_settled($endpoints) }, 60);
-my %spread;
-wait_until('the nodes to say so', sub { %spread = leaders(); join(',', sort { $a <=> $b } values %spread) eq '5,5,6' }, 20);
+my %spread;    # of the preferred replicas
+$spread{ $_->{replicas}[0]{node} }++ for grep { $_->{group} } @{ decode_json((cairn(qw(partition list -o json)))[1]) };
 is(join(',', sort { $a <=> $b } values %spread), '5,5,6', 'sixteen primaries on three nodes: 5, 5, 6');
+sub is_spread { my %led = leaders(); return eq_hash(\%led, \%spread) && Cairn::Cluster::is_settled($endpoints) }
+ok(wait_until('primaries to be at their preferred nodes', \&is_spread, 60), 'the nodes lead as many');
 kill 'TERM', $pids{2};
 waitpid $pids{2}, 0;
 is($? >> 8, 0, 'a node stops in order');
 ($exit) = cairn('put', 'while/n2/is/down', 'x');
 is($exit, 0, 'writes go on without it');
 $pids{2} = start_by_environment(2);
-my %again;
-wait_until('primaries to return', sub { %again = leaders(); %again && join(',', map { "$_=$again{$_}" } sort keys %again) eq join(',', map { "$_=$spread{$_}" } sort keys %spread) }, 60);
-is_deeply(\%again, \%spread, 'primaries return to their preferred node after a restart');
+ok(wait_until('primaries to return', \&is_spread, 60), 'primaries return to their preferred node after a restart');
 
 # A node that lost its disk may not vote under its old name.
 kill 'TERM', $pids{3};

@@ -13,9 +13,10 @@ use MIME::Base64 qw(encode_base64 decode_base64);
 use Cairn::Cluster qw(run_command wait_until free_ports);
 
 my @ports = free_ports(3);
-my $cluster = Cairn::Cluster->new(start => 0);
+my $cluster = Cairn::Cluster->new(start => 0, timeout => '30s');
 $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]", '--http-names', 'kv.example') for $cluster->nodes;
 $cluster->wait_ready;
+$cluster->wait_back;
 my $at = "127.0.0.1:$ports[0]";
 
 sub curl { return (run_command([ 'curl', '-sS', '--path-as-is', '--max-time', '30', @_ ]))[1] }
@@ -158,8 +159,9 @@ subtest 'ranges' => sub {
 
 subtest 'consistency' => sub {
     is((request('GET', "/v1/kv/r?consistency=$_"))[2], '0123456789', $_) for qw(linearizable lease);
-    ok(wait_until('a replica to have it', sub { (request('GET', '/v1/kv/r?consistency=stale'))[2] eq '0123456789' }), 'stale');
-    my (undef, $headers) = request('GET', '/v1/kv/r?consistency=stale');
+    $cluster->wait_caught_up($_) for $cluster->nodes;
+    my (undef, $headers, $body) = request('GET', '/v1/kv/r?consistency=stale');
+    is($body, '0123456789', 'stale');
     like($headers->{'cairn-staleness-ms'}, qr/^(\d+|unknown)$/, 'stale answers tell how much they may miss');
     is((request('GET', '/v1/kv/r?consistency=fresh'))[0], 400, 'no such one');
     is((request('PUT', '/v1/kv/r?ack=all', {}, 'x'))[0], 204, 'a write that every replica has');

@@ -18,6 +18,7 @@ my ($port)  = free_ports(1);
 my $cluster = Cairn::Cluster->new(standalone => 1, args => [ '--http', "127.0.0.1:$port" ]);
 my $at      = "http://127.0.0.1:$port";
 my $folder  = tempdir(CLEANUP => 1);
+wait_until('the gateway', sub { (run_command([ 'curl', '-fsS', "$at/readyz" ]))[0] eq '0' });
 
 # Returns (status, headers by name, body).
 sub curl {

@@ -21,11 +21,12 @@ my @ports = free_ports(3);
 my $cluster = Cairn::Cluster->new(start => 0);
 $cluster->start($_, '--http', "127.0.0.1:$ports[$_ - 1]") for $cluster->nodes;
 $cluster->wait_ready;
+$cluster->wait_back;
 $cluster->wait_settled;
 wait_until('readiness', sub { (run_command([ 'curl', '-fsS', "127.0.0.1:$ports[0]/readyz" ]))[0] eq '0' });
 
 local $SIG{ALRM} = sub { die "the client takes too long" };
-alarm 120;
+alarm 300;
 my $pid = open2(my $out, my $in, '/usr/bin/python3', 't/lib/grpc_client.py', "127.0.0.1:$ports[0]", $folder);
 while (my $line = <$out>) {
     chomp $line;

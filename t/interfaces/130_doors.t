@@ -9,15 +9,15 @@ use warnings;
 use Test::More;
 use Digest::MD5 qw(md5_hex);
 use POSIX ();
-use Cairn::Cluster qw(run_command wait_until bin);
-use Cairn::Mount qw(read_bytes write_bytes names error_of);
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Mount qw(can_mount read_bytes write_bytes names error_of);
 use Cairn::Postgres;
 
-plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+plan skip_all => 'no /dev/fuse here' unless can_mount();
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--value-bytes', '8MiB']);
-my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '10s', commit_timeout '10s'");
-my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=10s');
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s', args => ['--value-bytes', '8MiB']);
+my $postgres = Cairn::Postgres->new(endpoints => $cluster->endpoints, options => "timeout '30s', commit_timeout '30s'");
+my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 
 sub get { my ($exit, $out) = $cluster->cairn('get', '--', @_); return $exit eq '0' ? $out : "exit $exit"; }
 sub row { my ($key) = @_; return pack 'H*', $postgres->value('SELECT encode(value, \'hex\') FROM kvb WHERE key = ' . Cairn::Postgres::bytes($key)); }
@@ -149,10 +149,7 @@ for my $victim ($cluster->nodes) {
     wait_until("writes without node $victim", sub { !grep { ok_count($_) < $before{$_} + 60 } keys %writers });
     pass("files and rows are written while node $victim is dead");
     $cluster->start($victim);
-    wait_until("node $victim to be back", sub {
-        my ($done) = run_command([bin('cairn'), '--endpoints', $cluster->address($victim), '--timeout', '1s', 'get', 'canary']);
-        return $done eq '0';
-    });
+    $cluster->wait_back($victim);
 }
 open my $stop, '>', "$folder/stop" or die;    # no signal: it would interrupt a write, which then fails with EINTR
 waitpid $_, 0 for values %writers;

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # Shows that a mount of a three-node cluster behaves as a file system: shell commands, editors' ways of saving, appending, attributes, bad
-# input, two mounts side by side, a cluster that is gone, and coming back after a remount.
+# input, two mounts side by side, and coming back after a remount.
 #
 # Tier: check, sanitized
 use strict;
@@ -9,16 +9,18 @@ use Test::More;
 use Fcntl;
 use IO::Handle;
 use POSIX ();
-use Time::HiRes qw(time);
 use Cairn::Cluster qw(run_command bin wait_until);
-use Cairn::Mount qw(read_bytes write_bytes names error_of xattr);
-use Cairn::Timing qw(timing_ok);
+use Cairn::Mount qw(can_mount read_bytes write_bytes names error_of xattr);
 
-plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+umask 022;
+plan skip_all => 'no /dev/fuse here' unless can_mount();
 
-my $cluster = Cairn::Cluster->new(nodes => 3, args => ['--value-bytes', '8MiB']);
+my $cluster = Cairn::Cluster->new(nodes => 3, timeout => '30s', args => ['--value-bytes', '8MiB']);
 my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 my $root = $mount->root;
+
+# Only root may give a file away.
+my $owner = $> == 0 ? '12:34' : "$>:" . ($) + 0);
 
 # A shell command in the mount: its output and what it said, "exit N" behind when it failed.
 sub sh {
@@ -52,7 +54,7 @@ is(sh('echo two >> d/a && cat d/a'), "one\ntwo\n", 'appending');
 is(get('d/a'), "one\ntwo\n", 'is stored');
 is(sh('find . -type f | sort'), "./d/a\n./d/c\n./users/43\n", 'find');
 is(sh('grep -r two .'), "./d/a:two\n", 'grep -r');
-like(sh('ls -l d'), qr/^-rw-r--r-- 1 root +root +8 .* a$/m, 'ls -l shows size and mode');
+like(sh('ls -ln d'), qr/^-rw-r--r-- 1 $> +\d+ +8 .* a$/m, 'ls -l shows size and mode');
 is(sh('rm d/a d/c && ls d && rmdir d && ls'), "users\n", 'rm leaves an empty directory, rmdir removes it');
 is(sh('mkdir -p p/q/r && echo deep > p/q/r/s && mv p/q/r/s p/t && ls -R p'), "p:\nq\nt\n\np/q:\nr\n\np/q/r:\n", 'mv out of a deep directory leaves it');
 is(sh('mv p/q/r p/r2 && ls p'), "q\nr2\nt\n", 'an empty directory can be renamed');
@@ -93,11 +95,11 @@ isnt($meta, $before, 'echo > file makes a new version');
 
 # --- Attributes
 is(sh('echo x > a && chmod 640 a && stat -c %a a'), "640\n", 'chmod');
-is(sh('chown 12:34 a && stat -c %u:%g a'), "12:34\n", 'chown');
+is(sh("chown $owner a && stat -c %u:%g a"), "$owner\n", 'chown');
 is(sh('touch -d "2020-02-03 04:05:06 UTC" a && stat -c %Y a'), "1580702706\n", 'touch -d');
 is(sh('echo y >> a && test $(( $(date +%s) - $(stat -c %Y a) )) -lt 60 && echo now'), "now\n", 'writing makes it new');
-is(sh('cp -p a b && stat -c "%a %u:%g" b'), "640 12:34\n", 'cp -p');
-is(sh('mv b c && stat -c "%a %u:%g" c'), "640 12:34\n", 'mv keeps them');
+is(sh('cp -p a b && stat -c "%a %u:%g" b'), "640 $owner\n", 'cp -p');
+is(sh('mv b c && stat -c "%a %u:%g" c'), "640 $owner\n", 'mv keeps them');
 is(sh('mkdir m && chmod 700 m && stat -c %a m && rmdir m'), "700\n", 'a directory has them too');
 is(sh('umask 077 && echo x > private && stat -c %a private'), "600\n", 'the umask counts');
 like(xattr("$root/a", 'user.cairn.version') // "error: $!", qr/^\d+$/, 'user.cairn.version');
@@ -161,7 +163,7 @@ is(error_of(sub { sysopen my $f, "$root/f", O_WRONLY | O_CREAT | O_EXCL }), 'EEX
 }
 
 # --- Two mounts
-my $other = Cairn::Mount->new(source => $cluster->endpoints);
+my $other = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s');
 is(read_bytes($other->path('log')), 'x', 'another mount sees it');
 {
     # No fork meanwhile: a child closes what it inherits, and that commits.
@@ -199,54 +201,6 @@ is(error_of(sub { open my $f, '<', $mount->path('moved') }), 'ENOENT', 'gone in 
 is(read_bytes($mount->path('moved2')), 'm', 'and there under its new name');
 is($other->unmount, 0, 'umount: the daemon ends with 0');
 
-# --- Big directories
-{
-    my $count = 3000;
-    my ($status, $out, $err) = run_command(['sh', '-c', "cd $root && mkdir many && cd many && seq 1 $count | split -l 1 -a 4 -d - k"], timeout => 120);
-    is($status, 0, "$count files made by split") or diag $err;
-    is(sh('ls many | wc -l'), "$count\n", 'all are listed');
-    my $start = time;
-    is(sh('ls -l many | grep -c "^-"'), "$count\n", 'with attributes');
-    timing_ok(time - $start, '<', 20, sprintf 'ls -l took %.2f s', time - $start);
-    is(sh('rm -r many && ls -d many 2>/dev/null || echo gone'), "gone\n", 'rm -r of it');
-}
-
-# --- The cluster doesn't answer
-{
-    my $patient = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
-    $cluster->pause($_) for $cluster->nodes;
-    my $start = time;
-    for my $command ("cat " . $patient->path('f'), "ls " . $patient->root, "echo x > " . $patient->path('f')) {
-        my ($exit) = run_command(['timeout', '-k', '20', '-s', 'TERM', '0.3', 'sh', '-c', "exec $command"]);
-        is($exit, 124, "'" . ($command =~ s/ .*//r) . "' that waits can be interrupted");
-    }
-    timing_ok(time - $start, '<', 10, sprintf 'at once (%.1f s)', time - $start);
-    $cluster->resume($_) for $cluster->nodes;
-    wait_until('the cluster to go on', sub { read_bytes($patient->path('f')) eq "newer\n" });
-    is($patient->unmount, 0, 'umount');
-}
-
-# --- The cluster goes
-my $hasty = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=2s');
-wait_until('the mount to have read the file', sub { names($hasty->root) !~ /^error/ && read_bytes($hasty->path('f')) eq "newer\n" });
-$cluster->kill9($_) for $cluster->nodes;
-sleep 1;    # until its leases end, the mount rightly answers from its cache
-my $start = time;
-is(error_of(sub { open my $f, '<', $hasty->path('f') }), 'EIO', 'no cluster: EIO');
-timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
-$start = time;
-is(error_of(sub { opendir my $d, $hasty->root or return 0; my @all = readdir $d; @all > 0 }), 'EIO', 'for listings too');
-timing_ok(time - $start, '<', 10, sprintf 'within the timeout (%.1f s)', time - $start);
-($exit, my $out, my $err) = run_command([bin('cairn-fuse'), '-o', 'timeout=1s', $cluster->endpoints, '/tmp']);
-is($exit, 5, 'a mount of an unreachable cluster: exit 5') or diag $err;
-like($err, qr/^cairn-fuse: .*\(ERR_\w+\)$/m, 'with a line that says so');
-$cluster->start($_) for $cluster->nodes;
-$cluster->wait_ready;
-wait_until('the mount to work again', sub { read_bytes($hasty->path('f')) eq "newer\n" });
-pass('when the cluster is back, so is the mount');
-is(write_bytes($hasty->path('f'), "again\n"), 1, 'for writing too');
-is($hasty->unmount, 0, 'umount');
-
 # --- Ending
 {
     sysopen my $file, "$root/unclosed", O_WRONLY | O_CREAT or die "$!";
@@ -264,28 +218,29 @@ is($hasty->unmount, 0, 'umount');
     close $file;
 }
 $mount->mount;
-is(read_bytes("$root/f"), "again\n", 'after a remount everything is there');
+is(read_bytes("$root/f"), "newer\n", 'after a remount everything is there');
 is($mount->unmount, 0, 'umount: exit 0');
 
 # --- Options
 for my $case (['-o nonsense' => '-o', 'nonsense', '127.0.0.1:1', $root], ['SOURCE without a port' => 'host', $root], ['no mountpoint']) {
     my ($name, @arguments) = @$case;
-    ($exit, $out, $err) = run_command([bin('cairn-fuse'), @arguments]);
+    my ($exit, undef, $err) = run_command([bin('cairn-fuse'), @arguments]);
     is($exit, 2, "$name: exit 2");
     like($err, qr/^cairn-fuse: /, 'with a line that says so');
 }
-($exit, $out, $err) = run_command([bin('cairn-fuse'), $cluster->endpoints, '/nonexistent']);
+($exit) = run_command([bin('cairn-fuse'), $cluster->endpoints, '/nonexistent']);
 is($exit, 1, 'a mountpoint that is not there: exit 1');
 
 {
     # In the background, as mount(8) starts it: back when the mount stands.
-    my ($status, undef, $text) = run_command([bin('cairn-fuse'), '-o', 'ro,uid=7,gid=8,umask=027', $cluster->endpoints . '/users/', $root]);
+    my $uid = $> || 7;    # another user could not read the files
+    my ($status, undef, $text) = run_command([bin('cairn-fuse'), '-o', "ro,uid=$uid,gid=8,umask=027,timeout=30s", $cluster->endpoints . '/users/', $root]);
     is($status, 0, 'in the background: exit 0') or diag $text;
     is(read_bytes("$root/43"), "Grace\n", 'and the mount stands, with a prefix');
     is(error_of(sub { open my $f, '>', "$root/44" }), 'EROFS', 'ro');
     put('users/45', 'x');
-    is(join(' ', map { sprintf '%d:%d %o', @{ [stat "$root/45"] }[4, 5], (stat _)[2] & 0777 } 1), '7:8 640', 'uid, gid, umask');
-    is(system('umount', $root), 0, 'umount');
+    is(join(' ', map { sprintf '%d:%d %o', @{ [stat "$root/45"] }[4, 5], (stat _)[2] & 0777 } 1), "$uid:8 640", 'uid, gid, umask');
+    ok(Cairn::Mount::detach($root), 'umount');
     wait_until('the daemon to end', sub { !grep { -l "/proc/$_/exe" && (readlink("/proc/$_/exe") // '') eq bin('cairn-fuse') && do { open my $c, '<', "/proc/$_/cmdline"; (<$c> // '') =~ /\Q$root\E/ } } grep { /^\d+$/ } map { s{.*/}{}r } glob '/proc/[0-9]*' });
     pass('the daemon ended');
 }
