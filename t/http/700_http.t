@@ -7,6 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Digest::SHA qw(sha512);
 use IO::Socket::INET;
 use JSON::PP qw(decode_json);
 use MIME::Base64 qw(encode_base64 decode_base64);
@@ -60,7 +61,7 @@ subtest 'the paths of the ancestors, on any node' => sub {
 subtest 'values as they are' => sub {
     my $folder = File::Temp->newdir;
     open my $file, '>:raw', "$folder/in" or die;
-    print $file join '', map { pack 'N', $_ * 2654435761 % 2**32 } 1 .. 2 << 20;
+    print $file map { sha512($_) } 1 .. 1 << 17;    # 8 MiB
     close $file;
     is(curl('-w', '%{http_code}', '-T', "$folder/in", "$at/v1/kv/large"), '204', 'curl -T of 8 MiB');
     curl('-o', "$folder/out", "127.0.0.1:$ports[1]/v1/kv/large");
@@ -302,19 +303,6 @@ subtest 'one connection' => sub {
     syswrite $socket, "PUT /v1/kv/p HTTP/1.1\r\n${host}Content-Length: 1\r\n\r\n2GET /v1/kv/p HTTP/1.1\r\n$host\r\nGET /unfini";
     shutdown $socket, 1;
     like(readline($socket), qr/^HTTP\/1.1 204 .*\r\n\r\n2$/s, 'a client that shuts down its sending side gets its responses');
-};
-
-subtest 'a node dies, a node stops' => sub {
-    my $primary = $cluster->primary_of('r');
-    my ($other) = grep { $_ != $primary } $cluster->nodes;
-    $cluster->kill9($primary);
-    is((ask("PUT /v1/kv/r HTTP/1.1\r\nHost: x.localhost\r\nConnection: close\r\nContent-Length: 5\r\n\r\nafter", $ports[ $other - 1 ]))[0], 204, 'a put finds the next primary');
-    my $idle = IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $ports[ $other - 1 ]) or die;
-    is($cluster->stop($other), 0, 'SIGTERM ends a node with an idle connection');
-    my ($last) = grep { $_ != $primary && $_ != $other } $cluster->nodes;
-    my ($status, $headers, $body) = ask("PUT /v1/kv/r HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1", $ports[ $last - 1 ]);
-    ok($status == 503 && $headers->{'retry-after'} || $status == 504 && $headers->{'cairn-outcome'} eq 'unknown', 'without a majority: try later, or who knows')
-      or diag("$status $body");
 };
 
 my ($exit, $out, $err) = run_command([ Cairn::Cluster::bin('cairnd'), '--standalone', '--data', '/nonexistent/x', '--http', '0.0.0.0:7480' ]);

@@ -7,6 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Digest::SHA qw(sha512);
 use File::Temp qw(tempdir);
 use IO::Socket::INET;
 use JSON::PP qw(decode_json);
@@ -29,14 +30,14 @@ sub curl {
 }
 
 open my $file, '>:raw', "$folder/value" or die;
-print $file join '', map { pack 'N', $_ * 2654435761 % 2**32 } 1 .. 2 << 20;
+print $file map { sha512($_) } 1 .. 1 << 17;    # 8 MiB
 close $file;
 my ($status, $headers, $body) = curl('-T', "$folder/value", "$at/v1/kv/large");
 is($status, 204, '8 MiB stored');
 run_command([ 'curl', '-sS', '--http2-prior-knowledge', '-o', "$folder/got", "$at/v1/kv/large" ]);
 is((run_command([ 'cmp', "$folder/value", "$folder/got" ]))[0], 0, 'come back equal');
 is((curl("$at/v1/kv/large", '-H', "If-None-Match: $headers->{etag}"))[0], 304, 'conditions');
-is((curl("$at/v1/kv/large", '-r', '0-3'))[2], pack('N', 2654435761), 'ranges');
+is((curl("$at/v1/kv/large", '-r', '0-3'))[2], substr(sha512(1), 0, 4), 'ranges');
 ($status, $headers) = curl('-I', "$at/v1/kv/large");
 is("$status $headers->{'content-length'}", '200 8388608', 'HEAD');
 curl('-X', 'PUT', '-d', 'x', "$at/v1/kv/a/../b%00%FF");

@@ -7,6 +7,7 @@
 use strict;
 use warnings;
 use Test::More;
+use Digest::SHA qw(sha512);
 use lib 't/lib';
 use Cairn::Cluster qw(run_command bin wait_until free_ports);
 use Cairn::Mount qw(can_mount read_bytes write_bytes);
@@ -44,7 +45,7 @@ wait_until('the cluster to answer', sub { (alice('--timeout', '2s', 'get', 'none
 $cluster->wait_back;
 
 subtest 'every door' => sub {
-    my $random = join '', map { pack 'L', int rand 2**32 } 1 .. 2 << 20;
+    my $random = join '', map { sha512(rand) } 1 .. 1 << 17;
     is((alice('--timeout', '60s', 'put', 'large', '-', { input => $random }))[0], 0, '8 MiB are put');
     ok((alice('--timeout', '60s', 'get', 'large'))[1] eq $random, 'and come back equal');
     is((alice('put', 'users/42', 'Ada'))[0], 0, 'a key by the command line');

@@ -29,17 +29,24 @@ $cluster->start(1, '--http', "127.0.0.1:$port", '--http-tls', '--http-names', 'a
 
 sub curl {
     my ($path, @options) = @_;
-    my $input = ref $options[-1] ? ${ pop @options } : undef;
     my @command = ('curl', '-si', '--max-time', 30, '--cacert', "$pki/ca.crt", @options, "https://127.0.0.1:$port$path");
-    return (run_command(\@command, input => $input))[1];
+    return (run_command(\@command))[1];
 }
 sub status { return curl(@_) =~ m{^HTTP/\S+ (\d+)} ? $1 : 'none' }
+
+open my $message, '>', "$pki/message" or die $!;
+print $message "\0" x 5;
+close $message or die $!;
+
+# After an early refusal, curl sometimes waits until its time limit. So it is ended after the status.
 sub grpc {
-    # After an early refusal, curl sometimes waits until its time limit although it has the status.
-    # So the first limit is short.
-    for my $seconds (2, 30) {
-        my $answer = curl(@_, '--max-time', $seconds, '--http2', '-H', 'content-type: application/grpc', '--data-binary', '@-', \"\0\0\0\0\0");
-        return $1 if $answer =~ /grpc-status: (\d+)/;
+    my ($path, @options) = @_;
+    my $pid = open my $answer, '-|', qw(curl -s -D - -o /dev/null --max-time 30 --http2), '--cacert', "$pki/ca.crt", @options,
+        '-H', 'content-type: application/grpc', '--data-binary', "\@$pki/message", "https://127.0.0.1:$port$path" or die "curl: $!";
+    while (my $line = <$answer>) {
+        my ($status) = $line =~ /^grpc-status: (\d+)/ or next;
+        kill 'KILL', $pid;
+        return $status;
     }
     return 'none';
 }
