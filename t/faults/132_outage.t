@@ -22,10 +22,17 @@ sub without_primary { return grep { !defined $_->{primary} } @{ decode_json(($cl
 ok(eval { wait_until('primaries', sub { !without_primary() }, 20) }, 'every partition has a primary, group 0 included');
 is((run_command([bin('cairn'), qw(--timeout 30s --endpoints), 'localhost:' . ($cluster->address(1) =~ /(\d+)$/)[0], 'put', 'a', '1']))[0], 0, 'a node is reached as localhost');
 
-like(($cluster->cairn('status'))[1], qr/^  n2: store \d.* of [\d.]+ [GT]iB \(file \d.*\), disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
+# Runs the code until its report has heard from these nodes. One that stalls is rightly unreachable.
+sub having_heard {
+    my ($nodes, $code) = @_;
+    wait_until("an answer from $nodes", sub { (($exit, $out) = $code->())[1] !~ /^($nodes)\b.*unreachable/m }, 60);
+    return $out;
+}
+
+like(having_heard('n2', sub { $cluster->cairn('status') }), qr/^  n2: store \d.* of [\d.]+ [GT]iB \(file \d.*\), disk .* free, \d+ of \d+ descriptors$/m, 'status says how full each node is');
 
 $cluster->kill9(2);
-($exit, $out) = $cluster->health;
+having_heard('n1|n3', sub { $cluster->health });
 is($exit, 1, 'one of three is away: exit 1, everything is served');
 like($out, qr/^degraded: .*\nn2: unreachable; start it/, 'and it is named, with what to do');
 is(($cluster->cairn('put', 'a', '2'))[0], 0, 'writes go on');

@@ -6,6 +6,7 @@
 # Tier: gate
 use strict;
 use warnings;
+use List::Util qw(sum0);
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(time sleep);
@@ -37,14 +38,8 @@ sub look_no_more {
     waitpid $_, 0 for splice @readers;
 }
 
-sub requests {
-    my $sum = 0;
-    for my $node ($cluster->nodes) {
-        my ($exit, $out) = $cluster->cairn('-o', 'json', 'status', "n$node");
-        $sum += $1 if $out =~ /"requests":\s*(\d+)/;
-    }
-    return $sum;
-}
+sub total { my ($name) = @_; return sum0 map { $_->{counters}{$name} } $cluster->statuses }
+sub requests { total('requests') }
 
 # --- Cached entries cost no requests. After a stall, a mount gets no lease for ten seconds.
 mkdir $m->path('d') or die;
@@ -238,7 +233,6 @@ look_no_more();
 # --- Two hosts take jobs from one spool directory. Each rename holds its host's directory lock
 # while the other host is recalled; a recall that needed that lock would have to lapse. A stall
 # causes a lapse too, so the gate leaves that check to t/sim/mount/spool.c.
-sub total { my ($name) = @_; my $sum = 0; $sum += (cairn('-o', 'json', 'status', "n$_") =~ /"$name":\s*(\d+)/)[0] for $cluster->nodes; $sum }
 sub lapses { total('holders_lapsed') }
 
 # A mount that has lapsed gets no lease for ten seconds, and could not lapse again. So every round

@@ -88,7 +88,7 @@ subtest 'prefix watches over HTTP' => sub {
     probe_beside("$count HTTP watches");
     like($site->http('bob', '/v1/kv/bob/http', qw(-X PUT -d x)), qr/ 20[014]$/, 'bob writes over HTTP');
     like($site->http(undef, '/healthz'), qr/ 200$/, 'the probe is answered');
-    is_deeply($site->held('watches', 'http'), { alice => $count }, '`cairn clients` names her');
+    is_deeply(wait_until('n1 to list its clients', sub { my $held = $site->held('watches', 'http'); %$held && $held }), { alice => $count }, '`cairn clients` names her');
     is($site->end($alice)->{failed}, 0, 'none of her watches ends');
 };
 

@@ -280,6 +280,17 @@ sub wait_caught_up {
     });
 }
 
+# The nodes of `cairn status -o json`, once all that run have answered. Whatever its timeout, the
+# command gives up on a node that stalls during the handshake. @options go to the command.
+sub statuses {
+    my ($self, @options) = @_;
+    return @{ wait_until('all running nodes to answer', sub {
+        my ($exit, $out) = $self->cairn(@options, qw(status -o json));
+        my @nodes = $exit eq '0' ? grep { $_->{counters} } @{ decode_json($out)->{nodes} } : ();
+        return @nodes >= grep({ $self->{pids}[$_] } $self->nodes) && \@nodes;
+    }, 60) };
+}
+
 # Runs `cairn health` with these options. The command waits for elections, but only for 3 seconds,
 # which a stall can use up. It then describes a passing state, so such a run does not count.
 sub health {

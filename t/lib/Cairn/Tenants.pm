@@ -66,7 +66,8 @@ sub held {
 sub counted {
     my ($self, $user, $name) = @_;
     my $sum = 0;
-    $sum += $_->{$name} for grep { $_->{name} eq $user } map { @{ $_->{users} // [] } } @{ $self->json('root', 'status')->{nodes} };
+    $sum += $_->{$name} for grep { $_->{name} eq $user } map { @{ $_->{users} // [] } }
+        $self->{cluster}->statuses('--token-file', $self->token_file('root'));
     return $sum;
 }
 
