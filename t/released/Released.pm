@@ -237,16 +237,17 @@ sub members_of_outputs {
     return join '', map { "$_\n" } sort keys %seen;
 }
 
-# Builds program.c with the libraries that the installed cairn.pc names, and runs it. The sanitizer
-# flags are derived from the name of the build directory.
+# Builds program.c with the libraries that the installed cairn.pc names, and runs it. The flags for
+# sanitizers and coverage are derived from the name of the build directory.
 sub run_program {
     my ($release, $cluster, $scratch, $include) = @_;
     my $build = abs_path($ENV{BUILD} // 'build');
     my (undef, $libraries) = run_command([qw(env -u BUILD -u MAKEFLAGS make --no-print-directory),
         '--eval=client-libs: ; @echo $(CLIENT_LIBS)', 'client-libs']);
     croak 'the Makefile names no CLIENT_LIBS' if $libraries !~ /\S/;
-    my @sanitize = $build =~ m{/san-([\w-]+)$} ? '-fsanitize=' . $1 =~ tr/-/,/r : ();
-    my ($exit, $out, $err) = run_command(['cc', '-std=gnu11', '-Wall', '-Werror', @sanitize, "-I$include", "$release/program.c",
+    my @instrument = $build =~ m{/san-([\w-]+)$} ? '-fsanitize=' . $1 =~ tr/-/,/r : ();
+    push @instrument, '--coverage' if $build =~ m{/coverage$};
+    my ($exit, $out, $err) = run_command(['cc', '-std=gnu11', '-Wall', '-Werror', @instrument, "-I$include", "$release/program.c",
         "$build/lib/libcairn.a", split(' ', $libraries), '-lpthread', '-o', "$scratch/program"]);
     return "does not compile: $err" if $exit ne '0';
     ($exit, $out, $err) = run_command(["$scratch/program", $cluster->endpoints]);

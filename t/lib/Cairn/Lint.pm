@@ -303,7 +303,7 @@ our %RULES = (
             my $source = $_;
             map {
                 my ($section, $symbol) = /^\S+ .{7} (\.t?data\S*|\.t?bss\S*|\*COM\*)\t\S+\s+(\S+)$/;
-                $symbol && $section !~ /^\.data\.rel\.ro/ && $symbol !~ /^\.t?(?:data|bss)|^__(?:asan|ubsan|odr)/
+                $symbol && $section !~ /^\.data\.rel\.ro/ && $symbol !~ /^\.t?(?:data|bss)|^__(?:asan|ubsan|odr|gcov)/
                     ? "$source has $symbol" : ();
             } $tree->inspect($source, 'objdump', '-t');
         } $tree->sources(qr{$MOUNT_CORE|^src/(?!daemon/|tools/).*\.c$});
