@@ -17,8 +17,8 @@ use Cairn::Pages qw(read_page);
 
 # Every skip that CI accepts: the test, the text of the skip, and whether it is justified here.
 my @ALLOWED = (
-    # A container may have no FUSE device.
-    [qr/./, qr{^(no /dev/fuse here|needs /dev/fuse and root)$}, sub { !-e '/dev/fuse' }],
+    # A container may have no FUSE device, or one that only root can open.
+    [qr/./, qr{^(no /dev/fuse here|needs /dev/fuse and root)$}, sub { !(-r '/dev/fuse' && -w _) }],
 
     # These need privileges that a user or a container may lack.
     [qr/386_|5(43|7[01])_/, qr{^needs /dev/fuse and root$}, sub { $> != 0 }],
