@@ -52,7 +52,7 @@ sub moving { return ($_[0]->cairn('status'))[1] =~ /^(\d+) partitions still have
     $cluster->kill9(3);
     wait_until('the log to be cut', sub {
         $cluster->cairn(qw(bench --keys 64 --value-size 500000 --clients 4 --duration 1s));
-        8 <= grep { $_->{log_start} > 30 } @{ decode_json(($cluster->cairn(qw(status n1 -o json)))[1])->{groups} };
+        8 <= grep { $_->{log_start} > 30 } @{ decode_json($cluster->node_status(1))->{groups} };
     }, 120);
     $cluster->join_node(3);
     my ($exit, $out);

@@ -188,7 +188,7 @@ is("$exit $out", '0 whole', 'other keys are read');
 ($exit, $out) = $two->cairn('mget', 'other', 'victim');
 like($out, qr/^other\twhole$/m, 'also in one request with it');
 isnt($exit, 0, 'which does not pass for success');
-($exit, $out) = $two->cairn('-o', 'json', 'status', 'n1');
+$out = $two->node_status(1);
 my ($failures) = $out =~ /store_checksum_failures"?\s*:\s*"?(\d+)/;
 cmp_ok($failures // 0, '>=', 2, 'status counts them');
 like($two->log_text(1), qr/error.*replica damaged group=\d+/, 'the log names the partition');
@@ -201,7 +201,7 @@ my $healing = Cairn::Cluster->new(nodes => 3, args => ['--partitions', '16', '--
 $healing->wait_settled;
 my $counter = sub {
     my ($n, $name) = @_;
-    my ($exit, $out) = $healing->cairn('-o', 'json', 'status', "n$n");
+    my $out = $healing->node_status($n);
     return ($out =~ /"$name"\s*:\s*"?(\d+)/)[0] // -1;
 };
 my $all = sub { return ($healing->cairn('scan'))[1]; };

@@ -36,8 +36,8 @@ sub damage_text {
 
 sub status {
     my ($cluster, $n) = @_;
-    my ($exit, $out) = $cluster->cairn('-o', 'json', 'status', "n$n");
-    my $status = $exit == 0 ? decode_json($out) : {};
+    my $out = $cluster->node_status($n);
+    my $status = $out ? decode_json($out) : {};
     return $status->{nodes} ? $status->{nodes}[0] : $status;
 }
 

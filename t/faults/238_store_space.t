@@ -12,7 +12,7 @@ my @small = qw(--partitions 16 --overlay-bytes 4MiB --log-bytes 1MiB --flush-byt
 
 sub counter {
     my ($cluster, $n, $name) = @_;
-    return (($cluster->cairn('status', "n$n", '-o', 'json'))[1] =~ /"$name": *(\d+)/)[0] // die "no $name";
+    return ($cluster->node_status($n) =~ /"$name": *(\d+)/)[0] // die "no $name";
 }
 
 sub wait_flushed {

@@ -58,7 +58,7 @@ sub top_up {
     my $is_taken = sub { ($cluster->cairn('put', 'top/' . ++$count, 'x' x 20000))[0] eq '0' };
     do {
         1 while $count < 1000 && $is_taken->();
-        wait_until('a flush', sub { ($cluster->cairn('-o', 'json', 'status', 'n1'))[1] =~ /"store_overlay_bytes":\s*0\b/ });
+        wait_until('a flush', sub { $cluster->node_status(1) =~ /"store_overlay_bytes":\s*0\b/ });
     } while ($count < 1000 && $is_taken->());
 }
 

@@ -14,7 +14,7 @@ $cluster->wait_settled;
 
 sub counter {
     my ($n, $name) = @_;
-    my ($exit, $out) = $cluster->cairn('-o', 'json', 'status', "n$n");
+    my $out = $cluster->node_status($n);
     return ($out =~ /"$name"\s*:\s*"?(\d+)/)[0] // -1;
 }
 

@@ -17,7 +17,7 @@ $cluster->cairn('mput', { input => join '', map {"$_\tv\n"} @keys });
 
 sub gauge {
     my ($node, $name) = @_;
-    return (($cluster->cairn('status', "n$node", '-o', 'json'))[1] =~ /"$name": ?(\d+)/)[0] // -1;
+    return ($cluster->node_status($node) =~ /"$name": ?(\d+)/)[0] // -1;
 }
 
 my ($reads, @failures) = (0);

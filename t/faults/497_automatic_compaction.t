@@ -13,7 +13,7 @@ my @options = qw(--partitions 16 --compact-after 200ms --compact-bytes 2MiB --fl
 
 sub metric {
     my ($cluster, $n, $name) = @_;
-    return eval { decode_json(($cluster->cairn('status', "n$n", '-o', 'json'))[1])->{counters}{$name} } // -1;
+    return eval { decode_json($cluster->node_status($n))->{counters}{$name} } // -1;
 }
 
 sub fill {

@@ -16,7 +16,7 @@ my $cluster = Cairn::Cluster->new(args => [qw(--partitions 16)]);
 my $folder  = $cluster->folder;
 
 sub cairn { my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 30s), @_); die "@_: exit $exit: $err" if $exit ne '0'; return $out }
-sub counter { my ($name) = @_; return sum map { (cairn('status', "n$_", qw(-o json)) =~ /"$name": *(\d+)/)[0] // die "no $name" } $cluster->nodes }
+sub counter { my ($name) = @_; return sum map { ($cluster->node_status($_) =~ /"$name": *(\d+)/)[0] // die "no $name" } $cluster->nodes }
 sub row { return qq({"status":"$_[0]"}) }
 sub open_keys { return [ split /\n/, cairn(qw(scan t/ --keys-only --where), "status = 'open'") ] }
 

@@ -52,7 +52,7 @@ my ($exit, $out, $err) = run_command([Cairn::History::program('linear'), $doors-
 is($exit, 0, 'what all of them saw is linearizable') or diag $out, $err;
 
 my $recalls = 0;
-$recalls += decode_json(($cluster->cairn('-o', 'json', 'status', "n$_"))[1])->{counters}{holders_asked} for $cluster->nodes;
+$recalls += decode_json($cluster->node_status($_))->{counters}{holders_asked} for $cluster->nodes;
 cmp_ok($recalls, '>', 100, 'writes had to recall leases');
 my $reads = grep { /^\S+ get / } map { open my $in, '<', $_ or die "$_: $!"; <$in> } ($doors->histories)[0 .. $#current];
 my $lookups = () = join('', map { $_->log_text } @current) =~ /opcode: LOOKUP/g;

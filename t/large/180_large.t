@@ -38,7 +38,7 @@ sub got_sum {
 sub used_bytes {
     my $sum = 0;
     for my $n ($cluster->nodes) {
-        my (undef, $out) = $cluster->cairn('status', "n$n", '-o', 'json');
+        my $out = $cluster->node_status($n);
         my ($used) = $out =~ /"store_used_bytes": *(\d+)/ or die "no store_used_bytes in $out";
         $sum += $used;
     }

@@ -14,8 +14,8 @@ my $cluster = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16 --flus
 
 sub counter {
     my ($n, $name) = @_;
-    my ($exit, $out) = $cluster->cairn('-o', 'json', 'status', "n$n");
-    my $status = $exit == 0 ? decode_json($out) : {};
+    my $out = $cluster->node_status($n);
+    my $status = $out ? decode_json($out) : {};
     return ($status->{nodes} ? $status->{nodes}[0] : $status)->{counters}{$name} // 0;
 }
 

@@ -17,7 +17,7 @@ open my $out, '>:raw', $file or die $!;
 print $out pack('N', $_) x (1 << 18) for 1 .. 700;
 close $out or die $!;
 
-sub counters { return decode_json(($cluster->cairn('status', "n$_[0]", '-o', 'json'))[1])->{counters} }
+sub counters { return decode_json($cluster->node_status($_[0]))->{counters} }
 
 $cluster->kill9(3);
 my ($exit, undef, $err) = $cluster->cairn('put', 'large', '--file', $file, { timeout => 180 });

@@ -22,7 +22,7 @@ $cluster->wait_settled;
 sub counters {
     my %sum;
     for my $node (grep { $cluster->is_running($_) } $cluster->nodes) {
-        my $said = decode_json(($cluster->cairn('-o', 'json', 'status', "n$node"))[1]);
+        my $said = decode_json($cluster->node_status($node));
         $said = $said->{metrics} // $said->{counters} // $said;
         $sum{$_} += $said->{$_} for qw(looks scans);
     }

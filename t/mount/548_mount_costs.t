@@ -24,7 +24,7 @@ my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'ac', fl
 sub counters {
     my %sum;
     for my $node ($cluster->nodes) {
-        my %said = ($cluster->cairn('-o', 'json', 'status', "n$node"))[1] =~ /"(\w+)":\s*(\d+)/g;
+        my %said = $cluster->node_status($node) =~ /"(\w+)":\s*(\d+)/g;
         $sum{$_} += $said{$_} // die "no $_" for qw(gets scans looks puts deletes txns holders_asked);
     }
     return \%sum;

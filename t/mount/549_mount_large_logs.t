@@ -72,7 +72,7 @@ sub make_large {
 
 # --- An append sends only the new bytes, even below 8 MiB
 {
-    sub logged { return (($cluster->cairn(qw(-o json status n1)))[1] =~ /"log_bytes":\s*(\d+)/)[0] // die 'no log_bytes' }
+    sub logged { return ($cluster->node_status(1) =~ /"log_bytes":\s*(\d+)/)[0] // die 'no log_bytes' }
     write_bytes("$m/middle", 'x' x $size);
     my $reader = follower("$n/middle");
     my $writer = opened("$n/middle", O_WRONLY | O_APPEND);

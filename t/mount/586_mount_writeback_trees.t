@@ -26,7 +26,7 @@ sub shell {
 
 sub puts {
     my $sum = 0;
-    $sum += (($cluster->cairn('-o', 'json', 'status', "n$_"))[1] =~ /"puts":\s*(\d+)/)[0] for $cluster->nodes;
+    $sum += ($cluster->node_status($_) =~ /"puts":\s*(\d+)/)[0] for $cluster->nodes;
     return $sum;
 }
 

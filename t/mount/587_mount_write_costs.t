@@ -18,7 +18,7 @@ $cluster->wait_settled;
 my @mounts = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'ac') } 1, 2;
 my ($here, $there) = map { $_->root } @mounts;
 
-sub counter { return (($cluster->cairn('-o', 'json', 'status', 'n1'))[1] =~ /"$_[0]":\s*(\d+)/)[0] // die "no $_[0]" }
+sub counter { return ($cluster->node_status(1) =~ /"$_[0]":\s*(\d+)/)[0] // die "no $_[0]" }
 sub append { return write_bytes($_[0], $_[1], O_WRONLY | O_APPEND) }
 
 # The least of five runs, because the node also logs entries of its own, and a lease can lapse.

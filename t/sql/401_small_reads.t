@@ -23,7 +23,7 @@ $cluster->wait_settled;
 sub counter {
     my ($name) = @_;
     my $sum = 0;
-    $sum += $_ for map { ($cluster->cairn('status', "n$_", '-o', 'json'))[1] =~ /"$name": ?(\d+)/ } $cluster->nodes;
+    $sum += $_ for map { $cluster->node_status($_) =~ /"$name": ?(\d+)/ } $cluster->nodes;
     return $sum;
 }
 

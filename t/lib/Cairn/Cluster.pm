@@ -280,8 +280,18 @@ sub wait_caught_up {
     });
 }
 
-# The nodes of `cairn status -o json`, once all that run have answered. Whatever its timeout, the
-# command gives up on a node that stalls during the handshake. @options go to the command.
+# The text of `cairn status NODE -o json`, or '' if the node was stopped. Whatever its timeout, the
+# command gives up on a node that stalls during the handshake, so this waits for an answer.
+sub node_status {
+    my ($self, $n) = @_;
+    my $answer = wait_until("n$n to report its status", sub {
+        my ($exit, $out) = $self->cairn(qw(-o json status), "n$n");
+        return $exit eq '0' ? [$out] : !$self->{pids}[$n] && [''];
+    }, 60);
+    return $answer->[0];
+}
+
+# The nodes of `cairn status -o json`, once all that run have answered. @options go to the command.
 sub statuses {
     my ($self, @options) = @_;
     return @{ wait_until('all running nodes to answer', sub {

@@ -30,7 +30,7 @@ sub json_of { my ($cluster, @words) = @_; return decode_json(must($cluster, '-o'
 
 sub counter {
     my ($cluster, $n, $name) = @_;
-    my $status = json_of($cluster, 'status', "n$n");
+    my $status = decode_json($cluster->node_status($n));
     return ($status->{nodes} ? $status->{nodes}[0] : $status)->{counters}{$name} // croak "no counter $name";
 }
 

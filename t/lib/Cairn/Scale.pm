@@ -19,9 +19,8 @@ our @EXPORT_OK = qw(counter in_parallel make_tree make_homes recalls_per_file lo
 sub counter {
     my ($cluster, @names) = @_;
     return sum0 map {
-        my (undef, $json, $errors) = $cluster->cairn(qw(--timeout 50s -o json status), "n$_");
-        my %status = $json =~ /"(\w+)":\s*(\d+)/g;
-        map { $status{$_} // die "a node reports no $_: $errors\n" } @names;
+        my %status = $cluster->node_status($_) =~ /"(\w+)":\s*(\d+)/g;
+        map { $status{$_} // die "a node reports no $_\n" } @names;
     } grep { $cluster->is_running($_) } $cluster->nodes;
 }
 

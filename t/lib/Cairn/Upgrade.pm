@@ -23,14 +23,7 @@ sub released_build {
     return $build;
 }
 
-# Returns a node's counters. `cairn status NODE` does not wait for a node that stalls, so this does.
-sub counters_of {
-    my ($cluster, $n) = @_;
-    return wait_until("n$n to answer", sub {
-        my ($exit, $out) = $cluster->cairn(qw(-o json status), "n$n");
-        return $exit eq '0' && decode_json($out)->{counters};
-    }, 60);
-}
+sub counters_of { return decode_json($_[0]->node_status($_[1]))->{counters} }
 
 sub level_of { return json_of($_[0], qw(topology show))->{feature_level} }
 
