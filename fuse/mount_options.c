@@ -372,7 +372,7 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         if (option[3] == 0 || strlen(option + 3) >= sizeof out->at) {
             return fail(error, "at=%.64s: not a snapshot's name, a date or an age", option + 3);
         }
-        snprintf(out->at, sizeof out->at, "%s", option + 3);
+        memcpy(out->at, option + 3, strlen(option + 3) + 1);
         out->is_read_only = true;
         return hand_on("ro", out, error);
     }
