@@ -3,7 +3,7 @@
  * It writes FILE.part, and renames that to FILE when it is complete. An interrupted run leaves
  * FILE.part, and --resume continues after its last row. The rows do not show which format and
  * prefix were requested, so these are kept in a second file, FILE.part.of (the "note"), until the
- * export is complete.
+ * export is complete. A lock on the note keeps other exports out until the part has been renamed.
  *
  * If FILE is a symbolic link, its target is replaced. Devices and FIFOs are written directly.
  *
@@ -49,6 +49,8 @@ struct export
     uint64_t time;                 /* the commit time of --at; 0 for the present */
     const char *prefix;
     FILE *file;
+    int lock;     /* descriptor of the note; -1 if it is not open */
+    bool is_torn; /* a write has failed, so the file has fewer rows than `rows` */
     struct table_writer writer;
     struct buf text, last; /* output not yet written; the last key exported */
     uint64_t rows;
@@ -70,6 +72,7 @@ static int write_text(struct export *export)
     bool is_well =
         fwrite(export->text.data, 1, size, export->file) == size && fflush(export->file) == 0;
     buf_clear(&export->text);
+    export->is_torn |= !is_well;
     return is_well ? 0 : fail_file(export, "writing");
 }
 
@@ -88,7 +91,8 @@ static void describe_settings(struct export *export)
 
 static int write_note(const struct export *export)
 {
-    FILE *file = fopen(export->note, "we");
+    int fd = ftruncate(export->lock, 0) == 0 ? fcntl(export->lock, F_DUPFD_CLOEXEC, 0) : -1;
+    FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
     bool is_written = file && fprintf(file, "%s\n%s", export->settings, export->prefix) > 0 &&
                       fflush(file) == 0 && fsync(fileno(file)) == 0;
     bool is_closed = file && fclose(file) == 0;
@@ -100,10 +104,8 @@ static int write_note(const struct export *export)
 static int check_note(const struct export *export)
 {
     char text[SETTINGS_BYTES + 1 + CAIRN_KEY_BYTES_MAX] = "", shown[100];
-    FILE *file = fopen(export->note, "re");
-    if (file) {
-        text[fread(text, 1, sizeof text - 1, file)] = '\0';
-        fclose(file);
+    if (pread(export->lock, text, sizeof text - 1, 0) < 0) {
+        return fail_file(export, "reading the resume information for");
     }
     char *prefix = strchr(text, '\n');
     if (!prefix) {
@@ -118,14 +120,15 @@ static int check_note(const struct export *export)
                      export->part, text, ctl_escape(prefix, strlen(prefix), shown, sizeof shown));
 }
 
-/* Finds the last complete row, and truncates the file after it. Returns 0 or an exit code. */
-static int find_last(struct export *export)
+/* Sets `rows` and `last` from the complete rows of a part. Returns the offset after them. */
+static uint64_t read_rows(struct export *export, FILE *file)
 {
     struct table_reader reader = { 0 };
     struct table_row row;
     struct err err;
     uint64_t good = 0;
-    int code = table_open(&reader, export->file, export->writer.format, &err);
+    export->rows = 0;
+    int code = table_open(&reader, file, export->writer.format, &err);
     good = table_position(&reader);
     while (code == 0 && table_next(&reader, &row, &err) == 1) {
         uint64_t position = table_position(&reader);
@@ -140,6 +143,13 @@ static int find_last(struct export *export)
         table_row_fini(&row);
     }
     table_fini(&reader);
+    return good;
+}
+
+/* Finds the last complete row, and truncates the file after it. Returns 0 or an exit code. */
+static int find_last(struct export *export)
+{
+    uint64_t good = read_rows(export, export->file);
     if (export->rows == 0) {
         good = 0;
     } else if (!span_has_prefix(buf_span(&export->last), span_of_string(export->prefix))) {
@@ -153,30 +163,34 @@ static int find_last(struct export *export)
     return 0;
 }
 
-/* Returns whether another export has locked the part, or has renamed it since it was opened. A file
- * system without locks gives no protection. */
-static bool is_taken(const struct export *export, int fd)
+/* Returns whether another export has locked the file, or has renamed or removed it since it was
+ * opened. A file system without locks gives no protection. */
+static bool is_taken(const char *path, int fd)
 {
     struct stat opened, named;
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
         return errno == EWOULDBLOCK;
     }
-    return stat(export->part, &named) != 0
-               ? errno == ENOENT
-               : fstat(fd, &opened) == 0 && opened.st_ino != named.st_ino;
+    return stat(path, &named) != 0 ? errno == ENOENT
+                                   : fstat(fd, &opened) == 0 && opened.st_ino != named.st_ino;
 }
 
-/* Opens the part, and locks it until it is closed. Returns 0 or an exit code. */
+/* Opens the part and the note, and locks each until it is closed. Returns 0 or an exit code. */
 static int open_part(struct export *export, bool is_resumed)
 {
-    int fd = open(export->part, O_CLOEXEC | (is_resumed ? O_RDWR : O_WRONLY | O_CREAT), 0666);
+    int flags = O_CLOEXEC | (is_resumed ? O_RDWR : O_WRONLY | O_CREAT);
+    int fd = open(export->part, flags, 0666);
     export->file = fd < 0 ? NULL : fdopen(fd, is_resumed ? "r+" : "w");
     if (!export->file) {
         return is_resumed && errno == ENOENT
                    ? ctl_fail(CAIRN_NOT_FOUND, "cannot resume: %s does not exist", export->part)
                    : fail_file(export, "opening");
     }
-    if (is_taken(export, fd)) {
+    export->lock = open(export->note, flags | O_CREAT, 0666);
+    if (export->lock < 0) {
+        return fail_file(export, "opening the resume information for");
+    }
+    if (is_taken(export->note, export->lock) || is_taken(export->part, fd)) {
         return ctl_fail(CAIRN_BUSY, "another export into %s is in progress", export->place);
     }
     return is_resumed || ftruncate(fd, 0) == 0 ? 0 : fail_file(export, "truncating");
@@ -357,24 +371,30 @@ static int rename_part(const struct export *export)
     return code ? ctl_fail(code, "%s", err.text) : 0;
 }
 
+/* Says how far a failed export has come. */
+static void print_resume_advice(struct export *export)
+{
+    FILE *file = export->is_torn ? fopen(export->part, "re") : NULL;
+    if (file) {
+        read_rows(export, file);
+        fclose(file);
+    } else if (export->is_torn) {
+        fprintf(stderr, "cairn: to continue, repeat the command with --resume\n");
+        return;
+    }
+    fprintf(stderr, "cairn: %s has %llu keys; to continue, repeat the command with --resume\n",
+            export->part, (unsigned long long)export->rows);
+}
+
 /* Stores the part, and renames it if `exit_code` is 0. Returns the command's exit code. */
 static int finish_part(struct export *export, int exit_code)
 {
-    int lock = fcntl(fileno(export->file), F_DUPFD_CLOEXEC, 0); /* keeps other exports out */
-    if (lock < 0) {
-        return fail_file(export, "finishing");
-    }
     int store_code = store_part(export);
     if (exit_code != 0 && store_code == 0) {
-        fprintf(stderr, "cairn: %s has %llu keys; to continue, repeat the command with --resume\n",
-                export->part, (unsigned long long)export->rows);
+        print_resume_advice(export);
     }
     exit_code = exit_code ? exit_code : store_code;
-    exit_code = exit_code ? exit_code : rename_part(export);
-    if (close(lock) != 0 && exit_code == 0) {
-        exit_code = fail_file(export, "closing");
-    }
-    return exit_code;
+    return exit_code ? exit_code : rename_part(export);
 }
 
 static int run(struct export *export)
@@ -414,9 +434,9 @@ static int run(struct export *export)
 
 int ctl_export(struct ctl *ctl)
 {
-    struct export export = { .ctl = ctl,
-                             .path = ctl->argv[0],
-                             .prefix = ctl->argc > 1 ? ctl->argv[1] : "" };
+    struct export export = {
+        .ctl = ctl, .path = ctl->argv[0], .lock = -1, .prefix = ctl->argc > 1 ? ctl->argv[1] : ""
+    };
     if (!table_choose(ctl_option(ctl, "format"), export.path, &export.writer.format)) {
         return CTL_USAGE_EXIT;
     }
@@ -450,6 +470,9 @@ int ctl_export(struct ctl *ctl)
     if (export.part && exit_code == 0) {
         unlink(export.note);
         exit_code = ctl_print_count(ctl, "exported", export.rows, 0);
+    }
+    if (export.lock >= 0) {
+        close(export.lock); /* write_note has checked the close that stored the note */
     }
     mem_free(export.part);
     mem_free(export.place);
