@@ -8,16 +8,37 @@
 #include "tools/backup/backup_merge.h"
 #include "tools/backup/backup_verify.h"
 
+/* Whether a layer is known to be of the same cluster as the one that was written last. */
+static bool is_own(const struct backup_set *set, size_t at)
+{
+    const struct layer_head *head = &set->layers[at].head;
+    return head->id != 0 && memcmp(head->cluster_id, set->layers[set->count - 1].head.cluster_id,
+                                   sizeof head->cluster_id) == 0;
+}
+
+static size_t count_own_backups(const struct backup_set *set)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < set->backup_count; i++) {
+        count += is_own(set, set->backups[i]);
+    }
+    return count;
+}
+
 /* A layer that completes no backup shares the fate of the backup before it. */
 static void choose_retained(const struct backup_set *set, size_t keep, bool *stays)
 {
-    for (size_t i = set->backup_count - keep; i < set->backup_count; i++) {
-        stays[set->backups[i]] = true;
+    for (size_t i = set->backup_count; i-- > 0 && keep > 0;) {
+        if (is_own(set, set->backups[i])) {
+            stays[set->backups[i]] = true;
+            keep--;
+        }
     }
     stays[set->count - 1] = true;
     for (size_t i = 1; i < set->count; i++) {
         const struct backup_layer *layer = &set->layers[i];
-        stays[i] |= stays[i - 1] && (layer->err.code != 0 || !layer->end.is_complete);
+        stays[i] |=
+            stays[i - 1] && (layer->err.code != 0 || (!layer->end.is_complete && is_own(set, i)));
     }
 }
 
@@ -58,7 +79,7 @@ int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
     if (newest->code != 0) {
         return err_set(err, newest->code, "%s", newest->text);
     }
-    if (set->backup_count / 2 < keep) {
+    if (count_own_backups(set) / 2 < keep) {
         return 0;
     }
     bool *stays = mem_zalloc(set->count * sizeof *stays);
@@ -73,7 +94,9 @@ int backup_retain(const struct backup_set *set, size_t keep, struct err *err)
         code = backup_set_remove(set, set->replaced[i].name, err);
     }
     for (size_t i = set->count; i-- > 0 && code == 0;) {
-        code = stays[i] ? 0 : backup_set_remove(set, backup_layer_name(&set->layers[i]), err);
+        if (!stays[i] && is_own(set, i)) {
+            code = backup_set_remove(set, backup_layer_name(&set->layers[i]), err);
+        }
     }
     mem_free(stays);
     return code;

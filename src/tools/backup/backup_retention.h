@@ -15,7 +15,8 @@
  * nothing is removed until there are 2 * keep backups. A directory with layers of
  * `backup --follow` is refused, because its own policy decides what stays (backup_tiers.h). If a
  * retained backup is damaged, it returns ERR_CORRUPT and removes nothing. The set must have a
- * layer. */
+ * layer. Only the backups of the last layer's cluster are counted and removed; a layer whose header
+ * is unreadable may be another cluster's, and stays. */
 int backup_retain(const struct backup_set *set, size_t keep, struct err *err);
 
 #endif
