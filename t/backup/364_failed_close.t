@@ -47,10 +47,10 @@ sub copy {
 my $three = "$top/b";
 is((disturbed({}, 'backup', $three))[1], <<END, 'files are synced and closed before the rename');
 fsync .
-fsync ./b/000001.values
-close ./b/000001.values
 fsync ./b/keys.part
 close ./b/keys.part
+fsync ./b/000001.values
+close ./b/000001.values
 fsync ./b
 rename ./b/keys.part
 fsync ./b
@@ -110,7 +110,7 @@ fsync ./out.part
 close ./out.part
 rename ./out.part
 fsync .
-close ./out
+close ./out.part.of (deleted)
 END
 my $exported = content($file);
 must($cluster, qw(put k 5));
@@ -119,7 +119,21 @@ for my $close (1, 2) {
     ok(content($file) eq $exported, 'and the earlier one stays');
 }
 ok(!-e "$file.part", 'a part that may have lost rows is not left for --resume');
-like((disturbed({ FAIL_CLOSE => 3 }, 'export', $file))[0], qr/\A1 cairn: closing/, 'the close that ends the lock is checked too');
-like((disturbed({ FILES => '/dev/null', FAIL_CLOSE => 1 }, qw(export /dev/null)))[0], qr/\A1 cairn: closing/, 'so is that of a device');
+is((disturbed({ FAIL_CLOSE => 3 }, 'export', $file))[0], '0 ', 'the close that ends the lock cannot fail the export');
+is(content($file), must($cluster, qw(export -)), 'which is complete');
+is_deeply([ glob "$file.*" ], [], 'and leaves no other file');
+like((disturbed({ FILES => '/dev/null', FAIL_CLOSE => 1 }, qw(export /dev/null)))[0], qr/\A1 cairn: closing/, 'the close of a device is checked');
 like((disturbed({ FILES => '*/out', FAIL_CLOSE => 1 }, qw(export -)))[0], qr/\A1 cairn: closing stdout/, 'and of standard output');
+
+# A limit on the file size fails a write as a full disk does.
+must($cluster, 'mput', { input => join '', map { "k/$_\t" . 'v' x 100 . "\n" } 1 .. 1000 });
+{
+    local $SIG{XFSZ} = 'IGNORE';
+    my $said = (run_command([ 'sh', '-c', 'ulimit -f 100; exec "$@"', 'sh', bin('cairn'),
+        '--endpoints', $cluster->endpoints, qw(--timeout 60s export), $file ]))[2];
+    my $rows = content("$file.part") =~ tr/\n//;
+    like($said, qr/\.part has $rows keys/, 'after a failed write, export counts the keys that were stored');
+    like((disturbed({}, qw(export --resume), $file))[0], qr/\A0 .*after the first $rows /, '--resume continues there');
+    is(content($file), must($cluster, qw(export -)), 'and completes the file');
+}
 done_testing;

@@ -51,6 +51,9 @@ int cycle_check_base(const struct backup_source *source, const struct backup_set
 {
     const struct backup_layer *last = &set->layers[set->count - 1];
     size_t first = 0;
+    while (last > set->layers && last->has_lost_keys) {
+        last--;
+    }
     if (last->err.code == 0 &&
         memcmp(last->head.cluster_id, source->cluster_id, sizeof source->cluster_id) != 0) {
         return err_set(err, ERR_FAILED,

@@ -237,8 +237,9 @@ int layer_seal(struct layer_writer *writer, struct layer_end *end, struct err *e
     end->gone = writer->gone;
     end->count_bytes = writer->count_bytes;
     int code = add_end(writer, end, err);
-    code = code ? code : stream_end(&writer->values, err);
-    return code ? code : stream_end(&writer->keys, err);
+    /* The keys come first, so that their id identifies finished values that a crash has left. */
+    code = code ? code : stream_end(&writer->keys, err);
+    return code ? code : stream_end(&writer->values, err);
 }
 
 int layer_commit(struct layer_writer *writer, struct err *err)

@@ -78,37 +78,84 @@ static bool has_file(const char *directory, const char *name)
     return is_there;
 }
 
-/* Returns whether the file is a leftover: an unfinished file, or values that no keys file refers
- * to. */
-static bool is_leftover(const char *directory, const char *file)
+/* The names of a keys file while its layer is being written, merged or removed. */
+static const char *const unfinished_keys[] = { "keys.part", "merge.part", "remove.part" };
+enum { UNFINISHED_KINDS = sizeof unfinished_keys / sizeof *unfinished_keys };
+
+/* Frees `path`. Returns 0 and sets *id, or returns the error of stream_open. */
+static int read_stream_id(char *path, uint64_t *id)
 {
-    uint64_t stream = 0;
-    struct layer_name name = parse_values(file, ".values", &stream);
-    if (name.number == 0) {
-        return strcmp(file, "keys.part") == 0 || strcmp(file, "merge.part") == 0 ||
-               parse_values(file, ".values.part", &stream).number != 0;
-    }
-    struct stream_reader keys;
+    struct stream_reader reader;
     struct err err;
-    char *path = layer_keys_path(directory, name);
-    /* if the keys are damaged, keep the values for recovery */
-    int code = stream_open(&keys, path, 0, &err);
-    bool is_named = code == 0 ? keys.id == stream : code != ERR_NOT_FOUND;
-    stream_reader_fini(&keys);
+    int code = stream_open(&reader, path, 0, &err);
+    *id = code == 0 ? reader.id : 0;
+    stream_reader_fini(&reader);
     mem_free(path);
-    return !is_named;
+    return code;
 }
 
+static bool lacks_last_block(const char *directory, struct layer_name name, uint64_t stream)
+{
+    struct stream_reader reader;
+    struct err err;
+    uint8_t byte;
+    char *path = layer_values_path(directory, name, stream);
+    int code = stream_open(&reader, path, 0, &err);
+    if (code == 0 && reader.size > 0) {
+        stream_seek(&reader, reader.size - 1);
+        code = stream_read(&reader, &byte, 1, &err);
+    }
+    stream_reader_fini(&reader);
+    mem_free(path);
+    return code == ERR_CORRUPT;
+}
+
+/* Returns whether the directory shows that a crashed run has left this values file. The lack of a
+ * keys file does not show that: it may be lost, or not yet copied. `highest` is the highest number
+ * of any values file. */
+static bool is_left_values(const char *directory, struct layer_name name, uint64_t stream,
+                           uint32_t highest)
+{
+    uint64_t id = 0;
+    int code = read_stream_id(layer_keys_path(directory, name), &id);
+    if (code != ERR_NOT_FOUND) { /* a rewritten layer has other values, under the same name */
+        return code == 0 && id != stream &&
+               read_stream_id(layer_values_path(directory, name, id), &id) == 0;
+    }
+    for (size_t i = 0; i < UNFINISHED_KINDS; i++) {
+        if (read_stream_id(mem_printf("%s/%s", directory, unfinished_keys[i]), &id) == 0 &&
+            id == stream) {
+            return true;
+        }
+    }
+    /* Until the layer is sealed, keys.part may have no id, and the values have no last block. */
+    return name.number == highest && has_file(directory, "keys.part") &&
+           lacks_last_block(directory, name, stream);
+}
+
+/* Removes what crashed runs have left. The keys files go last, because they are the evidence. */
 static int clean(const char *directory, struct err *err)
 {
+    uint64_t stream = 0;
+    uint32_t highest = 0;
     DIR *listing = opendir(directory);
     if (!listing) {
         return fail(err, "opening", directory);
     }
     for (struct dirent *entry; (entry = readdir(listing));) {
-        if (is_leftover(directory, entry->d_name)) {
+        uint32_t number = parse_values(entry->d_name, ".values", &stream).number;
+        highest = number > highest ? number : highest;
+    }
+    rewinddir(listing);
+    for (struct dirent *entry; (entry = readdir(listing));) {
+        struct layer_name name = parse_values(entry->d_name, ".values", &stream);
+        if (name.number != 0 ? is_left_values(directory, name, stream, highest)
+                             : parse_values(entry->d_name, ".values.part", &stream).number != 0) {
             unlinkat(dirfd(listing), entry->d_name, 0);
         }
+    }
+    for (size_t i = 0; i < UNFINISHED_KINDS; i++) {
+        unlinkat(dirfd(listing), unfinished_keys[i], 0);
     }
     closedir(listing);
     return 0;
@@ -170,6 +217,7 @@ static struct backup_layer inspect_layer(const char *directory, struct layer_nam
     struct layer_reader reader;
     layer_open(&reader, directory, name, &layer.end, &layer.err);
     if (layer.err.code == ERR_NOT_FOUND) {
+        layer.has_lost_keys = true;
         layer.err.code = ERR_CORRUPT;
     }
     layer.head = reader.head;
@@ -425,10 +473,15 @@ int backup_set_remove(const struct backup_set *set, struct layer_name name, stru
     stream_open(&reader, keys, 0, NULL);
     char *values = layer_values_path(set->directory, name, reader.id);
     stream_reader_fini(&reader);
-    int code = unlink(keys) == 0 || errno == ENOENT ? 0 : local_file_fail(err, keys, "removing");
-    if (code == 0) {
-        unlink(values); /* after a crash, the next run removes the file */
+    /* After a crash, the renamed keys show the next run that it may remove the values. A full disk
+     * can refuse the new name, and must not prevent the removal. */
+    char *part = mem_printf("%s/remove.part", set->directory);
+    bool is_gone = rename(keys, part) == 0 || unlink(keys) == 0 || errno == ENOENT;
+    int code = is_gone ? 0 : local_file_fail(err, keys, "removing");
+    if (is_gone && (unlink(values) == 0 || errno == ENOENT)) {
+        unlink(part);
     }
+    mem_free(part);
     mem_free(keys);
     mem_free(values);
     return code;

@@ -31,7 +31,8 @@ struct backup_layer {
     uint32_t number;
     struct layer_head head; /* `first` is always valid */
     struct layer_end end;
-    struct err err; /* code is 0 if head and end are valid */
+    struct err err;     /* code is 0 if head and end are valid */
+    bool has_lost_keys; /* only its values file exists */
 };
 
 static inline struct layer_name backup_layer_name(const struct backup_layer *layer)
@@ -59,8 +60,8 @@ struct backup_set {
     int lock;     /* descriptor of the lock file; -1 if not locked */
 };
 
-/* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. Returns
- * ERR_BUSY if another run holds the lock. */
+/* Creates the directory if necessary, locks it, and removes the leftovers of crashed runs. A
+ * values file that has lost its keys file stays. Returns ERR_BUSY if another run holds the lock. */
 int backup_set_lock(struct backup_set *set, const char *directory, struct err *err);
 /* For a set that backup_set_lock has locked. Returns ERR_NOT_FOUND if the lock file has been removed
  * or replaced since, so that it no longer keeps other writers out. */

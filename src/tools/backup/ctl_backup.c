@@ -54,6 +54,11 @@ static int choose_base(const struct run *run, bool *is_full)
     size_t length = 0;
     *is_full = run->set.count == 0 || (ctl_flag(run->ctl, "full") && run->file_bytes == 0);
     int code = *is_full ? 0 : cycle_check_base(&run->source, &run->set, &length, &err);
+    if (code == ERR_CORRUPT && run->set.layers[run->set.count - 1].has_lost_keys) {
+        ctl_warn("%s; keeping its values file, and taking a full backup", err.text);
+        *is_full = true;
+        return 0;
+    }
     *is_full |= length >= LAYERS_MAX;
     return code == 0 ? 0
                      : ctl_fail(code, "%s%s", err.text,
