@@ -180,13 +180,13 @@ rename "$small/keys.part", "$folder/away";
 is(verdict(), 'not whole good 1 damaged 2', 'values that have lost their keys are');
 like(($tiny->cairn('restore', '--merge', $small))[2], qr/000002\.keys.*--at chooses an older/, 'restore takes no older backup in its place');
 symlink '000002.keys', "$small/000002.keys" or die;    # even root cannot open a link to itself
-is(join(' ', (local_cairn('verify', $small))[0, 1]), '1 ', 'what cannot be read is not offered for deletion');
+is(join(' ', (local_cairn('verify', $small))[0, 1]), '1 ', 'what cannot be read gets no verdict');
 rename "$folder/away", "$small/000002.keys";
 truncate((glob "$small/000001-*")[0], 3);
-like((local_cairn('verify', $small))[1], qr/^good backups: none\n.*: 1 to 2\n.*keep them: .*\n.*cairn backup --full /, 'what rests on damage is not good');
+like((local_cairn('verify', $small))[1], qr/^good backups: none\n.*: 1 to 2\n.*keep them where they are: .*\n.*cairn backup --full /, 'what rests on damage is not good');
 $tiny->cairn('backup', '--full', $small);
-my ($needless) = (local_cairn('verify', $small))[1] =~ /^good backups: 3\n.*\n.*delete them: (.*)\n\z/;
-is($needless, '000001* 000002*', 'after a full one it says what to delete');
+my ($needless) = (local_cairn('verify', $small))[1] =~ /^good backups: 3\n.*\n.*older data: (.*)\nmove them .*\n\z/;
+is($needless, '000001* 000002*', 'after a full one it says what to move away');
 unlink map { glob "$small/$_" } split ' ', $needless;
 is(verdict(), 'whole good 3 damaged ', 'and that helps');
 

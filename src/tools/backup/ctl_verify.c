@@ -1,5 +1,6 @@
 /* `cairn verify`: reports which backups in a directory (backup_set.h) can be restored, and what to
- * do about the others. It advises deleting a layer only if a newer good backup replaces it. */
+ * do about the others. It never advises deleting a file, because it cannot know whether older data
+ * is still wanted. */
 #include "tools/backup/ctl_verify.h"
 
 #include "base/mem.h"
@@ -90,37 +91,6 @@ static int verify_links(const struct backup_set *set, bool *is_bad)
 
 /* --- The verdict */
 
-/* Returns the id of the cluster that a layer was taken from. A layer without a readable header is
- * taken to belong with the layers before it, or else with those after it. */
-static const uint8_t *find_cluster(const struct backup_set *set, size_t at)
-{
-    while (at > 0 && set->layers[at].head.id == 0) {
-        at--;
-    }
-    while (at + 1 < set->count && set->layers[at].head.id == 0) {
-        at++;
-    }
-    return set->layers[at].head.cluster_id;
-}
-
-/* Marks the bad layers after which a good backup of the same cluster was taken. A backup of the
- * past does not count, because its data may be older. Any other bad layer may have the only copy of
- * some values. */
-static void find_deletable(const struct backup_set *set, const bool *is_bad, bool *is_deletable)
-{
-    const struct backup_layer *newer = NULL;
-    for (size_t i = set->count; i-- > 0;) {
-        const struct backup_layer *layer = &set->layers[i];
-        if (!is_bad[i] && layer->end.is_complete && !layer->end.is_past) {
-            newer = layer;
-        } else if (newer && memcmp(find_cluster(set, i), newer->head.cluster_id,
-                                   sizeof newer->head.cluster_id) != 0) {
-            newer = NULL;
-        }
-        is_deletable[i] = is_bad[i] && newer;
-    }
-}
-
 /* Lists the numbers of the good backups or, with wants_bad, of all bad layers. */
 static json_t *list_numbers(const struct backup_set *set, const bool *is_bad, bool wants_bad)
 {
@@ -186,13 +156,15 @@ static bool has_intact_keys(const struct backup_set *set, size_t at)
     return got == 0;
 }
 
-/* Prints the advice and patterns for the files of the marked layers, if there are any. */
-static void print_files(const struct backup_set *set, const bool *is_marked, const char *advice)
+/* Prints the advice and patterns for the files of the bad layers with an index in [from, to).
+ * Returns whether there are any. */
+static bool print_files(const struct backup_set *set, const bool *is_bad, size_t from, size_t to,
+                        const char *advice)
 {
     bool has_any = false;
-    for (size_t i = 0; i < set->count; i++) {
+    for (size_t i = from; i < to; i++) {
         const struct backup_layer *layer = &set->layers[i];
-        if (!is_marked[i]) {
+        if (!is_bad[i]) {
             continue;
         }
         if (!has_any) {
@@ -208,22 +180,42 @@ static void print_files(const struct backup_set *set, const bool *is_marked, con
     if (has_any) {
         putchar('\n');
     }
+    return has_any;
 }
 
-static void print_rescue(const struct backup_set *set, const bool *is_needed)
+/* Lists the bad backups that `restore --skip-damaged` can read. Returns whether there are any. */
+static bool print_rescue(const struct backup_set *set, const bool *is_bad)
 {
-    for (size_t i = set->backup_count; i-- > 0;) {
-        size_t at = set->backups[i];
-        if (is_needed[at] && has_intact_keys(set, at)) {
-            printf("to restore the intact values: cairn restore --skip-damaged --at %u %s\n",
-                   set->layers[at].number, set->directory);
-            return;
+    json_t *numbers = json_array();
+    for (size_t i = 0; i < set->count && !follow_is_over(); i++) {
+        const struct backup_layer *layer = &set->layers[i];
+        if (is_bad[i] && layer->err.code == 0 && layer->end.is_complete &&
+            has_intact_keys(set, i)) {
+            json_array_append_new(numbers, json_integer(layer->number));
         }
     }
+    bool has_any = json_array_size(numbers) > 0;
+    if (has_any) {
+        print_numbers("damaged backups whose intact values can be restored", numbers);
+        printf("to restore one of them: cairn restore --skip-damaged --at NUMBER %s\n",
+               set->directory);
+    }
+    json_decref(numbers);
+    return has_any;
 }
 
-static void print_advice(const struct backup_set *set, const bool *is_bad, const bool *is_deletable,
-                         bool is_newest_bad)
+/* Returns the index of the last good backup that was not taken with --at, or 0 if there is none. */
+static size_t find_newest_good(const struct backup_set *set, const bool *is_bad)
+{
+    size_t at = set->count - 1;
+    while (at > 0 &&
+           (is_bad[at] || !set->layers[at].end.is_complete || set->layers[at].end.is_past)) {
+        at--;
+    }
+    return at;
+}
+
+static void print_advice(const struct backup_set *set, const bool *is_bad, bool is_newest_bad)
 {
     const char *directory = set->directory;
     const struct backup_layer *hiding = find_hiding(set, is_bad);
@@ -233,19 +225,23 @@ static void print_advice(const struct backup_set *set, const bool *is_bad, const
                hiding->head.first, hiding->number, directory);
         return;
     }
-    bool *is_needed = mem_zalloc(set->count * sizeof *is_needed);
-    for (size_t i = 0; i < set->count; i++) {
-        is_needed[i] = is_bad[i] && !is_deletable[i];
+    size_t good = find_newest_good(set, is_bad);
+    bool has_rescue = print_rescue(set, is_bad);
+    if (follow_is_over()) {
+        ctl_warn("interrupted; the advice is incomplete");
+        return;
     }
-    print_files(set, is_needed, "may have the only copy of some data; keep them");
-    print_rescue(set, is_needed);
+    if (print_files(set, is_bad, 0, good,
+                    "are needed by no good backup, but may have the only copy of older data")) {
+        printf("%smove them into another directory, so that verify and backup --keep work again\n",
+               has_rescue ? "first restore what you need from them; then " : "");
+    }
+    print_files(set, is_bad, good, set->count,
+                "may have the only copy of some data; keep them where they are");
     if (is_newest_bad) {
         printf("if the cluster still has its data, take a new backup: cairn backup --full %s\n",
                directory);
     }
-    print_files(set, is_deletable,
-                "are older than a good backup that does not need them; delete them");
-    mem_free(is_needed);
 }
 
 /* Whether the newest data may be damaged, or the layer on which the next backup would build is. */
@@ -258,8 +254,6 @@ static bool needs_new_backup(const struct backup_set *set, const bool *is_bad)
 static void print_verdict(const struct ctl *ctl, const struct backup_set *set, const bool *is_bad)
 {
     json_t *good = list_numbers(set, is_bad, false), *bad = list_numbers(set, is_bad, true);
-    bool *is_deletable = mem_zalloc(set->count * sizeof *is_deletable);
-    find_deletable(set, is_bad, is_deletable);
     size_t count = json_array_size(good);
     bool is_whole = json_array_size(bad) == 0;
     char text[UNITS_TEXT_BYTES];
@@ -268,9 +262,8 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
         bytes += is_bad[i] ? 0 : layer_bytes_added(&set->layers[i].end);
     }
     if (ctl_is_json(ctl)) {
-        ctl_print_json(json_pack("{s:b, s:O, s:O, s:o, s:I}", "whole", is_whole, "good", good,
-                                 "damaged", bad, "deletable", list_numbers(set, is_deletable, true),
-                                 "bytes", (json_int_t)bytes),
+        ctl_print_json(json_pack("{s:b, s:O, s:O, s:I}", "whole", is_whole, "good", good, "damaged",
+                                 bad, "bytes", (json_int_t)bytes),
                        ctl->output == CTL_JSON);
     } else if (is_whole) {
         printf("%zu backup%s, %s of values: intact\n", count, count == 1 ? "" : "s",
@@ -278,9 +271,8 @@ static void print_verdict(const struct ctl *ctl, const struct backup_set *set, c
     } else {
         print_numbers("good backups", good);
         print_numbers("damaged, or dependent on a damaged one", bad);
-        print_advice(set, is_bad, is_deletable, needs_new_backup(set, is_bad));
+        print_advice(set, is_bad, needs_new_backup(set, is_bad));
     }
-    mem_free(is_deletable);
     json_decref(good);
     json_decref(bad);
 }
@@ -295,8 +287,8 @@ static int verify_all(const struct ctl *ctl, const struct backup_set *set)
                  set->unused[i].err.text);
     }
     int exit_code = verify_layers(set, 0, set->count - 1, codes);
-    /* A layer that could not be read (no permission, or a newer format) is neither good nor safe to
-     * delete, so there is no verdict then. */
+    /* A layer that could not be read (no permission, or a newer format) may be good or
+     * damaged, so there is no verdict then. */
     bool is_all_read = !follow_is_over();
     for (size_t i = 0; i < set->count; i++) {
         is_bad[i] = codes[i] != 0;

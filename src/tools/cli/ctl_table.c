@@ -929,8 +929,8 @@ const struct ctl_command ctl_commands[] = {
               "store everything again, so that this backup depends on no earlier one (default: "
               "incremental)" },
             { "keep", 0, "N",
-              "keep this backup and the N with the newest data; the others are removed once there "
-              "are 2N (default: keep all)" },
+              "keep this backup and the N with the newest data; the other backups of this cluster "
+              "are removed once there are 2N (default: keep all)" },
             { "at", 0, "WHEN",
               "back up the past, such as a named snapshot of all keys; users and fencing tokens "
               "are the present ones" },
@@ -995,8 +995,10 @@ const struct ctl_command ctl_commands[] = {
         .run = ctl_verify,
         .details =
             "Needs no cluster. If anything is damaged or missing, exits with 1 and reports the "
-            "damage, the backups that are still good, and which files to keep. It advises deleting "
-            "files only if a newer good backup does not need them.",
+            "damage, the backups that are still good, and the damaged ones from which `cairn "
+            "restore --skip-damaged` can restore values. Damaged files may have the only copy of "
+            "some data, so it advises keeping them, or moving them into another directory if there "
+            "is a newer good backup.",
         .examples = { "cairn verify ./backups" },
     },
     {
