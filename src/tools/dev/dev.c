@@ -59,13 +59,36 @@ static struct dev_pg pg_of(struct dev *dev, const char *extension, const char *p
                             .has_tls = dev->tls };
 }
 
+/* Returns the directory of the extension in a build directory, or NULL if the programs are
+ * installed. The caller frees it. */
+static char *find_built_extension(const struct dev *dev)
+{
+    char *library = mem_printf("%s/../pgext/cairn_fdw.so", dev->bin);
+    bool is_there = access(library, R_OK) == 0;
+
+    mem_free(library);
+    return is_there ? mem_printf("%s/../pgext", dev->bin) : NULL;
+}
+
+/* Fails before anything is started if a requested part cannot work. */
+static int check_parts(const struct dev *dev, const struct dev_options *options, struct err *err)
+{
+    char *extension = find_built_extension(dev);
+    int status = options->mount ? dev_mount_check(dev, err) : 0;
+
+    if (!status && options->pg) {
+        status = dev_pg_check(&(struct dev_pg){ .extension = extension }, err);
+    }
+    mem_free(extension);
+    return status;
+}
+
 static int pg_up(struct dev *dev, struct err *err)
 {
     char *program = mem_printf("%s/cairn", dev->bin);
-    char *beside = mem_printf("%s/../pgext", dev->bin); /* a build folder */
-    char *library = mem_printf("%s/cairn_fdw.so", beside);
+    char *beside = find_built_extension(dev);
     char *endpoints = dev_endpoints(dev);
-    struct dev_pg pg = pg_of(dev, access(library, R_OK) == 0 ? beside : NULL, program, endpoints);
+    struct dev_pg pg = pg_of(dev, beside, program, endpoints);
     int status = dev_pg_up(&pg, err);
 
     dev->pg_temp = pg.temp;
@@ -75,7 +98,6 @@ static int pg_up(struct dev *dev, struct err *err)
     dev_env_write(dev, &ignored);
     mem_free(program);
     mem_free(beside);
-    mem_free(library);
     mem_free(endpoints);
     return status;
 }
@@ -189,6 +211,9 @@ static int dev_up(struct dev *dev, const struct dev_options *options, struct err
     int status = up_settle(dev, options, err);
 
     if (!status) {
+        status = check_parts(dev, options, err);
+    }
+    if (!status) {
         status = dev_make_folders(dev, err);
     }
     if (!status && dev->tls) {
@@ -232,7 +257,15 @@ static int dev_down(struct dev *dev, const struct dev_options *options, struct e
     dev_mount_down(dev);
     dev_nodes_stop(dev);
     printf("stopped; the data stays in %s\n", dev->dir);
-    return 0;
+
+    char *mount = dev_path(dev, "mnt");
+    int status = 0;
+    if (dev_mount_is_present(mount)) {
+        status = err_set(err, ERR_IO, "%.200s is still mounted; unmount it with umount -l, as root",
+                         mount);
+    }
+    mem_free(mount);
+    return status;
 }
 
 static int dev_destroy(struct dev *dev, const struct dev_options *options, struct err *err)

@@ -1,6 +1,7 @@
 /* A local cluster's mount: cairn-fuse on DIR/mnt. A mount whose process was killed stays behind and hangs whoever asks it, so only
  * /proc is asked. */
 #include <ctype.h>
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -95,6 +96,27 @@ static int mount_wait(const char *path, const char *pid_path, const char *log_pa
         process_sleep_ms(20);
     }
     return 0;
+}
+
+int dev_mount_check(const struct dev *dev, struct err *err)
+{
+    char *program = mem_printf("%s/cairn-fuse", dev->bin);
+    int status = 0;
+
+    if (access(program, X_OK) != 0) {
+        status = err_set(err, ERR_IO,
+                         "cannot mount: %.120s is not installed (install the package cairn-fuse, "
+                         "or build Cairn with libfuse 3.14 or later)",
+                         program);
+    } else if (access("/dev/fuse", R_OK | W_OK) != 0) {
+        status = err_set(err, ERR_FAILED,
+                         "cannot mount: /dev/fuse: %s (load the kernel module fuse, and run as "
+                         "root or give the device the mode 0666; a container needs "
+                         "--device /dev/fuse)",
+                         strerror(errno));
+    }
+    mem_free(program);
+    return status;
 }
 
 int dev_mount_up(const struct dev *dev, struct err *err)

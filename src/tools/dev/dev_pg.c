@@ -259,11 +259,7 @@ static int install_extension(const struct dev_pg *pg, const char *root, struct e
     int status = 0;
 
     if (!pg->extension) { /* the links lead to it */
-        return access(PG_LIB "/cairn_fdw.so", R_OK) == 0
-                   ? 0
-                   : err_set(err, ERR_NOT_FOUND,
-                             "cairn_fdw.so is neither beside this program nor installed: run `make "
-                             "pgext`");
+        return 0;
     }
     for (size_t i = 0; !status && i < sizeof files / sizeof files[0]; i++) {
         char *from = mem_printf("%s/%s", pg->extension, files[i].name);
@@ -506,13 +502,23 @@ static int set_up_sql(const struct dev_pg *pg, struct err *err)
     return status;
 }
 
-int dev_pg_up(struct dev_pg *pg, struct err *err)
+int dev_pg_check(const struct dev_pg *pg, struct err *err)
 {
     if (!PG_MAJOR[0]) {
-        return err_set(err, ERR_UNSUPPORTED,
+        return err_set(err, ERR_NOT_FOUND,
                        "cannot start PostgreSQL: Cairn was built without its extension (install "
                        "PostgreSQL 15 to 18 with its server headers, and build again)");
     }
+    if (!pg->extension && access(PG_LIB "/cairn_fdw.so", R_OK) != 0) {
+        return err_set(err, ERR_NOT_FOUND,
+                       "cairn_fdw.so is neither beside this program nor installed: install the "
+                       "package postgresql-" PG_MAJOR "-cairn, or run `make install`");
+    }
+    return 0;
+}
+
+int dev_pg_up(struct dev_pg *pg, struct err *err)
+{
     int status = make_temp(pg, err);
     char *root = NULL;
 

@@ -18,6 +18,8 @@ struct dev_pg {
 
 /* The user that owns the server and its role: postgres when we are root, else ourselves. */
 const char *dev_pg_user(void);
+/* Fails if the extension is not available. Only `extension` is read. */
+int dev_pg_check(const struct dev_pg *pg, struct err *err);
 /* Makes what is missing, starts the server unless it runs, makes extension, server and tables. */
 int dev_pg_up(struct dev_pg *pg, struct err *err);
 /* Stops it; data stays. */

@@ -78,6 +78,8 @@ void dev_nodes_stop(const struct dev *dev);
 
 /* Asked of /proc, never of the mount itself: that one may hang. */
 bool dev_mount_is_present(const char *path);
+/* Fails if the mount's program is not installed, or this user may not mount. */
+int dev_mount_check(const struct dev *dev, struct err *err);
 int dev_mount_up(const struct dev *dev, struct err *err);
 void dev_mount_down(const struct dev *dev);
 
