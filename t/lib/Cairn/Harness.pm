@@ -75,6 +75,13 @@ sub progress_of {
     };
 }
 
+# Returns a line if the mount's tests were skipped because of /dev/fuse.
+sub without_mount {
+    return if open my $device, '+<', '/dev/fuse';
+    return "The mount was not tested: cannot open /dev/fuse: $! (it needs the kernel module fuse, and root "
+        . "or the mode 0666)\n";
+}
+
 sub report {
     my ($text) = @_;
     print $text;
@@ -104,6 +111,7 @@ sub runtests {
         push @unexpected, map { "  $test: $_\n" } grep { !is_allowed($test, $_) } sort keys %{ $skips{$test} };
     }
     report(join '', "Unexpected skips:\n", @unexpected) if @unexpected;
+    print without_mount() if grep { m{/dev/fuse} } map { keys %$_ } values %skips;
     report(summarize(map { $_ => $diagnostics{$_} . ($failed_checks{$_} // '') } keys %diagnostics)) if %diagnostics;
     die "Result: FAIL (t/lib/Cairn/Harness.pm lists the skips that are allowed)\n" if @unexpected && $ENV{STRICT_SKIPS};
     return $results;

@@ -144,7 +144,11 @@ sub write_bytes {
     my $written = 0;
     while ($written < length $bytes) {
         my $count = syswrite $file, $bytes, length($bytes) - $written, $written;
-        return "error: $!" unless defined $count;
+        if (!defined $count) {
+            my $error = "error: $!";
+            close $file;    # an implicit close would warn if it failed too
+            return $error;
+        }
         $written += $count;
     }
     return close($file) ? 1 : "error: $!";
