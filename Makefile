@@ -6,6 +6,10 @@ SAN     ?=
 
 comma := ,
 
+ifneq ($(word 2,$(CURDIR)),)
+$(error cannot build in "$(CURDIR)": make does not support spaces in paths; move the source directory)
+endif
+
 ifneq ($(SAN),)
 BUILD   := build/san-$(subst $(comma),-,$(SAN))
 SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer
@@ -152,15 +156,15 @@ lint: programs ## lint: check the includes between layers, and that only src/env
 
 .PHONY: fmt
 fmt: ## lint: format all C sources
-	clang-format -i $(shell git ls-files '*.c')
+	@find bench fuse pgext src t -name '*.c' -not -path 't/released/*' -exec clang-format -i {} +
 
 # --- Trying it
 .PHONY: deps
-deps: ## main: install missing build and test packages with apt; on other systems, name what is missing
+deps: ## main: install the packages for building and for all tests; without apt, name what is missing
 	@mk/deps.sh check tests
 
 .PHONY: deps-doors
-deps-doors: ## build: install optional tools for the HTTP tests, such as promtool and Chromium
+deps-doors: ## build: install the optional tools for the HTTP tests, such as promtool and Chromium
 	@mk/deps.sh doors
 
 .PHONY: run
@@ -174,7 +178,7 @@ TOUR_DIR ?= .cairn
 
 .PHONY: stop
 stop: ## main: stop the cluster that `make run` started; its data is kept
-	@$(BUILD)/bin/cairn dev down --dir $(TOUR_DIR)
+	@if [ -e $(TOUR_DIR)/state ]; then $(BUILD)/bin/cairn dev down --dir $(TOUR_DIR); else echo 'nothing is running'; fi
 
 # --- Fuzzing (clang's libFuzzer). The corpus of past findings runs in make check through the unit tests.
 FUZZ_SECONDS ?= 60

@@ -18,7 +18,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+
+/* The release build needs only --train, and must work without valgrind. */
+#if __has_include(<valgrind/callgrind.h>)
 #include <valgrind/callgrind.h>
+#define CAN_COUNT true
+#else
+#define CAN_COUNT false
+#define CALLGRIND_TOGGLE_COLLECT (void)0
+#define CALLGRIND_START_INSTRUMENTATION (void)0
+#define CALLGRIND_STOP_INSTRUMENTATION (void)0
+#define CALLGRIND_DUMP_STATS_AT(text) (void)(text)
+#endif
 
 #include "base/check.h"
 #include "base/mem.h"
@@ -664,6 +675,9 @@ int main(int argc, char **argv)
     bool has_indexes = argc == 2 && strcmp(argv[1], "--indexes") == 0;
     if (argc > 1 && !trains && !has_indexes && !has_user) {
         fail("usage: hotpath [--train | --indexes | --user]");
+    }
+    if (!trains && !CAN_COUNT) {
+        fail("cannot count instructions: install valgrind, run make clean, and build again");
     }
     struct cluster *cluster = MEM_NEW(struct cluster);
     const char *base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";

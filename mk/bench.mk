@@ -39,7 +39,7 @@ deps-bench: ## bench: install etcd, Redis, sshfs, MooseFS, GlusterFS and perf fo
 # The published figures.
 FIGURES_TOOLS := $(BENCH_LOAD) $(BENCH_TRANSFER) $(BENCH_RELAY) $(BUILD)/t/failover
 .PHONY: figures-programs
-figures-programs: ## bench: install the peers, and build the release and the load generators, for `make figures`
+figures-programs: ## bench: install and build what `make figures` needs, without measuring
 	@mk/deps.sh bench
 	@$(MAKE) --no-print-directory release
 	@mk/build.sh 'building the load generators' $(MAKE) $(FIGURES_TOOLS)
@@ -55,15 +55,15 @@ figures-smoke: programs $(FIGURES_TOOLS) ## bench: check that `make figures` wor
 
 BENCH_PROGRAMS := $(BENCH_LOAD) $(BENCH_FLOOR) $(BUILD)/t/shim.so
 .PHONY: bench
-bench: release $(BENCH_PROGRAMS) ## bench: run the 80-minute benchmark with profiles; results go to build/bench/full (BENCH_FLAGS=…)
+bench: release-bench $(BENCH_PROGRAMS) ## bench: run the 80-minute benchmark with profiles; results go to build/bench/full (BENCH_FLAGS=…)
 	@BUILD=$(BUILD) bench/run $(BENCH_FLAGS)
 
 .PHONY: bench-quick
-bench-quick: release $(BENCH_PROGRAMS) ## bench: run a three-minute version of `make bench`; results go to build/bench/quick
+bench-quick: release-bench $(BENCH_PROGRAMS) ## bench: run a three-minute version of `make bench`; results go to build/bench/quick
 	@BUILD=$(BUILD) bench/run --quick $(BENCH_FLAGS)
 
 .PHONY: bench-long
-bench-long: release $(BENCH_PROGRAMS) ## bench: compare ten million keys with one million; results go to build/bench/long
+bench-long: release-bench $(BENCH_PROGRAMS) ## bench: compare ten million keys with one million; results go to build/bench/long
 	@BUILD=$(BUILD) bench/run --long $(BENCH_FLAGS)
 
 # What the hot paths take, in instructions (bench/hotpath.c says how they are driven).

@@ -19,15 +19,20 @@ options=${MAKEFLAGS:-}
 options=${options%%-- *}
 letters=${options%% *}
 [[ " $options" == *' -j'* ]] || make+=("-j$(nproc)")
-if [[ $letters != -* && $letters == *[nqst]* || ${V:-} == 1 ]]; then
+[[ $letters != -* ]] || letters=
+if [[ $letters == *[nqt]* || ${V:-} == 1 ]]; then
     exec "${make[@]}"
 fi
 
 steps=0 erase=
 [[ ! -t 2 ]] || erase=$'\r\033[K'
 
+report() { # TEXT END
+    [[ $letters == *s* ]] || printf '%s%s: %s%s' "$erase" "$title" "$1" "$2"
+}
+
 show_progress() {
-    local line tenths=0
+    local line text tenths=0
     while IFS= read -r line; do
         if [[ ! $line =~ ^\ \ [A-Z]+\ +[^\ ]+$ ]]; then
             [[ $line =~ ^make.*(Nothing\ to\ be\ done|is\ up\ to\ date) ]] ||
@@ -35,15 +40,19 @@ show_progress() {
             continue
         fi
         ((++steps <= total)) || total=$steps
+        text="$steps of $total files"
+        # Most of the time of an optimized build goes into linking its programs.
+        [[ $line != *LINK*/release/*bin/* && $line != *LINK*/release/*bench/* ]] ||
+            text+=", optimizing ${line##*/}"
         if [[ $erase ]]; then
-            printf '%s%s: %d of %d files' "$erase" "$title" $steps "$total"
-        elif ((steps == 1 || 10 * steps / total > tenths && total >= 100)); then
+            report "$text" ''
+        elif [[ $text == *,* ]] || ((steps == 1 || 10 * steps / total > tenths && total >= 100)); then
             tenths=$((10 * steps / total))
-            printf '%s: %d of %d files\n' "$title" $steps "$total"
+            report "$text" $'\n'
         fi
     done
 }
 
 total=$("${make[@]}" --dry-run --keep-going 2>/dev/null | grep -cE 'echo "  [A-Z]+ ') || true
 "${make[@]}" 2>&1 | show_progress >&2
-((steps == 0)) || printf '%s%s: %d files in %d s\n' "$erase" "$title" $steps $SECONDS >&2
+((steps == 0)) || report "$steps files in $SECONDS s" $'\n' >&2

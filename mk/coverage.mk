@@ -13,7 +13,7 @@ COVERAGE_RUN   := $(if $(COVERAGE_TESTS),check CHECK_TESTS='$(COVERAGE_TESTS)',c
 .PHONY: coverage
 # Counting makes the programs as slow as emulation does, so CPU time is not judged.
 coverage: export CAIRN_EMULATED = 1
-coverage: ## test: run the tests of check and report line coverage (COVERAGE_TESTS="t/backup/*.t")
+coverage: ## test: run `make check` and report line coverage (COVERAGE_TESTS="t/backup/*.t")
 	@mk/deps.sh check coverage $(if $(COVERAGE_TESTS),tests)
 	@mk/build.sh 'building with coverage' $(MAKE) $(COVERAGE_MAKE) $(if $(COVERAGE_TESTS),test,check)-programs
 	@find $(COVERAGE_BUILD) -name '*.gcda' -delete

@@ -81,7 +81,7 @@ add_llhttp() {
 add_llhttp || true
 
 echo "some packages are missing; this command installs them:"
-echo "    apt-get install -y --no-install-recommends$missing"
+echo "    apt-get update && apt-get install -y --no-install-recommends$missing"
 
 as_root=
 if [ "$(id -u)" != 0 ]; then
@@ -90,14 +90,16 @@ if [ "$(id -u)" != 0 ]; then
         read -r answer
         case $answer in '' | [yY] | [yY][eE][sS]) ;; *) exit 2 ;; esac
     elif ! sudo -n true 2>/dev/null; then
-        echo "cannot install them without root or sudo: run the command above as root, then try again" >&2
+        why='sudo is not installed'
+        ! command -v sudo >/dev/null || why='sudo needs a password, and there is no terminal'
+        echo "cannot install them: $why; run the command above as root, then try again" >&2
         exit 2
     fi
     as_root=sudo
 fi
 
 export DEBIAN_FRONTEND=noninteractive
-apt="$as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get"
+apt="$as_root env DEBIAN_FRONTEND=noninteractive DEBCONF_NOWARNINGS=yes RUNLEVEL=1 apt-get"
 $apt update -q >/dev/null
 if add_llhttp; then
     echo "also installing libllhttp-dev"

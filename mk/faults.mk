@@ -1,7 +1,7 @@
 # Real processes under faults, longer than make check-full allows.
 KILLS ?= 300
 .PHONY: kills
-kills: programs $(TEST_PROGRAMS) ## sim: kill primaries repeatedly and judge the failover time (KILLS=300)
+kills: programs $(TEST_PROGRAMS) ## sim: kill primaries repeatedly and check the failover time (KILLS=300)
 	@KILLS=$(KILLS) BUILD=$(abspath $(BUILD)) perl -It/lib t/faults/260_failover.t 2>&1 | tee $(BUILD)/kills.log | grep -v '^1\.\.'
 	@line=$$(grep -o 'without a primary.*' $(BUILD)/kills.log | tail -1); \
 	if grep -q '^not ok' $(BUILD)/kills.log; then echo "FAILED: $$line"; exit 1; else echo "passed: $$line"; fi

@@ -53,9 +53,15 @@ $(RELEASE)/unprofiled:
 	@rm -rf $(RELEASE_OUTPUTS)
 	@mkdir -p $(@D) && touch $@
 
-RELEASE_GOALS := programs $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan
+RELEASE_GOALS ?= programs
+
+# Linking each of these takes as long as linking a node, so only the benchmarks build them.
+.PHONY: release-bench
+release-bench:
+	@$(MAKE) --no-print-directory release RELEASE_GOALS='programs $(RELEASE)/bench/hotpath $(RELEASE)/bench/scan'
+
 .PHONY: release release-profiled release-plain
-release: node-libraries ## build: build the optimized programs for install and bench into build/release (takes minutes; PROFILE=no is quicker)
+release: node-libraries ## build: build the optimized programs into build/release (takes minutes; PROFILE=no is quicker)
 	@$(MAKE) --no-print-directory $(if $(filter yes,$(PROFILE)),release-profiled,release-plain)
 
 release-profiled: $(RELEASE)/learnt

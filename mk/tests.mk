@@ -44,11 +44,11 @@ check: prepare-check ## main: install missing packages, build, and run the main 
 	@failed=0; $(RUN_CHECK); exit $$failed
 
 .PHONY: check-rest
-check-rest: prepare-tests ## test: run the system tests that check leaves to the gate
+check-rest: prepare-tests ## test: run the system tests that are not part of `make check`
 	@failed=0; $(RUN_GATE); exit $$failed
 
 .PHONY: check-full
-check-full: prepare-tests ## main: run all tests
+check-full: prepare-tests ## main: run all unit and system tests
 	@failed=0; $(RUN_CHECK); $(RUN_GATE); exit $$failed
 
 .PHONY: check-timing

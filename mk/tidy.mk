@@ -24,7 +24,7 @@ TIDY_NODES ?= 225000
 # Each file gets its own process. The analyzer of clang 14 remembers functions such as va_start by an
 # address that is valid only in the first file, and mistakes other functions for them in later files.
 .PHONY: tidy
-tidy: $(PROTO_H) ## lint: run clang-tidy and shellcheck on the files added after release 98c23db
+tidy: $(PROTO_H) ## lint: run clang-tidy and shellcheck on the files added after release 0.1.0-alpha
 	@git cat-file -e $(LINTED_SINCE) || { echo "make tidy: needs the history back to $(LINTED_SINCE)" >&2; exit 1; }
 	@mk/deps.sh lint
 	@printf '%s\n' $(NEW_C) | xargs -n 1 -P 2 sh -c 'clang-tidy --quiet "$$1" -- $(TIDY_FLAGS) 2>/dev/null' tidy

@@ -60,6 +60,9 @@ $(OBJ)/%.o: %.c $(OBJ)/target | $(OBJ)/xlocale.h
 	@echo "  CC      pgext/$<"
 	@$(COMPILE) -MMD -MP -MT $@ -c -o $@ $<
 
+# The top Makefile builds it. Its dry run does not, and must not stop here.
+$(CAIRN_LIB):
+
 # The client library's own symbols must not meet PostgreSQL's (both have lists, hashes, logs): what our objects ask for is linked into one
 # object first, and every symbol in it is made local, except the public cairn_ ones and those that index/index_fit.c calls.
 $(OBJ)/client.o: $(OBJECTS) $(CAIRN_LIB)

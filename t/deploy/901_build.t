@@ -55,6 +55,7 @@ subtest 'cores and progress' => sub {
     like($text, qr/^building: 150 of 300 files\n(?s:.*)^building: 300 files in \d+ s$/m, 'it shows progress');
     cmp_ok($text =~ tr/\n//, '<=', 12, 'in a few lines');
     is(scalar(() = ($run->('GOAL=many', 'V=1'))[1] =~ /^  CC/mg), 300, 'V=1 prints every step');
+    is(($run->('-s', 'GOAL=many'))[1], '', '-s prints none');
     ($exit, $text) = $run->('GOAL=broken');
     isnt($exit, 0, 'a failed step fails the build');
     like($text, qr/^x\.c:1: error: a message$/m, 'and its message is shown');
@@ -91,9 +92,24 @@ subtest 'missing packages, for an ordinary user without a terminal' => sub {
 };
 
 subtest 'make check builds no earlier release' => sub {
-    my (undef, $steps) = make('--dry-run', '--keep-going', "BUILD=$dir/empty", 'check');
+    my ($exit, $steps, $err) = make('--dry-run', "BUILD=$dir/empty", 'check');
+    is($exit, 0, 'a dry run succeeds in an unbuilt tree') or diag $err;
     like($steps, qr{LINK +\Q$dir\E/empty/t/sim\b}, 'the steps are listed');
     unlike($steps, qr/git archive/, 'none needs the history');
+};
+
+subtest 'a release builds with the packages of the tour' => sub {
+    my (undef, $source) = run_command([ qw(sed), 's|<valgrind/|<absent/|', 'bench/hotpath.c' ]);
+    my ($exit, undef, $err) = run_command(
+        [ qw(cc -fsyntax-only -Wall -Werror -D_GNU_SOURCE -Isrc -It), "-I$build", write_file('hotpath.c', $source) ]);
+    is($exit, 0, "the program that records the profile needs no header of valgrind") or diag $err;
+};
+
+subtest 'mistakes' => sub {
+    make_path("$dir/with space");
+    my ($exit, undef, $err) = make('-C', "$dir/with space", '-f', abs_path('Makefile'));
+    like("$exit $err", qr/\A2 .*does not support spaces in paths.*\n\z/, 'a path with a space is refused at once');
+    is_deeply([ (make('stop', "TOUR_DIR=$dir/none"))[0, 1] ], [ 0, "nothing is running\n" ], 'make stop before make run');
 };
 
 # A system like Ubuntu 22.04. The objects of the build under test are reused, except those that
@@ -121,6 +137,13 @@ subtest 'libfuse is too old, and PostgreSQL absent' => sub {
     ($exit, undef, $err) = run_command([ $cairn, qw(sql setup), "host=$dir" ]);
     isnt($exit, 0, 'sql setup fails without a server');
     like($err, qr{\Q$dir\E/\.s\.PGSQL}, 'but it has used libpq');
+
+    for ([ '--mount', qr/cairn-fuse is not installed/ ], [ '--pg', qr/built without its extension/ ]) {
+        my ($option, $reason) = @$_;
+        ($exit, $out, $err) = run_command([ $cairn, qw(dev up --dir), "$dir/dev", $option ], timeout => 60);
+        like("$exit $out$err", qr/^[1-9] cairn: [^\n]*$reason/, "dev up $option is refused before it starts a node");
+        run_command([ $cairn, qw(dev destroy --dir), "$dir/dev" ], timeout => 60);
+    }
 
     ($exit, undef, $err) = make(@old, 'every-part');
     isnt($exit, 0, 'the tour and the tests are refused');
