@@ -57,7 +57,8 @@ enum {
     PACED_US_MAX = 5 * 60 * 1000 * 1000,
     /* No move is throttled for this long after a snapshot was abandoned for the pages it pinned. */
     UNPACED_US = 15 * 60 * 1000 * 1000,
-    /* An answer that is so late is asked for again. Longer than the throttle may hold one back. */
+    /* A question is repeated if its answer is this late. The sender's throttle may hold an answer
+     * back for longer, so the repetition has the same request id, and either answer is accepted. */
     ANSWER_US = 15 * 1000 * 1000,
     /* The bucket holds what may be read in such a time: the largest burst. */
     BURST_US = 100 * 1000,
@@ -83,7 +84,8 @@ struct sending {
     uint64_t to, node_id; /* replica, and the node that holds it */
     uint64_t id;
     struct store_image *image;
-    uint64_t opened_us, asked_us;
+    uint64_t opened_us;
+    uint64_t active_us; /* when a question last arrived, was answered, or was lost with its link */
     uint64_t sent_us; /* when the piece at `position` was first sent; 0: not yet */
     uint64_t bytes;   /* sent so far */
     bool has_sent_last;
@@ -210,20 +212,23 @@ static void sending_finish(struct sending *sending)
     sending_end(sending);
 }
 
-/* Whether the follower has asked nothing for `least_us`, and for longer than PAUSE_PART allows. */
+/* Whether the follower has asked nothing for `least_us`, and for longer than PAUSE_PART allows.
+ * The time for which it waits for this node's throttle or disk does not count. */
 static bool is_silent(const struct sending *sending, uint64_t now_us, uint64_t least_us)
 {
-    uint64_t silent_us = now_us - sending->asked_us;
-    uint64_t earned_us = (sending->asked_us - sending->opened_us) / PAUSE_PART;
+    if (sending->has_question || sending->is_reading) {
+        return false;
+    }
+    uint64_t silent_us = now_us - sending->active_us;
+    uint64_t earned_us = (sending->active_us - sending->opened_us) / PAUSE_PART;
     return silent_us > least_us && (silent_us > earned_us || silent_us > STALL_US);
 }
 
 /* Whether nobody seems to want the image, so that its place may go to another. */
 static bool is_unused(const struct sending *sending, uint64_t now_us)
 {
-    bool is_begun = sending->asked_us != sending->opened_us;
-    return !sending->is_reading && !sending->has_question &&
-           is_silent(sending, now_us, is_begun ? BEGUN_US : STALE_US);
+    bool is_begun = sending->active_us != sending->opened_us;
+    return is_silent(sending, now_us, is_begun ? BEGUN_US : STALE_US);
 }
 
 /* Withdraws one image that nobody asks for. */
@@ -361,7 +366,7 @@ void images_want(struct images *images, struct replica *replica, const struct ra
                                  .image = image,
                                  .chunk_bytes = node->config.image_chunk_bytes,
                                  .opened_us = env_now_us(node->env) };
-    sending->asked_us = sending->opened_us;
+    sending->active_us = sending->opened_us;
     list_append(&images->sendings, &sending->link);
     if (replica_image_offer(replica, want->to, store_image_index(image), sending->id) != 0) {
         sending_free(sending);
@@ -408,6 +413,7 @@ static void read_done(struct env_job *job)
         return;
     }
     struct node *node = images->node;
+    sending->active_us = env_now_us(node->env);
     images->tokens -= (int64_t)sending->chunk.size;
     if (sending->is_paced) {
         move_pace_spend(&node->move_pace, (int64_t)sending->chunk.size - sending->chunk_bytes);
@@ -505,6 +511,10 @@ void images_question(struct images *images, struct peer_link *link, const struct
                                           "log, and check the network)");
                 break;
             }
+            if (sending->is_reading && sending->request_id == frame->request_id) {
+                status = 0; /* a repetition, whose answer is being read */
+                break;
+            }
             /* One piece at a time: while one is read, the asker has given that one up. */
             status = sending->is_reading ? ERR_BUSY : 0;
             if (status == 0 &&
@@ -516,7 +526,7 @@ void images_question(struct images *images, struct peer_link *link, const struct
                 buf_append(&sending->position, asked->position.data, asked->position.len);
                 sending->request_id = frame->request_id;
                 sending->has_question = true;
-                sending->asked_us = env_now_us(node->env);
+                sending->active_us = env_now_us(node->env);
                 read_if_due(sending);
             }
             break;
@@ -602,7 +612,9 @@ static bool send_question(struct receiving *receiving, Cairn__V1__ImageRequest *
         return false;
     }
     cairn__v1__image_request__pack(message, buf_extend(&packed, size));
-    receiving->request_id = node->links.next_question++;
+    if (receiving->state != ASKED) { /* else it is a repetition */
+        receiving->request_id = node->links.next_question++;
+    }
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_IMAGE,
                            .request_id = receiving->request_id,
@@ -814,8 +826,11 @@ void images_offered(struct images *images, struct replica *replica, const struct
     }
     receiving->offered_us = now_us;
     bool is_other = receiving->image.id != image->id || receiving->image.from != image->from;
-    if (receiving->state == ASKED && (is_other || now_us - receiving->asked_us > ANSWER_US)) {
+    if (receiving->state == ASKED && is_other) {
         receiving->state = IDLE;
+    } else if (receiving->state == ASKED && now_us - receiving->asked_us > ANSWER_US) {
+        go_on(receiving);
+        return;
     }
     if (receiving->state != IDLE || now_us < receiving->not_before_us) {
         return;
@@ -835,7 +850,9 @@ void images_answer(struct images *images, struct peer_link *link, const struct f
             continue;
         }
         if (frame->status != 0 || frame->payload.size == 0) {
-            receiving_rest(receiving, frame->status == ERR_NOT_FOUND ? 0 : RETRY_US);
+            /* ERR_BUSY lasts for one read, and a pause of RETRY_US could cost the place there. */
+            bool is_brief = frame->status == ERR_NOT_FOUND || frame->status == ERR_BUSY;
+            receiving_rest(receiving, is_brief ? 0 : RETRY_US);
             return;
         }
         struct blob *chunk = blob_try_new(image_gate(images), frame->payload.size);
@@ -865,8 +882,9 @@ void images_link_lost(struct images *images, struct peer_link *link)
     LIST_FOR(at, &images->sendings)
     {
         struct sending *sending = container_of(at, struct sending, link);
-        if (sending->node_id == link->node_id) {
+        if (sending->node_id == link->node_id && sending->has_question) {
             sending->has_question = false;
+            sending->active_us = env_now_us(images->node->env);
         }
     }
 }
@@ -901,8 +919,9 @@ void images_tick(struct images *images)
     LIST_FOR_SAFE(at, &images->receivings)
     {
         struct receiving *receiving = container_of(at, struct receiving, link);
-        if (receiving->state == ASKED && now_us - receiving->asked_us > ANSWER_US) {
-            receiving->state = IDLE;
+        if (receiving->state == ASKED && now_us - receiving->asked_us > ANSWER_US &&
+            now_us - receiving->offered_us > BEGUN_US) {
+            receiving->state = IDLE; /* while it is offered, images_offered repeats the question */
         }
         /* It was caught up otherwise, or the primary is gone; or the stage takes room from others. */
         bool has_no_room = is_full(images) && !is_complete(receiving);

@@ -223,7 +223,7 @@ static void a_lost_connection_costs_one_piece(void **state)
     assert_whole(pair, 1);
 }
 
-/* And one that comes after all is not taken for the answer to the second question. */
+/* The first answer crosses the repeated question, and is accepted. The second one is ignored. */
 static void a_late_answer_is_asked_for_again(void **state)
 {
     struct pair *pair = *state;
@@ -239,19 +239,23 @@ static void a_late_answer_is_asked_for_again(void **state)
     offer(pair, 1);
     assert_asks(&pair->to, "key-3");
     deliver(&pair->from, &pair->to);
-    side_work(&pair->to);
-    assert_asks(&pair->to, "key-3");
+    assert_true(step(pair));
+    assert_asks(&pair->to, "key-4");
     run(pair);
     assert_whole(pair, 1);
 }
 
-/* What the sender says: it is asked again after five seconds, and at once where it only has no such image any more. */
+/* After an error, the sender is asked again in five seconds, or at once if it is only busy or no
+ * longer has the snapshot. */
 static void a_refusal_is_taken_for_what_it_is(void **state)
 {
     static const struct {
         int status;
         uint64_t wait_us;
-    } refusals[] = { { ERR_BUSY, 5 * SECOND_US }, { ERR_NOT_FOUND, 0 }, { 0, 5 * SECOND_US } };
+    } refusals[] = { { ERR_NO_MEMORY, 5 * SECOND_US },
+                     { ERR_BUSY, 0 },
+                     { ERR_NOT_FOUND, 0 },
+                     { 0, 5 * SECOND_US } };
     struct pair *pair = *state;
     receive_some(pair, 1, 3);
     for (size_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {

@@ -168,15 +168,17 @@ static void a_place_is_kept_while_its_question_waits(void **state)
     for (uint32_t group = 1; group <= LIMIT_STORE_IMAGES; group++) {
         ask(side, group); /* reads at once: there are tokens until one has been read */
     }
-    pass_wanting(side, 8 * SECOND_US);
+    pass_wanting(side, 30 * SECOND_US);
     assert_int_equal(count_withdrawn(side), 0);
+    ask(side, 1); /* a repetition gets no answer of its own */
     side_work(side);
     assert_int_equal(side->conn.count, LIMIT_STORE_IMAGES);
     side_forget_mails(side);
+    pass_wanting(side, 4 * SECOND_US); /* the follower's time begins with the answer */
     for (uint32_t group = 1; group <= LIMIT_STORE_IMAGES; group++) {
         ask(side, group);
     }
-    pass_wanting(side, 8 * SECOND_US);
+    pass_wanting(side, 30 * SECOND_US);
     side_work(side);
     assert_int_equal(side->conn.count, 0);
     assert_int_equal(count_withdrawn(side), 0);
