@@ -28,6 +28,7 @@ sub new {
     pipe $self->{in}, my $their_out or die;
     $self->{pid} = fork // die "fork: $!";
     if ($self->{pid} == 0) {
+        setpgrp;
         my ($in, $out) = map { POSIX::dup2(fileno $_, 100 + fileno $_) } $their_in, $their_out;    # so that the dup2 calls below overwrite neither
         POSIX::dup2($in, 3);
         POSIX::dup2($out, 4);
@@ -104,7 +105,8 @@ sub DESTROY {
     my ($self) = @_;
     return unless $self->{pid};
     local $?;
-    kill 'KILL', $self->{pid};
+    # Its child processes would go on writing into the profile while that is removed.
+    kill 'KILL', -$self->{pid}, $self->{pid};
     waitpid $self->{pid}, 0;
 }
 
