@@ -70,7 +70,7 @@ int stream_end(struct stream_writer *writer, struct err *err)
     if (code == 0 && fsync(writer->fd) != 0) {
         code = local_file_fail(err, writer->path, "syncing");
     }
-    /* Whoever reads the file back should get the stored bytes, and not the cached ones. */
+    /* A later read must get the stored bytes, and not the cached ones. */
     (void)posix_fadvise(writer->fd, 0, 0, POSIX_FADV_DONTNEED);
     /* Some file systems upload a file when it is closed, and report a failure only then. */
     if (close(writer->fd) != 0 && code == 0) {
