@@ -13,7 +13,7 @@
 # A `text` block shows lines of the output of the `sh` block before it. A command in running text
 # must also be in a block of one of these pages.
 #
-# Tier: gate
+# Tier: gate, long
 use strict;
 use warnings;
 use Test::More;

@@ -4,7 +4,7 @@
 # width, and a killed node, which must show within two seconds. CAIRN_PICTURES=DIR saves
 # screenshots.
 #
-# Tier: gate
+# Tier: gate, long
 use strict;
 use warnings;
 use utf8;
