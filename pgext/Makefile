@@ -45,9 +45,13 @@ OBJECTS := $(SOURCES:%.c=$(OBJ)/%.o)
 all: $(OUT)/cairn_fdw.so $(OUT)/cairn_preload.so $(OUT)/cairn_fdw.control $(SCRIPTS:../sql/%=$(OUT)/%)
 
 # Objects for one PostgreSQL crash another, so a change of PG_CONFIG rebuilds them.
+TARGET := $(PG_SERVER_HEADERS) $(shell $(PG_CONFIG) --version)
+ifneq ($(TARGET),$(shell cat $(OBJ)/target 2>/dev/null))
 $(OBJ)/target: FORCE
+endif
+$(OBJ)/target:
 	@mkdir -p $(@D)
-	@target="$(PG_SERVER_HEADERS) $$($(PG_CONFIG) --version)"; [ "$$target" = "$$(cat $@ 2>/dev/null)" ] || echo "$$target" >$@
+	@echo '$(TARGET)' >$@
 
 # PostgreSQL's headers include xlocale.h if the machine that built it had one. glibc 2.26 merged that
 # header into locale.h. This one is found only if the system has none.
