@@ -799,7 +799,17 @@ void data_discard(struct data *data)
     data->is_outdated = true;
 }
 
-void data_abandon(struct data *data)
+void data_outlive_lock(struct data *data)
+{
+    data_forbid_merge(data);
+}
+
+void data_await_closed(struct mount *mount, data_done done, void *arg)
+{
+    writeback_await(mount, done, arg);
+}
+
+void(data_abandon)(struct data *data, const char *reason)
 {
     data->is_conflicted = data->task != NULL && data_is_dirty(data);
     if (data->task != NULL || !data_is_dirty(data)) {

@@ -241,8 +241,18 @@ void data_note_version(struct data *data);
 void data_lose_name(struct data *data);
 /* A lock ends although its changes are not stored. They must not be merged into later versions. */
 void data_forbid_merge(struct data *data);
-/* Drops changes that cannot be stored. The descriptions that made them get ESTALE from now on.
- * If a request is under way, that happens when it ends. */
-void data_abandon(struct data *data);
+/* A lock ends although its changes are not stored. They are then stored only over the version that
+ * the holder saw, and are saved otherwise. Appends still follow other hosts' appends. */
+void data_outlive_lock(struct data *data);
+/* Saves the changes that can never be stored (rescue.h), and drops them. The descriptions that made
+ * them get ESTALE from now on. If a request is under way, that happens when it ends. `reason` is a
+ * string constant for the log. */
+void data_abandon(struct data *data, const char *reason);
+#define data_abandon(...) DATA_ABANDON(__VA_ARGS__, "not stored", 0)
+#define DATA_ABANDON(data, reason, ...) (data_abandon)(data, reason)
+/* Calls `done` with 0 when all files that are closed so far are stored or saved; at once if there
+ * are none. That lasts as long as an outage, and cannot be cancelled. Files for which the nodes have
+ * no room are saved, so that they delay nobody. */
+void data_await_closed(struct mount *mount, data_done done, void *arg);
 
 #endif
