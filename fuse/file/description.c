@@ -21,7 +21,6 @@
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "fuse/lock/locks.h"
 #include "pages.h"
 
 static void join_data(struct description *description, struct data *data)
@@ -57,7 +56,6 @@ struct description *description_open(struct knode *knode, struct data *data,
         .can_read = (file->flags & O_ACCMODE) != O_WRONLY,
         .can_write = (file->flags & O_ACCMODE) != O_RDONLY,
         .knode = knode,
-        .serial = ++data->mount->pool.last_serial,
         .opened_us = clock_now_us(),
         .opener = *opener,
         .holders.opener = opener->process.thread,
@@ -83,7 +81,6 @@ void description_close(struct description *description)
     list_remove(&description->in_knode);
     leave_data(description);
     knode_forget(mount, description->knode, 1);
-    free(description->range_owners);
     free(description);
 }
 
@@ -161,15 +158,11 @@ void description_note_change(struct description *description, enum data_change k
 enum data_change description_change_kind(const struct description *description)
 {
     const struct data *data = description->data;
-    const struct inode *inode = data->inode;
     /* Any close of a copied descriptor may have stored the replacement too early. */
     if (description->is_blind && !description->can_read && data->buffer.content == NULL) {
         return DATA_REPLACED;
     }
-    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
-    bool has_range_lock = description->lock_owner != 0 &&
-                          locks_count(data->mount->locks, place, description->lock_owner) > 0;
-    return has_range_lock ? DATA_PATCHED : DATA_EDITED;
+    return description_has_range_lock(description) ? DATA_PATCHED : DATA_EDITED;
 }
 
 int description_write_error(const struct description *description)
@@ -289,37 +282,6 @@ void description_note_lock(struct description *description)
     description->data->readers -= is_reader(description);
     description->data->writers += is_reader(description);
     description->has_locked = true;
-}
-
-bool description_lock_is_lost(const struct description *description)
-{
-    return description->lock_generation != 0 &&
-           description->lock_generation != locks_generation(description->data->mount->locks);
-}
-
-static bool holds_lock(const struct description *description)
-{
-    return description->lock_generation != 0;
-}
-
-bool description_has_lock(const struct data *data)
-{
-    return any_description(data, holds_lock);
-}
-
-static bool writes_under_lock(const struct description *description)
-{
-    return description->can_write && holds_lock(description) && description_may_store(description);
-}
-
-bool description_has_locking_writer(const struct data *data)
-{
-    return data->mount->locks != NULL && any_description(data, writes_under_lock);
-}
-
-bool description_has_lost_lock(const struct data *data)
-{
-    return any_description(data, description_lock_is_lost);
 }
 
 /* --- Drafts */

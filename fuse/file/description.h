@@ -4,6 +4,7 @@
 
 #include "data.h"
 #include "fuse/sys/holders.h"
+#include "locked.h"
 #include "opener.h"
 
 /* Made by open, and shared by all copies of the descriptor in any process. */
@@ -29,16 +30,9 @@ struct description {
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
-    /* ops/file_lock.c */
-    bool has_locked; /* ever; it then counts as a writer, even if it cannot write */
-    bool has_shared_flock;
-    bool has_several_owners;  /* of byte-range locks, ever */
-    bool is_unlocked_early;   /* its latest close has ended locks without storing the file */
-    uint64_t serial;          /* the owner of its flock lock */
-    uint32_t lock_generation; /* 0: it holds no lock */
-    uint64_t lock_owner;      /* of its latest byte-range lock; 0: it has never had one */
-    uint64_t *range_owners;   /* those whose latest byte-range lock on the file came through it */
-    size_t range_owner_count;
+    bool has_locked;        /* ever; it then counts as a writer, even if it cannot write */
+    bool is_unlocked_early; /* its latest close has ended locks without storing the file */
+    struct locker *locker;  /* belongs to ops/file_lock.c; NULL until its first lock request */
 };
 
 #define DESCRIPTION(link_) container_of(link_, struct description, link)
@@ -92,11 +86,6 @@ bool description_has_blind(const struct data *data);
 bool description_keeps_version(const struct description *description);
 /* It has taken a lock, and follows the working copy from now on. */
 void description_note_lock(struct description *description);
-bool description_has_lock(const struct data *data);
-bool description_has_locking_writer(const struct data *data);
-/* Whether the mount has lost the lock that was taken through the description. */
-bool description_lock_is_lost(const struct description *description);
-bool description_has_lost_lock(const struct data *data);
 
 /* --- Drafts */
 

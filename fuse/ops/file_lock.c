@@ -28,6 +28,7 @@
 #include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
 #include "fuse/inode/meta.h"
+#include "fuse/lock/locker.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/locate.h"
 #include "fuse/op/errors.h"
@@ -39,6 +40,7 @@ enum { NUMBER_ATTEMPTS_MAX = 16 /* for a file that keeps changing; then its key 
 struct locking {
     struct op op;
     struct description *description;
+    struct locker *locker;
     struct data *data; /* a reference */
     struct lock_wish wish;
     struct locate locate;
@@ -56,6 +58,7 @@ struct locking {
 
 static void locking_finish(struct op *op)
 {
+    OP_STATE(struct locking, op)->locker->requests--;
     data_close(OP_STATE(struct locking, op)->data);
 }
 
@@ -423,21 +426,23 @@ static void note_range_owner(const struct locking *self)
         LIST_FOR(link, &data->descriptions)
         {
             struct description *at = DESCRIPTION(link);
-            for (size_t i = at->range_owner_count; i-- > 0;) {
-                if (at->range_owners[i] == owner ||
+            for (size_t i = at->locker != NULL ? at->locker->range_owner_count : 0; i-- > 0;) {
+                if (at->locker->range_owners[i] == owner ||
                     (at == description &&
-                     locks_count(locks, self->held, at->range_owners[i]) == 0)) {
-                    at->range_owners[i] = at->range_owners[--at->range_owner_count];
+                     locks_count(locks, self->held, at->locker->range_owners[i]) == 0)) {
+                    at->locker->range_owners[i] =
+                        at->locker->range_owners[--at->locker->range_owner_count];
                 }
             }
         }
     }
-    description->range_owners =
-        mem_realloc(description->range_owners, (description->range_owner_count + 1) * sizeof owner);
-    description->range_owners[description->range_owner_count++] = owner;
-    description->has_several_owners |=
-        description->lock_owner != 0 && description->lock_owner != owner;
-    description->lock_owner = owner;
+    description->locker->range_owners =
+        mem_realloc(description->locker->range_owners,
+                    (description->locker->range_owner_count + 1) * sizeof owner);
+    description->locker->range_owners[description->locker->range_owner_count++] = owner;
+    description->locker->has_several_owners |=
+        description->locker->lock_owner != 0 && description->locker->lock_owner != owner;
+    description->locker->lock_owner = owner;
 }
 
 static void take(struct op *op, int error);
@@ -474,12 +479,13 @@ static void take_confirmed(struct op *op, int error)
     }
     data->inode->lock_place[0] = self->held.low;
     data->inode->lock_place[1] = self->held.high;
-    description->lock_generation = self->generation;
+    description->locker->lock_generation = self->generation;
     if (!self->wish.lock.is_flock) {
         note_range_owner(self);
     }
-    description->has_shared_flock =
-        self->wish.lock.is_flock ? !self->wish.lock.is_write : description->has_shared_flock;
+    description->locker->has_shared_flock = self->wish.lock.is_flock
+                                                ? !self->wish.lock.is_write
+                                                : description->locker->has_shared_flock;
     description_note_lock(description);
     data = data->role == DATA_OLD_VERSION ? data_open(op->mount, data->inode) : data_ref(data);
     data_close(self->data);
@@ -500,18 +506,19 @@ static bool may_hold_lock(const struct description *description)
     const struct locks *locks = description->data->mount->locks;
     const struct inode *inode = description->data->inode;
     struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
-    if (description->has_several_owners) {
+    if (description->locker->has_several_owners) {
         return locks_count(locks, place, 0) > 0;
     }
     return locks_count(locks, place, flock_owner(description)) > 0 ||
-           (description->lock_owner != 0 && locks_count(locks, place, description->lock_owner) > 0);
+           (description->locker->lock_owner != 0 &&
+            locks_count(locks, place, description->locker->lock_owner) > 0);
 }
 
 static void note_release(struct locking *self)
 {
-    self->description->has_shared_flock &= !self->wish.lock.is_flock;
+    self->description->locker->has_shared_flock &= !self->wish.lock.is_flock;
     if (!description_lock_is_lost(self->description) && !may_hold_lock(self->description)) {
-        self->description->lock_generation = 0;
+        self->description->locker->lock_generation = 0;
     }
 }
 
@@ -612,7 +619,7 @@ static void wake_at(void *mount, uint64_t us)
  * the last one still waits for its commit. The mount's own number stays clear of small ones. */
 static uint64_t flock_owner(const struct description *description)
 {
-    return description->serial | (uint64_t)1 << 62;
+    return description->locker->serial | (uint64_t)1 << 62;
 }
 
 static struct locking *locking_start(fuse_req_t request, const struct fuse_file_info *file,
@@ -625,6 +632,12 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
         mount->locks = locks_new(mount->cairn, &lock_times_usual, wake_at, mount);
     }
     self->description = description_of(file);
+    if (self->description->locker == NULL) {
+        self->description->locker = mem_zalloc(sizeof *self->locker);
+        self->description->locker->serial = ++mount->pool.last_serial;
+    }
+    self->locker = self->description->locker;
+    self->locker->requests++;
     self->data = data_ref(self->description->data);
     lock.pid = fuse_req_ctx(request)->pid;
     lock.owner = lock.is_flock ? flock_owner(self->description) : file->lock_owner;
@@ -636,8 +649,8 @@ static struct locking *locking_start(fuse_req_t request, const struct fuse_file_
 static void set_lock(struct locking *self, int type, bool waits)
 {
     const struct description *description = self->description;
-    self->is_upgrade =
-        waits && type == F_WRLCK && self->wish.lock.is_flock && description->has_shared_flock;
+    self->is_upgrade = waits && type == F_WRLCK && self->wish.lock.is_flock &&
+                       description->locker->has_shared_flock;
     self->wish.waits = waits && !self->is_upgrade;
     self->wish.lock.is_write = type == F_WRLCK;
     self->wish.verb = type == F_UNLCK ? LOCK_RELEASE : LOCK_TAKE;
@@ -743,8 +756,10 @@ static bool has_locked_again(const struct inode *inode, uint64_t owner)
     for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
         LIST_FOR(link, &data->descriptions)
         {
-            for (size_t i = 0; i < DESCRIPTION(link)->range_owner_count; i++) {
-                if (DESCRIPTION(link)->range_owners[i] == owner) {
+            for (size_t i = 0; DESCRIPTION(link)->locker != NULL &&
+                               i < DESCRIPTION(link)->locker->range_owner_count;
+                 i++) {
+                if (DESCRIPTION(link)->locker->range_owners[i] == owner) {
                     return true;
                 }
             }
@@ -804,7 +819,7 @@ void lock_release(const struct fuse_file_info *file, bool may_store)
     struct description *description = description_of(file);
     struct data *data = description->data;
     bool is_held;
-    if (data->mount->locks == NULL || (description->lock_owner == 0 && !file->flock_release)) {
+    if (description->locker == NULL) {
         return;
     }
     if (description_lock_is_lost(description)) {
@@ -813,14 +828,16 @@ void lock_release(const struct fuse_file_info *file, bool may_store)
     struct last_release *last = mem_alloc(sizeof *last);
     *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
                                    file->flock_release ? flock_owner(description) : 0,
-                                   description->range_owners, description->range_owner_count };
-    description->range_owners = NULL;
-    description->range_owner_count = 0;
+                                   description->locker->range_owners,
+                                   description->locker->range_owner_count };
+    description->locker->range_owner_count = 0;
     if (may_store && description_may_store(description)) {
         data_request(data, DATA_COMMIT, release_last_stored, last);
     } else {
         release_last_stored(last, 0);
     }
+    free(description->locker);
+    description->locker = NULL;
 }
 
 static void drop_if_lock_lost(struct data *data)
