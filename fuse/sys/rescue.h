@@ -1,0 +1,36 @@
+/* The rescue directory, where the mount saves changes that can never be stored.
+ *
+ * The event loop describes a version of a file with rescue_begin, rescue_add and rescue_end. None of
+ * them waits for the disk: another thread writes the version, and then logs "changes saved" or
+ * "changes lost". docs/interfaces/mount-rescue.md has the names and formats. */
+#ifndef FUSE_SYS_RESCUE_H
+#define FUSE_SYS_RESCUE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+struct rescue;
+struct spill_slot;
+
+/* Chooses the directory, but does not create it. `directory` is "" for the default, and
+ * `mountpoint` is absolute. Call it before mounting. Returns NULL, or why `directory` is unusable.
+ * Without this call nothing is saved. */
+const char *rescue_open(const char *directory, uint64_t bytes_max, const char *mountpoint);
+/* Call it after mounting, with the mount's st_dev. Logs a reminder if the directory has files. */
+void rescue_note_mounted(dev_t device);
+/* Waits until every version is saved or given up. Returns false if any was given up. */
+bool rescue_close(void);
+
+/* Begins a version of `size` bytes. `path` is relative to the mount point. Copies both strings. */
+struct rescue *rescue_begin(const char *path, uint64_t size, const char *reason);
+/* Both add a range of the version. Ranges come in ascending order, and may leave gaps where the
+ * bytes are unknown. The first copies `bytes`; NULL stands for zeroes. The second takes a reference
+ * of its own to the slot. */
+void rescue_add(struct rescue *rescue, uint64_t offset, const void *bytes, size_t size);
+void rescue_add_slot(struct rescue *rescue, uint64_t offset, struct spill_slot *slot, size_t size);
+/* Has the version saved, and frees it. */
+void rescue_end(struct rescue *rescue);
+
+#endif
