@@ -30,13 +30,13 @@ SEES_fuse    := fsformat client base
 SEES_pgext   := client query
 
 # The headers of the client library that the interfaces may include. The others are its
-# implementation. The mount's three extra headers have calls that only a file system needs. They are
+# implementation. The mount's extra headers have calls that only a file system needs. They are
 # kept out of cairn.h because that header can never change. The same goes for files/record_move.h,
 # which only builds requests of cairn.h. These lists only shrink.
 CLIENT_HEADERS_door     := cairn.h
 CLIENT_HEADERS_fsformat := cairn.h
 CLIENT_HEADERS_pgext    := cairn.h files/record_move.h
-CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h trouble.h
+CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h trouble.h write_guard.h
 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h

@@ -27,6 +27,7 @@
 #include "client/core_private.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
+#include "client/write_guard.h"
 
 static void operation_timer_fired(struct core *core, struct timer *timer);
 static void operation_expire(struct core *core, struct operation *operation);
@@ -138,7 +139,7 @@ static uint8_t *operation_init(struct core *core, struct call *call, struct oper
         memcpy(bytes, request->value, request->value_size);
     }
     uint32_t timeout_ms = request->timeout_ms ? request->timeout_ms : core->timeout_ms;
-    operation->timeout_us = (uint64_t)timeout_ms * 1000;
+    operation->timeout_us = core_timeout_us(timeout_ms);
     operation->timer.fire = operation_timer_fired;
     operation->state = OPERATION_READY;
     core->open_gets += operation_is_get(operation);
@@ -277,6 +278,18 @@ void call_skip_guard(struct core *core, uint64_t id)
     call->operations[0].is_unguarded = true;
 }
 
+void core_guard(struct core *core, uint64_t id, struct write_guard *guard)
+{
+    struct call *call = slots_find(&core->calls, id);
+    CHECK(call);
+    call->guard = guard;
+}
+
+void core_review_guards(struct core *core)
+{
+    call_wake(core, &core->guarded, UINT64_MAX);
+}
+
 void core_note_append(struct core *core, uint64_t id, size_t appended)
 {
     struct call *call = slots_find(&core->calls, id);
@@ -291,8 +304,8 @@ struct session_mark call_mark(struct core *core, uint64_t id)
 {
     const struct call *call = slots_find(&core->calls, id);
     const struct operation *operation = call ? &call->operations[0] : NULL;
-    return operation ? (struct session_mark){ operation->number, operation->client_time,
-                                              operation->commit }
+    return operation ? (struct session_mark){ core->session.id_low, operation->number,
+                                              operation->client_time, operation->commit }
                      : (struct session_mark){ 0 };
 }
 
@@ -723,6 +736,21 @@ static bool operation_passes_cache(struct core *core, struct operation *operatio
     return status == 0;
 }
 
+/* Returns false if the write must wait for its guard, or has ended. */
+static bool operation_passes_guard(struct core *core, struct operation *operation)
+{
+    struct write_guard *guard = operation->call->guard;
+    operation->not_after_us = 0;
+    enum write_verdict verdict = guard->ask(guard, &operation->not_after_us);
+    if (verdict == WRITE_WAIT) {
+        operation_wait(core, operation, OPERATION_GUARDED, &core->guarded);
+    } else if (verdict == WRITE_REFUSE) {
+        bool is_open = operation->may_have_happened || operation->flight_count > 0;
+        operation_finish(core, operation, is_open ? ERR_UNKNOWN_OUTCOME : ERR_GUARDED);
+    }
+    return verdict == WRITE_GO;
+}
+
 static void operation_route(struct core *core, struct operation *operation)
 {
     if (operation_needs_word(core, operation)) {
@@ -758,6 +786,9 @@ static void operation_route(struct core *core, struct operation *operation)
         return;
     }
     if (core->tickets && tickets_fetch(core, operation, false)) {
+        return;
+    }
+    if (operation->is_write && operation->call->guard && !operation_passes_guard(core, operation)) {
         return;
     }
     if (operation->is_write && operation->number == 0) {

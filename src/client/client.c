@@ -199,25 +199,40 @@ void cairn_stats(const struct cairn *cairn, struct cairn_stats *out)
 
 /* --- Event-driven */
 
+static int guard_submitted(struct cairn *cairn, int status, uint64_t call, uint64_t *id)
+{
+    if (status == 0 && cairn->guard) {
+        core_guard(cairn->core, call, cairn->guard);
+    }
+    if (status == 0 && id) {
+        *id = call;
+    }
+    return status;
+}
+
 int cairn_submit(struct cairn *cairn, const struct cairn_request *request, cairn_done done,
                  void *arg, uint64_t *id)
 {
     sockets_touch(cairn->sockets);
-    return core_submit(cairn->core, request, done, arg, sockets_now_us(), id);
+    uint64_t call = 0;
+    int status = core_submit(cairn->core, request, done, arg, sockets_now_us(), &call);
+    return guard_submitted(cairn, status, call, id);
 }
 
 int cairn_submit_many(struct cairn *cairn, const struct cairn_request *requests, size_t count,
                       cairn_done_many done, void *arg, uint64_t *id)
 {
     sockets_touch(cairn->sockets);
-    return core_submit_many(cairn->core, requests, count, done, arg, sockets_now_us(), id);
+    uint64_t call = 0;
+    int status = core_submit_many(cairn->core, requests, count, done, arg, sockets_now_us(), &call);
+    return guard_submitted(cairn, status, call, id);
 }
 
 int cairn_submit_link(struct cairn *cairn, const struct cairn_linking *linking, cairn_done done,
                       void *arg)
 {
     sockets_touch(cairn->sockets);
-    return core_link(cairn->core, linking, done, arg, sockets_now_us());
+    return core_link(cairn->core, linking, cairn->guard, done, arg, sockets_now_us());
 }
 
 void cairn_cancel(struct cairn *cairn, uint64_t id)

@@ -20,6 +20,7 @@ struct cairn {
     int (*wait)(void *ctx, int fd, int timeout_ms);
     void *wait_ctx;
     uint32_t timeout_ms;
+    struct write_guard *guard; /* see write_guard_use */
     cairn_zone zone; /* NULL: local times are refused */
     char located[256];
     char user[LIMIT_NAME_BYTES + 1]; /* see cairn_user */

@@ -7,6 +7,7 @@
  * cannot be unpacked. Results are appended to buffers that the caller owns. */
 #include <stdio.h>
 
+#include "base/level.h"
 #include "client/client_private.h"
 #include "client/file_access.h"
 #include "client/core_private.h"
@@ -109,6 +110,12 @@ bool file_access_is_standby(const struct cairn *cairn)
     const struct topology *topology = cairn->core->topology;
     return topology && standby_is_active(topology->standby_role) &&
            cairn->core->heard_epoch <= topology->epoch;
+}
+
+bool file_access_judges_sessions(const struct cairn *cairn)
+{
+    const struct topology *topology = cairn->core->topology;
+    return topology && topology->feature_level >= LEVEL_0_4;
 }
 
 bool cairn_same_cluster(const struct cairn *a, const struct cairn *b)

@@ -224,6 +224,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->ready);
     list_init(&core->homeless);
     list_init(&core->window);
+    list_init(&core->guarded);
     list_init(&core->finished);
     list_init(&core->free_calls);
     list_init(&core->free_flights);

@@ -23,6 +23,7 @@
 
 struct core;
 struct core_txn;
+struct write_guard;
 
 /* What the core asks of its driver. `link` names one connection attempt; numbers are never used
  * again, so events that come late for a closed one are ignored. */
@@ -97,9 +98,16 @@ int core_submit_many(struct core *core, const struct cairn_request *requests, si
 void core_cancel(struct core *core, uint64_t id);
 /* As core_cancel, without a callback. */
 void core_abandon(struct core *core, uint64_t id);
+/* Gives a guard (write_guard.h; NULL: none) to the writes of a call that was just submitted. */
+void core_guard(struct core *core, uint64_t id, struct write_guard *guard);
+/* The same for a transaction that was just started. */
+void core_txn_guard(struct core_txn *txn, struct write_guard *guard);
+/* As write_guard_review. */
+void core_review_guards(struct core *core);
 
-/* As cairn_submit_link. */
-int core_link(struct core *core, const struct cairn_linking *linking, cairn_done done, void *arg, uint64_t now_us);
+/* As cairn_submit_link. `guard` may be NULL. */
+int core_link(struct core *core, const struct cairn_linking *linking, struct write_guard *guard,
+              cairn_done done, void *arg, uint64_t now_us);
 
 /* As cairn_submit_transaction and cairn_txn_outcome (`done` gets a result with that status). */
 int core_transact(struct core *core, const struct cairn_transaction *transaction, cairn_done_transaction done, void *arg, uint64_t now_us,

@@ -165,6 +165,23 @@ static inline uint8_t consistency_of_caller(enum cairn_consistency consistency,
 /* Returns whether a caller's claim, which may be NULL, is well formed. Else sets the last error. */
 bool core_check_claim(struct core *core, const char *claim);
 
+/* --- Timeouts. One of UINT32_MAX ms never ends: it becomes CORE_NEVER_US, which can be added to any
+ * time without overflow. */
+
+#define CORE_NEVER_US (UINT64_MAX / 4)
+
+static inline uint64_t core_timeout_us(uint32_t timeout_ms)
+{
+    return timeout_ms == UINT32_MAX ? CORE_NEVER_US : (uint64_t)timeout_ms * 1000;
+}
+
+/* Returns the timeout_ms for what is left until deadline_us, and at least 1. */
+static inline uint32_t core_left_ms(uint64_t now_us, uint64_t deadline_us)
+{
+    uint64_t left_ms = deadline_us > now_us ? (deadline_us - now_us) / 1000 : 0;
+    return left_ms == 0 ? 1 : left_ms < UINT32_MAX ? (uint32_t)left_ms : UINT32_MAX;
+}
+
 /* --- Timers: a binary heap, soonest first */
 
 struct timer {
@@ -309,6 +326,7 @@ enum operation_state {
     OPERATION_READY,
     OPERATION_HOMELESS,
     OPERATION_WINDOW,
+    OPERATION_GUARDED,
     OPERATION_QUEUED,
     OPERATION_SENT,
     OPERATION_PAUSED,
@@ -316,7 +334,7 @@ enum operation_state {
 };
 
 struct operation {
-    struct list node; /* core->ready, homeless or window, or link->queue, by state */
+    struct list node; /* core->ready, homeless, window or guarded, or link->queue, by state */
     struct call *call;
     enum operation_state state;
     uint8_t verb, condition, flight_count, redirects;
@@ -356,6 +374,14 @@ struct operation {
     struct span ancestors;  /* packed, and aligned like the caller's array */
     uint64_t fence;
     uint64_t number, client_time; /* session; number 0: not yet routed; client_time 0: not yet sent */
+    /* The low half of its session's id, and the `lowest` to send once that is retired (session.c). */
+    uint64_t session_low, session_lowest;
+    uint64_t not_after_us; /* its guard's deadline for the next attempt; 0: none */
+    struct {
+        struct core *core;
+        uint64_t id;    /* of the question to the session table; 0: none is under way */
+        bool is_stored; /* the table has its result, so no attempt can apply it any more */
+    } inquiry;          /* see write_outcome.c */
     uint64_t avoid;               /* node that failed last time; 0: none */
     uint64_t asked, routed_us;    /* QUEUED, SENT: the node of the last attempt, and its time */
     uint64_t timeout_us;
@@ -375,6 +401,7 @@ struct call {
     cairn_done_many done_many;
     cairn_done done_one;
     void *arg;
+    struct write_guard *guard; /* of its writes; NULL: none */
     size_t count, left;
     uint64_t progress_us; /* submitted, or the last answer */
     struct cairn_result *results;
@@ -433,7 +460,7 @@ int call_submit_put(struct core *core, const struct cairn_request *request, bool
 void call_skip_guard(struct core *core, uint64_t id);
 /* The session and number of a transaction under way, or just ended. */
 struct session_mark {
-    uint64_t number, client_time;
+    uint64_t id_low, number, client_time;
     struct cairn_commit commit;
 };
 struct session_mark call_mark(struct core *core, uint64_t id);
@@ -588,6 +615,8 @@ struct session {
     /* Of the last transaction whose outcome is unknown, 0: none. It stays unanswered, so that nodes remember what became of it, until another
      * one ends so, or the window is full. */
     uint64_t doubtful;
+    uint32_t unanswered;
+    struct timer timer; /* armed while the window is full */
     uint8_t
         answered[LIMIT_SESSION_RESULTS / 8]; /* bit number % window, for lowest <= number < next */
 };
@@ -638,7 +667,7 @@ struct core {
     uint64_t uploads, upload_seed[2];
     size_t frame_bytes, piece_bytes; /* of these: larger ones do; and what a piece holds, about */
     struct slots calls; /* by id */
-    struct list ready, homeless, window, finished;
+    struct list ready, homeless, window, guarded, finished;
     size_t open_gets; /* submitted and not finished: see operation_is_get */
     struct list free_calls, free_flights;
     size_t free_call_count, free_flight_count;

@@ -54,6 +54,10 @@ void file_access_remove(struct cairn *cairn, const struct cairn_meta *file, cons
 /* Returns whether the cluster is known to be a standby, which refuses writes. It does not block. */
 bool file_access_is_standby(const struct cairn *cairn);
 
+/* Returns whether every primary judges the conditional delete of a mount's session record, so that a
+ * rival may send it at once (request/files/session_judge.h). It does not block. */
+bool file_access_judges_sessions(const struct cairn *cairn);
+
 /* Returns the bits of QUOTA_EXCEEDED (base/quota.h) that apply to the key, as of the last renewal of
  * a cache lease. It does not block, and returns 0 for a handle without leases. */
 unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size);

@@ -16,6 +16,7 @@
 #include "client/file_access.h"
 #include "client/capacity.h"
 #include "client/trouble.h"
+#include "client/write_guard.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -77,6 +78,9 @@ struct pending {
     size_t range_count;
     struct note *moves;
     void (*checked)(void *arg, int status); /* of cairn_check_ids */
+    struct write_guard *guard;
+    bool is_guarded, is_refused; /* it waits for the guard; the guard has refused it */
+    uint64_t timeout_us;         /* when it stops waiting */
     void *arg;
 };
 
@@ -94,6 +98,7 @@ struct cairn {
     void (*hook)(void *ctx, const struct cairn_request *request);
     void *hook_ctx;
     struct fake_cairn_counts counts;
+    struct write_guard *guard;
     char last_error[128];
 };
 
@@ -793,6 +798,11 @@ int client_capacity_fetch(struct cairn *cairn, uint32_t timeout_ms, client_capac
     return CAIRN_UNSUPPORTED;
 }
 
+bool file_access_judges_sessions(const struct cairn *cairn)
+{
+    return false; /* like a cluster below feature level 15 */
+}
+
 unsigned file_access_exceeded_quotas(const struct cairn *cairn, const void *key, size_t key_size)
 {
     return 0; /* there are no quotas */
@@ -871,6 +881,8 @@ static struct pending *enqueue(struct cairn *cairn, uint32_t timeout_ms, void *a
     pending->is_timed_out = cairn->delay_ms > limit_ms;
     uint64_t wait_ms = pending->is_timed_out ? limit_ms : cairn->delay_ms;
     pending->due_us = now_us(CLOCK_MONOTONIC) + wait_ms * 1000;
+    pending->timeout_us = now_us(CLOCK_MONOTONIC) + (uint64_t)limit_ms * 1000;
+    pending->guard = cairn->guard;
     pending->id = ++cairn->next_id;
     pending->arg = arg;
     *cairn->last = pending;
@@ -1024,6 +1036,7 @@ static void pending_finish_transaction(struct cairn *cairn, struct pending *pend
     cairn->counts.transactions++;
     outcome.status = pending->is_cancelled           ? CAIRN_CANCELLED
                      : pending->is_timed_out         ? CAIRN_TIMEOUT
+                     : pending->is_refused           ? WRITE_GUARD_REFUSED
                      : fails && !cairn->fail_applied ? cairn->fail_code
                                                      : 0;
     for (size_t i = 0; i < pending->count && outcome.status == 0; i++) {
@@ -1057,6 +1070,8 @@ static void pending_finish_requests(struct cairn *cairn, struct pending *pending
     for (size_t i = 0; i < pending->count; i++) {
         if (pending->is_cancelled || pending->is_timed_out) {
             results[i].status = pending->is_cancelled ? CAIRN_CANCELLED : CAIRN_TIMEOUT;
+        } else if (pending->is_refused) {
+            results[i].status = WRITE_GUARD_REFUSED;
         } else {
             apply(cairn, &pending->requests[i], &results[i]);
         }
@@ -1070,6 +1085,38 @@ static void pending_finish_requests(struct cairn *cairn, struct pending *pending
         cairn_result_free(&results[i]);
     }
     free(results);
+}
+
+/* Asks the guard of a write that is due. Returns whether the write waits. */
+static bool pending_is_guarded(struct pending *pending, uint64_t now)
+{
+    bool writes = false;
+    for (size_t i = pending->check_count; i < pending->count; i++) {
+        writes |= pending->requests[i].verb >= CAIRN_PUT &&
+                  pending->requests[i].verb <= CAIRN_SETATTR;
+    }
+    if (!writes || pending->guard == NULL || pending->is_cancelled || pending->is_timed_out) {
+        return false;
+    }
+    uint64_t deadline_us = 0;
+    enum write_verdict verdict = pending->guard->ask(pending->guard, &deadline_us);
+    pending->is_refused = verdict == WRITE_REFUSE;
+    pending->is_timed_out = verdict == WRITE_WAIT && now >= pending->timeout_us;
+    pending->is_guarded = verdict == WRITE_WAIT && !pending->is_timed_out;
+    pending->due_us = pending->timeout_us;
+    return pending->is_guarded;
+}
+
+void write_guard_use(struct cairn *cairn, struct write_guard *guard)
+{
+    cairn->guard = guard;
+}
+
+void write_guard_review(struct cairn *cairn)
+{
+    for (struct pending *pending = cairn->first; pending != NULL; pending = pending->next) {
+        pending->due_us = pending->is_guarded ? 0 : pending->due_us;
+    }
 }
 
 static void pending_finish(struct cairn *cairn, struct pending *pending)
@@ -1108,7 +1155,7 @@ int cairn_step(struct cairn *cairn)
     struct pending *due = NULL, **due_last = &due;
     for (struct pending **at = &cairn->first; *at != NULL;) {
         struct pending *pending = *at;
-        if (pending->due_us > now) {
+        if (pending->due_us > now || pending_is_guarded(pending, now)) {
             at = &pending->next;
             continue;
         }

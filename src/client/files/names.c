@@ -160,10 +160,7 @@ static void finish(struct following *following, int status)
 
 static uint32_t left_ms(const struct following *following)
 {
-    uint64_t now_us = following->core->now_us;
-    return following->deadline_us > now_us + 1000
-               ? (uint32_t)((following->deadline_us - now_us) / 1000)
-               : 1;
+    return core_left_ms(following->core->now_us, following->deadline_us);
 }
 
 static uint64_t offset_of(const struct following *following)
@@ -214,6 +211,8 @@ static void submit(struct following *following, struct span key, enum cairn_cond
     if (status != 0) {
         following->request = 0;
         finish(following, status);
+    } else {
+        core_guard(core, following->request, operation->call->guard);
     }
 }
 
@@ -430,6 +429,8 @@ static void on_counted(void *arg, struct cairn_result *result)
     if (status != 0) {
         following->txn = NULL;
         finish(following, status);
+    } else {
+        core_txn_guard(following->txn, operation->call->guard);
     }
 }
 
@@ -478,6 +479,7 @@ static void delete_unguarded(struct following *following, uint64_t id, cairn_don
         finish(following, status);
     } else {
         call_skip_guard(core, following->request);
+        core_guard(core, following->request, operation->call->guard);
     }
 }
 
@@ -610,6 +612,7 @@ bool names_follow(struct core *core, struct operation *operation)
 
 struct linking {
     struct core *core;
+    struct write_guard *guard;
     cairn_done done;
     void *arg;
     struct buf bytes; /* storage for `key`, `name` and the keys of the checks */
@@ -638,9 +641,7 @@ static void link_finish(struct linking *linking, int status)
 
 static uint32_t link_left_ms(const struct linking *linking)
 {
-    uint64_t now_us = linking->core->now_us;
-    return linking->deadline_us > now_us + 1000 ? (uint32_t)((linking->deadline_us - now_us) / 1000)
-                                                : 1;
+    return core_left_ms(linking->core->now_us, linking->deadline_us);
 }
 
 /* Handles the outcome of the transaction. Retries if another client changed the file or its link
@@ -700,6 +701,8 @@ static void link_transact(struct linking *linking, const struct cairn_request *w
     int status = core_transact(core, &transaction, on_linked, linking, core->now_us, &linking->txn);
     if (status != 0) {
         link_finish(linking, status);
+    } else {
+        core_txn_guard(linking->txn, linking->guard);
     }
 }
 
@@ -847,8 +850,8 @@ static struct span copy_bytes(struct linking *linking, const void *bytes, size_t
     return span_of(at, size);
 }
 
-int core_link(struct core *core, const struct cairn_linking *from, cairn_done done, void *arg,
-              uint64_t now_us)
+int core_link(struct core *core, const struct cairn_linking *from, struct write_guard *guard,
+              cairn_done done, void *arg, uint64_t now_us)
 {
     size_t size = from->key_size + from->name_size;
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
@@ -873,9 +876,10 @@ int core_link(struct core *core, const struct cairn_linking *from, cairn_done do
     uint32_t timeout_ms = from->timeout_ms ? from->timeout_ms : core->timeout_ms;
     linking->core = core;
     core_copy_claim(core, from->claim, linking->claim);
+    linking->guard = guard;
     linking->done = done;
     linking->arg = arg;
-    linking->deadline_us = core->now_us + (uint64_t)timeout_ms * 1000;
+    linking->deadline_us = core->now_us + core_timeout_us(timeout_ms);
     linking->key = copy_bytes(linking, from->key, from->key_size);
     linking->name = copy_bytes(linking, from->name, from->name_size);
     linking->number = name_read_number(linking->key);

@@ -15,7 +15,11 @@ int cairn_submit_transaction(struct cairn *cairn, const struct cairn_transaction
 {
     struct core_txn *txn;
     sockets_touch(cairn->sockets);
-    return core_transact(cairn->core, transaction, done, arg, sockets_now_us(), &txn);
+    int status = core_transact(cairn->core, transaction, done, arg, sockets_now_us(), &txn);
+    if (status == 0) {
+        core_txn_guard(txn, cairn->guard);
+    }
+    return status;
 }
 
 struct waiting_txn {

@@ -57,6 +57,7 @@ struct core_txn {
     struct core *core;
     cairn_done_transaction done;
     void *arg;
+    struct write_guard *guard; /* of its attempts; NULL if none */
     struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
     struct buf validation; /* packed checks of the versions that were read */
     struct span home;     /* the first key, which routes requests until the topology is known */
@@ -218,9 +219,7 @@ static void drop_values(struct core_txn *txn)
 
 static uint32_t left_ms(const struct core_txn *txn)
 {
-    uint64_t now_us = txn->core->now_us;
-    uint64_t left = txn->deadline_us > now_us ? (txn->deadline_us - now_us) / 1000 : 0;
-    return left ? (uint32_t)left : 1;
+    return core_left_ms(txn->core->now_us, txn->deadline_us);
 }
 
 static bool is_refusal(int status)
@@ -357,7 +356,7 @@ static void resend(struct core_txn *txn)
     txn->stage = NULL;
     buf_clear(&txn->named);
     txn->rest = sent_batch(txn);
-    txn->timeout_us = left_ms(txn) * 1000ull; /* fill_stage restarts the timeout */
+    txn->timeout_us = core_timeout_us(left_ms(txn)); /* fill_stage restarts the timeout */
     int status = stage_new(txn->core, txn->timeout_us, fill_stage, txn, &txn->stage);
     if (status != 0) {
         finish(txn, status);
@@ -504,6 +503,9 @@ static int submit_attempt(struct core_txn *txn)
     }
     int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
     buf_fini(&joined);
+    if (status == 0) {
+        core_guard(txn->core, txn->request, txn->guard);
+    }
     return status;
 }
 
@@ -1009,7 +1011,7 @@ static int start(struct core *core, const struct cairn_transaction *transaction,
     txn->core = core;
     txn->done = done;
     txn->arg = arg;
-    txn->timeout_us = (uint64_t)timeout_ms * 1000;
+    txn->timeout_us = core_timeout_us(timeout_ms);
     txn->deadline_us = core->now_us + txn->timeout_us;
     txn->uploads = (struct txn_uploads){ .core = core, .borrows_values = borrows_values };
     int status = fill(txn, transaction);
@@ -1039,6 +1041,14 @@ int core_transact_borrowing(struct core *core, const struct cairn_transaction *t
                             struct core_txn **out)
 {
     return start(core, transaction, true, done, arg, now_us, out);
+}
+
+void core_txn_guard(struct core_txn *txn, struct write_guard *guard)
+{
+    txn->guard = guard;
+    if (txn->request != 0) { /* the first attempt */
+        core_guard(txn->core, txn->request, guard);
+    }
 }
 
 void core_txn_abandon(struct core *core, struct core_txn *txn, char *id)
@@ -1195,7 +1205,7 @@ int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_trans
     if (!txn->has_own_claim) {
         core_copy_claim(core, NULL, txn->claim);
     }
-    txn->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
+    txn->timeout_us = core_timeout_us(timeout_ms ? timeout_ms : core->timeout_ms);
     return txn->keys.size == 0 ? ERR_USAGE
                                : core_want_topology(core, on_commit, txn, core->timeout_ms,
                                                     core->now_us, &txn->request);

@@ -516,7 +516,7 @@ static void validate_changes(struct scenario *scenario)
 
     struct cairn_linking linking = { .key = "r/1", .key_size = 3, .name = "link", .name_size = 4 };
     int status = await(scenario,
-                       core_link(reader->core, &linking, on_done, scenario, caller_now_us(reader)));
+                       core_link(reader->core, &linking, NULL, on_done, scenario, caller_now_us(reader)));
     CHECK(status == 0);
     check(scenario, survives_write(scenario, "r/1", "y"), "validation: a hard link can be valid");
     open_tentative(scenario);

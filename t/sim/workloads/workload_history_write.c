@@ -207,7 +207,7 @@ static void ask_link(struct session *session, struct write *write)
                                      .name_size = to.size,
                                      .claim = write->claim };
     uint64_t now_us = session_begin(session);
-    int status = core_link(session->caller->core, &linking, on_linked, session, now_us);
+    int status = core_link(session->caller->core, &linking, NULL, on_linked, session, now_us);
     CHECK(status == 0);
     session_submitted(session);
 }

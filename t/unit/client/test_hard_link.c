@@ -32,7 +32,7 @@ static void the_value_of_a_condition_is_copied(void **state)
     struct cairn_check check = { "guard", 5, CAIRN_IF_VALUE, 0, value, strlen(value), 0 };
     struct cairn_linking linking = { "file", 4, "link", 4, &check, 1, 0, NULL };
     bool is_done = false;
-    assert_int_equal(core_link(fake->core, &linking, on_linked, &is_done, fake->now_us), 0);
+    assert_int_equal(core_link(fake->core, &linking, NULL, on_linked, &is_done, fake->now_us), 0);
     memset(value, 'x', sizeof value);
 
     fake_run(fake, &is_done, 1000);
