@@ -7,11 +7,16 @@
  * The round trip of a connection is the greater distance of its two ends. The file is mapped, so a
  * change takes effect at once. t/lib/Cairn/Cluster.pm starts the relay and writes the file.
  *
+ * FILE.hosts is mapped too, and holds HOSTS_MAX of `struct host`. A host is a client process with a
+ * link of its own, which can be slow or cut. Its pid must be in the file before it connects.
+ *
  * A node that connects is recognized by the address in its greeting, so with TLS it counts as a
- * client. Connecting takes no time, nothing is lost, and only QUEUE_BYTES limits the bandwidth. The
- * relay prints "ready" when it listens, and ends with its parent. */
+ * client. Connecting takes no time, and nothing is lost. The relay prints "ready" when it listens,
+ * and ends with its parent. */
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <signal.h>
@@ -31,6 +36,14 @@
 #include "common.h"
 
 enum { NODES_MAX = 64, EVENTS = 256, READ_BYTES = 64 << 10, QUEUE_BYTES = 4 << 20 };
+enum { HOSTS_MAX = 8, SLOW_QUEUE_BYTES = 64 << 10, CUT_POLL_NS = 20 * 1000 * 1000 };
+
+struct host {
+    int64_t pid;              /* 0: the entry is unused */
+    int64_t round_trip_us;    /* in addition to the distances */
+    int64_t bytes_per_second; /* in each direction, for all connections together; 0: no limit */
+    int64_t is_cut;           /* bytes wait until the link is back, as TCP would resend them */
+};
 
 /* Bytes on their way. Size 0 stands for the end of the stream. */
 struct chunk {
@@ -45,8 +58,9 @@ struct end {
     int fd;
     int party;         /* an index into the file: who is at this socket, or whom it listens for */
     struct end *other; /* NULL for a listening socket */
-    struct chunk *first, *last; /* the queue of what is to be written to this socket */
-    struct end *next_busy;      /* if is_busy */
+    const volatile struct host *host; /* at either end of the connection, or NULL */
+    struct chunk *first, *last;       /* the queue of what is to be written to this socket */
+    struct end *next_busy;            /* if is_busy */
     size_t queued;
     uint32_t events;
     bool has_spoken, has_ended, is_full, is_busy, is_over;
@@ -55,6 +69,8 @@ struct end {
 static struct {
     int epoll_fd, timer_fd, node_count;
     const volatile int64_t *distances_us;
+    const volatile struct host *hosts;
+    uint64_t wire_free_ns[HOSTS_MAX][2]; /* when each direction has carried what it was given */
     uint16_t fronts[NODES_MAX + 1], backs[NODES_MAX + 1];
     struct end listeners[NODES_MAX + 1];
     struct end *busy; /* the ends that have chunks, or whose connection is over */
@@ -78,7 +94,8 @@ static struct sockaddr_in loopback(uint16_t port)
 /* A socket without events leaves the set, because epoll would still report its errors. */
 static void watch(struct end *end)
 {
-    bool reads = !end->has_ended && (!end->other || end->other->queued < QUEUE_BYTES);
+    size_t room = end->host && end->host->bytes_per_second ? SLOW_QUEUE_BYTES : QUEUE_BYTES;
+    bool reads = !end->has_ended && (!end->other || end->other->queued < room);
     uint32_t events = (reads ? EPOLLIN : 0) | (end->is_full ? EPOLLOUT : 0);
     int change = events == 0 ? EPOLL_CTL_DEL : end->events == 0 ? EPOLL_CTL_ADD : EPOLL_CTL_MOD;
     struct epoll_event event = { .events = events, .data.ptr = end };
@@ -166,6 +183,71 @@ static int find_sender(const uint8_t *bytes, size_t size)
     return 0;
 }
 
+/* Returns the inode of the socket at the other end of this one, or 0. */
+static unsigned long find_peer_inode(int fd)
+{
+    struct sockaddr_in own = { 0 }, peer = { 0 };
+    if (getsockname(fd, (struct sockaddr *)&own, &(socklen_t){ sizeof own }) != 0 ||
+        getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){ sizeof peer }) != 0) {
+        return 0;
+    }
+    char addresses[32], line[256], inode[24] = "";
+    snprintf(addresses, sizeof addresses, "%08X:%04X %08X:%04X", peer.sin_addr.s_addr,
+             ntohs(peer.sin_port), own.sin_addr.s_addr, ntohs(own.sin_port));
+    FILE *table = fopen("/proc/net/tcp", "r");
+    need(table != NULL, "/proc/net/tcp");
+    while (!inode[0] && fgets(line, sizeof line, table)) {
+        if (strstr(line, addresses)) {
+            sscanf(line, "%*s %*s %*s %*s %*s %*s %*s %*s %*s %23s", inode);
+        }
+    }
+    fclose(table);
+    return strtoul(inode, NULL, 10);
+}
+
+static bool has_socket(int64_t pid, unsigned long inode)
+{
+    char path[32];
+    snprintf(path, sizeof path, "/proc/%d/fd", (int)pid);
+    char wanted[32], target[32];
+    int size = snprintf(wanted, sizeof wanted, "socket:[%lu]", inode);
+    DIR *descriptors = opendir(path);
+    if (!descriptors) {
+        return false;
+    }
+    bool has = false;
+    for (struct dirent *entry; !has && (entry = readdir(descriptors));) {
+        has = readlinkat(dirfd(descriptors), entry->d_name, target, sizeof target) == size &&
+              memcmp(target, wanted, (size_t)size) == 0;
+    }
+    closedir(descriptors);
+    return has;
+}
+
+/* Returns the host that has connected to this socket, or NULL. */
+static const volatile struct host *find_host(int fd)
+{
+    unsigned long inode = 0;
+    for (int i = 0; i < HOSTS_MAX; i++) {
+        if (relay.hosts[i].pid != 0) {
+            inode = inode ? inode : find_peer_inode(fd);
+            if (has_socket(relay.hosts[i].pid, inode)) {
+                return &relay.hosts[i];
+            }
+        }
+    }
+    return NULL;
+}
+
+/* Returns when bytes that enter a host's link now will have passed it. */
+static uint64_t pass_link(const struct end *from, size_t size, uint64_t now_ns)
+{
+    uint64_t *free_ns = &relay.wire_free_ns[from->host - relay.hosts][from->party == 0];
+    uint64_t rate = (uint64_t)from->host->bytes_per_second;
+    *free_ns = (*free_ns > now_ns ? *free_ns : now_ns) + (rate ? size * 1000000000 / rate : 0);
+    return *free_ns + (uint64_t)from->host->round_trip_us * 1000 / 2;
+}
+
 static void receive(struct end *from)
 {
     static uint8_t bytes[READ_BYTES];
@@ -175,14 +257,19 @@ static void receive(struct end *from)
         return;
     }
     size_t size = got > 0 ? (size_t)got : 0;
-    from->party = from->has_spoken ? from->party : find_sender(bytes, size);
+    if (!from->has_spoken) {
+        from->party = find_sender(bytes, size);
+        from->host = to->host = from->party == 0 ? find_host(from->fd) : NULL;
+    }
     from->has_spoken = true;
     from->has_ended = size == 0;
     int64_t from_us = relay.distances_us[from->party], to_us = relay.distances_us[to->party];
     uint64_t delay_ns = (uint64_t)(from_us > to_us ? from_us : to_us) * 1000 / 2;
     struct chunk *chunk = malloc(sizeof *chunk + size);
     need(chunk != NULL, "malloc");
-    *chunk = (struct chunk){ .due_ns = clock_ns(CLOCK_MONOTONIC) + delay_ns, .size = size };
+    uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
+    uint64_t passed_ns = from->host ? pass_link(from, size, now_ns) : now_ns;
+    *chunk = (struct chunk){ .due_ns = passed_ns + delay_ns, .size = size };
     memcpy(chunk->bytes, bytes, size);
     enqueue(to, chunk);
     mark_busy(to);
@@ -193,6 +280,9 @@ static void receive(struct end *from)
 static uint64_t deliver(struct end *to, uint64_t now_ns)
 {
     to->is_full = false;
+    if (to->first && to->host && to->host->is_cut) {
+        return now_ns + CUT_POLL_NS;
+    }
     while (to->first && !to->is_full) {
         struct chunk *chunk = to->first;
         if (chunk->due_ns > now_ns) {
@@ -270,9 +360,10 @@ static void listen_for(int node, const char *ports)
     watch(&relay.listeners[node]);
 }
 
-static void map_distances(const char *path)
+static const void *map_file(const char *name, const char *suffix, size_t size)
 {
-    size_t size = ((size_t)relay.node_count + 1) * sizeof(int64_t);
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s%s", name, suffix);
     struct stat file;
     int fd = open(path, O_RDONLY);
     need(fd >= 0 && fstat(fd, &file) == 0, path);
@@ -280,8 +371,8 @@ static void map_distances(const char *path)
     need((size_t)file.st_size >= size, path);
     void *mapped = mmap(NULL, size, PROT_READ, MAP_SHARED, fd, 0);
     need(mapped != MAP_FAILED, path);
-    relay.distances_us = mapped;
     close(fd);
+    return mapped;
 }
 
 int main(int argc, char **argv)
@@ -300,7 +391,8 @@ int main(int argc, char **argv)
     need(epoll_ctl(relay.epoll_fd, EPOLL_CTL_ADD, relay.timer_fd,
                    &(struct epoll_event){ .events = EPOLLIN }) == 0,
          "epoll");
-    map_distances(argv[1]);
+    relay.distances_us = map_file(argv[1], "", ((size_t)relay.node_count + 1) * sizeof(int64_t));
+    relay.hosts = map_file(argv[1], ".hosts", HOSTS_MAX * sizeof(struct host));
     for (int node = 1; node <= relay.node_count; node++) {
         listen_for(node, argv[node + 1]);
     }

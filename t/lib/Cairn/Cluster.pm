@@ -157,6 +157,8 @@ sub start_relay {
     -x $program or croak "$program is not built: make $program";
     $self->{back_ports} = [free_ports($self->{count})];
     $self->delay($ms);
+    open my $hosts, '>', "$self->{folder}/distances.hosts" or die "distances.hosts: $!";
+    truncate $hosts, 4096 or die "distances.hosts: $!";
     my @ports = map {"$self->{ports}[$_ - 1]:$self->{back_ports}[$_ - 1]"} $self->nodes;
     $self->{relay} = open($self->{relay_output}, '-|', $program, "$self->{folder}/distances", @ports)
         or croak "$program: $!";
@@ -172,6 +174,24 @@ sub delay {
     $self->{distances}[$_] = int($ms * 1000) for @parties;
     sysopen my $file, "$self->{folder}/distances", O_RDWR | O_CREAT or die "distances: $!";
     syswrite($file, pack 'q*', @{ $self->{distances} }) or die "distances: $!";
+}
+
+# Returns the words that run a command as host 1 to 8, such as the `launcher` of a mount. That
+# process then has its own link to the nodes. It needs the option delay.
+sub host_launcher {
+    my ($self, $host) = @_;
+    my $script = 'open F, "+<", shift and sysseek F, shift, 0 and syswrite F, pack "q", $$'
+        . ' and exec @ARGV; die "$!\n"';
+    return [ $^X, '-e', $script, "$self->{folder}/distances.hosts", 32 * ($host - 1) ];
+}
+
+# Changes a host's link: ms (the round trip), bytes_per_second, is_cut. Without them it is healthy.
+sub host_link {
+    my ($self, $host, %link) = @_;
+    my @fields = (1000 * ($link{ms} // 0), $link{bytes_per_second} // 0, $link{is_cut} ? 1 : 0);
+    open my $file, '+<', "$self->{folder}/distances.hosts" or croak "distances.hosts: $!";
+    sysseek $file, 32 * ($host - 1) + 8, 0;
+    syswrite($file, pack 'q3', @fields) or die "distances.hosts: $!";
 }
 
 sub listen_options {
