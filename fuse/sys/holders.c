@@ -1,11 +1,14 @@
-/* Searches /proc for descriptors of a file.
+/* Searches /proc for descriptors of a file. A close counts as the last only if no copy can be left.
+ * What /proc shows but cannot identify therefore counts as a copy.
  *
  * Descriptors are inherited by fork, so only the opener and processes younger than the open can have
  * one. Pids rise, and /proc/loadavg shows the last. If that has not changed, nothing was inherited,
  * which is the usual case. A few younger processes are checked by pid, and many by listing /proc.
+ * So are all if the pids may have wrapped around.
  *
- * The descriptor being closed has already left its process's table. Descriptors passed over a socket
- * and those of processes that we may not inspect are missed, and the file is then stored early.
+ * The descriptor being closed has already left its process's table. /proc is blind to descriptors
+ * that were passed over a socket and to processes that we may not inspect, and the file is then
+ * stored early.
  *
  * The mount must never wait for a process that waits for it. During execve a process closes
  * descriptors while it holds the lock that its links and its `stat` in /proc need. So this reads only
@@ -14,18 +17,27 @@
 #include "holders.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "host.h"
 #include "proc.h"
 
 enum {
     YOUNGER_MAX = 256,    /* processes that are checked by pid */
-    GENERATIONS_MAX = 16, /* from a process to the one that opened the file */
+    GENERATIONS_MAX = 64, /* from a process to the one that opened the file */
+    ROUNDS_MAX = 16,      /* of searching the processes that were forked during the search */
+    KNOWN_THREADS = 256,
+    /* Pids wrap around at 32,768 or later. That takes over this many forks, and over this time. */
+    WRAP_FORKS = 16384,
+    WRAP_US = 250 * 1000,
 };
 
 static uint32_t read_last_pid(void)
@@ -42,6 +54,18 @@ static uint32_t read_last_pid(void)
     return last != NULL ? (uint32_t)strtoul(last, NULL, 10) : 0;
 }
 
+/* The count is up to WRAP_US old, because /proc/stat is slow to read. */
+static uint64_t count_forks(void)
+{
+    static uint64_t forks, until_us;
+    uint64_t now_us = clock_now_us();
+    if (now_us >= until_us) {
+        forks = proc_count_forks();
+        until_us = now_us + WRAP_US;
+    }
+    return forks;
+}
+
 /* Since Linux 6.2 this is the size of the directory. */
 static long count_descriptors(pid_t process)
 {
@@ -51,11 +75,109 @@ static long count_descriptors(pid_t process)
     return process > 0 && stat(path, &folder) == 0 ? (long)folder.st_size : 0;
 }
 
+/* Signal 0 is not sent, and the kernel checks the thread before the permission. */
+static bool is_thread_of(pid_t process, pid_t thread)
+{
+    return process > 0 && thread > 0 &&
+           (syscall(SYS_tgkill, process, thread, 0) == 0 || errno == EPERM);
+}
+
+/* Reads /proc only at the first open by a thread that is not its process's first. */
+static pid_t process_of(pid_t thread)
+{
+    static pid_t guesses[KNOWN_THREADS];
+    char status[512];
+    if (thread <= 0 || is_thread_of(thread, thread)) {
+        return thread;
+    }
+    pid_t *guess = &guesses[thread % KNOWN_THREADS];
+    if (is_thread_of(*guess, thread)) {
+        return *guess;
+    }
+    *guess = (pid_t)proc_number(proc_read(thread, "status", status, sizeof status), "\nTgid:", 10);
+    return is_thread_of(*guess, thread) ? *guess : thread;
+}
+
 void holders_note(struct holders *holders, pid_t opener)
 {
     holders->opener = opener;
+    holders->process = process_of(opener);
     holders->last_pid = read_last_pid();
+    holders->forks = count_forks();
     holders->descriptors = count_descriptors(opener);
+}
+
+/* --- Reading a process's descriptors */
+
+/* Gets a descriptor's fdinfo, and returns true to end the search. */
+typedef bool (*descriptor_test)(void *arg, pid_t thread, int fd, const char *fdinfo);
+
+/* The next entry that is a number, or -1. Accepts NULL. */
+static int next_number(DIR *listing)
+{
+    for (const struct dirent *entry; listing != NULL && (entry = readdir(listing)) != NULL;) {
+        if (entry->d_name[0] >= '0' && entry->d_name[0] <= '9') {
+            return (int)strtol(entry->d_name, NULL, 10);
+        }
+    }
+    return -1;
+}
+
+static DIR *open_listing(pid_t process, const char *name)
+{
+    char path[40];
+    snprintf(path, sizeof path, "/proc/%ld/%s", (long)process, name);
+    return opendir(path);
+}
+
+static void close_listing(DIR *listing)
+{
+    if (listing != NULL) {
+        closedir(listing);
+    }
+}
+
+/* Sets *is_empty if the thread exists and has no descriptor. */
+static bool search_thread(pid_t thread, descriptor_test test, void *arg, bool *is_empty)
+{
+    char name[16], fdinfo[512];
+    bool is_found = false;
+    DIR *listing = open_listing(thread, "fdinfo");
+    *is_empty = listing != NULL;
+    for (int fd; !is_found && (fd = next_number(listing)) >= 0;) {
+        snprintf(name, sizeof name, "%d", fd);
+        *is_empty = false;
+        is_found = test(arg, thread, fd, proc_read_at(dirfd(listing), name, fdinfo, sizeof fdinfo));
+    }
+    close_listing(listing);
+    return is_found;
+}
+
+/* If a process's first thread has ended, only the others show its descriptors. */
+static bool search(pid_t process, descriptor_test test, void *arg)
+{
+    bool is_empty;
+    bool is_found = search_thread(process, test, arg, &is_empty);
+    DIR *threads = is_empty ? open_listing(process, "task") : NULL;
+    for (pid_t thread; is_empty && (thread = next_number(threads)) > 0;) {
+        is_found = thread != process && search_thread(thread, test, arg, &is_empty);
+    }
+    close_listing(threads);
+    return is_found;
+}
+
+/* Another mount of the same keys shows the same inode numbers, so the device counts too. A process
+ * does not see the mounts outside its root or its namespace, where its descriptor may come from. */
+static bool is_of_file(pid_t thread, const char *fdinfo, dev_t device,
+                       const struct shown_numbers *shown)
+{
+    if (!shown_numbers_have(shown, proc_number(fdinfo, "\nino:", 10))) {
+        return false;
+    }
+    unsigned long long mount = proc_number(fdinfo, "mnt_id:", 10);
+    dev_t found = device != 0 ? proc_mount_device(0, NULL, mount) : 0;
+    found = found == 0 && device != 0 ? proc_mount_device(thread, NULL, mount) : found;
+    return found == 0 || found == device;
 }
 
 static bool has_no_rival(const struct held_file *file)
@@ -63,99 +185,151 @@ static bool has_no_rival(const struct held_file *file)
     return file->is_only_writer && file->device != 0;
 }
 
-/* Another mount of the same keys shows the same inode numbers, so the device counts too. O_APPEND
- * counts only if it must, because fcntl can change it: make sets it on its output. */
-static bool is_writer(pid_t process, const char *fdinfo, const struct held_file *file)
+/* O_APPEND counts only if it must, because fcntl can change it: make sets it on its output. */
+static bool is_writer(pid_t thread, const char *fdinfo, const struct held_file *file)
 {
     unsigned long long flags = proc_number(fdinfo, "flags:", 8);
-    return shown_numbers_have(&file->shown, proc_number(fdinfo, "\nino:", 10)) &&
-           (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
+    return (flags & O_ACCMODE) == (file->can_read ? O_RDWR : O_WRONLY) &&
            (has_no_rival(file) || !(flags & O_APPEND) == !file->is_append) &&
-           (file->device == 0 ||
-            proc_mount_device(process, NULL, proc_number(fdinfo, "mnt_id:", 10)) == file->device);
+           is_of_file(thread, fdinfo, file->device, &file->shown);
 }
 
-/* The child of `-o notify` opens files for writing, but inherits none and stores nothing. A process
- * with a copy cannot have ended meanwhile, because it would wait for its FLUSH. */
-static bool may_have_inherited(pid_t process)
-{
-    char status[2048];
-    const char *text = proc_read(process, "status", status, sizeof status);
-    return text[0] != 0 && proc_number(text, "\nPPid:", 10) != (unsigned long long)getpid();
-}
+/* --- Searching for copies */
 
-/* Searches a process, or all processes if it is 0. So many `lookalikes` are no copies. */
-static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
-{
-    unsigned writers = 0;
-    bool has_position = has_no_rival(file);
-    char path[300], fdinfo[512];
-    bool is_found = false;
-    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)process);
-    DIR *listing = opendir(process != 0 ? path : "/proc");
-    const struct dirent *entry;
-    while (!is_found && listing != NULL && (entry = readdir(listing)) != NULL) {
-        pid_t number = (pid_t)strtol(entry->d_name, NULL, 10);
-        if (process == 0) {
-            is_found = number > 0 && holds(number, file, 0);
-        } else if (entry->d_name[0] != '.') {
-            snprintf(path, sizeof path, "fdinfo/%s", entry->d_name);
-            if (is_writer(process, proc_read(process, path, fdinfo, sizeof fdinfo), file)) {
-                has_position |= proc_number(fdinfo, "pos:", 10) == file->position;
-                is_found = ++writers > lookalikes && has_position;
-            }
-        }
-    }
-    if (listing != NULL) {
-        closedir(listing);
-    }
-    return is_found && (process == 0 || may_have_inherited(process));
-}
+struct copies {
+    const struct held_file *file;
+    unsigned lookalikes; /* so many writers are no copies */
+    unsigned writers;
+    bool has_position;
+};
 
-static bool is_there(pid_t pid)
+static bool is_copy(void *arg, pid_t thread, int fd, const char *fdinfo)
 {
-    char path[40];
-    snprintf(path, sizeof path, "/proc/%ld", (long)pid);
-    return access(path, F_OK) == 0;
-}
-
-bool holders_are_visible(pid_t thread)
-{
-    char path[40], own[16] = "";
-    /* The kernel gives pids of our namespace, which need not be that of /proc. */
-    if (thread <= 0 || readlink("/proc/self", own, sizeof own - 1) <= 0 ||
-        strtol(own, NULL, 10) != getpid()) {
+    struct copies *copies = arg;
+    if (!is_writer(thread, fdinfo, copies->file)) {
         return false;
     }
-    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    return fd >= 0 && close(fd) == 0;
+    copies->has_position |= proc_number(fdinfo, "pos:", 10) == copies->file->position;
+    return ++copies->writers > copies->lookalikes && copies->has_position;
+}
+
+/* The child of `-o notify` opens files for writing, but inherits none and stores nothing. Its name
+ * tells it from the orphans that a mount adopts as a container's first process. A process with a
+ * copy cannot have ended meanwhile, because it would wait for its FLUSH. */
+static bool may_have_inherited(pid_t process)
+{
+    char status[512], own[64];
+    proc_read(process, "status", status, sizeof status);
+    if (proc_number(status, "\nPPid:", 10) != (unsigned long long)getpid()) {
+        return status[0] != 0;
+    }
+    proc_read(getpid(), "status", own, sizeof own);
+    return strncmp(status, own, strcspn(own, "\n") + 1) != 0;
+}
+
+static bool holds(pid_t process, const struct held_file *file, unsigned lookalikes)
+{
+    struct copies copies = { file, lookalikes, .has_position = has_no_rival(file) };
+    return search(process, is_copy, &copies) && may_have_inherited(process);
+}
+
+/* A thread can have descriptors of its own (unshare(2)), so the opening thread goes first. */
+static bool opener_holds(const struct holders *holders, const struct held_file *file)
+{
+    struct held_file own = *file;
+    own.is_only_writer |= file->is_openers_only;
+    bool has_thread =
+        holders->opener == holders->process || is_thread_of(holders->process, holders->opener);
+    return holds(has_thread ? holders->opener : holders->process, &own, file->lookalikes);
+}
+
+static bool any_other_holds(const struct holders *holders, const struct held_file *file)
+{
+    bool is_found = false;
+    DIR *processes = opendir("/proc");
+    for (pid_t process; !is_found && (process = next_number(processes)) > 0;) {
+        is_found = process != holders->process && holds(process, file, 0);
+    }
+    close_listing(processes);
+    return is_found;
+}
+
+/* Whether all pids given out since the open are above holders->last_pid, and at most `last`. */
+static bool pids_have_risen(const struct holders *holders, uint32_t last)
+{
+    return holders->last_pid != 0 && last >= holders->last_pid &&
+           count_forks() - holders->forks < WRAP_FORKS;
+}
+
+/* A process may fork and close its copy just before it is searched, as a daemon does. So the search
+ * ends only when it has covered the last pid. */
+static bool younger_holds(const struct holders *holders, const struct held_file *file)
+{
+    uint32_t searched = holders->last_pid;
+    for (int round = 0; round < ROUNDS_MAX; round++) {
+        uint32_t last = read_last_pid();
+        bool are_few = (round > 0 || pids_have_risen(holders, last)) && last >= searched &&
+                       last - searched <= YOUNGER_MAX;
+        if (are_few && last == searched) {
+            return false;
+        }
+        if (!are_few && any_other_holds(holders, file)) {
+            return true;
+        }
+        for (uint32_t pid = searched + 1; are_few && pid <= last; pid++) {
+            if (!is_thread_of(holders->process, (pid_t)pid) && holds((pid_t)pid, file, 0)) {
+                return true;
+            }
+        }
+        searched = last;
+    }
+    return true;
 }
 
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
-    if (holders->opener <= 0 || closing <= 0) {
+    if (holders->opener <= 0) {
         return false;
     }
-    bool is_opener = holders->opener == closing;
-    /* If the opener has one descriptor fewer than after the open, it has no copy. That does not hold
-     * before the first write: for `>`, a shell replaces its output by a copy and closes the original. */
+    bool is_opener = closing == holders->opener || is_thread_of(holders->process, closing);
+    /* If the opener has one descriptor fewer than after the open, it hardly has a copy. That does not
+     * hold before the first write: for `>`, a shell replaces its output by a copy and closes the
+     * original. It is no proof afterwards either, so a replacement does not use the count. */
     bool has_no_copy = is_opener && file->position > 0 && holders->descriptors > 0 &&
                        count_descriptors(closing) + 1 == holders->descriptors;
-    if (!has_no_copy && (holds(holders->opener, file, file->lookalikes) ||
-                         (!is_opener && holds(closing, file, 0)))) {
-        return true;
+    return (!has_no_copy && opener_holds(holders, file)) ||
+           (!is_opener && closing > 0 && holds(closing, file, 0)) || younger_holds(holders, file);
+}
+
+/* --- Other questions */
+
+bool holders_are_visible(pid_t thread)
+{
+    static pid_t checked; /* this process, once /proc has shown it under that number */
+    char path[40], own[16] = "";
+    /* The kernel gives pids of our namespace, which need not be that of /proc. */
+    pid_t self = getpid();
+    if (thread <= 0 || (checked != self && (readlink("/proc/self", own, sizeof own - 1) <= 0 ||
+                                            strtol(own, NULL, 10) != self))) {
+        return false;
     }
-    uint32_t first = holders->last_pid, last = read_last_pid();
-    /* If the opening thread has ended, the pid of its process is unknown. */
-    if ((!is_opener && !is_there(holders->opener)) || first == 0 || last < first ||
-        last - first > YOUNGER_MAX) {
-        return holds(0, file, 0);
-    }
-    for (uint32_t pid = first + 1; pid <= last; pid++) {
-        if (holds((pid_t)pid, file, 0)) {
-            return true;
-        }
+    checked = self;
+    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    return fd >= 0 ? close(fd) == 0 : kill(thread, 0) != 0 && errno == ESRCH;
+}
+
+struct listing {
+    const struct held_file *file;
+    void (*each)(void *arg, int fd);
+    void *arg;
+};
+
+static bool list_writer(void *arg, pid_t thread, int fd, const char *fdinfo)
+{
+    const struct listing *listing = arg;
+    if (is_writer(thread, fdinfo, listing->file)) {
+        listing->each(listing->arg, fd);
     }
     return false;
 }
@@ -163,37 +337,57 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg)
 {
-    char path[300], fdinfo[512];
-    snprintf(path, sizeof path, "/proc/%ld/fdinfo", (long)thread);
-    DIR *listing = holders_are_visible(thread) ? opendir(path) : NULL;
-    if (listing == NULL) {
-        return;
+    if (holders_are_visible(thread)) {
+        search(thread, list_writer, &(struct listing){ file, each, arg });
     }
-    const struct dirent *entry;
-    while ((entry = readdir(listing)) != NULL) {
-        snprintf(path, sizeof path, "fdinfo/%s", entry->d_name);
-        if (entry->d_name[0] != '.' &&
-            is_writer(thread, proc_read(thread, path, fdinfo, sizeof fdinfo), file)) {
-            each(arg, (int)strtol(entry->d_name, NULL, 10));
-        }
-    }
-    closedir(listing);
 }
 
-bool holders_are_family(pid_t opener, pid_t asking)
+static pid_t parent_of(pid_t thread)
 {
-    char status[2048];
-    if (opener == asking) {
+    char status[512];
+    return (pid_t)proc_number(proc_read(thread, "status", status, sizeof status), "\nPPid:", 10);
+}
+
+bool holders_are_family(pid_t process, pid_t asking)
+{
+    if (process == asking || is_thread_of(process, asking)) {
         return true;
     }
-    unsigned long long process =
-        proc_number(proc_read(opener, "status", status, sizeof status), "\nTgid:", 10);
-    for (int i = 0; i < GENERATIONS_MAX && process > 0 && asking > 1; i++) {
-        if (proc_number(proc_read(asking, "status", status, sizeof status), "\nTgid:", 10) ==
-            process) {
+    for (int i = 0; i < GENERATIONS_MAX && process > 0 && asking > 1 && asking != process; i++) {
+        asking = parent_of(asking);
+    }
+    return process > 0 && asking == process;
+}
+
+bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file)
+{
+    pid_t eldest = pids_have_risen(holders, read_last_pid()) ? (pid_t)holders->last_pid + 1 : 2;
+    for (int i = 0; i < GENERATIONS_MAX && holders->opener > 0 && asking >= eldest; i++) {
+        if (holds(asking, file, 0)) {
             return true;
         }
-        asking = (pid_t)proc_number(status, "\nPPid:", 10);
+        asking = parent_of(asking);
     }
     return false;
+}
+
+static bool is_descriptor_of(void *arg, pid_t thread, int fd, const char *fdinfo)
+{
+    const struct held_file *file = arg;
+    return is_of_file(thread, fdinfo, file->device, &file->shown);
+}
+
+size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
+                        size_t capacity)
+{
+    struct held_file file = { .device = device, .shown = *shown };
+    size_t count = 0;
+    DIR *processes = holders_are_visible(getpid()) ? opendir("/proc") : NULL;
+    for (pid_t process; count < capacity && (process = next_number(processes)) > 0;) {
+        if (search(process, is_descriptor_of, &file) && may_have_inherited(process)) {
+            pids[count++] = process;
+        }
+    }
+    close_listing(processes);
+    return count;
 }

@@ -3,6 +3,7 @@
 #define FUSE_HOLDERS_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -30,20 +31,23 @@ struct held_file {
     struct shown_numbers shown;
     bool is_append, can_read;
     uint64_t position;
-    bool is_only_writer; /* on its mount, so the position and O_APPEND need not match */
-    unsigned lookalikes; /* other descriptions with these flags that the opener certainly has */
+    bool is_only_writer;  /* on its mount, so the position and O_APPEND need not match */
+    bool is_openers_only; /* the same within the opener's process */
+    unsigned lookalikes;  /* other descriptions with these flags that the opener certainly has */
 };
 
 /* The state of the host when a file was opened. */
 struct holders {
     pid_t opener;      /* a thread; 0: in another PID namespace */
+    pid_t process;     /* that thread's, which can outlive it */
     uint32_t last_pid; /* the youngest process; 0: unknown */
-    long descriptors;  /* of the opener, with the new one; 0: unknown */
+    uint64_t forks;    /* the host had made at least so many processes and threads */
+    long descriptors;  /* of the opener, with the new one; 0: not to be used */
 };
 
 void holders_note(struct holders *holders, pid_t opener);
 /* Whether /proc shows this thread's descriptors. It does not across PID namespaces, or without the
- * right to trace the thread. */
+ * right to trace the thread. One that has ended hides nothing. */
 bool holders_are_visible(pid_t thread);
 /* Whether the closing process, the opener, or a process forked since the open has another writable
  * descriptor of the file. Takes a few microseconds if nothing was forked. */
@@ -52,7 +56,14 @@ bool holders_remain(const struct holders *holders, pid_t closing, const struct h
  * and the fields after it are ignored. */
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg);
-/* Whether the asking thread belongs to the opener's process or to one of its descendants. */
-bool holders_are_family(pid_t opener, pid_t asking);
+/* Whether the asking thread belongs to the process or to one of its descendants. */
+bool holders_are_family(pid_t process, pid_t asking);
+/* Whether the asking thread's process, or an ancestor, has inherited a descriptor of the file. This
+ * finds the descendants of an opener that has exited. */
+bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file);
+/* Lists up to `capacity` processes that have the file open in any mode, and returns their number.
+ * It reads every descriptor of the host, which can take many milliseconds. */
+size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
+                        size_t capacity);
 
 #endif

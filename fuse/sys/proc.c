@@ -9,17 +9,39 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-const char *proc_read(pid_t thread, const char *name, char *text, size_t capacity)
+const char *proc_read_at(int directory, const char *name, char *text, size_t capacity)
 {
-    char path[320];
-    snprintf(path, sizeof path, "/proc/%ld/%s", (long)thread, name);
-    int fd = thread > 0 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    int fd = openat(directory, name, O_RDONLY | O_CLOEXEC);
     ssize_t size = fd >= 0 ? read(fd, text, capacity - 1) : -1;
     if (fd >= 0) {
         close(fd);
     }
     text[size > 0 ? size : 0] = 0;
     return text;
+}
+
+const char *proc_read(pid_t thread, const char *name, char *text, size_t capacity)
+{
+    char path[320];
+    snprintf(path, sizeof path, "/proc/%ld/%s", (long)thread, name);
+    text[0] = 0;
+    return thread > 0 ? proc_read_at(AT_FDCWD, path, text, capacity) : text;
+}
+
+uint64_t proc_count_forks(void)
+{
+    char *line = NULL;
+    size_t capacity = 0;
+    uint64_t count = 0;
+    FILE *file = fopen("/proc/stat", "re");
+    while (file != NULL && count == 0 && getline(&line, &capacity, file) > 0) {
+        count = proc_number(line, "processes ", 10);
+    }
+    if (file != NULL) {
+        fclose(file);
+    }
+    free(line);
+    return count;
 }
 
 unsigned long long proc_number(const char *text, const char *label, int base)

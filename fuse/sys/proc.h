@@ -4,10 +4,15 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 /* Reads /proc/THREAD/NAME as a string, truncated to fit. Returns `text`, which is "" on failure. */
 const char *proc_read(pid_t thread, const char *name, char *text, size_t capacity);
+/* The same for a file in an open directory. */
+const char *proc_read_at(int directory, const char *name, char *text, size_t capacity);
+/* The processes and threads that the host has made since it booted; 0 if /proc does not say. */
+uint64_t proc_count_forks(void);
 /* The number after the first `label` in the text; 0 if there is none. */
 unsigned long long proc_number(const char *text, const char *label, int base);
 
