@@ -7,6 +7,7 @@
  *   sim --self-test[=PART]
  *
  * --calendar: each run is so many days of snapshot schedules (scenarios/calendar.c).
+ * --skip RULE,…: the mount's simulator leaves these rules unchecked (mount/README.md).
  * --like: all runs get the nodes, settings, workloads and kinds of faults of that seed.
  * --trouble: how long faults strike, virtual, in place of what is drawn; --least: no run is shorter, in
  * all. --seconds is elapsed time, --cpu processor time of all runs, --patience what one run may take of it.
@@ -110,17 +111,18 @@ static const char *replay_flags(const struct arguments *arguments, char *out, si
     if (world->like) {
         snprintf(like, sizeof like, " --like %lu", world->like);
     }
-    bool has_any =
-        world->break_sync || world->damage || trouble[0] || least[0] || bias[0] || like[0];
-    snprintf(out, size, "%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
+    bool has_any = world->break_sync || world->damage || trouble[0] || least[0] || bias[0] ||
+                   like[0] || world->skip;
+    snprintf(out, size, "%s%s%s%s%s%s%s%s%s%s", has_any ? " SIM_FLAGS='" : "",
              world->break_sync ? " --break-sync" : "", world->damage ? " --damage" : "", trouble,
-             least, bias, like, has_any ? "'" : "");
+             least, bias, like, world->skip ? " --skip " : "", world->skip ? world->skip : "",
+             has_any ? "'" : "");
     return out;
 }
 
 static void tell_replay(const struct arguments *arguments, uint64_t seed)
 {
-    char flags[200];
+    char flags[400];
     printf("  replay: make %s SEED=%lu TRACE=1%s\n", world_program.target, seed,
            replay_flags(arguments, flags, sizeof flags));
     fflush(stdout);
@@ -335,7 +337,7 @@ static int usage(void)
         "usage: sim [--seed N [--trace]] [--seeds N] [--seconds N] [--first N] [--jobs N]\n"
         "           [--cpu SECONDS] [--patience SECONDS] [--bias NAME]\n"
         "           [--like SEED] [--twice] [--trouble SECONDS] [--least SECONDS] [--damage]\n"
-        "           [--break-sync] [--expect-violation]\n"
+        "           [--break-sync] [--expect-violation] [--skip RULE,...]\n"
         "       sim --calendar DAYS [--seed N] [--seeds N]\n"
         "       sim --self-test[=PART]\n"
         "biases:");
@@ -373,6 +375,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
                                              { "cpu", required_argument, NULL, 'c' },
                                              { "patience", required_argument, NULL, 'p' },
                                              { "bias", required_argument, NULL, 'i' },
+                                             { "skip", required_argument, NULL, 'o' },
                                              { "first", required_argument, NULL, 'f' },
                                              { "trouble", required_argument, NULL, 'd' },
                                              { "least", required_argument, NULL, 'l' },
@@ -389,7 +392,7 @@ static int parse(int argc, char **argv, struct arguments *arguments)
     int option, status = 0;
     uint64_t number = 0;
     while ((option = getopt_long(argc, argv, "", options, NULL)) != -1) {
-        if (optarg && option != 'i' && option != 'x' && !parse_number(optarg, &number)) {
+        if (optarg && !strchr("iox", option) && !parse_number(optarg, &number)) {
             return -1;
         }
         switch (option) {
@@ -413,6 +416,9 @@ static int parse(int argc, char **argv, struct arguments *arguments)
             if (!parse_bias(optarg, &arguments->world.bias)) {
                 return -1;
             }
+            break;
+        case 'o':
+            arguments->world.skip = optarg;
             break;
         case 'f':
             arguments->first = number;

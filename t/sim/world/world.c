@@ -122,7 +122,7 @@ const char *world_bias_name(enum world_bias bias)
         "none",     "reigns",    "leaders",   "images",  "scans",  "disks",   "cutoff", "logs",
         "txns",     "snapshots", "watches",   "expiry",  "chunks", "kept",    "lost",   "looks",
         "restarts", "members",   "handovers", "leaps",   "pins",   "rejoins", "ranges", "history",
-        "distance", "compact",   "rowlocks",  "indexes", "shares"
+        "distance", "compact",   "rowlocks",  "indexes", "shares", "locks"
     };
     return names[bias];
 }

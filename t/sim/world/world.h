@@ -76,6 +76,7 @@ enum world_bias {
     BIAS_ROW_LOCKS, /* by option only: nothing but row locks, with the faults of any run */
     BIAS_INDEXES,   /* by option only: nothing but indexes, with the faults of any run */
     BIAS_SHARES, /* by option, and in some runs beside others: clients wait for their turn */
+    BIAS_LOCKS,  /* the mount's simulator only: programs that lock files (mount/locks/site.h) */
     BIAS_COUNT,
     BIAS_DRAWN = BIAS_COUNT /* as option: each run draws its own */
 };
@@ -103,6 +104,7 @@ struct world_options {
     bool break_sync;    /* the disks lie: nothing is durable after a sync; must be found */
     uint32_t fault_seconds; /* virtual; 0: drawn */
     uint32_t least_seconds; /* virtual: the run is no shorter; the calm load lasts until then */
+    const char *skip;       /* the mount's simulator: rules that go unchecked, as "a,b"; or NULL */
     const char *scratch; /* a folder of its own, on tmpfs */
 };
 

@@ -37,6 +37,9 @@ static void on_observe(void *ctx, uint32_t group, uint64_t index, uint64_t term,
     if (node->world->workload.parts[WORKLOAD_HISTORY] && node->server) {
         world_note_applied(node, group, index, payload);
     }
+    if (node->world->on_applied && node->server) {
+        node->world->on_applied(node, group, index, payload);
+    }
 }
 
 static void on_observe_turn(void *ctx, uint32_t group)

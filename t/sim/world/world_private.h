@@ -81,6 +81,9 @@ struct world {
     struct workload workload;
     struct watchers *watchers; /* NULL: this run has none */
     uint64_t watch_bytes;
+    /* Called when a running node has applied an entry; may be NULL. */
+    void (*on_applied)(struct world_node *node, uint32_t group, uint64_t index,
+                       struct span payload);
     struct share_limits shares; /* zeroed: the clients are not paced */
     struct world_ack acks[WORKLOAD_SESSIONS_MAX]; /* by session */
     struct logger logger;                         /* the world's and the clients' own lines */
