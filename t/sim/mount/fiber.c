@@ -39,6 +39,11 @@ void fiber_start(struct fiber *fiber, struct schedule *schedule, void (*main)(st
     fiber_wake(fiber, 0);
 }
 
+struct fiber *fiber_current(void)
+{
+    return resumed;
+}
+
 void fiber_wait(struct fiber *fiber)
 {
     CHECK(fiber == resumed);

@@ -21,6 +21,9 @@ struct fiber {
 /* Runs `main` soon. The fiber must be zeroed or done. */
 void fiber_start(struct fiber *fiber, struct schedule *schedule, void (*main)(struct fiber *fiber));
 
+/* The fiber that is running. */
+struct fiber *fiber_current(void);
+
 /* Called by the fiber itself. fiber_wake ends a sleep early. */
 void fiber_wait(struct fiber *fiber);
 void fiber_sleep(struct fiber *fiber, uint64_t for_us);

@@ -79,32 +79,45 @@ void spill_unmap(void *bytes, size_t size)
     CHECK(!"nothing was mapped");
 }
 
-/* --- process.h. No process registers a run. */
+/* --- process.h. Pids are not used again, so a pid serves as a watch. */
+
+static const struct vfs_process *find_leader(pid_t thread)
+{
+    return vfs_find_leader(machine_current()->vfs, thread);
+}
 
 bool process_inspect(pid_t thread, struct process *out)
 {
-    return false;
+    const struct vfs_process *leader = find_leader(thread);
+    *out = (struct process){ .pid = thread == VFS_INIT_PID ? VFS_INIT_PID : 0 };
+    if (leader) {
+        out->pid = leader->pid;
+        out->parent = leader->parent != 0 ? leader->parent : VFS_INIT_PID;
+    }
+    out->own_pid = out->pid;
+    return out->pid > 0;
 }
 
 int process_watch(pid_t pid)
 {
-    return -1;
+    return process_is_alive(pid) ? pid : -1;
 }
 
 bool process_is_alive(int watch)
 {
-    return false;
+    return watch == VFS_INIT_PID || find_leader(watch);
 }
 
 void process_unwatch(int watch)
 {
 }
 
-/* --- caller.h and holders.h. Processes are unrelated, and none gets a signal. */
+/* --- caller.h and holders.h */
 
 bool caller_is_dying(pid_t thread)
 {
-    return false;
+    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    return process && process->is_dying;
 }
 
 bool caller_has_group(pid_t thread, gid_t group)
@@ -137,7 +150,8 @@ bool caller_only_looks(pid_t thread)
 
 void holders_note(struct holders *holders, pid_t opener)
 {
-    *holders = (struct holders){ .opener = opener };
+    *holders = (struct holders){ .opener = opener,
+                                 .last_pid = (uint32_t)vfs_last_pid(machine_current()->vfs) };
 }
 
 bool holders_are_visible(pid_t thread)
@@ -147,16 +161,24 @@ bool holders_are_visible(pid_t thread)
 
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
-    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, closing);
+    const struct vfs *vfs = machine_current()->vfs;
+    const struct vfs_process *opener = find_leader(holders->opener), *closer = find_leader(closing);
     int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
-    return process && vfs_count_descriptors(process, &file->shown, flags, (off_t)file->position) >
-                          file->lookalikes;
+    for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
+        bool may_have_copy =
+            !opener || at == opener || at == closer || at->pid > (pid_t)holders->last_pid;
+        if (may_have_copy && vfs_count_descriptors(at, &file->shown, flags, (off_t)file->position) >
+                                 (at == opener ? file->lookalikes : 0)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg)
 {
-    const struct vfs_process *process = vfs_find_process(machine_current()->vfs, thread);
+    const struct vfs_process *process = find_leader(thread);
     int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
     for (int fd = 0; process && fd < VFS_FILES_MAX; fd++) {
         if (vfs_file_matches(process->files[fd], &file->shown, flags)) {
@@ -167,7 +189,11 @@ void holders_list(pid_t thread, const struct held_file *file, void (*each)(void 
 
 bool holders_are_family(pid_t opener, pid_t asking)
 {
-    return opener == asking;
+    const struct vfs_process *ancestor = find_leader(opener), *at = find_leader(asking);
+    while (at && at != ancestor) {
+        at = find_leader(at->parent);
+    }
+    return opener == asking || at;
 }
 
 /* --- notifier.h */

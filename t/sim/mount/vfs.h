@@ -6,10 +6,11 @@
  * caches while the daemon is stopped. System calls block the calling fiber, and return a negative
  * errno on failure. Paths that begin with '/' start at the mount's root.
  *
- * Not modelled: permissions (all callers are root), following links, mappings, signals, atime. */
+ * Not modelled: permissions (all callers are root), following links, mappings, atime. */
 #ifndef SIM_MOUNT_VFS_H
 #define SIM_MOUNT_VFS_H
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 
@@ -23,13 +24,15 @@ enum {
     VFS_FILE_BYTES = 8 * VFS_PAGE_BYTES, /* the largest file */
     VFS_NAME_BYTES = 24,
     VFS_HELD_MAX = 32,
-    VFS_FILES_MAX = 4,
+    VFS_FILES_MAX = 6,
+    VFS_INIT_PID = 1,
     VFS_CALL_US = 2, /* the duration of a system call that needs no request */
 };
 
 struct vfs;
 struct vfs_dentry;
 struct vfs_file;
+struct fuse_req;
 
 struct vfs_config {
     const char *name;
@@ -44,15 +47,19 @@ struct vfs_config {
     void *ctx;
 };
 
-/* A single-threaded process. */
+/* A thread. The first one of a process, its leader, also stands for the process and ends last. */
 struct vfs_process {
     struct fiber fiber;
     struct vfs *vfs;
     struct list in_vfs;
     pid_t pid;
+    struct vfs_process *leader; /* NULL: this thread */
+    pid_t parent;               /* of a leader; 0: init */
     gid_t gid;
     struct vfs_dentry *cwd; /* NULL: none */
+    /* Of a leader: its open files, and how many descriptors it has of each. */
     struct vfs_file *files[VFS_FILES_MAX];
+    unsigned descriptors[VFS_FILES_MAX];
     uint32_t write_delay_us; /* from the invalidation of a direct write to its request */
     uint32_t open_delay_us;  /* from the permission check of an open to its request */
 
@@ -60,6 +67,8 @@ struct vfs_process {
     const char *call; /* NULL: none */
     bool has_path, is_retry;
     bool is_exclusive; /* an open with O_EXCL */
+    bool is_signalled, is_dying;
+    struct fuse_req *request; /* for which it waits, or NULL */
     uint64_t began_us;
     struct vfs_dentry *held[VFS_HELD_MAX];
     size_t held_count;
@@ -83,8 +92,18 @@ bool vfs_is_empty(const struct vfs *vfs);
 /* Logs the unanswered requests. */
 void vfs_log_requests(const struct vfs *vfs);
 
+/* --- Processes. The caller gives each new thread a pid that is above all earlier ones. */
+
 /* Moves a process without open files to this mount, and drops its working directory. */
 void vfs_attach(struct vfs_process *process, struct vfs *vfs);
+/* The child gets a copy of each descriptor. */
+void vfs_fork(struct vfs_process *parent, struct vfs_process *child);
+/* Adds a thread to the process of `creator`. */
+void vfs_clone(struct vfs_process *creator, struct vfs_process *thread);
+/* Ends a thread. A leader must have closed its descriptors, and init adopts its children. */
+void vfs_exit(struct vfs_process *process);
+/* Interrupts the system call in progress, if there is one. No handler asks for a restart. */
+void vfs_signal(struct vfs_process *process, bool is_fatal);
 
 /* --- System calls on paths */
 
@@ -103,7 +122,7 @@ int vfs_truncate(struct vfs_process *process, const char *path, off_t size);
 int vfs_chmod(struct vfs_process *process, const char *path, mode_t mode);
 int vfs_open(struct vfs_process *process, const char *path, int flags, struct vfs_file **out);
 
-/* --- System calls on descriptors */
+/* --- System calls on descriptors. The caller is the running fiber. */
 
 /* Each duplicate needs a vfs_close of its own. */
 void vfs_dup(struct vfs_file *file);
@@ -120,8 +139,10 @@ int vfs_ftruncate(struct vfs_file *file, off_t size);
 int vfs_fchmod(struct vfs_file *file, mode_t mode);
 int vfs_fsync(struct vfs_file *file);
 int vfs_flock(struct vfs_file *file, int verb);
-/* fcntl with F_SETLK or F_SETLKW; length 0 means the rest of the file. */
+/* fcntl with F_SETLK, F_SETLKW or their F_OFD_ forms; length 0 means the rest of the file. */
 int vfs_lock_range(struct vfs_file *file, int command, short type, off_t start, off_t length);
+/* fcntl with F_GETLK */
+int vfs_test_range(struct vfs_file *file, struct flock *lock);
 /* Reads an open directory from its start to its end. */
 int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx);
 
@@ -144,11 +165,20 @@ bool vfs_has_requests(const struct vfs *vfs);
 
 /* What /proc tells. */
 const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid);
+/* The leader of the thread's process. */
+const struct vfs_process *vfs_find_leader(const struct vfs *vfs, pid_t thread);
+/* Visits the leaders. Start with NULL; NULL is the end. */
+const struct vfs_process *vfs_next_leader(const struct vfs *vfs,
+                                          const struct vfs_process *previous);
+/* Of the youngest thread, even if it has ended. */
+pid_t vfs_last_pid(const struct vfs *vfs);
+/* Whether a leader has a descriptor of the file, in any mode. */
+bool vfs_has_open(const struct vfs_process *leader, const struct shown_numbers *shown);
 /* stat("/proc/HOLDER/fd/FD") */
 int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd);
 /* `flags` has the access mode and O_APPEND. `file` may be NULL. */
 bool vfs_file_matches(const struct vfs_file *file, const struct shown_numbers *shown, int flags);
-/* Counts the descriptors that match. Without O_APPEND, one must be at `position`. */
+/* Counts a leader's descriptors that match. Without O_APPEND, one must be at `position`. */
 unsigned vfs_count_descriptors(const struct vfs_process *process, const struct shown_numbers *shown,
                                int flags, off_t position);
 

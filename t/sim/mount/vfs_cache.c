@@ -89,30 +89,7 @@ static uint64_t expiry_us(const struct vfs *vfs, double timeout_s)
     return (now_us(vfs) / jiffy_us + jiffies + 1) * jiffy_us;
 }
 
-/* --- Processes */
-
-void vfs_attach(struct vfs_process *process, struct vfs *vfs)
-{
-    if (process->cwd) {
-        vfs_put(process->vfs, process->cwd);
-        process->cwd = NULL;
-    }
-    list_remove(&process->in_vfs);
-    list_append(&vfs->processes, &process->in_vfs);
-    process->vfs = vfs;
-}
-
-const struct vfs_process *vfs_find_process(const struct vfs *vfs, pid_t pid)
-{
-    LIST_FOR(link, &vfs->processes)
-    {
-        const struct vfs_process *process = container_of(link, struct vfs_process, in_vfs);
-        if (process->pid == pid) {
-            return process;
-        }
-    }
-    return NULL;
-}
+/* --- System calls */
 
 void vfs_begin_call(struct vfs_process *process, const char *call, bool has_path)
 {
@@ -134,6 +111,7 @@ int vfs_end_call(struct vfs_process *process, int result, const char *path, cons
               result < 0 ? strerrorname_np(-result) : "", (double)process->began_us / 1e6);
     process->returned(process, result);
     process->call = NULL;
+    process->is_signalled = process->is_dying = false;
     return result;
 }
 

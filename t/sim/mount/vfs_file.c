@@ -16,31 +16,44 @@ static struct fuse_req request_for(const struct vfs_file *file, enum vfs_opcode 
 
 static int end_call(const struct vfs_file *file, const char *name, int result)
 {
-    return vfs_end_call(file->process, result, name ? name : file->dentry->name, NULL);
+    return vfs_end_call(vfs_caller(), result, name ? name : file->dentry->name, NULL);
+}
+
+/* The owner of a process's fcntl locks is its table of descriptors. */
+static uint64_t posix_owner(void)
+{
+    return (uint64_t)vfs_leader(vfs_caller())->pid;
 }
 
 /* --- Opening and closing */
+
+static size_t find_slot(const struct vfs_process *leader, const struct vfs_file *file)
+{
+    size_t slot = 0;
+    while (leader->files[slot] != file) {
+        slot++;
+        CHECK(slot < VFS_FILES_MAX);
+    }
+    return slot;
+}
 
 struct vfs_file *vfs_file_new(struct vfs_process *process, struct vfs_dentry *dentry, int flags,
                               const struct fuse_file_info *info)
 {
     struct vfs *vfs = process->vfs;
     struct vfs_file *file = vfs_alloc(vfs, sizeof *file);
-    *file = (struct vfs_file){ .process = process,
-                               .dentry = dentry,
+    *file = (struct vfs_file){ .dentry = dentry,
                                .inode = dentry->inode,
                                .info = *info,
                                .flags = flags & ~(O_CREAT | O_EXCL | O_TRUNC),
-                               .descriptors = 1,
+                               .references = 1,
                                .flock_owner = ++vfs->owners << 32 };
     CHECK(!info->cache_readdir); /* not modelled */
     dentry->refs++;
-    size_t slot = 0;
-    while (process->files[slot]) {
-        slot++;
-        CHECK(slot < VFS_FILES_MAX);
-    }
-    process->files[slot] = file;
+    struct vfs_process *leader = vfs_leader(process);
+    size_t slot = find_slot(leader, NULL);
+    leader->files[slot] = file;
+    leader->descriptors[slot] = 1;
     bool is_truncated = vfs->truncates_in_open && (flags & O_TRUNC);
     if (is_truncated) { /* fuse_finish_open */
         file->inode->attr.st_size = 0;
@@ -52,12 +65,16 @@ struct vfs_file *vfs_file_new(struct vfs_process *process, struct vfs_dentry *de
     return file;
 }
 
-/* Nobody waits for a RELEASE. */
-void vfs_file_release(struct vfs_file *file)
+/* fput, after a descriptor has left the caller's table. Nobody waits for a RELEASE. */
+static void put_file(struct vfs_file *file)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_leader(vfs_caller());
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
-        process->files[i] = process->files[i] == file ? NULL : process->files[i];
+        process->files[i] =
+            process->files[i] == file && process->descriptors[i] == 0 ? NULL : process->files[i];
+    }
+    if (--file->references > 0) {
+        return;
     }
     struct fuse_req request =
         request_for(file, S_ISDIR(file->inode->attr.st_mode) ? VFS_RELEASEDIR : VFS_RELEASE);
@@ -67,28 +84,42 @@ void vfs_file_release(struct vfs_file *file)
     vfs_request_later(process->vfs, &request);
 }
 
-void vfs_dup(struct vfs_file *file)
+static void remove_descriptor(const struct vfs_file *file)
 {
-    file->descriptors++;
+    struct vfs_process *leader = vfs_leader(vfs_caller());
+    size_t slot = find_slot(leader, file);
+    CHECK(leader->descriptors[slot] > 0);
+    leader->descriptors[slot]--;
 }
 
+void vfs_file_release(struct vfs_file *file)
+{
+    remove_descriptor(file);
+    put_file(file);
+}
+
+void vfs_dup(struct vfs_file *file)
+{
+    struct vfs_process *leader = vfs_leader(vfs_caller());
+    leader->descriptors[find_slot(leader, file)]++;
+    file->references++;
+}
+
+/* filp_close. Only the FLUSH tells the daemon to end the process's fcntl locks. */
 int vfs_close(struct vfs_file *file)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_caller();
     vfs_begin_call(process, "close", false);
-    CHECK(file->descriptors > 0);
-    file->descriptors--;
+    remove_descriptor(file);
     int error = 0;
     if (S_ISREG(file->inode->attr.st_mode) && !file->info.noflush) {
         struct fuse_req request = request_for(file, VFS_FLUSH);
         request.info.flags = 0;
         request.info.flush = 1;
-        request.info.lock_owner = (uint64_t)process->pid;
+        request.info.lock_owner = posix_owner();
         error = vfs_request(process, &request);
     }
-    if (file->descriptors == 0) {
-        vfs_file_release(file);
-    }
+    put_file(file);
     return end_call(file, NULL, error);
 }
 
@@ -106,8 +137,8 @@ unsigned vfs_count_descriptors(const struct vfs_process *process, const struct s
     for (size_t i = 0; i < VFS_FILES_MAX; i++) {
         const struct vfs_file *file = process->files[i];
         if (vfs_file_matches(file, shown, flags)) {
-            count += file->descriptors;
-            has_position |= file->descriptors > 0 &&
+            count += process->descriptors[i];
+            has_position |= process->descriptors[i] > 0 &&
                             (file->position == position || file->pwrite_end == position);
         }
     }
@@ -119,11 +150,11 @@ unsigned vfs_count_descriptors(const struct vfs_process *process, const struct s
 static int ask_bytes(struct vfs_file *file, void *out, size_t size, off_t offset, bool is_direct)
 {
     struct fuse_req request = request_for(file, VFS_READ);
-    request.info.lock_owner = is_direct ? (uint64_t)file->process->pid : 0;
+    request.info.lock_owner = is_direct ? posix_owner() : 0;
     request.out = out;
     request.count = size;
     request.offset = offset;
-    int error = vfs_request(file->process, &request);
+    int error = vfs_request(vfs_caller(), &request);
     return error != 0 ? error : (int)request.done;
 }
 
@@ -139,7 +170,7 @@ static bool unlock_pages(struct vfs_inode *inode)
 /* fuse_readahead, from a page to the end of the file. A short read reduces the size. */
 static int read_pages(struct vfs_file *file, off_t first)
 {
-    struct vfs *vfs = file->process->vfs;
+    struct vfs *vfs = vfs_caller()->vfs;
     struct vfs_inode *inode = file->inode;
     off_t end = first;
     while (end * VFS_PAGE_BYTES < inode->attr.st_size && !(inode->valid_pages >> end & 1)) {
@@ -148,7 +179,7 @@ static int read_pages(struct vfs_file *file, off_t first)
     off_t offset = first * VFS_PAGE_BYTES;
     size_t size = (size_t)(end - first) * VFS_PAGE_BYTES;
     CHECK(end * VFS_PAGE_BYTES <= VFS_FILE_BYTES);
-    uint8_t *pages = vfs_await_pages(&file->process->fiber, inode);
+    uint8_t *pages = vfs_await_pages(&vfs_caller()->fiber, inode);
     uint64_t version = vfs->attr_version;
     inode->has_locked_pages = true;
     int got = ask_bytes(file, pages + offset, size, offset, false);
@@ -169,7 +200,7 @@ static int read_pages(struct vfs_file *file, off_t first)
 /* filemap_read and filemap_splice_read */
 static int read_cached(struct vfs_file *file, uint8_t *out, size_t size, off_t offset)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_caller();
     struct vfs_inode *inode = file->inode;
     off_t at = offset, end = offset + (off_t)size;
     int error = 0;
@@ -196,15 +227,15 @@ static int read_at(struct vfs_file *file, void *out, size_t size, off_t offset)
         return ask_bytes(file, out, size, offset, true);
     }
     int error = 0;
-    if (file->process->vfs->checks_mtime || offset + (off_t)size > file->inode->attr.st_size) {
-        error = vfs_getattr(file->process, file->inode, file, NULL);
+    if (vfs_caller()->vfs->checks_mtime || offset + (off_t)size > file->inode->attr.st_size) {
+        error = vfs_getattr(vfs_caller(), file->inode, file, NULL);
     }
     return error != 0 ? error : read_cached(file, out, size, offset);
 }
 
 int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset)
 {
-    vfs_begin_call(file->process, "read", false);
+    vfs_begin_call(vfs_caller(), "read", false);
     return end_call(file, NULL, read_at(file, out, size, offset));
 }
 
@@ -212,24 +243,24 @@ int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset)
  * Before, generic_file_splice_read did what read does. */
 int vfs_splice(struct vfs_file *file, void *out, size_t size, off_t offset)
 {
-    vfs_begin_call(file->process, "splice", false);
+    vfs_begin_call(vfs_caller(), "splice", false);
     return end_call(file, NULL,
-                    file->process->vfs->config.is_linux_6_1 ? read_at(file, out, size, offset)
-                                                            : read_cached(file, out, size, offset));
+                    vfs_caller()->vfs->config.is_linux_6_1 ? read_at(file, out, size, offset)
+                                                           : read_cached(file, out, size, offset));
 }
 
 /* The kernel passes no handle with the GETATTR of an fstat. */
 int vfs_fstat(struct vfs_file *file, struct stat *out)
 {
-    vfs_begin_call(file->process, "fstat", false);
-    return end_call(file, NULL, vfs_getattr(file->process, file->inode, NULL, out));
+    vfs_begin_call(vfs_caller(), "fstat", false);
+    return end_call(file, NULL, vfs_getattr(vfs_caller(), file->inode, NULL, out));
 }
 
 /* The link in /proc leads straight to the dentry, without a lookup. */
 int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd)
 {
     vfs_begin_call(process, "stat", true);
-    const struct vfs_process *other = vfs_find_process(process->vfs, holder);
+    const struct vfs_process *other = vfs_find_leader(process->vfs, holder);
     const struct vfs_file *file = other ? other->files[fd] : NULL;
     int error =
         file ? vfs_getattr(process, vfs_hold(process, file->dentry)->inode, NULL, NULL) : -ENOENT;
@@ -239,7 +270,7 @@ int vfs_stat_descriptor(struct vfs_process *process, pid_t holder, int fd)
 /* One READDIRPLUS. Returns the number of entries. */
 static int read_entries(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_caller();
     struct vfs_dirent entries[DIRENTS_MAX];
     struct fuse_req request = request_for(file, VFS_READDIRPLUS);
     request.out = entries;
@@ -269,7 +300,7 @@ static int read_entries(struct vfs_file *file, void (*each)(void *ctx, const cha
 
 int vfs_readdir(struct vfs_file *file, void (*each)(void *ctx, const char *name), void *ctx)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_caller();
     vfs_begin_call(process, "readdir", false);
     file->position = 0;
     int count;
@@ -289,7 +320,7 @@ static int send_bytes(struct vfs_file *file, const void *bytes, size_t size, off
     request.bytes = bytes;
     request.count = size;
     request.offset = offset;
-    int error = vfs_request(file->process, &request);
+    int error = vfs_request(vfs_caller(), &request);
     return error != 0 ? error : (int)request.done;
 }
 
@@ -304,14 +335,14 @@ static uint32_t pages_of(size_t size, off_t offset)
 /* fuse_direct_io drops the range's pages before the request. Linux 6.1 leaves them valid. */
 static int write_direct(struct vfs_file *file, const void *bytes, size_t size, off_t offset)
 {
-    if (!file->process->vfs->config.is_linux_6_1 && file->inode->pages) {
-        vfs_await_pages(&file->process->fiber, file->inode);
+    if (!vfs_caller()->vfs->config.is_linux_6_1 && file->inode->pages) {
+        vfs_await_pages(&vfs_caller()->fiber, file->inode);
         /* An append begins at the kernel's size, which can be that of a longer version. */
         bool fits = offset + (off_t)size <= VFS_FILE_BYTES;
         file->inode->valid_pages &= fits ? ~pages_of(size, offset) : 0;
     }
-    if (file->process->write_delay_us > 0) {
-        fiber_sleep(&file->process->fiber, file->process->write_delay_us);
+    if (vfs_caller()->write_delay_us > 0) {
+        fiber_sleep(&vfs_caller()->fiber, vfs_caller()->write_delay_us);
     }
     return send_bytes(file, bytes, size, offset);
 }
@@ -321,7 +352,7 @@ static int write_direct(struct vfs_file *file, const void *bytes, size_t size, o
 static int write_pages(struct vfs_file *file, const uint8_t *bytes, size_t size, off_t offset)
 {
     struct vfs_inode *inode = file->inode;
-    uint8_t *pages = vfs_await_pages(&file->process->fiber, inode);
+    uint8_t *pages = vfs_await_pages(&vfs_caller()->fiber, inode);
     size_t count = 0;
     bool keeps_lock = false;
     while (count < size && !keeps_lock) {
@@ -361,8 +392,8 @@ static int send_fsync(struct vfs_file *file)
 {
     struct fuse_req request =
         request_for(file, S_ISDIR(file->inode->attr.st_mode) ? VFS_FSYNCDIR : VFS_FSYNC);
-    vfs_lock(&file->process->fiber, file->inode);
-    int error = vfs_request(file->process, &request);
+    vfs_lock(&vfs_caller()->fiber, file->inode);
+    int error = vfs_request(vfs_caller(), &request);
     vfs_unlock(file->inode);
     return error;
 }
@@ -370,7 +401,7 @@ static int send_fsync(struct vfs_file *file)
 /* An append begins at the kernel's size, even if the attributes have been invalidated. */
 static int write_at(struct vfs_file *file, const void *bytes, size_t size, off_t *offset)
 {
-    struct vfs_process *process = file->process;
+    struct vfs_process *process = vfs_caller();
     struct vfs_inode *inode = file->inode;
     vfs_begin_call(process, "write", false);
     vfs_lock(&process->fiber, inode);
@@ -429,24 +460,24 @@ int vfs_setattr(struct vfs_process *process, struct vfs_inode *inode, struct vfs
 
 int vfs_ftruncate(struct vfs_file *file, off_t size)
 {
-    vfs_begin_call(file->process, "ftruncate", false);
+    vfs_begin_call(vfs_caller(), "ftruncate", false);
     return end_call(file, NULL,
-                    vfs_setattr(file->process, file->inode, file, FUSE_SET_ATTR_SIZE,
+                    vfs_setattr(vfs_caller(), file->inode, file, FUSE_SET_ATTR_SIZE,
                                 &(struct stat){ .st_size = size }));
 }
 
 /* The kernel passes no handle with a change of the mode. */
 int vfs_fchmod(struct vfs_file *file, mode_t mode)
 {
-    vfs_begin_call(file->process, "fchmod", false);
+    vfs_begin_call(vfs_caller(), "fchmod", false);
     return end_call(file, NULL,
-                    vfs_setattr(file->process, file->inode, NULL, FUSE_SET_ATTR_MODE,
+                    vfs_setattr(vfs_caller(), file->inode, NULL, FUSE_SET_ATTR_MODE,
                                 &(struct stat){ .st_mode = S_IFREG | mode }));
 }
 
 int vfs_fsync(struct vfs_file *file)
 {
-    vfs_begin_call(file->process, "fsync", false);
+    vfs_begin_call(vfs_caller(), "fsync", false);
     return end_call(file, NULL, send_fsync(file));
 }
 
@@ -458,28 +489,48 @@ int vfs_flock(struct vfs_file *file, int verb)
     request.info.flags = 0;
     request.info.lock_owner = file->flock_owner;
     request.flags = verb;
-    vfs_begin_call(file->process, "lock", false);
+    vfs_begin_call(vfs_caller(), "lock", false);
     file->has_flock = true;
     return end_call(file,
                     verb == LOCK_UN  ? "LOCK_UN"
                     : verb & LOCK_SH ? "LOCK_SH"
                                      : "LOCK_EX",
-                    vfs_request(file->process, &request));
+                    vfs_request(vfs_caller(), &request));
 }
 
+static struct fuse_req request_range(const struct vfs_file *file, enum vfs_opcode opcode,
+                                     struct flock lock)
+{
+    struct fuse_req request = request_for(file, opcode);
+    request.info.flags = 0;
+    request.info.lock_owner = posix_owner();
+    request.lock = lock;
+    request.lock.l_pid = vfs_leader(vfs_caller())->pid;
+    return request;
+}
+
+/* The daemon cannot tell an F_OFD_ lock from others, except that no FLUSH names its owner. */
 int vfs_lock_range(struct vfs_file *file, int command, short type, off_t start, off_t length)
 {
-    struct vfs_process *process = file->process;
-    struct fuse_req request = request_for(file, VFS_SETLK);
-    request.flags = command;
-    request.info.flags = 0;
-    request.info.lock_owner = (uint64_t)process->pid;
-    request.lock =
-        (struct flock){ .l_type = type, .l_start = start, .l_len = length, .l_pid = process->pid };
-    vfs_begin_call(process, "lock", false);
+    struct fuse_req request = request_range(
+        file, VFS_SETLK, (struct flock){ .l_type = type, .l_start = start, .l_len = length });
+    request.flags = command == F_SETLKW || command == F_OFD_SETLKW ? F_SETLKW : F_SETLK;
+    if (command == F_OFD_SETLK || command == F_OFD_SETLKW) {
+        request.info.lock_owner = file->flock_owner;
+    }
+    vfs_begin_call(vfs_caller(), "lock", false);
     return end_call(file,
                     type == F_UNLCK   ? "F_UNLCK"
                     : type == F_RDLCK ? "F_RDLCK"
                                       : "F_WRLCK",
-                    vfs_request(process, &request));
+                    vfs_request(vfs_caller(), &request));
+}
+
+int vfs_test_range(struct vfs_file *file, struct flock *lock)
+{
+    struct fuse_req request = request_range(file, VFS_GETLK, *lock);
+    vfs_begin_call(vfs_caller(), "lock", false);
+    int error = vfs_request(vfs_caller(), &request);
+    *lock = request.lock;
+    return end_call(file, "F_GETLK", error);
 }

@@ -22,6 +22,7 @@ struct vfs {
     struct list inodes, processes;
     struct vfs_dentry *root;
     uint64_t attr_version, owners;
+    pid_t last_pid;
     struct list unread, unanswered; /* requests */
     bool is_renaming;               /* s_vfs_rename_mutex */
     struct list rename_waiters;
@@ -60,12 +61,11 @@ struct vfs_dentry {
 };
 
 struct vfs_file {
-    struct vfs_process *process;
     struct vfs_dentry *dentry;
     struct vfs_inode *inode;
     struct fuse_file_info info; /* as the daemon returned it */
     int flags;
-    unsigned descriptors;
+    unsigned references; /* descriptors in all processes, and closes in progress */
     off_t position;
     off_t pwrite_end; /* the position, had the program used lseek and write */
     uint64_t flock_owner;
@@ -84,8 +84,9 @@ struct vfs_file {
     X(LINK)                                                                                        \
     X(OPEN)                                                                                        \
     X(CREATE)                                                                                      \
-    X(READ) X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS) X(RELEASEDIR) X(SETLK) \
-        X(FLOCK) X(SYMLINK) X(READLINK) X(FSYNCDIR)
+    X(READ)                                                                                        \
+    X(WRITE) X(FLUSH) X(FSYNC) X(RELEASE) X(OPENDIR) X(READDIRPLUS) X(RELEASEDIR) X(SETLK)         \
+        X(FLOCK) X(SYMLINK) X(READLINK) X(FSYNCDIR) X(GETLK)
 #define X(name) VFS_##name,
 enum vfs_opcode { VFS_OPCODES(X) };
 #undef X
@@ -110,6 +111,12 @@ struct fuse_req {
     const void *bytes;
     void *out;
 
+    bool is_read;        /* by the daemon */
+    bool is_signalled;   /* the kernel has an INTERRUPT for it */
+    bool is_interrupted; /* libfuse has read that */
+    fuse_interrupt_func_t on_interrupt;
+    void *interrupt_arg;
+
     bool is_answered;
     int error; /* negative */
     struct fuse_entry_param entry;
@@ -123,10 +130,18 @@ struct vfs_dirent {
     char name[VFS_NAME_BYTES];
 };
 
+/* --- vfs_process.c */
+
+/* The thread that is running. */
+struct vfs_process *vfs_caller(void);
+struct vfs_process *vfs_leader(struct vfs_process *process);
+
 /* --- vfs_request.c */
 
 /* Sends a request and waits. Returns its error. */
 int vfs_request(struct vfs_process *process, struct fuse_req *request);
+/* Its caller has got a signal. */
+void vfs_interrupt(struct fuse_req *request, bool is_fatal);
 /* Sends a copy; nobody waits for the reply. */
 void vfs_request_later(struct vfs *vfs, const struct fuse_req *request);
 

@@ -65,10 +65,26 @@ int vfs_request(struct vfs_process *process, struct fuse_req *request)
 {
     request->waiter = &process->fiber;
     request->ctx = (struct fuse_ctx){ .pid = process->pid, .gid = process->gid };
+    process->request = request;
     enqueue(process->vfs, request);
+    if (process->is_signalled && !request->is_answered) {
+        vfs_interrupt(request, process->is_dying);
+    }
     fiber_wait(&process->fiber);
+    process->request = NULL;
     CHECK(request->is_answered);
     return request->error;
+}
+
+/* request_wait_answer. The caller waits for the reply to any request that the daemon has read. */
+void vfs_interrupt(struct fuse_req *request, bool is_fatal)
+{
+    if (is_fatal && !request->is_read && request->opcode != VFS_FLUSH) {
+        finish(request, -EINTR);
+    } else {
+        request->is_signalled = true;
+        request->vfs->config.wake_daemon(request->vfs->config.ctx);
+    }
 }
 
 void vfs_request_later(struct vfs *vfs, const struct fuse_req *request)
@@ -114,9 +130,22 @@ void vfs_handshake(struct vfs *vfs, void *mount)
     vfs->keeps_pages = !vfs->checks_mtime && (connection.want & FUSE_CAP_EXPLICIT_INVAL_DATA);
 }
 
+/* A request whose INTERRUPT is waiting, or NULL. These go before all other requests. */
+static struct fuse_req *find_signalled(const struct vfs *vfs)
+{
+    LIST_FOR(link, &vfs->unanswered)
+    {
+        struct fuse_req *request = container_of(link, struct fuse_req, link);
+        if (request->is_signalled && !request->is_interrupted) {
+            return request;
+        }
+    }
+    return NULL;
+}
+
 bool vfs_has_requests(const struct vfs *vfs)
 {
-    return !list_is_empty(&vfs->unread);
+    return !list_is_empty(&vfs->unread) || find_signalled(vfs);
 }
 
 /* As in libfuse, the arguments are valid only while the handler runs. */
@@ -198,6 +227,9 @@ static void call_handler(struct fuse_req *request, const char *name, const char 
     case VFS_SETLK:
         ops->setlk(request, number, &info, &lock, request->flags == F_SETLKW);
         break;
+    case VFS_GETLK:
+        ops->getlk(request, number, &info, &lock);
+        break;
     case VFS_FLOCK:
         ops->flock(request, number, &info, request->flags);
         break;
@@ -206,12 +238,20 @@ static void call_handler(struct fuse_req *request, const char *name, const char 
 
 bool vfs_dispatch(struct vfs *vfs)
 {
+    struct fuse_req *signalled = find_signalled(vfs);
+    if (signalled) {
+        log_request(signalled, "interrupted");
+        signalled->is_interrupted = true;
+        fuse_req_interrupt_func(signalled, signalled->on_interrupt, signalled->interrupt_arg);
+        return true;
+    }
     struct list *link = list_take_first(&vfs->unread);
     if (!link) {
         return false;
     }
     struct fuse_req *request = container_of(link, struct fuse_req, link);
     list_append(&vfs->unanswered, link);
+    request->is_read = true;
     log_request(request, "received");
     char names[2][VFS_NAME_BYTES] = { "", "" };
     memcpy(names[0], request->name ? request->name : "", request->name ? strlen(request->name) : 0);
@@ -237,10 +277,14 @@ const struct fuse_ctx *fuse_req_ctx(fuse_req_t request)
     return &request->ctx;
 }
 
-/* No simulated process gets a signal. */
 void fuse_req_interrupt_func(fuse_req_t request, fuse_interrupt_func_t function, void *arg)
 {
     CHECK(!request->is_answered);
+    request->on_interrupt = function;
+    request->interrupt_arg = arg;
+    if (function && request->is_interrupted) {
+        function(request, arg);
+    }
 }
 
 static int reply(fuse_req_t request, int error)
@@ -318,6 +362,13 @@ int fuse_reply_buf(fuse_req_t request, const char *bytes, size_t size)
     return reply(request, 0);
 }
 
+int fuse_reply_lock(fuse_req_t request, const struct flock *lock)
+{
+    CHECK(request->opcode == VFS_GETLK);
+    request->lock = *lock;
+    return reply(request, 0);
+}
+
 int fuse_reply_readlink(fuse_req_t request, const char *target)
 {
     request->done = strlen(target);
@@ -362,11 +413,6 @@ int fuse_reply_ioctl(fuse_req_t request, int result, const void *bytes, size_t s
 }
 
 int fuse_reply_xattr(fuse_req_t request, size_t count)
-{
-    return unexpected(request);
-}
-
-int fuse_reply_lock(fuse_req_t request, const struct flock *lock)
 {
     return unexpected(request);
 }
