@@ -150,7 +150,9 @@ bool caller_only_looks(pid_t thread)
 
 void holders_note(struct holders *holders, pid_t opener)
 {
+    const struct vfs_process *leader = find_leader(opener);
     *holders = (struct holders){ .opener = opener,
+                                 .process = leader ? leader->pid : opener,
                                  .last_pid = (uint32_t)vfs_last_pid(machine_current()->vfs) };
 }
 
@@ -159,41 +161,71 @@ bool holders_are_visible(pid_t thread)
     return true;
 }
 
+static int flags_of(const struct held_file *file)
+{
+    return (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
+}
+
+static unsigned count_copies(const struct vfs_process *leader, const struct held_file *file)
+{
+    return vfs_count_descriptors(leader, &file->shown, flags_of(file), (off_t)file->position);
+}
+
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
     const struct vfs *vfs = machine_current()->vfs;
-    const struct vfs_process *opener = find_leader(holders->opener), *closer = find_leader(closing);
-    int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
     for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
-        bool may_have_copy =
-            !opener || at == opener || at == closer || at->pid > (pid_t)holders->last_pid;
-        if (may_have_copy && vfs_count_descriptors(at, &file->shown, flags, (off_t)file->position) >
-                                 (at == opener ? file->lookalikes : 0)) {
+        bool is_opener = at->pid == holders->process;
+        if ((is_opener || at == find_leader(closing) || at->pid > (pid_t)holders->last_pid) &&
+            count_copies(at, file) > (is_opener ? file->lookalikes : 0)) {
             return true;
         }
     }
     return false;
 }
 
+bool holders_have_heir(const struct holders *holders, pid_t asking, const struct held_file *file)
+{
+    const struct vfs_process *at = find_leader(asking);
+    for (; at && at->pid > (pid_t)holders->last_pid; at = find_leader(at->parent)) {
+        if (count_copies(at, file) > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+size_t holders_find_all(dev_t device, const struct shown_numbers *shown, pid_t *pids,
+                        size_t capacity)
+{
+    const struct vfs *vfs = machine_current()->vfs;
+    size_t count = 0;
+    for (const struct vfs_process *at = NULL; (at = vfs_next_leader(vfs, at)) != NULL;) {
+        if (count < capacity && vfs_has_open(at, shown)) {
+            pids[count++] = at->pid;
+        }
+    }
+    return count;
+}
+
 void holders_list(pid_t thread, const struct held_file *file, void (*each)(void *arg, int fd),
                   void *arg)
 {
     const struct vfs_process *process = find_leader(thread);
-    int flags = (file->can_read ? O_RDWR : O_WRONLY) | (file->is_append ? O_APPEND : 0);
     for (int fd = 0; process && fd < VFS_FILES_MAX; fd++) {
-        if (vfs_file_matches(process->files[fd], &file->shown, flags)) {
+        if (vfs_file_matches(process->files[fd], &file->shown, flags_of(file))) {
             each(arg, fd);
         }
     }
 }
 
-bool holders_are_family(pid_t opener, pid_t asking)
+bool holders_are_family(pid_t process, pid_t asking)
 {
-    const struct vfs_process *ancestor = find_leader(opener), *at = find_leader(asking);
+    const struct vfs_process *ancestor = find_leader(process), *at = find_leader(asking);
     while (at && at != ancestor) {
         at = find_leader(at->parent);
     }
-    return opener == asking || at;
+    return process == asking || at;
 }
 
 /* --- notifier.h */
