@@ -3,11 +3,11 @@
 $(BUILD)/obj/t/lib/fake_cairn.o: ALL_CPPFLAGS += -It/lib
 
 FAKE_FUSE_TESTS := $(patsubst t/unit/fuse/%.c,$(BUILD)/t/fuse/%,$(filter-out %/test_mapping.c,$(wildcard t/unit/fuse/test_*.c)))
-$(FAKE_FUSE_TESTS): $(BUILD)/obj/t/lib/fake_cairn.o $(BUILD)/obj/t/lib/fake_history.o
+$(FAKE_FUSE_TESTS): $(BUILD)/obj/t/lib/fake_cairn.o $(BUILD)/obj/t/lib/fake_content_local.o $(BUILD)/obj/t/lib/fake_history.o
 $(BUILD)/obj/t/unit/fuse/%.o: ALL_CPPFLAGS += -It/lib
 
 # A mount of nothing but memory, to try the front end by hand.
-$(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o $(BUILD)/obj/t/lib/fake_history.o \
+$(BUILD)/t/fuse/cairn-fuse-fake: $(FUSE_OBJECTS) $(BUILD)/obj/t/lib/fake_cairn.o $(BUILD)/obj/t/lib/fake_content_local.o $(BUILD)/obj/t/lib/fake_history.o \
                                  $(call links,fsformat base)
 	@mkdir -p $(@D)
 	@echo "  LINK    $@"

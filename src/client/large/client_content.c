@@ -98,7 +98,30 @@ int cairn_content_submit(struct cairn_content *content, const struct cairn_reque
                          cairn_done done, void *arg)
 {
     sockets_touch(content->cairn->sockets);
+    core_content_guard(content->content, content->cairn->guard);
     return core_content_store(content->content, put, done, arg);
+}
+
+void content_local_use_shelf(struct cairn_content *content, const struct content_shelf *shelf)
+{
+    core_content_use_shelf(content->content, shelf);
+}
+
+void content_local_renew(struct cairn_content *content)
+{
+    sockets_touch(content->cairn->sockets);
+    core_content_renew(content->content);
+}
+
+bool content_local_is_lost(const struct cairn_content *content)
+{
+    return core_content_is_lost(content->content);
+}
+
+void content_local_visit(const struct cairn_content *content,
+                         void (*visit)(void *arg, const struct content_part *part), void *arg)
+{
+    core_content_visit_local(content->content, visit, arg);
 }
 
 static void content_moved(void *arg)

@@ -13,14 +13,20 @@
  * A small value is stored inline, like any other value. For a large one, full cells are sent while
  * the caller writes further ones. Their chunk numbers belong to an upload that is registered with
  * the key's partition (store/large/store_large.c). Finally the reference is put (*published*), which
- * makes the new value visible.
+ * makes the new value visible. Until then the sent cells are *staged*.
+ *
+ * The nodes abort an upload that is not renewed. A content with a shelf (content_local.h) then
+ * begins another, and makes the staged cells dirty again, a few at a time.
  *
  * Invariants
  * C1  A chunk is written once. A cell that changes again gets a new chunk number.
  * C2  ERR_BUSY is returned only while a request is in flight whose completion calls `moved`.
  * C3  A callback may close the content, so the content is not touched after a callback.
  * C4  If a cell has bytes in memory, they are valid. A loading cell gets its buffer only when the
- *     chunk has arrived. */
+ *     chunk has arrived.
+ * C5  A staged cell leaves memory only after the shelf was offered a copy. Only staged cells have
+ *     copies.
+ * C6  The cells before `resend_from` have no chunk of an aborted upload. */
 #include "client/large/content.h"
 
 #include <stdlib.h>
@@ -38,6 +44,8 @@ enum {
     EXTRA_CELLS = 4,     /* dirty cells allowed beyond the size of an inline value */
     NUMBERS_FIRST = 16,  /* chunk numbers that an upload reserves at first; then doubled */
     PATIENCE = 4,        /* timeout factor for chunks, which queue behind much other data */
+    RENEW_US = 2 * 60 * 1000 * 1000, /* the nodes wait for an hour */
+    ERROR_US = 1000 * 1000,          /* an error that no call has taken by then is out of date */
 };
 
 enum cell_state { CELL_IDLE, CELL_LOADING, CELL_SENDING };
@@ -49,8 +57,10 @@ struct cell {
     uint32_t size;
     uint8_t *bytes; /* a buffer of chunk_bytes; NULL if not resident */
     uint64_t used;  /* content->uses at the last access, for LRU eviction */
+    void *copy;     /* of the chunk, on the shelf; or NULL */
     uint8_t state;
     bool is_dirty;
+    bool is_staged; /* it has a chunk that is not published */
 };
 
 /* A request in flight: a chunk read or write, a reservation, or a hard link lookup. */
@@ -60,6 +70,8 @@ struct transfer {
     uint32_t cell, number, checksum, size;
     uint64_t request;
     bool is_stale_read;
+    bool is_for_upload; /* a chunk write or a reservation */
+    bool is_optional;   /* its failure is not reported: a renewal, or older than the store */
 };
 
 /* Identifies the pieces and the tail of a reference. */
@@ -95,11 +107,16 @@ struct core_content {
     bool has_base; /* based on a stored value, so more appends are likely */
     uint8_t upload[REFERENCE_UPLOAD_BYTES];
     uint32_t next_number, granted;
+    uint64_t asked_us; /* when the upload was last announced */
     bool is_asking;
+    const struct content_shelf *shelf; /* may be NULL */
+    uint32_t resend_from;              /* UINT32_MAX unless an upload is being repeated */
+    bool has_restarted;                /* during this store */
     struct list transfers;
     uint32_t sending;
     int error;
-    bool is_lost; /* the cluster has discarded the upload; the error is permanent */
+    uint64_t error_us;
+    bool is_lost; /* the cluster has discarded staged chunks; the error is permanent */
     bool is_opening;
     bool is_called; /* inside a call, which returns errors directly instead of calling back */
     void (*moved)(void *arg);
@@ -108,6 +125,7 @@ struct core_content {
     cairn_done done;
     void *done_arg;
     struct cairn_request request;
+    struct write_guard *guard; /* of the final put; may be NULL */
     struct buf ancestors; /* a copy of the request's */
     struct buf key;
     struct buf
@@ -127,10 +145,33 @@ static struct span target(const struct core_content *content)
     return buf_span(content->inode_key.size > 0 ? &content->inode_key : &content->key);
 }
 
+static void end_transfer(struct transfer *transfer)
+{
+    list_remove(&transfer->link);
+    mem_free(transfer);
+}
+
+/* Abandons the requests of the previous upload. The cells that they carry become dirty. */
 static void begin_upload(struct core_content *content)
 {
     struct core *core = content->core;
     uint8_t number[8];
+    LIST_FOR_SAFE(link, &content->transfers)
+    {
+        struct transfer *transfer = container_of(link, struct transfer, link);
+        if (!transfer->is_for_upload) {
+            continue;
+        }
+        if (transfer->size == 0) {
+            content->is_asking = false;
+        } else {
+            content->cells[transfer->cell].state = CELL_IDLE;
+            content->cells[transfer->cell].is_dirty = true;
+            content->sending--;
+        }
+        core_abandon(core, transfer->request);
+        end_transfer(transfer);
+    }
     put_u64(number, ++core->uploads);
     put_u64(content->upload, hash_key(core->upload_seed[0], span_of(number, sizeof number)));
     put_u64(content->upload + 8, hash_key(core->upload_seed[1], span_of(number, sizeof number)));
@@ -231,7 +272,7 @@ int core_content_open(struct core *core, struct span key, struct span value, boo
     }
     content->core = core;
     content->chunk_bytes = core->chunk_bytes;
-    content->last_written = UINT32_MAX;
+    content->last_written = content->resend_from = UINT32_MAX;
     list_init(&content->transfers);
     begin_upload(content);
     int status = !buf_try_reserve(&content->key, core->gate, key.size) ? ERR_NO_MEMORY
@@ -279,6 +320,19 @@ static void give_up_upload(struct core_content *content)
     call_submit_question(content->core, &question, NULL, NULL, NULL);
 }
 
+/* The chunks of the cells in [first, end) are published, or no longer needed. */
+static void unstage(struct core_content *content, uint32_t first, uint32_t end)
+{
+    for (uint32_t i = first; i < end; i++) {
+        struct cell *cell = &content->cells[i];
+        if (cell->copy) {
+            content->shelf->drop(cell->copy);
+        }
+        cell->copy = NULL;
+        cell->is_staged = false;
+    }
+}
+
 void core_content_close(struct core_content *content)
 {
     if (!content) {
@@ -294,6 +348,7 @@ void core_content_close(struct core_content *content)
         core_abandon(content->core, content->publishing);
     }
     give_up_upload(content);
+    unstage(content, 0, content->count);
     for (uint32_t i = 0; i < content->resident_count; i++) {
         mem_free(content->cells[content->resident[i]].bytes);
     }
@@ -313,12 +368,21 @@ uint64_t core_content_size(const struct core_content *content)
 
 /* --- Cells */
 
-static void evict_cell(struct core_content *content, uint32_t place)
+static void free_bytes(struct core_content *content, uint32_t place)
 {
     struct cell *cell = &content->cells[content->resident[place]];
     mem_free(cell->bytes);
     cell->bytes = NULL;
     content->resident[place] = content->resident[--content->resident_count];
+}
+
+static void evict_cell(struct core_content *content, uint32_t place)
+{
+    struct cell *cell = &content->cells[content->resident[place]];
+    if (cell->is_staged && !cell->copy && content->shelf) { /* C5 */
+        cell->copy = content->shelf->put(cell->bytes, cell->stored);
+    }
+    free_bytes(content, place);
 }
 
 static uint32_t place_of(const struct core_content *content, uint32_t index)
@@ -373,6 +437,22 @@ static bool is_last(const struct core_content *content, uint32_t index)
     return index + 1 == content->count;
 }
 
+/* Makes a cell resident from its copy, if it has one. If that fails, the nodes are asked. */
+static void take_from_shelf(struct core_content *content, uint32_t index)
+{
+    struct cell *cell = &content->cells[index];
+    if (!cell->copy || cell->bytes || cell->state != CELL_IDLE || !make_resident(content, index)) {
+        return;
+    }
+    if (!content->shelf->get(cell->copy, cell->bytes, cell->stored)) {
+        content->shelf->drop(cell->copy);
+        cell->copy = NULL;
+        free_bytes(content, place_of(content, index));
+    } else if (is_last(content, index) && content->tail.size > 0) {
+        memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
+    }
+}
+
 /* Returns whether the value is stored as chunks: it has chunks already, is too large to be inline,
  * or is an existing value of more than one chunk, for which chunks make the next change cheaper. */
 static bool is_chunked(const struct core_content *content)
@@ -397,7 +477,44 @@ static void fail(struct core_content *content, int status)
 {
     /* C2: the nodes stayed busy until the deadline */
     status = status == ERR_BUSY ? ERR_TIMEOUT : status;
-    content->error = content->error ? content->error : status;
+    /* A mount would take that for the outcome of the put, which was not sent. */
+    status = status == ERR_UNKNOWN_OUTCOME && content->shelf ? ERR_TIMEOUT : status;
+    if (content->error == 0) {
+        content->error = status;
+        content->error_us = content->core->now_us;
+    }
+}
+
+/* Begins a call. The cause of an error that nobody was waiting for may be over, so the call tries
+ * again. */
+static void forget_old_error(struct core_content *content)
+{
+    if (!content->is_lost && content->core->now_us > content->error_us + ERROR_US) {
+        content->error = 0;
+    }
+}
+
+/* The nodes have aborted the upload. Returns whether another one has begun. A store tries that only
+ * once, because it also gets ERR_ABORTED if the base was replaced. */
+static bool restart_upload(struct core_content *content)
+{
+    if (!content->shelf || (content->done && content->has_restarted)) {
+        return false;
+    }
+    content->has_restarted = true;
+    give_up_upload(content);
+    begin_upload(content);
+    content->resend_from = 0; /* C6 */
+    return true;
+}
+
+/* A chunk write or a reservation has failed. Its transfer has ended. */
+static void fail_upload(struct core_content *content, int status, bool is_optional)
+{
+    if (status == ERR_ABORTED ? !restart_upload(content) : !is_optional) {
+        content->is_lost |= status == ERR_ABORTED && !content->shelf;
+        fail(content, status);
+    }
 }
 
 static const char chunks_limit[] = "1048576 chunks (1 TiB), or the nodes' --value-bytes if less";
@@ -421,17 +538,14 @@ static struct transfer *begin_transfer(struct core_content *content, uint32_t ce
     return transfer;
 }
 
-static void end_transfer(struct transfer *transfer)
-{
-    list_remove(&transfer->link);
-    mem_free(transfer);
-}
-
 /* Submits the transfer. On failure, records the error, frees the transfer and returns false. */
 static bool submit(struct transfer *transfer, struct core_question *question, cairn_done done)
 {
     struct core_content *content = transfer->content;
-    question->timeout_ms = content->core->timeout_ms * PATIENCE;
+    uint64_t timeout_ms = (uint64_t)content->core->timeout_ms * PATIENCE;
+    bool is_endless = content->done && content->request.timeout_ms == UINT32_MAX;
+    question->timeout_ms =
+        is_endless || timeout_ms > UINT32_MAX ? UINT32_MAX : (uint32_t)timeout_ms;
     int status = call_submit_question(content->core, question, done, transfer, &transfer->request);
     if (status != 0) {
         fail(content, status);
@@ -494,6 +608,7 @@ static void loaded(void *arg, struct cairn_result *result)
     bool is_whole = result->status == 0 && result->value_size >= cell->stored &&
                     hash_crc32c(0, result->value, result->value_size) == cell->checksum;
     if (!is_whole) {
+        content->is_lost |= result->status == ERR_NOT_FOUND && cell->is_staged && content->shelf;
         fail(content, result->status == 0               ? ERR_CORRUPT
                       : result->status == ERR_NOT_FOUND ? ERR_SNAPSHOT_LOST
                                                         : result->status);
@@ -505,7 +620,7 @@ static void loaded(void *arg, struct cairn_result *result)
             memcpy(cell->bytes + cell->stored, content->tail.data, content->tail.size);
         }
     }
-    notify(content);
+    (content->resend_from != UINT32_MAX ? pump : notify)(content);
 }
 
 /* Starts reading a cell's chunk. Chunks never change, so a stale read from any replica is
@@ -578,6 +693,7 @@ static void granted(void *arg, struct cairn_result *result)
     struct transfer *transfer = arg;
     struct core_content *content = transfer->content;
     uint32_t wanted = transfer->number;
+    bool is_optional = transfer->is_optional;
     end_transfer(transfer);
     content->is_asking = false;
     if (result->status == 0) {
@@ -589,24 +705,27 @@ static void granted(void *arg, struct cairn_result *result)
             notify(content);
         }
     } else {
-        content->is_lost = result->status == ERR_ABORTED;
-        fail(content, result->status);
-        notify(content);
+        fail_upload(content, result->status, is_optional);
+        pump(content);
     }
 }
 
-/* Reserves chunk numbers, so that the key's partition knows the most chunks to expect. */
-static void ask_for_numbers(struct core_content *content)
+/* Reserves chunk numbers, so that the key's partition knows the most chunks to expect. Asking for no
+ * more than are granted renews the upload. That names no size, so no quota refuses it. */
+static void ask_for_numbers(struct core_content *content, uint32_t wanted)
 {
     uint8_t value[UPLOAD_BYTES];
     struct transfer *transfer = begin_transfer(content, 0);
     if (!transfer) {
         return;
     }
-    transfer->number = content->granted ? content->granted * 2 : NUMBERS_FIRST;
+    transfer->number = wanted;
+    transfer->is_for_upload = true;
+    transfer->is_optional = wanted == content->granted;
+    content->asked_us = content->core->now_us;
     memcpy(value, content->upload, sizeof content->upload);
     put_u32(value + REFERENCE_UPLOAD_BYTES, content->granted);
-    put_u64(value + REFERENCE_UPLOAD_BYTES + 4, content->size);
+    put_u64(value + REFERENCE_UPLOAD_BYTES + 4, transfer->is_optional ? 0 : content->size);
     put_u32(value + REFERENCE_UPLOAD_BYTES + 12, transfer->number);
     struct core_question question = { .verb = CAIRN_PUT,
                                       .space = CAIRN__V1__SPACE__UPLOADS,
@@ -615,16 +734,21 @@ static void ask_for_numbers(struct core_content *content)
     content->is_asking = submit(transfer, &question, granted);
 }
 
+void core_content_renew(struct core_content *content)
+{
+    if (content->granted > 0 && !content->is_asking && !content->is_publishing &&
+        !content->is_lost && content->core->now_us > content->asked_us + RENEW_US) {
+        ask_for_numbers(content, content->granted);
+    }
+}
+
 static void sent(void *arg, struct cairn_result *result)
 {
     struct transfer *transfer = arg;
     struct core_content *content = transfer->content;
     struct cell *cell = transfer->cell < content->count ? &content->cells[transfer->cell] : NULL;
+    bool is_optional = transfer->is_optional;
     content->sending--;
-    if (result->status != 0) {
-        content->is_lost = content->is_lost || result->status == ERR_ABORTED;
-        fail(content, result->status);
-    }
     if (cell && cell->state == CELL_SENDING) {
         cell->state = CELL_IDLE;
         cell->is_dirty = cell->is_dirty || result->status != 0;
@@ -633,14 +757,19 @@ static void sent(void *arg, struct cairn_result *result)
             put_u32(cell->key + REFERENCE_UPLOAD_BYTES, transfer->number);
             cell->stored = transfer->size;
             cell->checksum = transfer->checksum;
-            /* A new value that is only being written does not need its full cells again. */
+            cell->is_staged = true;
+            /* A new value that is only being written does not need its full cells again. During a
+             * store they stay, which spares their copies. */
             if (!content->has_base && content->next_read == 0 &&
-                !is_last(content, transfer->cell)) {
+                !is_last(content, transfer->cell) && !(content->done && content->shelf)) {
                 evict_cell(content, place_of(content, transfer->cell));
             }
         }
     }
     end_transfer(transfer);
+    if (result->status != 0) {
+        fail_upload(content, result->status, is_optional);
+    }
     pump(content);
 }
 
@@ -656,7 +785,9 @@ static void send(struct core_content *content, uint32_t index)
     CHECK(content->next_number < content->granted); /* C1 */
     transfer->number = content->next_number++;
     put_u32(key + REFERENCE_UPLOAD_BYTES, transfer->number);
+    CHECK(cell->size > 0);
     transfer->size = cell->size;
+    transfer->is_for_upload = true;
     transfer->checksum = hash_crc32c(0, cell->bytes, cell->size);
     struct core_question question = { .verb = CAIRN_PUT,
                                       .space = CAIRN__V1__SPACE__CHUNKS,
@@ -679,11 +810,32 @@ static bool may_send(const struct core_content *content, uint32_t index)
             (cell->size == content->chunk_bytes && index != content->last_written));
 }
 
+static int open_cell(struct core_content *content, uint32_t index, bool is_replaced);
+
+/* Makes the cells of an aborted upload dirty, as far as there is room. Returns whether any remain. */
+static bool revive_cells(struct core_content *content)
+{
+    for (; content->resend_from < content->count; content->resend_from++) {
+        const struct cell *cell = &content->cells[content->resend_from];
+        bool is_aborted =
+            cell->is_staged && memcmp(cell->key, content->upload, sizeof content->upload) != 0;
+        int status = is_aborted ? open_cell(content, content->resend_from, false) : 0;
+        if (status != 0) {
+            if (status != ERR_BUSY) {
+                fail(content, status);
+            }
+            return true;
+        }
+    }
+    content->resend_from = UINT32_MAX;
+    return false;
+}
+
 static void publish(struct core_content *content);
 
 static void pump(struct core_content *content)
 {
-    bool is_waiting = false;
+    bool is_waiting = content->error == 0 && revive_cells(content);
     if (content->error == 0 && content->key.size > 0 && is_chunked(content)) {
         for (uint32_t i = 0; i < content->resident_count; i++) {
             uint32_t index = content->resident[i];
@@ -693,7 +845,8 @@ static void pump(struct core_content *content)
             is_waiting = true;
             if (content->next_number == content->granted) {
                 if (!content->is_asking) {
-                    ask_for_numbers(content);
+                    ask_for_numbers(content,
+                                    content->granted ? content->granted * 2 : NUMBERS_FIRST);
                 }
                 break;
             }
@@ -701,6 +854,7 @@ static void pump(struct core_content *content)
                 break;
             }
             send(content, index);
+            core_content_renew(content);
         }
     }
     if (content->done && content->error == 0 && !is_waiting && content->sending == 0 &&
@@ -724,6 +878,10 @@ static void published(void *arg, struct cairn_result *result)
 {
     struct core_content *content = arg;
     content->is_publishing = false;
+    if (result->status == ERR_ABORTED && content->next_number > 0 && restart_upload(content)) {
+        pump(content);
+        return;
+    }
     if (content->inode_key.size > 0) {
         result->meta.version = name_version_at_link(link_offset(content), result->meta.version);
     }
@@ -736,6 +894,7 @@ static void published(void *arg, struct cairn_result *result)
         if (!is_chunked(content)) {
             give_up_upload(content); /* the value was truncated and stored inline */
         }
+        unstage(content, 0, content->count);
         begin_upload(content);
     }
     finish_store(content, result);
@@ -823,6 +982,7 @@ static size_t count_appended(const struct core_content *content, const struct ca
 static void publish(struct core_content *content)
 {
     struct buf value = { 0 };
+    CHECK(content->resend_from == UINT32_MAX); /* C6 */
     bool has_chunks = is_chunked(content);
     if (!(has_chunks ? pack_reference : pack_whole)(content, &value)) {
         fail(content, ERR_NO_MEMORY);
@@ -847,6 +1007,9 @@ static void publish(struct core_content *content)
                      : call_submit_put(content->core, &request, has_chunks, published, content,
                                        &content->publishing);
     content->is_publishing = status == 0;
+    if (status == 0 && content->guard) {
+        core_guard(content->core, content->publishing, content->guard);
+    }
     content->sent_sum = sum_value(buf_span(&value), has_chunks);
     content->sent_body = has_chunks ? body_of(buf_span(&value), SIZE_MAX) : (struct body){ 0 };
     content->sent_stem = has_chunks ? stem_of(buf_span(&value), UINT64_MAX) : (struct stem){ 0 };
@@ -858,6 +1021,11 @@ static void publish(struct core_content *content)
     if (status != 0) {
         fail(content, status);
     }
+}
+
+void core_content_guard(struct core_content *content, struct write_guard *guard)
+{
+    content->guard = content->done ? content->guard : guard; /* a second store is refused */
 }
 
 int core_content_store(struct core_content *content, const struct cairn_request *request,
@@ -883,6 +1051,13 @@ int core_content_store(struct core_content *content, const struct cairn_request 
     content->request.claim = content->claim;
     content->done = done;
     content->done_arg = arg;
+    content->has_restarted = false;
+    /* The store repeats whatever has failed before it, or fails by an earlier deadline. */
+    content->error = content->is_lost ? content->error : 0;
+    LIST_FOR(link, &content->transfers)
+    {
+        container_of(link, struct transfer, link)->is_optional = content->shelf != NULL;
+    }
     content->last_written = UINT32_MAX;
     if (is_chunked(content)) {
         make_tail(content);
@@ -960,7 +1135,8 @@ static void load_ahead(struct core_content *content, uint32_t index, bool is_in_
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
         struct cell *cell = &content->cells[i];
         cell->used = ++content->uses; /* so that cells already read are evicted before these */
-        if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE) {
+        if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE &&
+            (!cell->copy || i == index)) {
             load(content, i, true);
         }
     }
@@ -998,14 +1174,15 @@ int64_t core_content_read(struct core_content *content, uint64_t offset, void *o
     most = size < most ? (uint32_t)size : most;
     bool is_in_order = offset == content->next_read;
     bool needs_chunk = cell->stored > 0 && from < cell->stored;
+    forget_old_error(content);
+    if (needs_chunk) {
+        take_from_shelf(content, index);
+    }
     if (needs_chunk && (is_in_order || !cell->bytes)) {
         load_ahead(content, index, is_in_order);
     }
-    if (content->error) {
-        return take_error(content);
-    }
     if (needs_chunk && !cell->bytes) {
-        return busy(content);
+        return content->error ? take_error(content) : busy(content);
     }
     copy_out(content, index, from, out, most);
     content->next_read = offset + most;
@@ -1016,6 +1193,43 @@ void core_content_fetch(struct core_content *content, void (*moved)(void *arg), 
 {
     content->moved = moved;
     content->moved_arg = arg;
+}
+
+/* --- What is known without the cluster */
+
+void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf)
+{
+    CHECK(content->next_number == 0);
+    content->shelf = shelf;
+}
+
+bool core_content_is_lost(const struct core_content *content)
+{
+    return content->is_lost;
+}
+
+void core_content_visit_local(const struct core_content *content,
+                              void (*visit)(void *arg, const struct content_part *part), void *arg)
+{
+    for (uint32_t i = 0; i < content->count; i++) {
+        const struct cell *cell = &content->cells[i];
+        uint64_t start = (uint64_t)i * content->chunk_bytes;
+        if (cell->bytes) {
+            visit(arg, &(struct content_part){ start, cell->size, cell->bytes, NULL });
+            continue;
+        }
+        size_t tail = is_last(content, i) ? content->tail.size : 0, end = cell->stored + tail;
+        if (cell->copy) {
+            visit(arg, &(struct content_part){ start, cell->stored, NULL, cell->copy });
+        }
+        if (tail > 0) {
+            visit(arg,
+                  &(struct content_part){ start + cell->stored, tail, content->tail.data, NULL });
+        }
+        if (end < cell->size) {
+            visit(arg, &(struct content_part){ start + end, cell->size - end, NULL, NULL });
+        }
+    }
 }
 
 /* --- Writing */
@@ -1073,6 +1287,9 @@ static int open_cell(struct core_content *content, uint32_t index, bool is_repla
     if (cell->state == CELL_LOADING) {
         return ERR_BUSY;
     }
+    if (!is_replaced) {
+        take_from_shelf(content, index);
+    }
     if (!cell->bytes && cell->stored > 0 && !is_replaced) {
         load(content, index, true);
         return content->error ? take_error(content) : ERR_BUSY;
@@ -1089,6 +1306,7 @@ static int open_cell(struct core_content *content, uint32_t index, bool is_repla
     if (is_last(content, index)) {
         buf_clear(&content->tail);
     }
+    unstage(content, index, index + 1);
     cell->is_dirty = true;
     cell->stored = 0;
     cell->used = ++content->uses;
@@ -1163,6 +1381,7 @@ static void cut(struct core_content *content, uint64_t size)
     if (count < content->count) {
         buf_clear(&content->tail);
     }
+    unstage(content, count, content->count);
     for (uint32_t i = content->resident_count; i > 0; i--) {
         if (content->resident[i - 1] >= count) {
             evict_cell(content, i - 1);
@@ -1188,6 +1407,7 @@ int core_content_resize(struct core_content *content, uint64_t size)
     if (content->done) {
         return busy(content);
     }
+    forget_old_error(content);
     if (size < content->size) {
         uint64_t count = (size + content->chunk_bytes - 1) / content->chunk_bytes;
         for (uint32_t i = count > 0 ? (uint32_t)count - 1 : 0; i < content->count; i++) {
@@ -1211,6 +1431,7 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
     if (content->key.size == 0 && !content->is_opening) {
         return ERR_USAGE;
     }
+    forget_old_error(content);
     uint32_t from = (uint32_t)(offset % content->chunk_bytes);
     uint32_t most = content->chunk_bytes - from;
     most = size < most ? (uint32_t)size : most;

@@ -14,6 +14,7 @@
 #define CLIENT_CONTENT_H
 
 #include "client/core.h"
+#include "client/large/content_local.h"
 
 struct core_content;
 
@@ -38,6 +39,8 @@ int64_t core_content_write(struct core_content *content, uint64_t offset, const 
 int core_content_resize(struct core_content *content, uint64_t size);
 /* Call this after ERR_BUSY. `moved` is called once, from a later core_step. */
 void core_content_fetch(struct core_content *content, void (*moved)(void *arg), void *arg);
+/* Gives a guard (write_guard.h; NULL: none) to the put of the next store. */
+void core_content_guard(struct core_content *content, struct write_guard *guard);
 /* Atomically makes the content the key's value, like core_submit with a PUT. The request's value is
  * ignored, and its key may be empty. Until `done` is called, changes return ERR_BUSY.
  *
@@ -56,5 +59,12 @@ int core_content_rename(struct core_content *content, struct span key);
 /* Abandons a running store without a callback. A put that was already sent may still take
  * effect. */
 void core_content_forget(struct core_content *content);
+
+/* See content_local.h. */
+void core_content_use_shelf(struct core_content *content, const struct content_shelf *shelf);
+void core_content_renew(struct core_content *content);
+bool core_content_is_lost(const struct core_content *content);
+void core_content_visit_local(const struct core_content *content,
+                              void (*visit)(void *arg, const struct content_part *part), void *arg);
 
 #endif

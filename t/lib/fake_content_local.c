@@ -1,0 +1,27 @@
+/* client/large/content_local.h for fake_cairn.c, whose contents are wholly in memory. */
+#include "client/large/content_local.h"
+
+void content_local_use_shelf(struct cairn_content *content, const struct content_shelf *shelf)
+{
+}
+
+void content_local_renew(struct cairn_content *content)
+{
+}
+
+bool content_local_is_lost(const struct cairn_content *content)
+{
+    return false;
+}
+
+void content_local_visit(const struct cairn_content *content,
+                         void (*visit)(void *arg, const struct content_part *part), void *arg)
+{
+    uint8_t bytes[1 << 16];
+    struct content_part part = { .bytes = bytes };
+    for (; part.offset < cairn_content_size(content); part.offset += part.size) {
+        part.size = (size_t)cairn_content_try_read((struct cairn_content *)content, part.offset,
+                                                   bytes, sizeof bytes);
+        visit(arg, &part);
+    }
+}
