@@ -14,6 +14,7 @@
 #include <xxhash.h>
 
 #include "base/check.h"
+#include "client/large/content_local.h"
 #include "fuse/op/errors.h"
 #include "fuse/sys/spill.h"
 
@@ -90,12 +91,30 @@ static int reserve(struct buffer *buffer, size_t size)
     return 0;
 }
 
+static void *shelf_put(const void *bytes, size_t size)
+{
+    return spill_put(bytes, size);
+}
+
+static bool shelf_get(void *copy, void *out, size_t size)
+{
+    return spill_get(copy, out, size);
+}
+
+static void shelf_drop(void *copy)
+{
+    spill_unref(copy);
+}
+
+static const struct content_shelf shelf = { shelf_put, shelf_get, shelf_drop };
+
 static int open_content(struct buffer *buffer, const struct cairn_result *from)
 {
     const struct buffer_owner *owner = buffer->owner;
     struct cairn_content *content;
     int status = cairn_content_open(owner->cairn, owner->key, *owner->key_size, from, &content);
     if (status == 0) {
+        content_local_use_shelf(content, &shelf);
         buffer_clear(buffer);
         buffer->content = content;
         buffer->size = cairn_content_size(content);
@@ -133,6 +152,18 @@ int buffer_make_large(struct buffer *buffer)
     CHECK(buffer->content == NULL); /* I1 */
     struct cairn_result whole = { .value = buffer->bytes, .value_size = buffer->size };
     return open_content(buffer, buffer->size > 0 ? &whole : NULL);
+}
+
+void buffer_renew(struct buffer *buffer)
+{
+    if (buffer->content != NULL) {
+        content_local_renew(buffer->content);
+    }
+}
+
+bool buffer_is_lost(const struct buffer *buffer)
+{
+    return buffer->content != NULL && content_local_is_lost(buffer->content);
 }
 
 /* Ends a call on the content, which returned a count or an error. */

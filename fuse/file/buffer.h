@@ -1,5 +1,6 @@
 /* The bytes of one open file. A small file is an array, in memory or in a spill file. A large file
- * is a content (cairn.h, "Large values"), which fetches and uploads chunks as they are used.
+ * is a content (cairn.h, "Large values"), which fetches and uploads chunks as they are used. Until
+ * they are stored, uploaded chunks also have a copy in the spill file (client/large/content_local.h).
  *
  * Functions return 0 or an errno. EAGAIN means that a chunk must arrive or leave first: the buffer
  * then calls its owner's `on_progress`, and the call can be repeated with the same *done. */
@@ -50,6 +51,11 @@ int buffer_take(struct buffer *buffer, struct cairn_result *result);
 /* Replaces the bytes of `to` by those of `from`, which is empty afterwards. */
 void buffer_move(struct buffer *to, struct buffer *from);
 int buffer_make_large(struct buffer *buffer);
+/* Keeps the nodes from discarding the uploaded chunks. Call it at least once a minute. */
+void buffer_renew(struct buffer *buffer);
+/* Whether the nodes have discarded an uploaded chunk for which the spill file had no room. The bytes
+ * can then never be stored. */
+bool buffer_is_lost(const struct buffer *buffer);
 
 /* Both continue at *done, which counts the bytes transferred. A read stops at the end of the file. */
 int buffer_read(struct buffer *buffer, uint64_t offset, void *out, size_t size, size_t *done);

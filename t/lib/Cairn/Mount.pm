@@ -67,11 +67,15 @@ sub spawn {
         open STDIN, '<', '/dev/null';
         open STDOUT, '>>', "$self->{folder}/log" or POSIX::_exit(126);
         open STDERR, '>&', \*STDOUT or POSIX::_exit(126);
+        $ENV{CAIRN_RESCUE_DIR} = $self->rescue_directory;
         { no warnings; exec @command; }
         POSIX::_exit(127);
     }
     $self->{pid} = $pid;
 }
+
+# Where the mount saves what it cannot store, unless its options name another directory.
+sub rescue_directory { return "$_[0]{folder}/rescue" }
 
 sub is_mounted {
     my ($path) = @_;

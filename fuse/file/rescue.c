@@ -1,0 +1,30 @@
+/* See rescue.h. */
+#include "rescue.h"
+
+#include "client/large/content_local.h"
+#include "data.h"
+#include "fuse/sys/rescue.h"
+
+static void add_part(void *rescue, const struct content_part *part)
+{
+    if (part->copy != NULL) {
+        rescue_add_slot(rescue, part->offset, part->copy, part->size); /* buffer.c's shelf */
+    } else {
+        rescue_add(rescue, part->offset, part->bytes, part->size);
+    }
+}
+
+void rescue_data(struct data *data, const char *reason)
+{
+    const struct buffer *buffer = &data->buffer;
+    if (!data->is_loaded) {
+        return;
+    }
+    struct rescue *rescue = rescue_begin(data->inode->path, buffer->size, reason);
+    if (buffer->content != NULL) {
+        content_local_visit(buffer->content, add_part, rescue);
+    } else if (buffer->size > 0) {
+        rescue_add(rescue, 0, buffer->bytes, buffer->size);
+    }
+    rescue_end(rescue);
+}
