@@ -13,11 +13,14 @@
 #include "fuse/inode/inode.h"
 #include "fuse/inode/knode.h"
 #include "fuse/names/outage.h"
+#include "fuse/op/fence.h"
 #include "fuse/op/op_queue.h"
 #include "fuse/op/runs.h"
 
 struct op;
 struct own_change;
+
+#define TIMEOUT_NEVER UINT32_MAX
 
 enum { IN_VAIN_MAX = 8, REFUSED_NAME_SLOTS = 1024 };
 
@@ -39,6 +42,7 @@ struct mount {
     struct knode_table knodes;
     struct data_pool pool;
     struct runs runs;
+    struct fence fence;
     /* Shown for records that don't say. */
     uid_t uid;
     gid_t gid;
@@ -54,7 +58,7 @@ struct mount {
     struct op *ops;
     struct op_queue rename_waiters; /* names/dir_name.c */
     uint64_t tick_us; /* monotonic: when mount_tick has something to do; UINT64_MAX: never */
-    uint32_t timeout_ms;
+    uint32_t timeout_ms; /* TIMEOUT_NEVER with `-o hard` */
     bool is_read_only;
     bool counts_links; /* ops/attr.c */
     bool is_inplace;   /* truncating opens get no draft (file/description.c) */

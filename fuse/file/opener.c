@@ -10,14 +10,19 @@
 
 #include "base/mem.h"
 #include "description.h"
+#include "former.h"
 #include "fuse/inode/known.h"
 
-struct opener opener_of(struct op *op, int flags, const struct inode *inode,
+struct opener opener_of(struct op *op, int flags, struct inode *inode,
                         const struct cairn_meta *checked)
 {
     const struct fuse_ctx *caller = fuse_req_ctx(op->request);
     struct stat file;
     mount_stat(op->mount, inode, checked, &file);
+    if (flags & (O_CREAT | O_TRUNC)) {
+        former_note_writer(op->mount, inode, caller->pid);
+        op->changing = inode;
+    }
     return (struct opener){
         .process = { .thread = caller->pid,
                      .uid = caller->uid,

@@ -16,8 +16,9 @@ struct opener {
     struct label label; /* of all changes through its description */
 };
 
-/* The caller of the operation, which has opened the file with this record. */
-struct opener opener_of(struct op *op, int flags, const struct inode *inode,
+/* The caller of the operation, which has opened the file with this record. If it creates or
+ * truncates the file, it is recorded as a writer (former.h). */
+struct opener opener_of(struct op *op, int flags, struct inode *inode,
                         const struct cairn_meta *checked);
 
 /* Whether it may also open the file whose record the data has now. */

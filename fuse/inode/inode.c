@@ -163,6 +163,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
     inode->parent = parent;
     list_init(&inode->children);
     list_init(&inode->knodes);
+    writers_init(&inode->writers);
     if (parent != NULL) {
         list_append(&parent->children, &inode->sibling);
     }
@@ -175,6 +176,7 @@ static struct inode *make(struct inode_table *table, struct inode *parent, const
 static void release(struct hashchain_node *by_number)
 {
     struct inode *inode = inode_of(by_number, INODE_BY_NUMBER);
+    writers_clear(&inode->writers);
     free(inode->dir_time);
     free(inode->former);
     free(inode->target);

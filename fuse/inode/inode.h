@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "client/cairn.h"
 #include "fsformat/mapping.h"
+#include "fuse/op/writers.h"
 
 struct data;
 struct dir_time;
@@ -68,6 +69,7 @@ struct inode {
     /* While the file is open (file/data.h). These are no references. */
     struct data *data;      /* the working copy */
     struct data *copies;    /* drafts and old versions, newest first */
+    struct writers writers; /* whose changes may be unstored (file/former.c) */
     uint32_t page_drops;    /* invalidations in progress (file/pages.c) */
     uint32_t draft_appends; /* appends that have not reached all drafts yet (ops/io.c) */
     uint64_t resized_us;    /* when this host last set the size; monotonic */

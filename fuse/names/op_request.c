@@ -37,7 +37,9 @@ void op_request_for(struct op *op, void *state, const struct cairn_request *requ
     op_wait(op, NULL, OP_UNTIL_KILLED, cancel_request, state);
     op->answer = answer;
     op->is_dated = request->verb == CAIRN_PUT && !(request->attributes.mask & CAIRN_ATTR_MTIME);
+    write_guard_use(op->mount->cairn, &op->guard);
     int status = cache_submit(op->mount->cache, &copy, op_answered, op, &op->request_id);
+    write_guard_use(op->mount->cairn, NULL);
     if (status != 0) {
         op_answered(op, &(struct cairn_result){ .status = status });
     }
@@ -61,7 +63,9 @@ void op_transact(struct op *op, const struct cairn_transaction *transaction, op_
     copy.timeout_ms = op_left_ms(op);
     op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
     op->outcome = outcome;
+    write_guard_use(op->mount->cairn, &op->guard);
     int status = cache_submit_transaction(op->mount->cache, &copy, op_transacted, op);
+    write_guard_use(op->mount->cairn, NULL);
     if (status != 0) {
         op_transacted(op, &(struct cairn_outcome){ .status = status });
     }

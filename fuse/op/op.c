@@ -106,6 +106,12 @@ void op_note_answer(struct mount *mount)
     }
 }
 
+static enum write_verdict ask_guard(struct write_guard *guard, uint64_t *deadline_us)
+{
+    struct op *op = container_of(guard, struct op, guard);
+    return fence_judge_thread(op->mount, op->thread, deadline_us);
+}
+
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
 {
     CHECK(size >= sizeof(struct op));
@@ -113,6 +119,7 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     op->finish = finish;
     op->mount = mount_of(request);
     op->request = request;
+    op->guard.ask = ask_guard;
     op->thread = fuse_req_ctx(request)->pid;
     op->uid = fuse_req_ctx(request)->uid;
     op->link = &op->mount->ops;

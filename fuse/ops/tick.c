@@ -1,12 +1,14 @@
 /* How the mount begins, what it does by time, and what it does before it ends. */
 #include "tick.h"
 
+#include <limits.h>
 #include <string.h>
 
 #include "client/file_access.h"
 #include "file_lock.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/background.h"
+#include "fuse/file/former.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
 #include "fuse/names/dir_time.h"
@@ -33,6 +35,7 @@ void mount_init(struct mount *mount, struct cairn *cairn, const struct mapping *
     list_init(&mount->revocations);
     list_init(&mount->protections);
     data_pool_init(&mount->pool);
+    fence_init(&mount->fence);
 }
 
 void mount_tick(struct mount *mount)
@@ -51,6 +54,7 @@ void mount_tick(struct mount *mount)
     cache_tick(mount->cache, now_us);
     mount_tick_at(mount, dir_time_tick(mount, now_us));
     lock_tick(mount, now_us);
+    fence_tick(mount, now_us, former_sweep);
     background_tick(mount, now_us);
     refusal_tick(mount, now_us);
 }
@@ -81,7 +85,8 @@ int mount_timeout_ms(const struct mount *mount)
     if (mount->tick_us == UINT64_MAX) {
         return -1;
     }
-    return mount->tick_us <= now_us ? 0 : (int)((mount->tick_us - now_us) / 1000 + 1);
+    uint64_t left_ms = mount->tick_us <= now_us ? 0 : (mount->tick_us - now_us) / 1000 + 1;
+    return left_ms < INT_MAX ? (int)left_ms : INT_MAX;
 }
 
 bool mount_commit_all(struct mount *mount)

@@ -1,0 +1,363 @@
+/* Keeps former holders of exclusive locks from changing files.
+ *
+ * A lock usually protects other files than the locked one, and programs never look at their lock
+ * again. So the mount judges each change, to any file, by the process that makes it. A *tenure* has
+ * the processes that hold one lock: those that opened or locked the descriptor, or `cairn lock`
+ * itself. It also covers their descendants.
+ *
+ *            the limit passes                fence_lose, tenure_lose
+ *   valid ◀────────────────────▶ suspended ──────────────────────────▶ lost ──▶ (freed)
+ *            fence_confirm,                                                tenure_end, and a sweep
+ *            tenure_renew
+ *
+ * Changes under a valid tenure carry its limit, after which the primary refuses them. Under a
+ * suspended one they wait, and under a lost one they are refused. file/former.c then saves what
+ * is unstored.
+ *
+ * Invariants:
+ * I1. No change of a holder is sent or acknowledged after its tenure's limit.
+ * I2. A lost tenure stays lost. It is freed only after a sweep, so that nothing that its holders
+ *     have left unstored is judged without it.
+ * I3. In doubt, a process counts as a holder. One that /proc does not show holds every file lock.
+ *     A valid session's limit is put on all changes, because its holders are not all known before
+ *     it is suspended (find_heirs).
+ */
+#include "fence.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/mem.h"
+#include "fuse/sys/process.h"
+#include "op.h"
+
+enum {
+    HOLDERS_MAX = 32,
+    COMMANDS_MAX = 256, /* each takes a file descriptor */
+    COMMANDS_PER_USER_MAX = 64,
+    SEARCH_EVERY_US = 1000 * 1000,
+    SWEEP_EVERY_US = 50 * 1000,
+};
+
+enum tenure_state { TENURE_HELD, TENURE_LOST, TENURE_LOST_AND_ENDED };
+
+struct tenure {
+    struct list link;
+    struct mount *mount;
+    enum tenure_state state;
+    size_t count;
+    pid_t holders[HOLDERS_MAX];
+    /* Of a file lock. */
+    struct shown_numbers shown;
+    uint64_t searched_us;
+    /* Of `cairn lock`. */
+    bool is_command;
+    int watch;
+    uid_t uid;
+    struct tenure_limit limit;
+};
+
+#define TENURE(link_) container_of(link_, struct tenure, link)
+
+void fence_init(struct fence *fence)
+{
+    list_init(&fence->held);
+    list_init(&fence->others);
+}
+
+/* Everything that waits asks again. */
+static void review(struct mount *mount)
+{
+    op_queue_wake(&mount->fence.waiters);
+    write_guard_review(mount->cairn);
+}
+
+static void tenure_free(struct tenure *tenure)
+{
+    if (tenure->is_command) {
+        process_unwatch(tenure->watch);
+    }
+    list_remove(&tenure->link);
+    free(tenure);
+}
+
+static void ask_for_sweep(struct mount *mount)
+{
+    mount->fence.needs_sweep = true;
+    mount_tick_at(mount, 0);
+}
+
+void tenure_end(struct tenure *tenure)
+{
+    if (tenure == NULL) {
+        return;
+    }
+    struct mount *mount = tenure->mount;
+    if (tenure->state == TENURE_HELD) {
+        tenure_free(tenure);
+        review(mount);
+    } else {
+        tenure->state = TENURE_LOST_AND_ENDED; /* I2 */
+        ask_for_sweep(mount);
+    }
+}
+
+void tenure_lose(struct tenure *tenure)
+{
+    struct mount *mount = tenure->mount;
+    if (tenure->state == TENURE_HELD) {
+        tenure->state = TENURE_LOST;
+        list_remove(&tenure->link);
+        list_append(&mount->fence.others, &tenure->link);
+        ask_for_sweep(mount);
+        review(mount);
+    }
+}
+
+bool tenure_is_lost(const struct tenure *tenure)
+{
+    return tenure->state != TENURE_HELD;
+}
+
+static bool has_holder(const struct tenure *tenure, pid_t pid)
+{
+    for (size_t i = 0; i < tenure->count; i++) {
+        if (tenure->holders[i] == pid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tenure_covers(const struct tenure *tenure, const pid_t *pids, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (pids[i] == ANCESTRY_UNKNOWN ? !tenure->is_command : has_holder(tenure, pids[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- File locks */
+
+static bool is_alive(pid_t pid)
+{
+    struct process process;
+    return pid > 0 && process_inspect(pid, &process);
+}
+
+static void forget_exited(struct tenure *tenure)
+{
+    for (size_t i = tenure->count; i-- > 0;) {
+        if (!is_alive(tenure->holders[i])) {
+            tenure->holders[i] = tenure->holders[--tenure->count];
+        }
+    }
+}
+
+/* More lockers than fit share one descriptor, so they descend from its opener, who is the first. */
+static void add_holder(struct tenure *tenure, pid_t pid)
+{
+    if (pid != ANCESTRY_UNKNOWN && !has_holder(tenure, pid)) {
+        tenure->count -= tenure->count == HOLDERS_MAX;
+        tenure->holders[tenure->count++] = pid;
+    }
+}
+
+struct tenure *tenure_begin(struct mount *mount, pid_t opener, const struct shown_numbers *shown)
+{
+    struct tenure *tenure = mem_zalloc(sizeof *tenure);
+    tenure->mount = mount;
+    tenure->shown = *shown;
+    list_append(&mount->fence.held, &tenure->link);
+    tenure_add(tenure, opener);
+    return tenure;
+}
+
+void tenure_add(struct tenure *tenure, pid_t locker)
+{
+    CHECK(!tenure->is_command && tenure->state != TENURE_LOST_AND_ENDED);
+    add_holder(tenure, ancestry_of(&tenure->mount->fence.ancestries, locker)->pids[0]);
+}
+
+/* A daemon inherits its lock from processes that exit. /proc cannot tell its descriptor from others
+ * of the same file, so then every process that has the file open counts as a holder. */
+static void find_heirs(struct tenure *tenure)
+{
+    uint64_t now_us = clock_now_us();
+    if (tenure->is_command || tenure->state == TENURE_LOST_AND_ENDED ||
+        (tenure->searched_us != 0 && now_us < tenure->searched_us + SEARCH_EVERY_US)) {
+        return;
+    }
+    tenure->searched_us = now_us;
+    for (size_t i = 0; i < tenure->count; i++) {
+        if (is_alive(tenure->holders[i])) {
+            return;
+        }
+    }
+    pid_t heirs[HOLDERS_MAX];
+    size_t count = holders_find_all(tenure->mount->device, &tenure->shown, heirs, HOLDERS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        add_holder(tenure, heirs[i]);
+    }
+}
+
+void fence_confirm(struct mount *mount, uint64_t until_boot_us, uint64_t until_nodes_us)
+{
+    mount->fence.limit = (struct tenure_limit){ until_boot_us, until_nodes_us };
+    review(mount);
+}
+
+void fence_lose(struct mount *mount)
+{
+    while (!list_is_empty(&mount->fence.held)) {
+        tenure_lose(TENURE(mount->fence.held.next));
+    }
+    mount->fence.limit = (struct tenure_limit){ 0 };
+}
+
+/* --- `cairn lock` */
+
+struct tenure *tenure_find_command(struct mount *mount, pid_t pid)
+{
+    LIST_FOR(link, &mount->fence.others)
+    {
+        struct tenure *tenure = TENURE(link);
+        if (tenure->is_command && tenure->state != TENURE_LOST_AND_ENDED &&
+            tenure->holders[0] == pid && process_is_alive(tenure->watch)) {
+            return tenure;
+        }
+    }
+    return NULL;
+}
+
+struct tenure *tenure_begin_command(struct mount *mount, pid_t pid, uid_t uid)
+{
+    unsigned all = 0, own = 0;
+    LIST_FOR(link, &mount->fence.others)
+    {
+        all += TENURE(link)->is_command;
+        own += TENURE(link)->is_command && TENURE(link)->uid == uid;
+    }
+    int watch = all < COMMANDS_MAX && own < COMMANDS_PER_USER_MAX ? process_watch(pid) : -1;
+    if (watch < 0) {
+        return NULL;
+    }
+    struct tenure *tenure = mem_alloc(sizeof *tenure);
+    *tenure = (struct tenure){ .mount = mount,
+                               .count = 1,
+                               .holders = { pid },
+                               .is_command = true,
+                               .watch = watch,
+                               .uid = uid };
+    list_append(&mount->fence.others, &tenure->link);
+    mount_tick_at(mount, 0);
+    return tenure;
+}
+
+void tenure_renew(struct tenure *tenure, struct tenure_limit limit)
+{
+    CHECK(tenure->is_command);
+    tenure->limit = limit;
+    review(tenure->mount);
+}
+
+/* --- Changes */
+
+static void lower_deadline(uint64_t *deadline_us, struct tenure_limit limit)
+{
+    if (limit.nodes_us != 0 && (*deadline_us == 0 || limit.nodes_us < *deadline_us)) {
+        *deadline_us = limit.nodes_us;
+    }
+}
+
+enum write_verdict fence_judge(struct mount *mount, const pid_t *pids, size_t count,
+                               uint64_t *deadline_us)
+{
+    struct fence *fence = &mount->fence;
+    enum write_verdict verdict = WRITE_GO;
+    uint64_t now_us = clock_boot_us();
+    *deadline_us = 0;
+    LIST_FOR(link, &fence->others)
+    {
+        struct tenure *tenure = TENURE(link);
+        find_heirs(tenure);
+        if (!tenure_covers(tenure, pids, count)) {
+            continue;
+        }
+        if (tenure->state != TENURE_HELD) {
+            return WRITE_REFUSE;
+        }
+        verdict = now_us < tenure->limit.boot_us ? verdict : WRITE_WAIT; /* I1 */
+        lower_deadline(deadline_us, tenure->limit);
+    }
+    if (!list_is_empty(&fence->held) && now_us < fence->limit.boot_us) {
+        lower_deadline(deadline_us, fence->limit); /* I3 */
+        return verdict;
+    }
+    LIST_FOR(link, &fence->held)
+    {
+        find_heirs(TENURE(link));
+        if (tenure_covers(TENURE(link), pids, count)) {
+            return WRITE_WAIT; /* I1 */
+        }
+    }
+    return verdict;
+}
+
+enum write_verdict fence_judge_thread(struct mount *mount, pid_t thread, uint64_t *deadline_us)
+{
+    if (fence_is_open(&mount->fence)) {
+        *deadline_us = 0;
+        return WRITE_GO;
+    }
+    const struct ancestry *ancestry = ancestry_of(&mount->fence.ancestries, thread);
+    return fence_judge(mount, ancestry->pids, ancestry->count, deadline_us);
+}
+
+/* --- Time */
+
+/* A `cairn lock` that was killed still has its lock until the limit. */
+static void watch_command(struct tenure *tenure)
+{
+    bool may_have_ended = tenure->state == TENURE_LOST || clock_boot_us() >= tenure->limit.boot_us;
+    if (tenure->is_command && may_have_ended && !process_is_alive(tenure->watch)) {
+        tenure_lose(tenure);
+        tenure_end(tenure);
+    }
+}
+
+void fence_tick(struct mount *mount, uint64_t now_us, bool (*sweep)(struct mount *mount))
+{
+    struct fence *fence = &mount->fence;
+    if (now_us >= fence->watched_us + SEARCH_EVERY_US) {
+        fence->watched_us = now_us;
+        LIST_FOR_SAFE(link, &fence->others)
+        {
+            watch_command(TENURE(link));
+        }
+    }
+    if (fence->needs_sweep) {
+        fence->needs_sweep = false;
+        bool is_unfinished = sweep(mount);
+        LIST_FOR_SAFE(link, &fence->others)
+        {
+            struct tenure *tenure = TENURE(link);
+            if (fence->needs_sweep) {
+                break; /* a tenure was lost or has ended during the sweep (I2) */
+            }
+            if (tenure->state == TENURE_LOST_AND_ENDED) {
+                tenure_free(tenure);
+            } else if (tenure->state == TENURE_LOST && !tenure->is_command) {
+                forget_exited(tenure); /* their ids may be used again */
+            }
+        }
+        fence->needs_sweep |= is_unfinished;
+    }
+    if (fence->needs_sweep) {
+        mount_tick_at(mount, now_us + SWEEP_EVERY_US);
+    } else if (!list_is_empty(&fence->others)) {
+        mount_tick_at(mount, fence->watched_us + SEARCH_EVERY_US);
+    }
+}

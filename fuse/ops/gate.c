@@ -1,0 +1,203 @@
+/* Holds back the changes of processes whose lock is suspended, and refuses those of former holders
+ * (op/fence.c).
+ *
+ * The handlers here can change an open file in memory, and reply without asking the cluster. So a
+ * request that must wait is copied and parked, and its handler sees it only afterwards. */
+#include "gate.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "fuse/file/description.h"
+#include "fuse/file/former.h"
+#include "handlers.h"
+
+enum change_kind { CHANGE_SETATTR, CHANGE_OPEN, CHANGE_CREATE, CHANGE_WRITE, CHANGE_FALLOCATE };
+
+/* The arguments of a handler. */
+struct change {
+    enum change_kind kind;
+    fuse_ino_t number;
+    struct fuse_file_info *file; /* SETATTR may have none */
+    struct stat *stat;
+    const char *bytes; /* to write, or the new name */
+    size_t size;
+    off_t offset, length;
+    int flags; /* to_set, or the mode */
+};
+
+struct parked {
+    struct op op;
+    struct change change; /* it points to the copies below */
+    struct fuse_file_info file;
+    struct stat stat;
+    char *bytes;
+};
+
+static enum write_verdict judge(struct mount *mount, pid_t thread)
+{
+    uint64_t deadline_us;
+    return fence_judge_thread(mount, thread, &deadline_us);
+}
+
+bool gate_refuses(fuse_req_t request)
+{
+    bool is_refused = judge(mount_of(request), fuse_req_ctx(request)->pid) == WRITE_REFUSE;
+    if (is_refused) {
+        fuse_reply_err(request, EIO);
+    }
+    return is_refused;
+}
+
+/* The inode whose data it may change. For an open, opener_of records the writer. */
+static struct inode *inode_of(struct mount *mount, const struct change *change)
+{
+    if (change->kind == CHANGE_WRITE || change->kind == CHANGE_FALLOCATE) {
+        return description_of(change->file)->data->inode;
+    }
+    return change->kind == CHANGE_SETATTR ? knode_find(mount, change->number)->inode : NULL;
+}
+
+static void handle(fuse_req_t request, pid_t thread, const struct change *change)
+{
+    struct mount *mount = mount_of(request);
+    struct inode *inode = inode_of(mount, change);
+    if (inode != NULL && !inode->is_directory) {
+        former_note_writer(mount, inode, thread);
+    }
+    switch (change->kind) {
+    case CHANGE_SETATTR:
+        ops_setattr(request, change->number, change->stat, change->flags, change->file);
+        break;
+    case CHANGE_OPEN:
+        ops_open(request, change->number, change->file);
+        break;
+    case CHANGE_CREATE:
+        ops_create(request, change->number, change->bytes, (mode_t)change->flags, change->file);
+        break;
+    case CHANGE_WRITE:
+        ops_write(request, change->number, change->bytes, change->size, change->offset,
+                  change->file);
+        break;
+    case CHANGE_FALLOCATE:
+        ops_fallocate(request, change->number, change->flags, change->offset, change->length,
+                      change->file);
+        break;
+    }
+    /* If the handler has not replied, its operation is the newest. */
+    if (inode != NULL && mount->ops != NULL && mount->ops->request == request) {
+        mount->ops->changing = inode;
+    }
+}
+
+/* A replacement that lacks these bytes must not be stored by its close. */
+static void note_failure(const struct change *change)
+{
+    if (change->kind == CHANGE_WRITE) {
+        struct data *data = description_of(change->file)->data;
+        data->torn_error = data->changes.kind == DATA_REPLACED ? EIO : data->torn_error;
+        data->torn_offset = (uint64_t)change->offset;
+    }
+}
+
+static void parked_finish(struct op *op)
+{
+    free(OP_STATE(struct parked, op)->bytes);
+}
+
+static void parked_woken(struct op *op, int error)
+{
+    struct parked *self = OP_STATE(struct parked, op);
+    enum write_verdict verdict = judge(op->mount, op->thread);
+    if (error != 0 || verdict == WRITE_REFUSE) {
+        note_failure(&self->change);
+        op_fail(op, error != 0 ? error : EIO);
+    } else if (verdict == WRITE_WAIT) {
+        op_queue_wait(op, &op->mount->fence.waiters, OP_UNTIL_DEADLINE, parked_woken);
+    } else {
+        struct parked copy = *self;
+        copy.change.file = copy.change.file != NULL ? &copy.file : NULL;
+        copy.change.stat = &copy.stat;
+        self->bytes = NULL;
+        fuse_req_interrupt_func(op->request, NULL, NULL);
+        op_free(op);
+        handle(copy.op.request, copy.op.thread, &copy.change);
+        free(copy.bytes);
+    }
+}
+
+static void park(fuse_req_t request, const struct change *change)
+{
+    struct parked *self = OP_START(struct parked, request, parked_finish);
+    self->change = *change;
+    if (change->file != NULL) {
+        self->file = *change->file;
+        self->change.file = &self->file;
+    }
+    if (change->stat != NULL) {
+        self->stat = *change->stat;
+    }
+    if (change->size > 0) {
+        self->change.bytes = self->bytes = mem_alloc(change->size);
+        memcpy(self->bytes, change->bytes, change->size);
+    }
+    self->op.locked[0] = change->kind == CHANGE_CREATE ? change->number : 0;
+    op_queue_wait(&self->op, &self->op.mount->fence.waiters, OP_UNTIL_DEADLINE, parked_woken);
+}
+
+/* The kernel writes mapped pages back in nobody's name, so they count as their opener's. It drops a
+ * page whose write fails, so they never wait here; the guard of their store does that. */
+static void admit(fuse_req_t request, const struct change *change)
+{
+    bool is_page = change->kind == CHANGE_WRITE && change->file->writepage;
+    pid_t thread =
+        is_page ? description_of(change->file)->opener.process.thread : fuse_req_ctx(request)->pid;
+    enum write_verdict verdict = judge(mount_of(request), thread);
+    if (verdict == WRITE_REFUSE) {
+        note_failure(change);
+        fuse_reply_err(request, EIO);
+    } else if (verdict == WRITE_WAIT && !is_page) {
+        park(request, change);
+    } else {
+        handle(request, thread, change);
+    }
+}
+
+void gate_setattr(fuse_req_t request, fuse_ino_t number, struct stat *stat, int to_set,
+                  struct fuse_file_info *file)
+{
+    admit(request, &(struct change){ CHANGE_SETATTR, number, file, stat, .flags = to_set });
+}
+
+void gate_open(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
+{
+    if (file->flags & O_TRUNC) {
+        admit(request, &(struct change){ CHANGE_OPEN, number, .file = file });
+    } else {
+        ops_open(request, number, file);
+    }
+}
+
+void gate_create(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode,
+                 struct fuse_file_info *file)
+{
+    admit(request, &(struct change){ CHANGE_CREATE, parent, file, .bytes = name,
+                                     .size = strlen(name) + 1, .flags = (int)mode });
+}
+
+void gate_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t size, off_t offset,
+                struct fuse_file_info *file)
+{
+    admit(request, &(struct change){ CHANGE_WRITE, number, file, .bytes = bytes, .size = size,
+                                     .offset = offset });
+}
+
+void gate_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset, off_t length,
+                    struct fuse_file_info *file)
+{
+    admit(request, &(struct change){ CHANGE_FALLOCATE, number, file, .offset = offset,
+                                     .length = length, .flags = mode });
+}
