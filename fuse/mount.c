@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
 #include <syslog.h>
@@ -42,6 +43,7 @@ enum {
     EXIT_USAGE = 2,
     EXIT_MOUNT_USAGE = 1, /* these two as mount(8) expects them of its helpers */
     EXIT_MOUNT_FAILED = 32,
+    RETRY_MOUNT_MS = 200,
     STOPPED_MS = 1000,      /* a wait that ends so late was not scheduled: SIGSTOP, or a suspend */
     MESSAGES_PER_TURN = 32, /* of the kernel, before the cluster has its turn */
 };
@@ -135,7 +137,7 @@ static void first_answered(void *arg, struct cairn_result *result)
 
 /* Reads keys in several partitions, and returns the first status that is no outage, if there is
  * one. A mount of all keys is of use while some partitions are lost. */
-static int read_any_partition(struct cairn *cairn)
+static int read_any_partition(struct cairn *cairn, uint32_t timeout_ms)
 {
     enum { KEYS = 8 };
     struct first_answer first = { .status = 1 };
@@ -145,7 +147,8 @@ static int read_any_partition(struct cairn *cairn)
         char key[] = { '/', (char)('0' + count) };
         struct cairn_request request = { .verb = CAIRN_GET_META,
                                          .key = key,
-                                         .key_size = count > 0 ? 2 : 1 };
+                                         .key_size = count > 0 ? 2 : 1,
+                                         .timeout_ms = timeout_ms };
         int status = cairn_submit(cairn, &request, first_answered, &first, &ids[count]);
         if (status != 0) {
             first.status = status;
@@ -165,6 +168,32 @@ static int read_any_partition(struct cairn *cairn)
     return first.status;
 }
 
+/* With `-o hard`, repeats the read until the cluster answers. */
+static int read_first(const struct mount_options *options, struct cairn *cairn,
+                      const struct cairn_request *request)
+{
+    bool needs_one_key = options->mapping.prefix_size > 0 || options->reads_stale;
+    for (bool is_first = true;; is_first = false) {
+        struct cairn_result result = { 0 };
+        int status = needs_one_key ? cairn_call(cairn, request, &result)
+                                   : read_any_partition(cairn, request->timeout_ms);
+        cairn_result_free(&result);
+        if (!options->is_hard || status == 0 || !cairn_error(status)->is_retryable) {
+            return status;
+        }
+        if (is_first) {
+            fprintf(stderr, "cairn-fuse: waiting for the cluster (-o hard): %s\n",
+                    cairn_last_error(cairn));
+        }
+        poll(NULL, 0, RETRY_MOUNT_MS);
+    }
+}
+
+static uint32_t timeout_of(const struct mount_options *options)
+{
+    return options->is_hard ? TIMEOUT_NEVER : options->timeout_ms;
+}
+
 /* One linearizable read: a mount that can't be served is not made. Returns 0 or the exit code. */
 static int connect_cluster(struct daemon *daemon, struct cairn **out)
 {
@@ -172,7 +201,7 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
     struct cairn_options options = {
         .endpoints = endpoints_of(&daemon->options),
         .program = "cairn-fuse",
-        .timeout_ms = daemon->options.timeout_ms,
+        .timeout_ms = timeout_of(&daemon->options),
     };
     const char *shown = options.endpoints != NULL ? options.endpoints : "127.0.0.1:7400";
     int status = cairn_open(&options, out, text);
@@ -190,11 +219,10 @@ static int connect_cluster(struct daemon *daemon, struct cairn **out)
         .verb = CAIRN_GET_META,
         .key = mapping->prefix_size > 0 ? (const void *)mapping->prefix : "/",
         .key_size = mapping->prefix_size > 0 ? mapping->prefix_size : 1,
+        .timeout_ms = daemon->options.timeout_ms,
     };
     struct cairn_result result = { 0 };
-    bool needs_one_key = mapping->prefix_size > 0 || daemon->options.reads_stale;
-    status = needs_one_key ? cairn_call(*out, &request, &result) : read_any_partition(*out);
-    cairn_result_free(&result);
+    status = read_first(&daemon->options, *out, &request);
     if (daemon->options.reads_stale && cairn_error(status)->is_retryable) {
         daemon->starts_stale = true;
         snprintf(daemon->start_error, sizeof daemon->start_error, "%s", cairn_last_error(*out));
@@ -349,7 +377,7 @@ static int start(struct daemon *daemon)
         return code;
     }
     mount_init(&daemon->mount, cairn, &daemon->options.mapping);
-    daemon->mount.timeout_ms = daemon->options.timeout_ms;
+    daemon->mount.timeout_ms = timeout_of(&daemon->options);
     daemon->mount.is_read_only = daemon->options.is_read_only;
     daemon->mount.outage.is_allowed = daemon->options.reads_stale;
     daemon->mount.counts_links = daemon->options.counts_links;
@@ -584,6 +612,7 @@ static void report(struct daemon *daemon, int code)
 {
     unsigned char byte = (unsigned char)code;
     if (daemon->parent_fd >= 0) {
+        prctl(PR_SET_PDEATHSIG, 0);
         if (write(daemon->parent_fd, &byte, 1) != 1) {
             syslog(LOG_WARNING, "cannot report the mount result: the parent process has exited");
         }
@@ -700,6 +729,8 @@ static int run_background(struct daemon *daemon)
     }
     close(fds[0]);
     setsid();
+    /* A mount that was interrupted while it waited for the cluster must not appear later. */
+    prctl(PR_SET_PDEATHSIG, SIGTERM);
     daemon->parent_fd = fds[1];
     return serve(daemon);
 }

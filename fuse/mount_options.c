@@ -24,6 +24,8 @@ const char mount_options_usage[] =
     "  -f               stay in the foreground\n"
     "  -d               like -f, and print each request from the kernel\n"
     "  -o timeout=5s    how long to wait for the cluster before an operation fails with EIO\n"
+    "  -o hard          wait for the cluster without a limit, also when mounting, until a signal\n"
+    "                   kills the caller; timeout then limits only the wait when the mount stops\n"
     "  -o allow_other   let other local users access the mount (default: the mounting user only)\n"
     "  -o uid=N,gid=N   owner of keys that have no stored owner (default: the mounting user)\n"
     "  -o umask=OCTAL   for keys that have no stored mode: the bits to clear from 0666 (files)\n"
@@ -359,6 +361,10 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
         out->caching = option[0] == 'a' ? MOUNT_CACHES_ALWAYS : MOUNT_CACHES_NEVER;
         return true;
     }
+    if (strcmp(option, "hard") == 0 || strcmp(option, "soft") == 0) {
+        out->is_hard = option[0] == 'h';
+        return true;
+    }
     if (strcmp(option, "stale") == 0) {
         out->reads_stale = true;
         return true;
@@ -506,6 +512,10 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     }
     if (word_count == 0) {
         return fail(error, "MOUNTPOINT is missing");
+    }
+    if (out->is_hard && out->reads_stale) {
+        return fail(error, "-o hard cannot be used with stale: during an outage, the first waits "
+                           "and the second makes the mount read-only");
     }
     out->mountpoint = words[word_count - 1];
     return (word_count == 1 || parse_source(words[0], out, error)) &&

@@ -23,6 +23,7 @@ struct mount_options {
     bool is_foreground, is_fake, is_help, is_version, is_debug;
     bool has_uid, has_gid, has_umask;
     bool is_read_only; /* the kernel sees to that, but for what locking writes */
+    bool is_hard;      /* wait for the cluster without a limit */
     bool reads_stale;  /* during an outage */
     bool is_shared;    /* other local users have access */
     char at[128];      /* the point in the past to show; "" for the present */

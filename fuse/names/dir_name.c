@@ -320,7 +320,7 @@ bool op_yield(struct op *op, const struct cairn_meta *meta, op_step again)
 {
     /* A clock that is behind must not make the operation wait for ever. */
     bool yields = meta_asks_to_yield(meta, clock_wall_us(op->mount)) &&
-                  clock_now_us() < op->started_us + (uint64_t)op->mount->timeout_ms * 1000;
+                  clock_now_us() < op->started_us + mount_contention_us(op->mount);
     if (yields) {
         op->ends_us += YIELD_STEP_US;
         op_sleep(op, YIELD_STEP_US, again);

@@ -8,6 +8,10 @@
  * operation reaches its deadline, four fifths of the mount's timeout. The last fifth is kept for a
  * caller that retries at once, as touch and mv do.
  *
+ * Under `-o hard` there is no deadline. Work that otherwise goes on when its caller is killed, such
+ * as a transaction, would then keep that process for as long as an outage lasts. So the operation
+ * gives it up once it is five seconds old, as if it had timed out.
+ *
  * Waits are cancelled in op_tick, never while libfuse delivers an interrupt: cancelling may reply
  * to the request, which must not happen inside libfuse's own bookkeeping of it.
  *
@@ -36,8 +40,12 @@ enum {
      * fallen silent. */
     CLOSE_US = 5 * 1000 * 1000,
     CLOSE_IN_VAIN_US = 1000 * 1000,
+    HARD_CONTENTION_US = 60 * 1000 * 1000,
+    HARD_OUTAGE_US = 5 * 1000 * 1000, /* a longer wait counts as an outage */
     EARLY_US = 300 * 1000, /* the client library may give up a little before its time */
 };
+
+#define NO_DEADLINE (UINT64_MAX / 2) /* times may be added to it */
 
 /* --- The life of an operation */
 
@@ -62,10 +70,23 @@ static void op_interrupted(fuse_req_t request, void *arg)
     mount_tick_at(op->mount, 0);
 }
 
+static bool is_hard(const struct mount *mount)
+{
+    return mount->timeout_ms == TIMEOUT_NEVER;
+}
+
+uint64_t mount_contention_us(const struct mount *mount)
+{
+    return is_hard(mount) ? HARD_CONTENTION_US : (uint64_t)mount->timeout_ms * 1000;
+}
+
 /* The longest that the caller will wait for this operation. */
 static uint64_t patience_us(const struct mount *mount, pid_t thread, uint64_t now_us)
 {
     uint64_t whole_us = (uint64_t)mount->timeout_ms * 1000;
+    if (is_hard(mount)) {
+        return NO_DEADLINE;
+    }
     for (size_t i = 0; i < IN_VAIN_MAX; i++) {
         const struct in_vain *last = &mount->in_vain[i];
         if (last->thread == thread && thread > 0 && now_us < last->ended_us + ASKS_AGAIN_US) {
@@ -76,21 +97,27 @@ static uint64_t patience_us(const struct mount *mount, pid_t thread, uint64_t no
 }
 
 /* The log tells of an outage once, and of its end. */
-static void note_in_vain(const struct op *op)
+static void note_outage(const struct op *op)
 {
     struct mount *mount = op->mount;
-    struct in_vain *last = &mount->in_vain[mount->in_vain_next++ % IN_VAIN_MAX];
-    last->thread = op->thread;
-    last->ended_us = clock_now_us();
-    mount->failed_us = last->ended_us;
+    mount->failed_us = clock_now_us();
     if (mount->silent_us == 0) {
         mount->silent_us = op->started_us;
         host_log(LOG_ERR,
-                 "no answer from the cluster, operations fail with EIO waited_ms=%llu advice=\"run "
+                 "no answer from the cluster, operations %s waited_ms=%llu advice=\"run "
                  "cairn status\" last_error=\"%s\"",
-                 (unsigned long long)(last->ended_us - op->started_us) / 1000,
+                 is_hard(mount) ? "wait" : "fail with EIO",
+                 (unsigned long long)(mount->failed_us - op->started_us) / 1000,
                  client_trouble(mount->cairn));
     }
+}
+
+static void note_in_vain(const struct op *op)
+{
+    struct mount *mount = op->mount;
+    mount->in_vain[mount->in_vain_next++ % IN_VAIN_MAX] =
+        (struct in_vain){ .thread = op->thread, .ended_us = clock_now_us() };
+    note_outage(op);
 }
 
 /* An idle mount sends nothing, so it knows only that the outage ended after the last failure. */
@@ -109,7 +136,7 @@ void op_note_answer(struct mount *mount)
 static enum write_verdict ask_guard(struct write_guard *guard, uint64_t *deadline_us)
 {
     struct op *op = container_of(guard, struct op, guard);
-    return fence_judge_thread(op->mount, op->thread, deadline_us);
+    return op->has_given_up ? WRITE_REFUSE : fence_judge_thread(op->mount, op->thread, deadline_us);
 }
 
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
@@ -131,6 +158,10 @@ struct op *op_start(fuse_req_t request, size_t size, op_hook finish)
     uint64_t now_us = clock_now_us();
     op->started_us = now_us;
     op->ends_us = now_us + patience_us(op->mount, op->thread, now_us);
+    if (is_hard(op->mount)) {
+        op->outage_us = now_us + HARD_OUTAGE_US;
+        mount_tick_at(op->mount, op->outage_us);
+    }
     fuse_req_interrupt_func(request, op_interrupted, op);
     return op;
 }
@@ -206,6 +237,9 @@ uint64_t op_last_slow_us(const struct mount *mount)
 void op_wait(struct op *op, op_step step, enum op_until until, op_hook cancel, void *awaited)
 {
     CHECK(op->cancel == NULL && op->queue == NULL && op->wake_us == 0); /* I1 */
+    if (op->until == OP_UNTIL_SIGNAL && op->outage_us != 0) {
+        op->outage_us = clock_now_us() + HARD_OUTAGE_US; /* it has waited for a lock */
+    }
     op->step = step;
     op->until = until;
     op->cancel = cancel;
@@ -287,6 +321,9 @@ void op_queue_wake(struct op_queue *queue)
  * gets all of it once more. */
 uint32_t op_left_ms(const struct op *op)
 {
+    if (is_hard(op->mount)) {
+        return TIMEOUT_NEVER;
+    }
     uint64_t now_us = clock_now_us();
     uint32_t least =
         op->must_finish ? op->mount->timeout_ms : op->mount->timeout_ms / IMPATIENT_PART;
@@ -298,21 +335,41 @@ uint32_t op_left_ms(const struct op *op)
 
 static uint64_t due_us(const struct op *op)
 {
+    uint64_t due = op->outage_us != 0 ? op->outage_us : UINT64_MAX;
     if (op->cancel == NULL) {
-        return UINT64_MAX;
+        return due;
     }
-    uint64_t due = op->wake_us != 0 ? op->wake_us : UINT64_MAX;
+    due = op->wake_us != 0 && op->wake_us < due ? op->wake_us : due;
     if (op->check_us != 0 && op->check_us < due) {
         due = op->check_us;
     }
     return op->until == OP_UNTIL_DEADLINE && op->ends_us < due ? op->ends_us : due;
 }
 
+/* An operation under `-o hard` has lasted long. A wait for another process's lock is no outage. */
+static void watch_hard(struct op *op, uint64_t now_us)
+{
+    op->outage_us = now_us + QUIET_US;
+    if (op->until != OP_UNTIL_SIGNAL && op->started_us >= op->mount->resumed_us) {
+        note_outage(op);
+    }
+    if (op->is_interrupted && caller_is_dying(op->thread)) {
+        op->has_given_up = true;
+        op->outage_us = now_us + LOOK_AGAIN_US;
+        write_guard_review(op->mount->cairn);
+        if (op->cancel != NULL) {
+            op->cancel(op);
+        }
+    }
+}
+
 static void handle_due(struct op *op, uint64_t now_us)
 {
     uint64_t close_us = op->mount->silent_us != 0 ? CLOSE_IN_VAIN_US : CLOSE_US;
-    if (op->wake_us != 0 && op->wake_us <= now_us) {
+    if (op->cancel != NULL && op->wake_us != 0 && op->wake_us <= now_us) {
         op_wake(op, 0);
+    } else if (op->outage_us != 0 && op->outage_us <= now_us) {
+        watch_hard(op, now_us);
     } else if (op->until == OP_UNTIL_DEADLINE && op->ends_us <= now_us) {
         op->ends_us = now_us + LOOK_AGAIN_US;
         op->is_expired = true;

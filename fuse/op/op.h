@@ -61,7 +61,8 @@ struct op {
     struct op *next_queued;
     uint64_t check_us; /* when to check again whether an interrupted caller is being killed; or 0 */
     uint64_t wake_us;  /* when the step is due; or 0 */
-    bool is_expired, is_interrupted;
+    uint64_t outage_us; /* under `-o hard`: when to look at it again if it is still waiting */
+    bool is_expired, is_interrupted, has_given_up;
     bool is_dated; /* the reply to the current request carries the nodes' time */
     op_answer answer;
     op_outcome outcome;
@@ -108,6 +109,9 @@ bool op_holds_lock(const struct mount *mount, uint64_t directory);
 /* When an operation was last slow enough to hold up other callers: now, if one is under way. */
 uint64_t op_last_slow_us(const struct mount *mount);
 
+/* How long an operation competes with others for a name or a record while the cluster answers. It
+ * is the mount's timeout, but it is limited also under `-o hard`. */
+uint64_t mount_contention_us(const struct mount *mount);
 /* The timeout for the operation's next request. */
 uint32_t op_left_ms(const struct op *op);
 /* Records that the cluster answered, which ends a logged outage. */

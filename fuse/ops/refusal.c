@@ -28,7 +28,7 @@ static bool may_be_retrying(const struct mount *mount, uint64_t since_us)
 {
     uint64_t now_us = since_us != 0 ? clock_now_us() : UINT64_MAX;
     return now_us < since_us + RETRY_US ||
-           (now_us < since_us + RETRY_US + mount->timeout_ms * 1000ULL &&
+           (now_us < since_us + RETRY_US + mount_contention_us(mount) &&
             now_us < op_last_slow_us(mount) + RETRY_US);
 }
 
