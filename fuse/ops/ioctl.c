@@ -1,7 +1,13 @@
-/* IOCTL. The only command is the registration of `cairn run` (fsformat/run_ioctl.h). */
+/* IOCTL: the registration of `cairn run` (fsformat/run_ioctl.h), and the reports of `cairn lock`
+ * (fsformat/lock_ioctl.h). */
 #include <errno.h>
 
+#include "client/file_access.h"
+#include "fsformat/lock_ioctl.h"
 #include "fsformat/run_ioctl.h"
+#include "fuse/file/data.h"
+#include "fuse/file/former.h"
+#include "fuse/sys/process.h"
 #include "handlers.h"
 
 static int register_run(fuse_req_t request, const struct run_registration *given)
@@ -20,15 +26,65 @@ static int register_run(fuse_req_t request, const struct run_registration *given
     return runs_register(&mount->runs, caller->pid, caller->uid, given->pid, &label);
 }
 
+static void closed_files_settled(void *arg, int error)
+{
+    ((struct mount *)arg)->fence.is_awaiting_stores = false;
+}
+
+/* The next holder must find the files that the command has closed. As for an unlock, those that
+ * the nodes refuse are saved instead. */
+static int end_command(struct mount *mount, struct tenure *tenure)
+{
+    if (tenure_is_lost(tenure) || !former_has_unstored(mount, tenure)) {
+        tenure_end(tenure);
+        return 0;
+    }
+    if (!mount->fence.is_awaiting_stores) {
+        mount->fence.is_awaiting_stores = true;
+        data_await_closed(mount, closed_files_settled, mount);
+    }
+    return EAGAIN;
+}
+
+static int take_report(fuse_req_t request, const struct lock_report *report)
+{
+    struct mount *mount = mount_of(request);
+    const struct fuse_ctx *caller = fuse_req_ctx(request);
+    char cluster[FILE_ACCESS_CLUSTER_BYTES];
+    struct process process;
+    file_access_cluster(mount->cairn, cluster);
+    if (strncmp(cluster, report->cluster, sizeof report->cluster) != 0) {
+        return EXDEV;
+    }
+    if (!process_inspect(caller->pid, &process) || process.own_pid != report->pid) {
+        return ESRCH;
+    }
+    struct tenure *tenure = tenure_find_command(mount, process.pid);
+    tenure = tenure != NULL ? tenure : tenure_begin_command(mount, process.pid, caller->uid);
+    if (tenure == NULL) {
+        return EUSERS;
+    }
+    if (report->state == LOCK_IOCTL_LOST) {
+        tenure_lose(tenure);
+        return 0;
+    }
+    tenure_renew(tenure, (struct tenure_limit){ report->until_boot_us, report->until_nodes_us });
+    return report->state == LOCK_IOCTL_ENDS ? end_command(mount, tenure) : 0;
+}
+
 void ops_ioctl(fuse_req_t request, fuse_ino_t number, unsigned command, void *argument,
                struct fuse_file_info *file, unsigned flags, const void *in, size_t in_size,
                size_t out_size)
 {
     struct run_registration given;
+    struct lock_report report;
     int error = ENOTTY;
     if (command == RUN_IOCTL_REGISTER && in_size == sizeof given) {
         memcpy(&given, in, sizeof given);
         error = register_run(request, &given);
+    } else if (command == LOCK_IOCTL_REPORT && in_size == sizeof report) {
+        memcpy(&report, in, sizeof report);
+        error = take_report(request, &report);
     }
     if (error != 0) {
         fuse_reply_err(request, error);

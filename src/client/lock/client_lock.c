@@ -114,6 +114,11 @@ uint32_t cairn_lock_left_ms(const struct cairn_lock *lock)
     return core_lock_left_ms(lock->lock, sockets_now_us());
 }
 
+uint64_t lock_nodes_until_us(const struct cairn_lock *lock)
+{
+    return core_lock_nodes_until_us(lock->lock);
+}
+
 void cairn_lock_detach(struct cairn_lock *lock, struct cairn_lock_holder *out)
 {
     core_lock_detach(lock->lock, out);

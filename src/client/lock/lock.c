@@ -81,6 +81,7 @@ struct core_lock {
     uint64_t version;  /* found by the last read; 0 if the key did not exist */
     uint64_t asked_us; /* when the put in flight was sent */
     uint64_t until_us; /* in LOCK_HELD: the lock is certainly held until then */
+    uint64_t nodes_until_us; /* the same by the nodes' clocks */
     uint64_t request;  /* id of the request in flight, or 0 */
     struct timer timer;
     struct core_watch *watch; /* watches the key while others hold the lock */
@@ -293,6 +294,7 @@ static void written(void *arg, struct cairn_result *result)
     } else {
         bool is_new = lock->state == LOCK_WAITING;
         lock->until_us = certain_until_us(lock);
+        lock->nodes_until_us = result->meta.time_us + (lock->until_us - lock->asked_us);
         timer_set(lock->core, &lock->timer, lock->asked_us + lock->ttl_us / 3);
         stop_watching(lock);
         if (is_new) {
@@ -552,4 +554,9 @@ uint32_t core_lock_left_ms(const struct core_lock *lock, uint64_t now_us)
 {
     bool is_held = lock->state == LOCK_HELD && lock->until_us > now_us;
     return is_held ? (uint32_t)((lock->until_us - now_us) / 1000) : 0;
+}
+
+uint64_t core_lock_nodes_until_us(const struct core_lock *lock)
+{
+    return lock->nodes_until_us;
 }

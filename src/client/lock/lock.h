@@ -18,6 +18,11 @@ int core_lock_resume(struct core *core, const struct cairn_lock_options *options
                      const struct cairn_lock_holder *holder, bool is_release, cairn_lock_told done,
                      void *arg, uint64_t now_us);
 
+/* Returns the time of the nodes until which the last renewal guarantees the lock, with the same
+ * margin as cairn_lock_left_ms. */
+uint64_t lock_nodes_until_us(const struct cairn_lock *lock);
+uint64_t core_lock_nodes_until_us(const struct core_lock *lock);
+
 /* Returns whether the value is a list of lock holders. */
 bool lock_is_value(const void *value, size_t size);
 

@@ -8,7 +8,8 @@
  * main calls ctl_lock through the command table. The client library renews the lock, and job.h runs
  * the command in its own process group. The command must not outlive the lock. Each turn of the
  * loop therefore sets a deadline with job_keep, at which a separate process kills the command even
- * if this one is paused or dead. */
+ * if this one is paused or dead. A mount may still have the command's unstored writes then, so the
+ * host's mounts get the deadline too (lock_mounts.h). */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,13 +18,20 @@
 
 #include "tools/cli/ctl.h"
 #include "tools/lock/job.h"
+#include "tools/lock/lock_mounts.h"
 
 enum { OWN_FAILURE = 125, STEP_US = 100 * 1000 };
+
+/* How long to wait for a mount that does not answer. */
+enum { MOUNT_STEP_US = 1000, MOUNT_START_MS = 1000, MOUNT_END_MS = 5000 };
 
 struct locking {
     struct ctl *ctl;
     struct cairn_lock *lock;
+    struct lock_mounts *mounts; /* NULL: there are none, or the lock is shared */
     bool is_held, is_over;
+    bool has_met_stores; /* after the command, a mount was still storing its files */
+    bool must_expire; /* a mount may store the command's writes until the lock's deadline */
     int status;
 };
 
@@ -33,6 +41,56 @@ static void lock_changed(void *arg, int status)
     locking->is_held = status == 0;
     locking->is_over = status != 0;
     locking->status = status;
+}
+
+static bool is_lock_lost(const struct locking *locking)
+{
+    return locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
+}
+
+static void tell_mounts(struct locking *locking, enum lock_ioctl_state state)
+{
+    lock_mounts_report(locking->mounts, locking->lock,
+                       is_lock_lost(locking) ? LOCK_IOCTL_LOST : state);
+}
+
+/* Renews the lock until the mounts have taken the state. The limit does not apply to a mount that
+ * is storing files, unless a signal has arrived. */
+static enum lock_mounts_status await_mounts(struct locking *locking, enum lock_ioctl_state state,
+                                            uint64_t limit_ms)
+{
+    uint64_t end_ms = job_now_ms() + limit_ms;
+    for (;;) {
+        tell_mounts(locking, state);
+        enum lock_mounts_status status = lock_mounts_status(locking->mounts);
+        bool is_patient =
+            status == LOCK_MOUNTS_STORING && job_signal() == 0 && !is_lock_lost(locking);
+        if (status == LOCK_MOUNTS_DONE || (!is_patient && job_now_ms() >= end_ms)) {
+            return status;
+        }
+        locking->has_met_stores |= status == LOCK_MOUNTS_STORING;
+        cairn_run(ctl_open(locking->ctl), MOUNT_STEP_US);
+    }
+}
+
+/* The next holder must find the files that the command has closed. Returns whether they are stored,
+ * as far as the mounts have said. */
+static bool finish_mounts(struct locking *locking)
+{
+    const char *name = locking->ctl->argv[0];
+    enum lock_mounts_status status = await_mounts(locking, LOCK_IOCTL_ENDS, MOUNT_END_MS);
+    locking->must_expire = status != LOCK_MOUNTS_DONE;
+    if (locking->has_met_stores && (status != LOCK_MOUNTS_DONE || is_lock_lost(locking))) {
+        fprintf(stderr,
+                "cairn: the lock %s ended before a mount had stored the command's files; see the "
+                "mount's log\n",
+                name);
+        return false;
+    }
+    if (status != LOCK_MOUNTS_DONE && !is_lock_lost(locking)) {
+        ctl_warn("a mount does not answer, so the lock %s stays until it expires", name);
+    }
+    return true;
 }
 
 static int run_command(struct locking *locking, uint32_t ttl_ms)
@@ -46,11 +104,18 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
     setenv("CAIRN_LOCK", ctl->argv[0], 1);
     setenv("CAIRN_FENCE", fence, 1);
     ctl_export_credentials(ctl);
+    await_mounts(locking, LOCK_IOCTL_HELD, MOUNT_START_MS);
+    lock_mounts_warn(locking->mounts);
+    if (is_lock_lost(locking)) {
+        fprintf(stderr, "cairn: lost the lock %s before the command started\n", ctl->argv[0]);
+        return OWN_FAILURE;
+    }
     if (!job_start(ctl->argv + 1)) {
         ctl_fail(CAIRN_FAILED, "cannot start the command: %s", strerror(errno));
         return OWN_FAILURE;
     }
     do {
+        tell_mounts(locking, LOCK_IOCTL_HELD);
         if (!locking->is_over) {
             job_keep(cairn_lock_left_ms(locking->lock) + reserve_ms);
         } else if (!is_ended) {
@@ -61,11 +126,11 @@ static int run_command(struct locking *locking, uint32_t ttl_ms)
         cairn_run(ctl_open(ctl), STEP_US);
     } while (job_turn());
     /* The guard (job.h) may have killed the command because this process was paused. */
-    bool is_lost = locking->is_over || cairn_lock_left_ms(locking->lock) == 0;
+    bool is_lost = is_lock_lost(locking);
     if (is_lost && !is_ended) {
         fprintf(stderr, "cairn: lost the lock %s before the command finished\n", ctl->argv[0]);
     }
-    return is_lost ? OWN_FAILURE : job_status();
+    return !finish_mounts(locking) || is_lost ? OWN_FAILURE : job_status();
 }
 
 /* Prints why the lock could not be acquired. */
@@ -134,11 +199,16 @@ int ctl_lock(struct ctl *ctl)
     }
     int exit_code = OWN_FAILURE;
     if (locking.is_held) {
+        locking.mounts = options.is_shared ? NULL : lock_mounts_start(ctl);
         exit_code = run_command(&locking, options.ttl_ms);
     } else if (locking.is_over) {
         refuse(&locking);
     }
-    (void)cairn_unlock(locking.lock); /* if this fails, the lock expires after its TTL */
+    if (locking.must_expire) {
+        cairn_lock_detach(locking.lock, &(struct cairn_lock_holder){ 0 });
+    } else {
+        (void)cairn_unlock(locking.lock); /* if this fails, the lock expires after its TTL */
+    }
     job_pass_interrupt();
     return exit_code;
 }

@@ -45,7 +45,7 @@ static struct {
     pid_t interrupted;
 } job = { .terminal = -1, .interrupted = -1 };
 
-static uint64_t now_ms(void)
+uint64_t job_now_ms(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_BOOTTIME, &now); /* keeps counting while the machine is suspended */
@@ -215,7 +215,7 @@ static _Noreturn void guard(pid_t parent)
     /* Close all descriptors, or a reader of this program's output would wait for the guard to
      * exit. */
     syscall(SYS_close_range, 0u, ~0u, 0u);
-    for (uint64_t now; getppid() == parent && (now = now_ms()) < atomic_load(job.kill_at_ms);) {
+    for (uint64_t now; getppid() == parent && (now = job_now_ms()) < atomic_load(job.kill_at_ms);) {
         uint64_t left_ms = atomic_load(job.kill_at_ms) - now;
         struct timespec wait = { .tv_sec = 1 };
         if (left_ms < 1000) {
@@ -338,7 +338,7 @@ bool job_turn(void)
             note_end(status);
         }
     }
-    if (now_ms() >= atomic_load(job.kill_at_ms)) {
+    if (job_now_ms() >= atomic_load(job.kill_at_ms)) {
         signal_group(SIGKILL);
     }
     if (!job.has_ended || kill(-(pid_t)group, 0) == 0 || errno != ESRCH) {
@@ -363,13 +363,13 @@ bool job_was_interrupted(void)
 void job_keep(uint64_t ms)
 {
     if (!job.is_ending) {
-        atomic_store(job.kill_at_ms, now_ms() + ms);
+        atomic_store(job.kill_at_ms, job_now_ms() + ms);
     }
 }
 
 void job_end(uint64_t ms)
 {
-    uint64_t kill_at_ms = now_ms() + ms;
+    uint64_t kill_at_ms = job_now_ms() + ms;
     if (kill_at_ms < atomic_load(job.kill_at_ms)) {
         atomic_store(job.kill_at_ms, kill_at_ms);
     }

@@ -56,4 +56,7 @@ int job_status(void);
  * loop. */
 void job_pass_interrupt(void);
 
+/* CLOCK_BOOTTIME, by which the deadlines count. */
+uint64_t job_now_ms(void);
+
 #endif

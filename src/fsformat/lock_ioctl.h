@@ -1,0 +1,32 @@
+/* The ioctl by which `cairn lock` tells a mount for how long it holds its exclusive lock. It works on
+ * any directory of the mount, and concerns the calling process and its descendants. The mount sends
+ * and acknowledges their changes only until that time (fuse/op/fence.c).
+ *
+ *   ENOTTY, ENOSYS    the mount is older than 0.4.0
+ *   EXDEV             the mount shows another cluster
+ *   ESRCH             the mount cannot see the caller in its /proc
+ *   EUSERS            the mount knows too many such processes, in all or of this user
+ *   EAGAIN            LOCK_IOCTL_ENDS: closed files are still being stored; the time is taken */
+#ifndef FSFORMAT_LOCK_IOCTL_H
+#define FSFORMAT_LOCK_IOCTL_H
+
+#include <stdint.h>
+#include <sys/ioctl.h>
+
+enum lock_ioctl_state {
+    LOCK_IOCTL_HELD = 1,
+    LOCK_IOCTL_ENDS, /* it is held, and will be released when the mount returns 0 */
+    LOCK_IOCTL_LOST,
+};
+
+struct lock_report {
+    int32_t pid;             /* the caller's, in its own PID namespace */
+    uint32_t state;          /* enum lock_ioctl_state */
+    uint64_t until_boot_us;  /* by CLOCK_BOOTTIME */
+    uint64_t until_nodes_us; /* by the nodes' clocks */
+    char cluster[40];        /* its id in hexadecimal; ends with NUL */
+};
+
+#define LOCK_IOCTL_REPORT _IOW(0xCB, 0xA2, struct lock_report)
+
+#endif

@@ -1,0 +1,206 @@
+/* Each mount has a thread that delivers the newest report, so that a mount which hangs delays
+ * neither the others nor the lock's renewal. The thread opens the mount for each report: a
+ * descriptor that stayed open would keep it from being unmounted.
+ *
+ * A report that arrives late is harmless. It has absolute times, and the mount holds the command's
+ * changes back until it has a limit that lies in the future. */
+#include "tools/lock/lock_mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "client/file_access.h"
+#include "client/lock/lock.h"
+#include "tools/cli/mount_path.h"
+#include "tools/history/ctl_path.h"
+#include "tools/lock/job.h"
+
+enum { RETRY_MS = 50 };
+
+struct courier {
+    struct courier *next;
+    struct lock_mounts *all;
+    const struct mount_path_entry *mount;
+    uint64_t delivered; /* the number of the last report that the mount has taken */
+    int error;          /* of the last attempt; ETIMEDOUT before the first has ended */
+    bool is_given_up;   /* by lock_mounts_warn */
+};
+
+struct lock_mounts {
+    pthread_mutex_t mutex; /* for the report, its number, and the couriers' results */
+    pthread_cond_t changed;
+    struct lock_report report;
+    uint64_t number;
+    struct courier *couriers;
+    struct mount_path_table table;
+    const char *endpoints;
+};
+
+/* Returns 0 or an errno. */
+static int deliver(const char *directory, const struct lock_report *report)
+{
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int error = fd < 0 || ioctl(fd, LOCK_IOCTL_REPORT, report) != 0 ? errno : 0;
+    if (fd >= 0) {
+        close(fd);
+    }
+    return error;
+}
+
+/* EIO means that the mount cannot reach the cluster now. */
+static bool is_final(int error)
+{
+    return error != 0 && error != EAGAIN && error != EIO && error != EINTR && error != ETIMEDOUT;
+}
+
+static void *run_courier(void *arg)
+{
+    struct courier *self = arg;
+    struct lock_mounts *all = self->all;
+    for (int error = 0; !is_final(error);) {
+        pthread_mutex_lock(&all->mutex);
+        while (self->delivered == all->number) {
+            pthread_cond_wait(&all->changed, &all->mutex);
+        }
+        struct lock_report report = all->report;
+        uint64_t number = all->number;
+        pthread_mutex_unlock(&all->mutex);
+        error = deliver(self->mount->mountpoint, &report);
+        pthread_mutex_lock(&all->mutex);
+        self->error = error;
+        self->delivered = error == 0 ? number : self->delivered;
+        pthread_mutex_unlock(&all->mutex);
+        if (error != 0) {
+            poll(NULL, 0, RETRY_MS);
+        }
+    }
+    return NULL;
+}
+
+static void add_courier(struct lock_mounts *all, const struct mount_path_entry *mount)
+{
+    for (const struct courier *other = all->couriers; other != NULL; other = other->next) {
+        if (other->mount->device == mount->device) {
+            return; /* a bind mount */
+        }
+    }
+    struct courier *courier = mem_alloc(sizeof *courier);
+    *courier = (struct courier){ all->couriers, all, mount, .error = ETIMEDOUT };
+    all->couriers = courier;
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, run_courier, courier) == 0) {
+        pthread_detach(thread);
+    } else {
+        courier->error = ENOMEM;
+    }
+}
+
+struct lock_mounts *lock_mounts_start(struct ctl *ctl)
+{
+    static struct lock_mounts all = { .mutex = PTHREAD_MUTEX_INITIALIZER,
+                                      .changed = PTHREAD_COND_INITIALIZER };
+    sigset_t blocked, before;
+    all.endpoints = ctl->endpoints;
+    all.report.pid = getpid();
+    file_access_cluster(ctl_open(ctl), all.report.cluster);
+    mount_path_table_init(&all.table);
+    sigfillset(&blocked);
+    pthread_sigmask(SIG_BLOCK, &blocked, &before); /* signals must interrupt the main thread */
+    for (size_t i = 0; i < all.table.count; i++) {
+        if (all.table.entries[i].is_cairn) {
+            add_courier(&all, &all.table.entries[i]);
+        }
+    }
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return all.couriers != NULL ? &all : NULL;
+}
+
+void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
+                        enum lock_ioctl_state state)
+{
+    if (mounts == NULL) {
+        return;
+    }
+    struct lock_report *report = &mounts->report;
+    pthread_mutex_lock(&mounts->mutex);
+    if (report->state != state || report->until_nodes_us != lock_nodes_until_us(lock)) {
+        uint64_t now_ms = job_now_ms(); /* first, so that a pause makes the limit earlier */
+        report->until_boot_us = (now_ms + cairn_lock_left_ms(lock)) * 1000;
+        report->until_nodes_us = lock_nodes_until_us(lock);
+        report->state = state;
+        mounts->number++;
+        pthread_cond_broadcast(&mounts->changed);
+    }
+    pthread_mutex_unlock(&mounts->mutex);
+}
+
+enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts)
+{
+    enum lock_mounts_status status = LOCK_MOUNTS_DONE;
+    if (mounts == NULL) {
+        return status;
+    }
+    pthread_mutex_lock(&mounts->mutex);
+    for (const struct courier *at = mounts->couriers; at != NULL; at = at->next) {
+        bool is_done = at->delivered == mounts->number || is_final(at->error) ||
+                       (at->is_given_up && at->delivered == 0);
+        if (at->error == EAGAIN) {
+            status = LOCK_MOUNTS_STORING;
+        } else if (!is_done && status == LOCK_MOUNTS_DONE) {
+            status = LOCK_MOUNTS_SILENT;
+        }
+    }
+    pthread_mutex_unlock(&mounts->mutex);
+    return status;
+}
+
+/* Returns NULL if the command cannot write there anyway, or if the mount shows another cluster. */
+static const char *explain(const struct courier *courier)
+{
+    switch (courier->error) {
+    case EXDEV:
+    case ENOTCONN:
+        return NULL;
+    case EACCES:
+        return courier->mount->owner == geteuid() ? strerror(EACCES) : NULL;
+    case ENOTTY:
+    case ENOSYS:
+        return "its cairn-fuse is older than 0.4.0; upgrade it and mount again";
+    case ESRCH:
+        return "its cairn-fuse cannot see this process; run both in the same PID namespace, or "
+               "cairn-fuse in an outer one";
+    case EUSERS:
+        return "too many commands hold locks there";
+    case EIO:
+    case ETIMEDOUT:
+        return "it has not answered yet";
+    default:
+        return strerror(courier->error);
+    }
+}
+
+void lock_mounts_warn(struct lock_mounts *mounts)
+{
+    if (mounts == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&mounts->mutex);
+    for (struct courier *at = mounts->couriers; at != NULL; at = at->next) {
+        char endpoints[MOUNT_SOURCE_BYTES_MAX];
+        const char *source = at->mount->source;
+        snprintf(endpoints, sizeof endpoints, "%.*s", (int)strcspn(source, "/"), source);
+        at->is_given_up = at->delivered == 0;
+        if (at->is_given_up && explain(at) != NULL &&
+            path_share_endpoint(endpoints, mounts->endpoints)) {
+            ctl_warn("if the lock is lost, %s may still store the command's writes: %s",
+                     at->mount->mountpoint, explain(at));
+        }
+    }
+    pthread_mutex_unlock(&mounts->mutex);
+}

@@ -1,0 +1,30 @@
+/* Tells this host's mounts for how long `cairn lock` holds its lock (fsformat/lock_ioctl.h), so
+ * that they store nothing of its command afterwards. No call here blocks. */
+#ifndef TOOLS_LOCK_MOUNTS_H
+#define TOOLS_LOCK_MOUNTS_H
+
+#include "fsformat/lock_ioctl.h"
+#include "tools/cli/ctl.h"
+
+struct lock_mounts;
+
+/* Returns NULL if the host has no Cairn mount. The others accept that. The result lives until the
+ * process exits, because a thread may wait for a mount for ever. */
+struct lock_mounts *lock_mounts_start(struct ctl *ctl);
+
+/* Sends the state and the lock's present limit to all mounts, unless they have both already. */
+void lock_mounts_report(struct lock_mounts *mounts, const struct cairn_lock *lock,
+                        enum lock_ioctl_state state);
+
+enum lock_mounts_status {
+    LOCK_MOUNTS_DONE,    /* each has taken the last report, or can take none */
+    LOCK_MOUNTS_SILENT,  /* one has not answered */
+    LOCK_MOUNTS_STORING, /* one is still storing files that the command has closed */
+};
+enum lock_mounts_status lock_mounts_status(struct lock_mounts *mounts);
+
+/* Warns of the mounts of this cluster that have taken no report. They no longer count for
+ * lock_mounts_status, unless they take one later. */
+void lock_mounts_warn(struct lock_mounts *mounts);
+
+#endif
