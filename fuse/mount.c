@@ -31,6 +31,7 @@
 #include "handshake.h"
 #include "helper_options.h"
 #include "fuse/sys/proc.h"
+#include "fuse/sys/rescue.h"
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"
@@ -321,6 +322,21 @@ static bool find_mountpoint(struct daemon *daemon)
     return true;
 }
 
+/* The option, else the environment, else the default. */
+static bool open_rescue(const struct daemon *daemon)
+{
+    const char *directory =
+        daemon->options.rescue[0] != 0 ? daemon->options.rescue : getenv("CAIRN_RESCUE_DIR");
+    directory = directory != NULL ? directory : "";
+    const char *error =
+        rescue_open(directory, daemon->options.rescue_bytes_max, daemon->mountpoint);
+    if (error != NULL) {
+        fprintf(stderr, "cairn-fuse: not mounted: cannot use the rescue directory %s: %s\n",
+                directory, error);
+    }
+    return error == NULL;
+}
+
 /* Returns 0 or the exit code. */
 static int open_past(struct daemon *daemon)
 {
@@ -369,7 +385,7 @@ static int open_notify(struct daemon *daemon)
 static int start(struct daemon *daemon)
 {
     struct cairn *cairn = NULL;
-    if (!find_mountpoint(daemon)) {
+    if (!find_mountpoint(daemon) || !open_rescue(daemon)) {
         return EXIT_FAILED;
     }
     int code = connect_cluster(daemon, &cairn);
@@ -676,6 +692,7 @@ static int serve(struct daemon *daemon)
     if (code == 0) {
         openlog("cairn-fuse", LOG_PID | (is_background ? 0 : LOG_PERROR), LOG_DAEMON);
         warn_of_old_kernel(is_background);
+        rescue_note_mounted(daemon->mount.device);
         if (is_background) {
             detach();
         }
@@ -691,7 +708,8 @@ static int serve(struct daemon *daemon)
     notifier_note_unmount(daemon->mount.notifier); /* cache_end may still meet recalls */
     unmount(daemon);
     cache_end(daemon->mount.cache);
-    return writeback_end(&daemon->mount) ? 0 : EXIT_FAILED;
+    bool is_stored = writeback_end(&daemon->mount);
+    return rescue_close() && is_stored ? 0 : EXIT_FAILED;
 }
 
 /* The parent leaves with the child's code, and only when the mount stands. */

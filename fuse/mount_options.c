@@ -46,6 +46,11 @@ const char mount_options_usage[] =
     "                   whole when it is closed); other processes can then see it half written\n"
     "  -o writeback     in a directory that this mount made in the last minute, close returns\n"
     "                   before a new file is stored; a crash can then lose closed files\n"
+    "  -o rescue=DIR    save changes that can never be stored in this local directory (default:\n"
+    "                   CAIRN_RESCUE_DIR, or /var/lib/cairn-rescue for root and\n"
+    "                   ~/.local/state/cairn-rescue for other users)\n"
+    "  -o rescue_max=4GiB\n"
+    "                   the most that the rescue directory may hold\n"
     "  -o nlink         count subdirectories in a directory's st_nlink (default: always 1); each\n"
     "                   lookup of a directory then lists it\n"
     "  -o notify[=DIR]  raise inotify events for changes made by other hosts, SQL and HTTP, in\n"
@@ -397,6 +402,15 @@ static bool parse_option(const char *option, struct mount_options *out, char *er
     if (strcmp(option, "notify") == 0 || strncmp(option, "notify=", 7) == 0) {
         return parse_notify(option + 6 + (option[6] == '='), out, error);
     }
+    if (strncmp(option, "rescue=", 7) == 0) {
+        snprintf(out->rescue, sizeof out->rescue, "%s", option + 7);
+        return option[7] != 0 || fail(error, "rescue= needs a directory");
+    }
+    if (strncmp(option, "rescue_max=", 11) == 0) {
+        return (units_parse_bytes(option + 11, &out->rescue_bytes_max) &&
+                out->rescue_bytes_max >= 1 << 20) ||
+               fail(error, "%.64s: not a size of at least 1MiB, such as 4GiB", option);
+    }
     if (strcmp(option, "nlink") == 0) {
         out->counts_links = true;
         return true;
@@ -476,7 +490,7 @@ bool mount_options_parse(int argc, char *const *argv, struct mount_options *out,
     bool is_mount_helper = argc > 0 && mount_options_is_helper(argv[0]), is_end = false;
     const char *words[2] = { NULL, NULL };
     int word_count = 0;
-    *out = (struct mount_options){ .timeout_ms = 5000 };
+    *out = (struct mount_options){ .timeout_ms = 5000, .rescue_bytes_max = 4ull << 30 };
     for (int i = 1; i < argc; i++) {
         const char *word = argv[i];
         bool takes_value =

@@ -40,6 +40,8 @@ struct mount_options {
     mode_t umask;
     uint32_t timeout_ms;
     const char *timeout_warning; /* static; NULL if the spelling is not surprising */
+    char rescue[MOUNT_OPTIONS_TEXT_MAX]; /* the rescue directory; "" when not given */
+    uint64_t rescue_bytes_max;
     /* Files of the cluster's authorities, of this side's certificate and its key; "" when not given. */
     char tls_ca[MOUNT_OPTIONS_TEXT_MAX], tls_cert[MOUNT_OPTIONS_TEXT_MAX],
         tls_key[MOUNT_OPTIONS_TEXT_MAX];
