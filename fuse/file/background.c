@@ -2,7 +2,11 @@
  *
  * Appends are stored within 100 ms, so that another host can rotate a log. New files are stored after
  * five seconds, because nobody expects them to be whole, and with `-o inplace` so is every change. A
- * replacement is not, except a pid file: it is locked, short, and no longer being written.
+ * pid file is stored early too: it is locked, short, and no longer being written. Storing any other
+ * change begins within 25 seconds, also under a lock, as a disk would write it back. Only a draft
+ * waits for its writer.
+ *
+ * A commit that fails is repeated, with a growing pause. backlog.c does that for closed files.
  *
  * Open files are also located once a minute, because a forwarding note lasts only ten. */
 #include "background.h"
@@ -11,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "backlog.h"
 #include "base/mem.h"
 #include "description.h"
 #include "fuse/names/locate.h"
@@ -19,6 +24,9 @@
 enum {
     APPEND_AFTER_US = 80 * 1000,
     STORE_AFTER_US = 5 * 1000 * 1000,
+    EDIT_AFTER_US = 24 * 1000 * 1000,
+    RETRY_FIRST_US = 250 * 1000,
+    RETRY_DOUBLINGS_MAX = 4,
     PID_FILE_QUIET_US = 500 * 1000,
     PID_FILE_BYTES_MAX = 4095,
     CHECK_EVERY_US = 60 * 1000 * 1000,
@@ -53,6 +61,14 @@ static bool is_pid_file(const struct data *data)
            data_size(data) <= PID_FILE_BYTES_MAX && description_has_locking_writer(data);
 }
 
+static void wake_at(struct mount *mount, uint64_t due_us)
+{
+    if (due_us != 0 && due_us < mount->pool.due_us) {
+        mount->pool.due_us = due_us;
+        mount_tick_at(mount, due_us);
+    }
+}
+
 static void schedule(struct data *data, uint64_t append_after_us)
 {
     bool has_appends = may_be_partial(data) && data->changes.appends.count > 0;
@@ -62,43 +78,60 @@ static void schedule(struct data *data, uint64_t append_after_us)
     } else if (may_be_partial(data) && (data->due_us == 0 || due_us < data->due_us)) {
         data->due_us = due_us;
     }
-    if (data->due_us != 0 && data->due_us < data->mount->pool.due_us) {
-        data->mount->pool.due_us = data->due_us;
-        mount_tick_at(data->mount, data->due_us);
+    wake_at(data->mount, data->due_us);
+}
+
+void background_review(struct data *data)
+{
+    unsigned doublings = data->failures > RETRY_DOUBLINGS_MAX ? RETRY_DOUBLINGS_MAX + 1 : data->failures;
+    if (!data_needs_commit(data)) {
+        data->must_us = 0;
+    } else if (data->must_us == 0 && data->failures > 0) {
+        data->must_us = clock_now_us() + ((uint64_t)RETRY_FIRST_US << (doublings - 1));
+    } else if (data->must_us == 0 && data->role == DATA_WORKING_COPY) {
+        data->must_us = clock_now_us() + EDIT_AFTER_US;
+    }
+    wake_at(data->mount, data->must_us);
+    if (data->turns > 0) {
+        mount_tick_at(data->mount, 0); /* backlog_tick */
     }
 }
 
 void background_note_change(struct data *data)
 {
     schedule(data, data->has_background_failed ? STORE_AFTER_US : APPEND_AFTER_US);
+    background_review(data);
+}
+
+void background_note_result(struct data *data, int error)
+{
+    if (error != 0 && error != data->store_error && !data->is_exclusive) {
+        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
+                 strerror(error));
+    }
+    data->store_error = error;
+    data->failures = error != 0 ? data->failures + 1 : 0;
+    data->has_background_failed = error != 0;
+    data->must_us = error != 0 ? 0 : data->must_us;
 }
 
 static void committed(void *arg, int error)
 {
     struct data *data = arg;
     data->is_in_background = false;
-    data->has_background_failed = error != 0 && error != ESTALE;
-    if (data->has_background_failed && data->writers > 0) {
-        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path,
-                 strerror(error));
-        background_note_change(data);
-    } else if (error != 0) {
-        host_log(LOG_ERR, "changes lost path=%s error=%s", data->inode->path, strerror(error));
-    }
-    if (data->has_background_failed && data->writers == 0) {
-        data_abandon(data);
-    } else if (data->due_us == 0 && data_is_dirty(data)) {
+    if (data->failures == 0 && data->due_us == 0 && data_is_dirty(data)) {
         schedule(data, 0); /* its time came during this commit */
     }
-    data->mount->pool.background_count--;
+    background_review(data);
     data_close(data);
 }
 
 void background_start(struct data *data)
 {
-    data->mount->pool.background_count++;
-    data->is_in_background = true;
-    data_request(data_ref(data), DATA_COMMIT, committed, data);
+    if (!data->is_in_background) {
+        data->is_in_background = true;
+        data_request(data_ref(data), DATA_COMMIT, committed, data);
+    }
 }
 
 /* Edits under a lock are left to the unlock, because the lock says that they are not complete. */
@@ -107,7 +140,7 @@ bool background_is_due_for_snapshot(const struct data *data)
     bool is_edited = data->role == DATA_WORKING_COPY && data->changes.kind != DATA_REPLACED &&
                      !description_has_locking_writer(data) && !description_has_lost_lock(data);
     return (data_can_be_stored(data) || data->is_in_background) &&
-           (may_be_partial(data) || is_pid_file(data) || is_edited);
+           (data->turns > 0 || may_be_partial(data) || is_pid_file(data) || is_edited);
 }
 
 struct check {
@@ -141,20 +174,28 @@ static void commit_if_due(struct data *data)
         data->task->yields_until_us = 0;
         data->task->after_yield(data);
     }
+    bool is_due = false;
     if (data->due_us > now_us) {
         pool->due_us = data->due_us < pool->due_us ? data->due_us : pool->due_us;
     } else if (data->due_us != 0) {
         data->due_us = 0;
-        if (!data->is_in_background && data_can_be_stored(data) &&
-            (may_be_partial(data) || is_pid_file(data))) {
-            background_start(data);
-        }
+        is_due = may_be_partial(data) || is_pid_file(data);
+    }
+    /* If it is not stored now, it stays due for the next review. */
+    if (data->must_us > now_us) {
+        pool->due_us = data->must_us < pool->due_us ? data->must_us : pool->due_us;
+    } else {
+        is_due |= data->must_us != 0;
+    }
+    if (is_due && data->turns == 0 && data_can_be_stored(data)) {
+        background_start(data);
     }
 }
 
 static void check_if_named(struct data *data)
 {
     background_note_open(data->mount);
+    buffer_renew(&data->buffer);
     if (!data->is_local && !data_is_current(data)) {
         start_check(data);
     }
@@ -171,21 +212,12 @@ void background_tick(struct mount *mount, uint64_t now_us)
         pool->check_us = 0;
         data_visit_all(mount, check_if_named);
     }
+    backlog_tick(mount, now_us);
     mount_tick_at(mount, pool->due_us);
     mount_tick_at(mount, pool->check_us != 0 ? pool->check_us : UINT64_MAX);
 }
 
-static void commit_if_dirty(struct data *data)
-{
-    if (data_can_be_stored(data)) {
-        background_start(data);
-    }
-}
-
 bool background_finish(struct mount *mount)
 {
-    if (mount->pool.background_count == 0) {
-        data_visit_all(mount, commit_if_dirty);
-    }
-    return mount->pool.background_count > 0;
+    return backlog_finish(mount);
 }

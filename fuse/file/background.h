@@ -8,7 +8,12 @@ void background_note_open(struct mount *mount);
 /* Schedules a commit if the changes may be stored while the file is open. Call it after each change,
  * and after a lock was taken. */
 void background_note_change(struct data *data);
-/* Commits now, and logs a failure. */
+/* Sees to it that unstored changes have a time for their next commit. Call it when something may
+ * have ended that kept them from being stored. */
+void background_review(struct data *data);
+/* A commit has ended with this errno, or with 0, as have changes that are gone. */
+void background_note_result(struct data *data, int error);
+/* Commits now, unless such a commit is under way. */
 void background_start(struct data *data);
 /* Whether a named snapshot should wait for a commit of this file. */
 bool background_is_due_for_snapshot(const struct data *data);

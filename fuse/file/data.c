@@ -12,6 +12,8 @@
  *     marks it as stored.
  * I3. Data with changed bytes is loaded, and no refresh replaces its buffer.
  * I4. Versions are compared only with versions of data->key.
+ * I5. Changed bytes are dropped only after data_save, or because the file was replaced or removed.
+ * I6. A task may wait for a put without limit (commit.c), but no operation does.
  */
 #include "task.h"
 
@@ -21,20 +23,20 @@
 #include <string.h>
 
 #include "background.h"
+#include "backlog.h"
 #include "base/check.h"
 #include "base/mem.h"
-#include "base/quota.h"
 #include "client/file_access.h"
 #include "description.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/names/name_cache.h"
 #include "pause.h"
-#include "writeback.h"
+#include "rescue.h"
+#include "room.h"
 
 enum {
     BUDGET_BYTES = 256 << 20,
-    BYTES_PER_MS = 2048, /* a request's timeout grows with its value at this rate */
     WHOLE_LOG_BYTES_MAX =
         1 << 20, /* a longer log becomes large, so that nodes need not rewrite it */
     FILE_BYTES_MAX_BITS = 40,
@@ -46,6 +48,7 @@ struct waiter {
     enum data_goal goal;
     data_done done; /* NULL: cancelled while its task runs */
     void *arg;
+    struct op *op; /* that waits; or NULL */
 };
 
 void data_pool_init(struct data_pool *pool)
@@ -53,7 +56,8 @@ void data_pool_init(struct data_pool *pool)
     *pool = (struct data_pool){ .budget.bytes_max = BUDGET_BYTES, .due_us = UINT64_MAX };
     list_init(&pool->all);
     list_init(&pool->pauses);
-    list_init(&pool->writeback.turns);
+    list_init(&pool->backlog.turns);
+    list_init(&pool->backlog.waits);
     list_init(&pool->writeback.losses);
 }
 
@@ -68,6 +72,7 @@ uint64_t data_bytes_max(const struct mount *mount)
 static void on_progress(void *owner)
 {
     struct data *data = container_of(owner, struct data, owner);
+    data->progress_us = clock_now_us();
     op_queue_wake(&data->progress);
     if (data->task != NULL && data->task->resume != NULL) {
         data->task->resume(data);
@@ -164,6 +169,10 @@ void data_close(struct data *data)
     }
     CHECK(data->task == NULL && data->waiters == NULL); /* I1 */
     CHECK(list_is_empty(&data->descriptions) && data->progress.first == NULL);
+    CHECK(data->turns == 0);
+    if (data_is_dirty(data)) {
+        data_save(data, "not-stored"); /* I5 */
+    }
     if (data->owns_xattrs) {
         xattr_drop(data->mount, &data->meta, data->writer, &data->label);
     }
@@ -173,7 +182,6 @@ void data_close(struct data *data)
     changes_clear(&data->changes);
     openers_clear_absent(data);
     inode_unref(&data->mount->inodes, data->inode);
-    free(data->unknown);
     free(data);
 }
 
@@ -189,9 +197,29 @@ bool data_follow_inode(struct data *data)
     }
     data->key_size = target.key_size;
     memcpy(data->key, target.key, target.key_size);
-    data->base_version = data->meta.version = 0; /* I4 */
+    data->base_version = data->meta.version = data->seen_version = 0; /* I4 */
     data->is_outdated = !data->is_created;
     return true;
+}
+
+void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to)
+{
+    for (struct data *at = NULL; (at = data_next(inode, at)) != NULL;) {
+        if (at->seen_version == from && (from != 0 || at->is_created) && !at->is_in_doubt) {
+            at->seen_version = to;
+        }
+    }
+}
+
+void data_set_overdue(struct data *data, uint64_t from_us)
+{
+    if (!data_is_pinned(data) && !data->is_created &&
+        data->inode->meta.version > data->seen_version) {
+        data->seen_version = data->inode->meta.version;
+    }
+    if (data->overdue_us == 0 || from_us < data->overdue_us) {
+        data->overdue_us = from_us;
+    }
 }
 
 bool data_is_found(const struct data *data, const struct cairn_result *result)
@@ -271,21 +299,6 @@ struct cairn_meta data_show(struct data *data)
     return meta;
 }
 
-void data_succeed(struct data *data, const struct cairn_meta *meta)
-{
-    struct inode_table *table = &data->mount->inodes;
-    struct inode *inode = data->inode;
-    if (inode_child(table, inode->parent, inode->name) == NULL) {
-        inode_move(table, inode, inode->parent, inode->name);
-    }
-    inode_rebind(table, inode, meta);
-    data->meta = *meta;
-    for (struct data *at = NULL; !data->is_created && (at = data_next(inode, at)) != NULL;) {
-        description_note_succession(at);
-        data_forbid_merge(at);
-    }
-}
-
 void data_lose_name(struct data *data)
 {
     data->is_outdated = false;
@@ -342,8 +355,15 @@ void data_yield(struct data *data, const struct cairn_meta *theirs)
 
 void data_refuse_creator(struct data *data, int error)
 {
+    if (data_is_dirty(data)) {
+        if (error != 0) {
+            data_save(data, error == ESTALE ? "directory-removed" : "name-taken");
+        }
+        backlog_note_dropped(data, error != 0 ? error : EIO);
+    }
     data->is_local = true;
     data->lost_error = error;
+    background_review(data);
     inode_detach(&data->mount->inodes, data->inode);
 }
 
@@ -383,6 +403,16 @@ static int known_answer(struct data *data, enum data_goal goal)
                                                                                                : 0;
 }
 
+/* The one of the inode's data that has a task (I1), or NULL. */
+static const struct data *find_busy(const struct inode *inode)
+{
+    const struct data *at = data_next(inode, NULL);
+    while (at != NULL && at->task == NULL) {
+        at = data_next(inode, at);
+    }
+    return at;
+}
+
 /* I1. Other hosts' lines must not get into the middle of an append, and a draft must have an append
  * before it discards that from the working copy. */
 static bool must_wait(const struct data *data)
@@ -405,6 +435,9 @@ void data_pump(struct data *data)
         enum data_goal goal = data->waiters->goal;
         if (goal == DATA_COMMIT && data->is_kept && data_needs_commit(data)) {
             break;
+        }
+        if (goal == DATA_LOAD && data->is_created && find_busy(data->inode) != NULL) {
+            break; /* an unlink must know whether a draft has stored the file */
         }
         int error = known_answer(data, goal);
         if (error >= 0) {
@@ -442,51 +475,129 @@ void data_pump_all(struct inode *inode)
     pump_others(inode, NULL);
 }
 
-void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
+static void enqueue(struct data *data, struct waiter waiter)
 {
-    struct waiter *waiter = mem_alloc(sizeof *waiter);
-    *waiter = (struct waiter){ .goal = goal, .done = done, .arg = arg };
     struct waiter **link = &data->waiters;
     while (*link != NULL) {
         link = &(*link)->next;
     }
-    *link = waiter;
+    *link = mem_alloc(sizeof waiter);
+    **link = waiter;
     data_pump(data_ref(data));
 }
 
-static void cancel(struct op *op)
+void data_request(struct data *data, enum data_goal goal, data_done done, void *arg)
+{
+    enqueue(data, (struct waiter){ .goal = goal, .done = done, .arg = arg });
+}
+
+static uint64_t timeout_us(const struct mount *mount)
+{
+    return (uint64_t)mount->timeout_ms * 1000;
+}
+
+/* Other requests than an endless put end by themselves. */
+uint64_t task_limit_us(const struct data *data)
+{
+    uint64_t sent_us = data->task->endless_us;
+    return (sent_us != 0 ? sent_us : clock_now_us()) + timeout_us(data->mount);
+}
+
+/* Whether a refresh can do without the outcome of a put that is stuck: the put supersedes all
+ * other versions, or `-o stale` allows old ones. */
+static bool may_skip_refresh(const struct data *data)
+{
+    const struct data *busy = find_busy(data->inode);
+    if (busy == NULL || busy->task->endless_us == 0 || !data->is_loaded) {
+        return false;
+    }
+    return data->mount->outage.began_us != 0 ||
+           (data->has_background_failed && data_is_dirty(data) &&
+            (data->is_created || data->changes.kind == DATA_REPLACED));
+}
+
+/* I6. Returns false if the wait has reached its deadline only because the work is not done yet. */
+static bool has_timed_out(struct op *op, struct data *data)
+{
+    const struct data *busy = find_busy(data->inode);
+    if (busy == NULL || busy->task->endless_us == 0) {
+        return false; /* op_tick asks again soon */
+    }
+    if (clock_now_us() < task_limit_us(busy)) {
+        op->ends_us = task_limit_us(busy);
+        return false;
+    }
+    data->has_background_failed |= busy == data;
+    return true;
+}
+
+static void end_wait(struct op *op)
 {
     struct data *data = op->awaited;
     struct waiter **link = &data->waiters;
-    while ((*link)->arg != op) {
+    while ((*link)->op != op) {
         link = &(*link)->next;
     }
+    int error = op->is_expired ? EIO : EINTR;
+    bool is_over = !op->is_expired || has_timed_out(op, data);
+    if (op->is_expired && (*link)->goal == DATA_REFRESH && may_skip_refresh(data)) {
+        is_over = true;
+        error = 0;
+    }
+    op->is_expired = false;
+    if (!is_over) {
+        return;
+    }
     if (data->task != NULL && link == &data->waiters) {
-        **link = (struct waiter){ .next = (*link)->next }; /* I1 */
-        op_wake(op, EINTR);
+        struct waiter waiter = **link;
+        **link = (struct waiter){ .next = waiter.next, .goal = waiter.goal }; /* I1 */
+        waiter.done(waiter.arg, error);
     } else {
-        answer(data_ref(data), link, EINTR); /* the waiter's reference may be the last */
+        answer(data_ref(data), link, error); /* the waiter's reference may be the last */
+        data_pump(data);
         data_close(data);
+    }
+}
+
+void op_data_then(struct op *op, struct data *data, enum data_goal goal, data_done done, void *arg,
+                  op_step step)
+{
+    op_wait(op, step, OP_UNTIL_DEADLINE, end_wait, data);
+    if (goal == DATA_REFRESH && may_skip_refresh(data)) {
+        done(arg, 0);
+    } else {
+        enqueue(data, (struct waiter){ .goal = goal, .done = done, .arg = arg, .op = op });
     }
 }
 
 void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step)
 {
-    op_wait(op, step, OP_UNTIL_KILLED, cancel, data);
-    data_request(data, goal, op_wake, op);
+    op_data_then(op, data, goal, op_wake, op, step);
 }
 
 void op_data_progress(struct op *op, struct data *data, op_step step)
 {
-    op_queue_wait(op, &data->progress, OP_UNTIL_KILLED, step);
+    uint64_t since_us = data->progress_us > op->started_us ? data->progress_us : op->started_us;
+    uint64_t limit_us = since_us + timeout_us(data->mount); /* I6 */
+    op->ends_us = limit_us > op->ends_us ? limit_us : op->ends_us;
+    op_queue_wait(op, &data->progress, OP_UNTIL_DEADLINE, step);
 }
 
 /* --- Tasks */
+
+static void drop(struct data *data, const char *reason);
 
 void task_end(struct data *data, int error)
 {
     struct task *task = data->task;
     CHECK(task != NULL && data->waiters != NULL && error != EAGAIN); /* I1 */
+    if (error != 0 && !data->is_conflicted && buffer_is_lost(&data->buffer)) {
+        data_abandon(data, "upload-lost");
+    }
+    if (data->waiters->goal == DATA_COMMIT) {
+        background_note_result(data, data->is_conflicted || !data_is_dirty(data) ? 0 : error);
+    }
+    data->progress_us = error == 0 ? clock_now_us() : data->progress_us;
     /* An outage has begun during the commit that a refresh needed (data_load.c). */
     if (error == EIO && data->waiters->goal == DATA_REFRESH && data_rests_on_base(data) &&
         data->mount->outage.began_us != 0) {
@@ -505,11 +616,12 @@ void task_end(struct data *data, int error)
     free(task);
     data->task = NULL;
     if (data->is_conflicted) {
-        data_abandon(data);
+        drop(data, data->drop_reason);
     }
     if (!data_is_dirty(data)) {
         openers_clear_absent(data);
     }
+    background_review(data);
     op_queue_wake(&data->progress);
     pause_note_idle(data->mount);
     answer(data, &data->waiters, error);
@@ -528,8 +640,6 @@ static bool only_appends(const struct data *data, const struct cairn_request *re
 
 void task_submit(struct data *data, struct cairn_request request, cairn_done done)
 {
-    uint64_t bytes = request.verb == CAIRN_GET ? data->meta.size : request.value_size;
-    bytes = bytes < CAIRN_VALUE_BYTES_MAX ? bytes : CAIRN_VALUE_BYTES_MAX;
     struct claim claim;
     request.claim =
         labels_are_empty(&data->changes.labels)
@@ -537,7 +647,8 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
             : claim_make_shared(&claim, data->mount, data->writer, &data->changes.labels);
     request.key = data->key;
     request.key_size = data->key_size;
-    request.timeout_ms = data->mount->timeout_ms + (uint32_t)(bytes / BYTES_PER_MS);
+    data->task->endless_us = request.timeout_ms == UINT32_MAX ? clock_now_us() : 0;
+    request.timeout_ms = request.timeout_ms != 0 ? request.timeout_ms : data->mount->timeout_ms;
     if (request.verb == CAIRN_GET) {
         request.attributes.form = CAIRN_LARGE;
     }
@@ -620,6 +731,9 @@ static void note_change(struct data *data, enum data_change kind, uint64_t start
     data->changed_us = clock_wall_us(data->mount);
     data->is_time_shown = false;
     background_note_change(data);
+    if (data->writers == 0) {
+        backlog_note_late_change(data);
+    }
 }
 
 void data_note_label(struct data *data, const struct label *label)
@@ -646,11 +760,18 @@ static int prepare_change(struct data *data, uint64_t size)
     if (!data->is_loaded) {
         return ESTALE; /* I3 */
     }
+    if (data->lost_error != 0) {
+        return data->lost_error; /* I5 */
+    }
     if (size > data_bytes_max(data->mount)) {
         return EFBIG;
     }
     if (data->task != NULL && (data->task->resume != NULL || data->is_conflicted)) {
         return EAGAIN;
+    }
+    int error = size > data_size(data) && !data->is_local ? room_check(data, size) : 0;
+    if (error != 0) {
+        return error;
     }
     if (data->changes.kind == DATA_CLEAN && !data->base.is_known) {
         data->base = buffer_fingerprint(&data->buffer);
@@ -659,18 +780,6 @@ static int prepare_change(struct data *data, uint64_t size)
         data_follow_inode(data); /* chunks are uploaded for a key */
     }
     return 0;
-}
-
-/* The nodes would refuse the file at its close, but many programs check only their writes. */
-static bool outgrows_quota(const struct data *data, uint64_t size)
-{
-    const struct inode *inode = data->inode;
-    struct mapping_target target;
-    return size > data_size(data) && !data->is_local &&
-           (data->is_created || (inode->has_meta && size > inode->meta.size)) &&
-           inode_key(&data->mount->inodes, inode, &target) == 0 &&
-           (file_access_exceeded_quotas(data->mount->cairn, target.key, target.key_size) &
-            QUOTA_BYTES_EXCEEDED);
 }
 
 int data_write(struct data *data, struct data_write *write)
@@ -683,9 +792,8 @@ int data_write(struct data *data, struct data_write *write)
     }
     size_t size = write->size - write->done, done = 0;
     uint64_t offset = is_append ? buffer->size : write->offset + write->done;
-    int error = offset > UINT64_MAX - size           ? EFBIG
-                : outgrows_quota(data, offset + size) ? EDQUOT
-                                                      : prepare_change(data, offset + size);
+    int error = offset > UINT64_MAX - size ? EFBIG : prepare_change(data, offset + size);
+    write->is_waiting = true;
     if (error == 0 && is_append && data->blocked_appends + data->append_holds > 0 &&
         !write->is_blocked) {
         return EAGAIN;
@@ -704,9 +812,9 @@ int data_write(struct data *data, struct data_write *write)
         write->is_blocked = is_append;
         return EAGAIN;
     }
-    if (error != 0 && data->changes.kind == DATA_REPLACED && !data->is_local) {
-        data->torn_error = error;
-        data->torn_offset = offset + done;
+    write->is_waiting = false;
+    if (error != 0) {
+        data_note_failed_write(data, offset + done, error);
     } else if (offset <= data->torn_offset && data->torn_offset < offset + done) {
         data->torn_error = 0;
     }
@@ -714,8 +822,22 @@ int data_write(struct data *data, struct data_write *write)
     return error;
 }
 
+/* A closed replacement is finished, whatever becomes of a later writer. */
+void data_note_failed_write(struct data *data, uint64_t offset, int error)
+{
+    if (data->changes.kind == DATA_REPLACED && !data->is_local && data->turns == 0) {
+        data->torn_error = error;
+        data->torn_offset = offset;
+    }
+}
+
 void data_end_write(struct data *data, struct data_write *write)
 {
+    if (write->is_waiting) {
+        write->is_waiting = false;
+        data_note_failed_write(
+            data, write->kind == DATA_APPENDED ? data_size(data) : write->offset + write->done, EIO);
+    }
     if (write->is_blocked) {
         write->is_blocked = false;
         data->blocked_appends--;
@@ -747,8 +869,13 @@ void data_replace(struct data *data)
     buffer_clear(&data->buffer);
     op_queue_wake(&data->progress);
     data->is_loaded = true;
-    data->is_outdated = data->is_conflicted = false;
+    data->is_outdated = data->is_conflicted = data->is_in_doubt = false;
     data->torn_error = 0;
+    data->overdue_us = 0;
+    background_note_result(data, 0);
+    if (data->writers > 0) {
+        backlog_note_superseded(data);
+    }
     note_truncation(data);
     note_change(data, DATA_REPLACED, 0, 0);
 }
@@ -760,7 +887,7 @@ void data_set_attributes(struct data *data, const struct cairn_attributes *attri
         data_merge_attributes(&data->task->recent.attributes, attributes); /* I2 */
     }
     background_note_change(data);
-    writeback_note_attributes(data);
+    backlog_note_late_change(data);
 }
 
 void data_note_attributes(struct data *data, const struct cairn_attributes *set, uint64_t version)
@@ -771,6 +898,9 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
         data->withheld_mode = 0;
     }
     data_merge_attributes(&data->meta.attributes, set);
+    if (version != 0 && version == data->seen_version) {
+        data->seen_version = record->version;
+    }
     if (version != 0 && version == data->base_version && data->task == NULL && !data->is_local) {
         data->meta = *record;
         data->base_version = record->version;
@@ -783,6 +913,9 @@ void data_forbid_merge(struct data *data)
     if (data->changes.kind == DATA_PATCHED) {
         data->changes.kind = DATA_EDITED;
     }
+    if (data->task != NULL && data->task->recent.kind == DATA_PATCHED) {
+        data->task->recent.kind = DATA_EDITED;
+    }
 }
 
 void data_discard(struct data *data)
@@ -794,32 +927,63 @@ void data_discard(struct data *data)
     changes_clear(&data->changes);
     openers_clear_absent(data);
     data->base = (struct buffer_digest){ .size = data_size(data) };
-    data->base_version = data->changed_us = data->unknown_count = 0;
+    data->base_version = data->changed_us = data->overdue_us = 0;
     data->torn_error = 0;
+    data->is_in_doubt = false;
     data->is_outdated = true;
+    background_note_result(data, 0);
+    backlog_note_superseded(data);
 }
 
 void data_outlive_lock(struct data *data)
 {
-    data_forbid_merge(data);
+    if (data_needs_commit(data)) {
+        data_forbid_merge(data);
+        data_set_overdue(data, clock_now_us());
+    }
 }
 
-void data_await_closed(struct mount *mount, data_done done, void *arg)
+/* --- Changes that are not stored */
+
+void data_save(struct data *data, const char *reason)
 {
-    writeback_await(mount, done, arg);
+    bool is_blank = data->is_created && data_size(data) == 0;
+    if (is_blank || (!data_has_bytes_to_store(data) && !data->is_new)) {
+        host_log(LOG_WARNING, "%s not stored path=%s reason=%s",
+                 is_blank ? "empty file" : "attributes", data->inode->path, reason);
+    } else {
+        rescue_data(data, reason);
+        backlog_note_saved(data);
+    }
+}
+
+static void drop(struct data *data, const char *reason)
+{
+    data->is_conflicted = data->task != NULL && data_is_dirty(data);
+    data->drop_reason = reason;
+    if (data->task != NULL || !data_is_dirty(data)) {
+        return;
+    }
+    if (reason != NULL) {
+        data_save(data, reason); /* I5 */
+        backlog_note_dropped(data, data->store_error != 0 ? data->store_error : ESTALE);
+    }
+    description_note_dropped(data, true);
+    if (data->is_created && (reason != NULL || data->role != DATA_DRAFT)) {
+        data_refuse_creator(data, 0);
+    } else {
+        data->is_created = false; /* of a draft; the working copy stands for the new file */
+        data_discard(data);
+    }
 }
 
 void(data_abandon)(struct data *data, const char *reason)
 {
-    data->is_conflicted = data->task != NULL && data_is_dirty(data);
-    if (data->task != NULL || !data_is_dirty(data)) {
-        return;
-    }
-    description_note_dropped(data, true);
-    writeback_note_dropped(data);
-    if (data->is_created) {
-        data_refuse_creator(data, 0);
-    } else {
-        data_discard(data);
-    }
+    CHECK(reason != NULL);
+    drop(data, reason);
+}
+
+void data_cancel(struct data *data)
+{
+    drop(data, data->is_conflicted ? data->drop_reason : NULL);
 }

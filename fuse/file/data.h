@@ -17,7 +17,7 @@ enum data_role {
 };
 
 /* How the bytes differ from the base, the version that was read or stored last. This decides what
- * happens if another client has changed the file meanwhile (commit.c). */
+ * happens if another client has changed the file meanwhile (merge.c). */
 enum data_change {
     DATA_CLEAN,
     DATA_APPENDED, /* only by O_APPEND */
@@ -72,8 +72,28 @@ struct data {
     uid_t writer;          /* the user who changed it last, for the claim of its puts */
     struct label label;    /* that user's, for writes that store no changes of their own */
     uint32_t append_holds; /* reads during which appends get EAGAIN (ops/io.c) */
-    uint64_t due_us;       /* when background.c stores the changes; 0: not before the close */
-    bool is_in_background, has_background_failed;
+
+    /* Changes are *overdue* once their close has failed or returned long ago, or their lock has
+     * ended. They must not overwrite what other hosts have written since (merge.c). */
+    uint64_t overdue_us;   /* monotonic: from when on; 0: never */
+    bool is_in_doubt;      /* the nodes have forgotten the outcome of a put of the changes */
+    uint64_t seen_version; /* the only one that such changes may replace; 0: none */
+
+    /* background.c; times are monotonic, and 0 is never */
+    uint64_t due_us;   /* when a log, a new file or a pid file is stored */
+    uint64_t must_us;  /* when any other change is, or a failed commit is repeated */
+    int store_error;   /* of the last commit */
+    unsigned failures; /* of commits, in a row */
+    bool is_in_background;
+    bool has_background_failed; /* the last commit has failed, or is taking too long */
+
+    /* backlog.c; serials are the pool's */
+    unsigned turns;         /* its closes whose changes are not stored; if any, it is *closed* */
+    unsigned untold_turns;  /* those that have returned 0 under -o writeback */
+    uint64_t turn_serial;   /* of the last one */
+    uint64_t sent_serial;   /* when the last put or SETATTR was sent */
+    uint64_t stored_serial; /* turns before this one are over */
+    uint64_t backlog_bytes;
 
     struct creator creator; /* of a new file or a replacement */
     bool is_created;        /* not in the cluster yet */
@@ -83,7 +103,8 @@ struct data {
     bool is_local;          /* has no name any more: nothing is read or stored */
     bool is_kept;           /* local only while its removal is in flight; commits wait for that */
     bool is_tmpfile;        /* local until it is linked */
-    bool is_conflicted;     /* the changes are dropped when the task ends */
+    bool is_conflicted;     /* the changes are dropped when the task ends... */
+    const char *drop_reason; /* ...and saved for this reason; NULL if they were superseded */
     bool owns_xattrs; /* its record is deleted, and its extended attributes go at the last close */
     int lost_error;   /* why a new file has become local; close returns it */
     int torn_error;   /* a write to a replacement failed, so it must not be stored... */
@@ -92,15 +113,14 @@ struct data {
     /* writeback.c */
     bool is_covered;     /* with is_created: its close need not wait */
     bool must_be_first;  /* with is_created: it is lost if another client has taken the name */
-    unsigned writebacks; /* its stores that have not ended */
 
     /* Private: task.h. */
     struct waiter *waiters;
     struct task *task;
     bool is_pumping;
     uint32_t blocked_appends;
-    struct op_queue progress;      /* operations that got EAGAIN */
-    struct buffer_digest *unknown; /* the puts on this base with an unknown outcome, oldest first */
+    struct op_queue progress; /* operations that got EAGAIN */
+    uint64_t progress_us;     /* monotonic: when a chunk last moved, or a task succeeded */
     unsigned unknown_count;
 };
 
@@ -109,7 +129,7 @@ struct data *data_open(struct mount *mount, struct inode *inode);
 /* A new, empty draft or old version of the same file. Returns a reference. */
 struct data *data_open_copy(struct data *original, enum data_role role);
 struct data *data_ref(struct data *data);
-/* With the last reference, unstored changes are lost. Accepts NULL. */
+/* With the last reference, unstored changes are saved and dropped. Accepts NULL. */
 void data_close(struct data *data);
 /* Visits inode->data and then the copies. Start with NULL; NULL is the end. */
 struct data *data_next(const struct inode *inode, const struct data *previous);
@@ -138,6 +158,11 @@ static inline bool data_is_dirty(const struct data *data)
 static inline bool data_can_be_stored(const struct data *data)
 {
     return data_is_dirty(data) && !data->is_conflicted && data->torn_error == 0;
+}
+
+static inline bool data_is_overdue(const struct data *data)
+{
+    return data->overdue_us != 0 && clock_now_us() >= data->overdue_us;
 }
 
 /* Whether this mount knows the file better than the cluster does. Accepts NULL. */
@@ -195,11 +220,16 @@ enum data_goal {
 };
 
 typedef void (*data_done)(void *arg, int error);
+/* In an outage, this waits for as long as a commit of the file does: without limit. */
 void data_request(struct data *data, enum data_goal goal, data_done done, void *arg);
 /* Starts the waiting requests of all the inode's data. */
 void data_pump_all(struct inode *inode);
-/* The same as a wait of an operation. A request that has begun continues if the wait is cancelled. */
+/* data_request as a wait of an operation. The step gets EIO after the mount's timeout without
+ * progress. A request that has begun continues if the wait ends early. */
 void op_data(struct op *op, struct data *data, enum data_goal goal, op_step step);
+/* The same with a callback in between, which must call op_wake. */
+void op_data_then(struct op *op, struct data *data, enum data_goal goal, data_done done, void *arg,
+                  op_step step);
 
 /* --- Changes. They need ready data, and return 0 or an errno. After EAGAIN, repeat the call from
  * the step of op_data_progress. */
@@ -210,12 +240,14 @@ struct data_write {
     const void *bytes;
     size_t size;
     size_t done;     /* bytes written so far */
-    bool is_blocked; /* private */
+    bool is_blocked, is_waiting; /* private */
 };
 
 int data_write(struct data *data, struct data_write *write);
 /* Gives up a write after EAGAIN. Harmless after any other result. */
 void data_end_write(struct data *data, struct data_write *write);
+/* A write at this offset has failed. An unfinished replacement is then not stored. */
+void data_note_failed_write(struct data *data, uint64_t offset, int error);
 int data_resize(struct data *data, uint64_t size, enum data_change kind);
 void op_data_progress(struct op *op, struct data *data, op_step step);
 
@@ -227,7 +259,8 @@ void data_note_label(struct data *data, const struct label *label);
 void data_replace(struct data *data);
 /* Makes the data a new, empty file with the inode's record. */
 void data_create(struct data *data, const struct creator *creator);
-/* The creator's descriptors keep their bytes as if the file had been deleted, and close fails. */
+/* Saves the new file, which can never be stored. Its descriptors read on as if it had been deleted.
+ * Their writes and closes fail with `error`, unless that is 0. */
 void data_refuse_creator(struct data *data, int error);
 /* The inode of a new file has got its first name. */
 void data_take_name(struct data *data);
@@ -246,10 +279,12 @@ void data_forbid_merge(struct data *data);
 void data_outlive_lock(struct data *data);
 /* Saves the changes that can never be stored (rescue.h), and drops them. The descriptions that made
  * them get ESTALE from now on. If a request is under way, that happens when it ends. `reason` is a
- * string constant for the log. */
+ * string constant of one word for the log. */
 void data_abandon(struct data *data, const char *reason);
-#define data_abandon(...) DATA_ABANDON(__VA_ARGS__, "not stored", 0)
+#define data_abandon(...) DATA_ABANDON(__VA_ARGS__, "lock-lost", 0)
 #define DATA_ABANDON(data, reason, ...) (data_abandon)(data, reason)
+/* The same without saving, for changes that are superseded or that no call has accepted. */
+void data_cancel(struct data *data);
 /* Calls `done` with 0 when all files that are closed so far are stored or saved; at once if there
  * are none. That lasts as long as an outage, and cannot be cancelled. Files for which the nodes have
  * no room are saved, so that they delay nobody. */

@@ -5,12 +5,25 @@
 #include "base/list.h"
 #include "buffer.h"
 
+enum { BACKLOG_DAMAGED_MAX = 256 };
+
+/* backlog.c */
+struct backlog {
+    struct list turns, waits; /* oldest first */
+    unsigned turn_count, untold_count;
+    uint64_t bytes, untold_bytes;
+    uint64_t progress_us; /* monotonic: when an untold turn last ended */
+    bool has_blocked_writes;
+    bool is_ending, has_saved_at_end;
+    uint64_t damaged[BACKLOG_DAMAGED_MAX]; /* the ids of files that have lost bytes; a ring */
+    unsigned damaged_count;                /* ever */
+};
+
 /* writeback.c */
 struct writeback {
     bool is_on;
-    struct list turns, losses;
-    unsigned store_count, loss_count;
-    uint64_t store_bytes;
+    struct list losses;
+    unsigned loss_count;
 };
 
 struct data_pool {
@@ -20,7 +33,7 @@ struct data_pool {
     struct list pauses;        /* struct file_pause */
     uint64_t due_us;           /* no file is due for a commit earlier; monotonic */
     uint64_t check_us;         /* when open files are checked for renames; 0: none is open */
-    unsigned background_count; /* commits that no operation waits for */
+    struct backlog backlog;
     struct writeback writeback;
 };
 

@@ -1,10 +1,14 @@
 /* Holds back the requests of open files during a rename or a link by this mount. Such a request
  * would name a key that the file may have left by the time it arrives, and a commit would make the
- * rename start again. */
+ * rename start again.
+ *
+ * Closed files must not get their new name before their bytes, so the backlog's files at or below
+ * the paused inode are stored first. */
 #include "pause.h"
 
 #include <errno.h>
 
+#include "backlog.h"
 #include "base/check.h"
 #include "description.h"
 #include "fuse/op/errors.h"
@@ -31,42 +35,76 @@ void pause_note_idle(struct mount *mount)
     }
 }
 
-static void drain(struct op *op, int error)
+static struct file_pause *pause_of(const struct op *op)
 {
     struct list *latest = op->mount->pool.pauses.prev;
     for (; PAUSE(latest)->op != op; latest = latest->prev) {
         CHECK(latest->prev != &op->mount->pool.pauses);
     }
-    struct file_pause *pause = PAUSE(latest);
-    /* The writers of dropped changes hear of that themselves. Appends that find no room follow the
-     * file, so that a log can be rotated. */
-    bool is_log = pause->data != NULL && pause->data->changes.kind == DATA_APPENDED &&
-                  !pause->data->is_created;
-    error = error == ESTALE || (is_log && error_lacks_room(error)) ? 0 : error;
+    return PAUSE(latest);
+}
+
+static void drain(struct op *op, int error)
+{
+    struct file_pause *pause = pause_of(op);
     pause->is_holding = error == 0;
     LIST_FOR(link, &op->mount->pool.all)
     {
         const struct data *data = container_of(link, struct data, link);
         if (error == 0 && data->task != NULL && inode_is_within(data->inode, pause->inode)) {
-            op_queue_wait(op, &pause->idle, OP_UNTIL_KILLED, drain);
+            op->ends_us = task_limit_us(data) > op->ends_us ? task_limit_us(data) : op->ends_us;
+            op_queue_wait(op, &pause->idle, OP_UNTIL_DEADLINE, drain);
             return;
         }
     }
     pause->step(op, error);
 }
 
-void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
+static void commit(struct file_pause *pause, struct data *data, op_step step)
 {
-    file_resume(op->mount, pause);
-    struct data *data = drafts_or_data_to_change(inode, op->thread);
-    *pause = (struct file_pause){ .inode = inode_ref(inode), .op = op, .step = step };
-    list_append(&op->mount->pool.pauses, &pause->link);
+    data_ref(data);
+    data_close(pause->data);
+    pause->data = data;
+    op_data(pause->op, data, DATA_COMMIT, step);
+}
+
+static void open_file_stored(struct op *op, int error)
+{
+    /* The writers of dropped changes hear of that themselves. Appends that find no room follow the
+     * open file, so that a log can be rotated. */
+    const struct data *data = pause_of(op)->data;
+    bool is_log = data->changes.kind == DATA_APPENDED && !data->is_created;
+    drain(op, error == ESTALE || (is_log && error_lacks_room(error)) ? 0 : error);
+}
+
+static void store_next(struct op *op, int error)
+{
+    struct file_pause *pause = pause_of(op);
+    if (error != 0) {
+        pause->step(op, error == ESTALE ? EIO : error);
+        return;
+    }
+    struct data *data = backlog_next(op->mount, pause->inode, &pause->cursor, pause->serial);
+    if (data != NULL) {
+        commit(pause, data, store_next);
+        return;
+    }
+    data = drafts_or_data_to_change(pause->inode, op->thread);
     if (data != NULL && data_is_dirty(data)) {
-        pause->data = data_ref(data);
-        op_data(op, data, DATA_COMMIT, drain);
+        commit(pause, data, open_file_stored);
     } else {
         drain(op, 0);
     }
+}
+
+void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step)
+{
+    file_resume(op->mount, pause);
+    *pause = (struct file_pause){
+        .inode = inode_ref(inode), .op = op, .step = step, .serial = op->mount->pool.last_serial
+    };
+    list_append(&op->mount->pool.pauses, &pause->link);
+    store_next(op, 0);
 }
 
 void file_resume(struct mount *mount, struct file_pause *pause)

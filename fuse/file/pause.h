@@ -9,15 +9,16 @@ struct file_pause {
     struct list link;    /* in the pool */
     struct inode *inode; /* a reference */
     struct data *data;   /* a reference, while it is committed */
+    uint64_t cursor, serial; /* the first and last turn of the backlog that are left */
     struct op *op;
     op_step step;
     struct op_queue idle;
     bool is_holding;
 };
 
-/* Stores what the caller has written to the file. Then waits until no request for the file, or for
- * any file below the directory, is in flight, and holds new ones back until file_resume. An
- * operation may have several pauses, but must begin them one after the other. */
+/* Stores what the caller has written to the file, and the closed files at or below the inode. Then
+ * waits until no request for any file there is in flight, and holds new ones back until
+ * file_resume. An operation may have several pauses, but must begin them one after the other. */
 void file_pause(struct op *op, struct file_pause *pause, struct inode *inode, op_step step);
 void file_resume(struct mount *mount, struct file_pause *pause);
 /* Whether some pause holds the file's requests back. */

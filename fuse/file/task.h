@@ -7,6 +7,8 @@
 
 typedef void (*task_step)(struct data *data);
 
+enum { TASK_ATTEMPTS_MAX = 64 }; /* of a commit; then EBUSY */
+
 struct task {
     unsigned attempts;
     struct locate *locate;
@@ -24,6 +26,7 @@ struct task {
     uint64_t mark_version; /* of its own request that others yield; or 0 */
     /* A put in flight. */
     bool is_sending;
+    uint64_t endless_us; /* monotonic: when it was sent, if it has no deadline; else 0 */
     struct buffer_digest sent;
     struct changes recent; /* since it was sent */
     /* Another version, while it is compared with the buffer or gets the buffer's changes. */
@@ -39,11 +42,28 @@ struct task {
     struct buffer retired;
 };
 
+static inline bool data_needs_base(const struct data *data)
+{
+    return data->changes.kind != DATA_CLEAN && data->changes.kind != DATA_REPLACED;
+}
+
+static inline bool data_has_bytes_to_store(const struct data *data)
+{
+    return data->changes.kind != DATA_CLEAN || data->is_created;
+}
+
+/* Whether the changes may be stored only over seen_version. */
+static inline bool data_is_pinned(const struct data *data)
+{
+    return data->is_in_doubt || (data->changes.kind == DATA_REPLACED && data_is_overdue(data));
+}
+
 /* --- data.c */
 
 /* Ends the task and answers its waiter. */
 void task_end(struct data *data, int error);
-/* Sends a request for data->key. `done` gets the data as its argument, also if that fails. */
+/* Sends a request for data->key. `done` gets the data as its argument, also if that fails.
+ * A timeout of 0 stands for the mount's. */
 void task_submit(struct data *data, struct cairn_request request, cairn_done done);
 /* Continues with `step` after 10 ms. */
 void task_yield(struct data *data, task_step step);
@@ -55,8 +75,14 @@ void task_locate(struct data *data, struct inode *inode, task_step located);
 bool data_follow_inode(struct data *data);
 /* Whether the answer to a read shows the inode's file. */
 bool data_is_found(const struct data *data, const struct cairn_result *result);
-/* The inode stands for this other file from now on. */
-void data_succeed(struct data *data, const struct cairn_meta *meta);
+/* This mount's own write has made version `to` of version `from`. It is no conflict. */
+void data_pass_version(const struct inode *inode, uint64_t from, uint64_t to);
+/* The changes are overdue from this monotonic time on, unless they are so earlier. */
+void data_set_overdue(struct data *data, uint64_t from_us);
+/* Until when an operation should wait for the task that is under way. */
+uint64_t task_limit_us(const struct data *data);
+/* Saves the bytes, which are about to be dropped (rescue.h). `reason` is one word for the log. */
+void data_save(struct data *data, const char *reason);
 /* Whether the data is a new file to which nothing was written. */
 bool data_is_blank(const struct data *data);
 /* A blank file gives way to the record that was stored first. */
@@ -83,6 +109,17 @@ void data_finish_draft(struct data *draft);
 
 void load_start(struct data *data);
 void commit_start(struct data *data);
+/* Sends the changes, over the version that the data has now. */
+void commit_send(struct data *data);
+
+/* --- merge.c */
+
+/* Reads the record that is in the commit's way. Continues with commit_send, or ends the task. */
+void merge_start(struct data *data);
+/* The same if the file's new chunks were uploaded for another key. */
+void merge_upload_again(struct data *data);
+/* The inode stands for this other file from now on. */
+void data_succeed(struct data *data, const struct cairn_meta *meta);
 
 /* --- pause.c */
 

@@ -1,5 +1,7 @@
-/* `-o writeback`. The last close of a new file in a new directory starts its commit, a *store*, and
- * returns at once. A store that fails is a *loss*.
+/* `-o writeback`. The last close of a new file in a new directory puts it in the backlog
+ * (backlog.c), as an *untold* turn, and returns at once. Its commit is a *store*. If the file is
+ * dropped, or the nodes have no room for it, that is a *loss*. A loss for lack of room is forgotten
+ * if the file is stored after all.
  *
  * W1  The option covers a file that is created, without O_APPEND, in a directory that this mount
  *     made in the last minute. Other hosts are unlikely to use such a directory yet. Lock files in
@@ -28,7 +30,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/check.h"
+#include "backlog.h"
 #include "base/mem.h"
 #include "task.h"
 
@@ -39,30 +41,17 @@ enum {
     LOSSES_MAX = 256,           /* then no store begins; those under way can still add theirs */
 };
 
-/* A store, or a wait for all stores before it. */
-struct turn {
-    struct list link;  /* in pool.writeback.turns, oldest first; the first is always a store */
-    struct data *data; /* a reference; NULL in a wait */
-    uint64_t bytes;
-    uid_t user;
-    bool is_dropped; /* an earlier commit has failed, and has left it nothing to store */
-    bool is_counted; /* that was a store, whose loss stands for this one too */
-    data_done done;
-    void *arg;
-};
-
 struct loss {
     struct list link;        /* in pool.writeback.losses */
     struct inode *directory; /* a reference */
     struct inode *holder;    /* a reference to the directory whose removal ends the loss */
-    uint64_t serial;
+    uint64_t serial, data_serial;
     uid_t user;
     int error; /* to report: EDQUOT or EIO */
     bool was_empty, is_reported, is_ended;
     char name[];
 };
 
-#define TURN(link_) container_of(link_, struct turn, link)
 #define LOSS(link_) container_of(link_, struct loss, link)
 
 /* --- Losses */
@@ -95,14 +84,16 @@ static bool belongs_in(const struct loss *loss, const struct inode *directory)
            (is_removed(loss->directory) && strcmp(loss->directory->path, directory->path) == 0);
 }
 
-static void note_loss(struct data *data, uid_t user, int error)
+void writeback_note_loss(struct data *data, int error)
 {
+    uid_t user = data->creator.uid;
     struct writeback *self = &data->mount->pool.writeback;
     const struct inode *inode = data->inode;
     size_t size = strlen(inode->name) + 1;
     struct loss *loss = mem_zalloc(sizeof *loss + size);
     place_loss(loss, inode->parent);
     loss->serial = ++data->mount->pool.last_serial;
+    loss->data_serial = data->serial;
     loss->was_empty = data_size(data) == 0;
     loss->user = user;
     loss->error = error == EDQUOT ? EDQUOT : EIO;
@@ -215,6 +206,10 @@ void writeback_note_name(struct mount *mount, const struct inode *directory, con
 /* O_EXCL stores an empty file before its contents are written. */
 void writeback_note_put(const struct data *data, uint64_t size)
 {
+    LIST_FOR(link, &data->mount->pool.writeback.losses)
+    {
+        LOSS(link)->is_reported |= LOSS(link)->data_serial == data->serial;
+    }
     if (data->is_created || data->is_new || data->changes.kind == DATA_REPLACED) {
         end_losses(data->mount, data->inode->parent, data->inode->name,
                    data->is_exclusive && size == 0);
@@ -262,122 +257,45 @@ void writeback_cover(struct data *data)
 
 /* --- Stores */
 
-static void end_waits(struct writeback *self)
-{
-    while (!list_is_empty(&self->turns) && TURN(self->turns.next)->data == NULL) {
-        struct turn *first = TURN(list_take_first(&self->turns));
-        CHECK(self->turns.next != &first->link);
-        struct turn wait = *first;
-        free(first);
-        wait.done(wait.arg, 0);
-    }
-}
-
-static void store_ended(void *arg, int error)
-{
-    struct turn *store = arg;
-    struct data *data = store->data;
-    struct writeback *self = &data->mount->pool.writeback;
-    CHECK(self->store_count > 0 && self->store_bytes >= store->bytes && data->writebacks > 0);
-    list_remove(&store->link);
-    self->store_count--;
-    self->store_bytes -= store->bytes;
-    data->writebacks--;
-    data->mount->pool.background_count--;
-    error = error == 0 && store->is_dropped ? EIO : error;
-    if (error != 0 && !store->is_counted) {
-        note_loss(data, store->user, error);
-    }
-    /* A put with an unknown outcome is not repeated, because it could undo a later removal. */
-    if (error != 0 && data->is_created) {
-        data_abandon(data);
-        data_refuse_creator(data, EIO);
-    } else if (error != 0 && data->writers == 0) {
-        data_abandon(data);
-    }
-    if (error != 0 && !data_needs_commit(data)) {
-        LIST_FOR(link, &self->turns)
-        {
-            TURN(link)->is_counted |= TURN(link)->data == data;
-        }
-    }
-    free(store);
-    data_close(data);
-    end_waits(self);
-}
-
-static void begin_store(struct data *data, uint64_t bytes)
-{
-    struct writeback *self = &data->mount->pool.writeback;
-    struct turn *store = mem_alloc(sizeof *store);
-    *store = (struct turn){ .data = data_ref(data), .bytes = bytes, .user = data->creator.uid };
-    list_append(&self->turns, &store->link);
-    self->store_count++;
-    self->store_bytes += bytes;
-    data->writebacks++;
-    data->mount->pool.background_count++; /* unmounting waits */
-    data_request(data, DATA_COMMIT, store_ended, store);
-}
-
-static void begin_first_store(struct data *data)
+static void begin_store(struct data *data)
 {
     data->must_be_first |= data->is_created && !data_is_blank(data); /* W2; a blank one gives way */
     data->is_time_shown = true; /* a stat may come before the put's reply */
-    begin_store(data, data_size(data));
+    backlog_add(data, BACKLOG_UNTOLD);
 }
 
 bool writeback_start(struct data *data)
 {
-    const struct writeback *self = &data->mount->pool.writeback;
+    const struct backlog *backlog = &data->mount->pool.backlog;
     /* The failure of an earlier commit could drop the changes, and this one would then succeed. */
-    bool is_first_commit = data->is_created && data->waiters == NULL && data->unknown_count == 0;
+    bool is_first_commit = data->is_created && data->waiters == NULL && data->failures == 0;
     if (!data->is_covered || !is_first_commit || !data_can_be_stored(data) ||
         data->changes.appends.count > 0 || !may_risk(data->mount, data->creator.uid) ||
-        self->store_count >= STORES_MAX || self->store_bytes + data_size(data) > STORE_BYTES_MAX) {
+        backlog->untold_count >= STORES_MAX ||
+        backlog->untold_bytes + data_size(data) > STORE_BYTES_MAX) {
         return false;
     }
-    begin_first_store(data);
+    begin_store(data);
     return true;
 }
 
 bool writeback_start_late(struct data *data)
 {
-    bool starts = data->is_covered && (data_is_dirty(data) || data->lost_error != 0);
-    if (starts) {
-        begin_first_store(data);
+    if (!data->is_covered || (!data_needs_commit(data) && data->lost_error == 0)) {
+        return false;
     }
-    return starts;
-}
-
-void writeback_note_dropped(const struct data *data)
-{
-    LIST_FOR(link, &data->mount->pool.writeback.turns)
-    {
-        TURN(link)->is_dropped |= TURN(link)->data == data;
+    if (data->lost_error != 0 || data->torn_error != 0) {
+        writeback_note_loss(data, data->lost_error != 0 ? data->lost_error : data->torn_error);
+        return false;
     }
-}
-
-/* No close will store them. A second store has not begun yet, so it takes all further ones along. */
-void writeback_note_attributes(struct data *data)
-{
-    if (data->writebacks == 1) {
-        begin_store(data, 0);
-    }
+    begin_store(data);
+    return true;
 }
 
 bool writeback_end(struct mount *mount)
 {
-    const struct writeback *self = &mount->pool.writeback;
-    bool is_complete = self->store_count == 0;
-    LIST_FOR(link, &self->turns)
-    {
-        if (TURN(link)->data != NULL) {
-            host_log(LOG_ERR,
-                     "a closed file may not be stored path=%s error=\"the mount has ended\"",
-                     TURN(link)->data->inode->path);
-        }
-    }
-    LIST_FOR(link, &self->losses)
+    bool is_complete = backlog_end(mount);
+    LIST_FOR(link, &mount->pool.writeback.losses)
     {
         is_complete &= LOSS(link)->is_reported;
     }
@@ -386,62 +304,24 @@ bool writeback_end(struct mount *mount)
 
 /* --- Order */
 
-static struct turn *add_wait(struct writeback *self, data_done done, void *arg)
-{
-    struct turn *wait = mem_alloc(sizeof *wait);
-    *wait = (struct turn){ .done = done, .arg = arg };
-    list_append(&self->turns, &wait->link);
-    return wait;
-}
-
 void writeback_await(struct mount *mount, data_done done, void *arg)
 {
-    if (mount->pool.writeback.store_count == 0) {
-        done(arg, 0);
-    } else {
-        add_wait(&mount->pool.writeback, done, arg);
-    }
-}
-
-static void cancel(struct op *op)
-{
-    struct turn *wait = op->awaited;
-    list_remove(&wait->link);
-    free(wait);
-    op_wake(op, EINTR);
-}
-
-/* The stores have time limits of their own, so the operation gets its whole time afterwards. */
-static void awaited(void *arg, int error)
-{
-    struct op *op = arg;
-    op->ends_us += clock_now_us() - op->started_us;
-    op_wake(op, error);
+    data_await_closed(mount, done, arg);
 }
 
 static void checked(void *arg, int error)
 {
     struct op *op = arg;
     int lost = find_unreported(op->mount, op->uid);
-    awaited(op, lost != 0 ? lost : error);
+    op_wake(op, lost != 0 ? lost : error);
 }
 
 void op_await_writeback(struct op *op, op_step step)
 {
-    struct writeback *self = &op->mount->pool.writeback;
-    if (self->store_count == 0) {
-        step(op, 0);
-    } else {
-        op_wait(op, step, OP_UNTIL_KILLED, cancel, add_wait(self, awaited, op));
-    }
+    op_await_untold(op, op_wake, step);
 }
 
 void op_check_writeback(struct op *op, op_step step)
 {
-    struct writeback *self = &op->mount->pool.writeback;
-    if (self->store_count == 0) {
-        step(op, find_unreported(op->mount, op->uid));
-    } else {
-        op_wait(op, step, OP_UNTIL_KILLED, cancel, add_wait(self, checked, op));
-    }
+    op_await_untold(op, checked, step);
 }

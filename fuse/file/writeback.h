@@ -18,22 +18,21 @@ bool writeback_start(struct data *data);
 /* After a last close that has neither stored the file nor begun to: starts the store, if the option
  * applies. Its failure is a loss, because no program can be told. */
 bool writeback_start_late(struct data *data);
-/* The file's changes are dropped, so its stores that still wait have failed. */
-void writeback_note_dropped(const struct data *data);
-/* Attributes were set that go with the next commit. */
-void writeback_note_attributes(struct data *data);
 
 /* --- Order (W3) */
 
 /* Calls `done` with 0 when the stores that have begun so far have ended; at once if there are none. */
 void writeback_await(struct mount *mount, data_done done, void *arg);
-/* The same as a wait of an operation. The operation must not hold a pause (pause.h). */
+/* Waits for the stores that have begun so far. The step gets EIO after the mount's timeout without
+ * progress. The operation must not hold a pause (pause.h). */
 void op_await_writeback(struct op *op, op_step step);
 /* The same, but the step gets EIO while the caller's user has an unreported loss (W4). */
 void op_check_writeback(struct op *op, op_step step);
 
 /* --- Losses (W4, W5) */
 
+/* The store of this closed file has failed, and no program has been told. */
+void writeback_note_loss(struct data *data, int error);
 /* Whether a file below this directory is lost. Accepts NULL, and files. */
 bool writeback_is_incomplete(struct mount *mount, const struct inode *directory);
 /* For fsync of the directory: returns EIO and counts the losses below it as reported, or 0. */
@@ -48,8 +47,8 @@ void writeback_note_removal(struct mount *mount, const struct inode *holder);
 void writeback_note_put(const struct data *data, uint64_t size);
 /* A rename or link has given this name to a stored file. */
 void writeback_note_name(struct mount *mount, const struct inode *directory, const char *name);
-/* Before the process exits: logs the stores that have not ended. Returns false if there are any, or
- * if a loss has not been reported. */
+/* Before the process exits: saves all unstored changes. Returns false if there were any, or if a
+ * loss has not been reported. */
 bool writeback_end(struct mount *mount);
 
 #endif

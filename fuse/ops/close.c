@@ -7,11 +7,14 @@
  * it stores only what a FLUSH has left.
  *
  * If /proc is blind, every FLUSH commits, except that a truncation is not stored before a write has
- * followed it. */
+ * followed it.
+ *
+ * A close or fsync that fails drops nothing. The mount keeps trying (file/backlog.c). */
 #include <errno.h>
 
 #include "file_lock.h"
 #include "fuse/file/background.h"
+#include "fuse/file/backlog.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/writeback.h"
@@ -26,23 +29,21 @@ struct sync {
     struct description *description;
 };
 
-/* Returns the result for the caller. An error covers all appends so far. Only fsync uses it up,
- * because programs ignore the result of closing a copy of a descriptor. */
-static int report(struct description *description, bool is_close, int error)
+/* Returns true if it has ended the operation with the error. */
+static bool has_failed(struct op *op, int error)
 {
-    error = error == 0 && description->may_lack_appends ? EIO : error;
-    if (error != 0 && error != EINTR && !is_close) {
-        description->has_unknown_appends = description->may_lack_appends = false;
+    const struct description *description = OP_STATE(struct sync, op)->description;
+    if (error != 0 && op->is_close && !description->is_stale) {
+        backlog_add(description->data, BACKLOG_FAILED);
     }
-    return error;
+    return op_failed(op, error);
 }
 
 /* A finished draft has replaced the bytes of other descriptions. */
 static void committed(struct op *op, int error)
 {
     struct description *description = OP_STATE(struct sync, op)->description;
-    error = report(description, op->is_close, description_store_error(description, error));
-    if (!op_failed(op, error)) {
+    if (!has_failed(op, description_store_error(description, error))) {
         op_await_pages(op, description->data->inode, op_fail);
     }
 }
@@ -63,9 +64,12 @@ static int known_result(const struct description *description, bool is_close)
 static void commit_in_turn(struct op *op, int error)
 {
     struct description *description = OP_STATE(struct sync, op)->description;
-    error = error != 0 ? error : known_result(description, op->is_close);
-    if (error >= 0) {
-        op_fail(op, report(description, op->is_close, error));
+    if (has_failed(op, error)) {
+        return;
+    }
+    int result = known_result(description, op->is_close);
+    if (result >= 0) {
+        op_fail(op, result);
     } else {
         op_data(op, description->data, DATA_COMMIT, committed);
     }
@@ -76,7 +80,7 @@ static void commit(fuse_req_t request, struct description *description, bool is_
     struct data *data = description->data;
     int result = is_close ? known_result(description, true) : -1;
     if (result >= 0 || (is_close && writeback_start(data))) {
-        fuse_reply_err(request, report(description, true, result >= 0 ? result : 0));
+        fuse_reply_err(request, result >= 0 ? result : 0);
         return;
     }
     struct sync *self = OP_START(struct sync, request, NULL);
@@ -151,12 +155,10 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
 {
     struct description *description = description_of(file);
     description->is_closed = description->was_flushed = true;
-    description->is_unlocked_early = false;
     if (lock_flush(request, file)) {
         return;
     }
-    bool has_no_work = !data_needs_commit(description->data) && !description->may_lack_appends;
-    description->is_closed = has_no_work || description->is_stale ||
+    description->is_closed = !data_needs_commit(description->data) || description->is_stale ||
                              !may_have_copies(description, fuse_req_ctx(request)->pid);
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
     if (description->is_closed) {
@@ -164,6 +166,19 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     } else {
         fuse_reply_err(request, 0);
     }
+}
+
+/* `is_late`: no FLUSH was known to be the last. */
+static void store_rest(struct data *data, bool has_written, bool is_late)
+{
+    if (data->writers == 0 && data->torn_error != 0) {
+        data_abandon(data, "write-failed");
+    } else if (is_late || (data->writers == 0 && data->turns == 0)) {
+        backlog_add(data, BACKLOG_UNATTENDED);
+    } else if (has_written && data->turns == 0 && data_can_be_stored(data)) {
+        background_start(data);
+    }
+    background_review(data);
 }
 
 void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
@@ -174,20 +189,11 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
     if (has_written) {
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
-    /* The close has failed, but its put may have landed, or its lock may have a new holder. Storing
-     * the file now could undo a later write. */
-    bool may_be_outdated = description->is_closed && data->changes.kind == DATA_REPLACED &&
-                           (data->unknown_count > 0 || description->is_unlocked_early);
     bool is_late = has_written && !description->is_closed;
-    lock_release(file, !may_be_outdated);
+    lock_release(file, true);
     description_close(description);
-    bool is_storing = is_late && writeback_start_late(data);
-    if (!is_storing && data_is_dirty(data) && (has_written || data->writers == 0)) {
-        if (data_can_be_stored(data) && !may_be_outdated) {
-            background_start(data);
-        } else if (data->writers == 0) {
-            data_abandon(data);
-        }
+    if (!is_late || !writeback_start_late(data)) {
+        store_rest(data, has_written, is_late);
     }
     data_close(data);
     fuse_reply_err(request, 0);

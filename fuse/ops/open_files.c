@@ -7,7 +7,6 @@
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/file/background.h"
-#include "fuse/file/writeback.h"
 #include "fuse/inode/known.h"
 #include "fuse/inode/meta.h"
 #include "fuse/sys/caller.h"
@@ -120,8 +119,7 @@ void file_keep(struct op *op, struct file_keep *keep, struct inode *inode, op_st
         return;
     }
     *keep = (struct file_keep){ .op = op, .data = data_ref(inode->data) };
-    op_wait(op, step, OP_UNTIL_KILLED, NULL, NULL);
-    data_request(keep->data, DATA_LOAD, kept, keep);
+    op_data_then(op, keep->data, DATA_LOAD, kept, keep, step);
 }
 
 void file_keep_end(struct file_keep *keep)
@@ -129,9 +127,7 @@ void file_keep_end(struct file_keep *keep)
     struct data *data = keep->data;
     if (data != NULL && keep->made_local && data->is_kept) {
         data->is_local = data->is_kept = false;
-        if (data->writers == 0 && data_is_dirty(data) && !writeback_start_late(data)) {
-            background_start(data); /* it was closed meanwhile */
-        } else if (data->due_us == 0 && data_is_dirty(data)) {
+        if (data_is_dirty(data)) {
             background_note_change(data); /* its time may have come meanwhile */
         }
     }
@@ -153,6 +149,7 @@ void file_removed(struct op *op, struct file_keep *keep, struct inode *inode,
         for (struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
             data->is_local = true;
             data->is_kept = false;
+            background_review(data);
         }
     }
     struct data *open = inode != NULL ? data_next(inode, NULL) : NULL;

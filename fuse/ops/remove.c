@@ -149,16 +149,21 @@ static void unlink_begin(struct op *op, int error)
 
 static void unlink_enter(struct op *op, int error);
 
-/* A commit that was in flight has ended by now, and may have stored the file. If a put has an unknown
- * outcome, only another commit finds that out and keeps the put from landing later. */
+static void unlink_settled(struct op *op, int error)
+{
+    unlink_enter(op, error == ESTALE ? 0 : error);
+}
+
+/* A commit that was in flight has ended by now, and may have stored the file. If a put is in doubt, only
+ * another commit finds that out. */
 static void unlink_unstored(struct op *op, int error)
 {
     struct removal *self = OP_STATE(struct removal, op);
     bool is_unstored = error == 0 && file_is_unstored(self->inode);
-    if (is_unstored && self->keep.made_local && self->keep.data->unknown_count > 0) {
+    if (is_unstored && self->keep.made_local && self->keep.data->is_in_doubt) {
         struct data *data = data_ref(self->keep.data);
         release(self);
-        op_data(op, data, DATA_COMMIT, unlink_enter);
+        op_data(op, data, DATA_COMMIT, unlink_settled);
         data_close(data);
     } else if (is_unstored) {
         file_removed(op, &self->keep, self->inode, &self->inode->meta);

@@ -3,13 +3,12 @@
  * answers in time, it repeats the last figures, or zeroes. */
 #include "base/quota.h"
 #include "client/capacity.h"
+#include "fuse/file/room.h"
 #include "handlers.h"
 
 enum {
     BLOCK_BYTES = 4096,
     KEY_BYTES = 256, /* the space that an empty file is assumed to take */
-    REUSE_US = 1000 * 1000,
-    TIMEOUT_MS = 1000,
 };
 
 struct statfs_op {
@@ -59,21 +58,6 @@ static void reply(struct op *op, int error)
     op_free(op);
 }
 
-static void fetched(void *arg, const struct client_capacity *capacity)
-{
-    struct mount *mount = arg;
-    if (capacity != NULL) {
-        mount->capacity = *capacity;
-    }
-    if (capacity != NULL && !capacity->lacks_quotas) {
-        buf_clear(&mount->quotas);
-        buf_append_span(&mount->quotas, capacity->quotas);
-    }
-    mount->capacity_until_us = clock_now_us() + REUSE_US;
-    mount->is_fetching_capacity = false;
-    op_queue_wake(&mount->capacity_waiters);
-}
-
 void ops_statfs(fuse_req_t request, fuse_ino_t number)
 {
     struct statfs_op *self = OP_START(struct statfs_op, request, NULL);
@@ -81,10 +65,7 @@ void ops_statfs(fuse_req_t request, fuse_ino_t number)
     struct mount *mount = op->mount;
     const struct knode *knode = knode_find(mount, number);
     self->has_key = knode != NULL && inode_key(&mount->inodes, knode->inode, &self->target) == 0;
-    if (!mount->is_fetching_capacity && clock_now_us() >= mount->capacity_until_us) {
-        mount->is_fetching_capacity =
-            client_capacity_fetch(mount->cairn, TIMEOUT_MS, fetched, mount) == 0;
-    }
+    room_refresh(mount);
     if (mount->is_fetching_capacity) {
         op_queue_wait(op, &mount->capacity_waiters, OP_UNTIL_DEADLINE, reply);
     } else {

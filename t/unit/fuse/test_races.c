@@ -1579,7 +1579,7 @@ static void test_a_lost_file_counts_once(void **state)
     release_single(host, &file);
     start_chmod(host, 0600);
     await_reply(&host->request);
-    assert_int_equal(host->mount.pool.writeback.store_count, 2);
+    assert_int_equal(host->mount.pool.backlog.untold_count, 2);
     mount_operations.fsyncdir(&host->request, INODE_ROOT, false, NULL);
     assert_int_equal(await_result(&host->request), EDQUOT);
     assert_int_equal(host->mount.pool.writeback.loss_count, 1);

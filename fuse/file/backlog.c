@@ -1,0 +1,453 @@
+/* The backlog: closed files that are not stored yet. Each close that leaves changes behind takes a
+ * *turn*, which holds the file's data. That is a close that has failed, one that `-o writeback` has
+ * answered early (an *untold* turn), or one of which the mount has learned only at RELEASE.
+ *
+ * B1  A turn ends when its changes are stored, superseded by a local replacement or removal, or
+ *     saved. Until then the commit is repeated, however long an outage lasts.
+ * B2  The changes are overdue (data.h) once their close has failed, or has long returned.
+ * B3  A file for which the nodes have no room stays too. It is saved only if it is refused again
+ *     after it was *pressed*: by an unlock, by a full backlog, or by the end of the mount. Any other
+ *     refusal is final as soon as the file has no writer.
+ * B4  No other turn's commit begins before the untold turns ahead of it have ended (writeback.c,
+ *     W3). A turn is no longer untold once writeback.c has recorded its loss.
+ * B5  While the backlog is full, writes that make a file grow wait.
+ * B6  A file that has lost bytes is *damaged* until this mount replaces its contents. It cannot be
+ *     renamed over another. The mount remembers the last BACKLOG_DAMAGED_MAX such files.
+ *
+ * Turns and waits end only in backlog_tick, so no caller meets a callback or a freed data. */
+#include "backlog.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "background.h"
+#include "base/check.h"
+#include "base/mem.h"
+#include "fuse/op/errors.h"
+#include "task.h"
+#include "writeback.h"
+
+enum {
+    TURNS_MAX = 4096,
+    BYTES_MAX = 256 << 20,
+    FILE_BYTES_MAX = 16 << 20, /* of a longer file, the other chunks are on the nodes */
+    OVERDUE_AFTER_US = 5 * 1000 * 1000,
+};
+
+struct turn {
+    struct list link;  /* in backlog.turns */
+    struct data *data; /* a reference */
+    uint64_t serial;
+    uint64_t untold_bytes;
+    bool is_untold;
+    unsigned failures_max; /* if it is pressed: data->failures at which it is saved; else 0 */
+};
+
+struct wait {
+    struct list link; /* in backlog.waits */
+    uint64_t serial;
+    bool is_for_untold; /* and not for all turns */
+    data_done done;
+    void *arg;
+};
+
+#define TURN(link_) container_of(link_, struct turn, link)
+#define WAIT(link_) container_of(link_, struct wait, link)
+
+/* --- Turns */
+
+static void count_bytes(struct data *data, uint64_t bytes)
+{
+    struct backlog *self = &data->mount->pool.backlog;
+    CHECK(self->bytes >= data->backlog_bytes);
+    self->bytes -= data->backlog_bytes;
+    data->backlog_bytes = bytes < FILE_BYTES_MAX ? bytes : FILE_BYTES_MAX;
+    self->bytes += data->backlog_bytes;
+}
+
+static void take_turn(struct data *data, bool is_untold)
+{
+    struct backlog *self = &data->mount->pool.backlog;
+    count_bytes(data, data_size(data));
+    mount_tick_at(data->mount, 0);
+    /* The next put is the first for the last turn, and takes the new changes along. */
+    if (data->turns > 0 && data->turn_serial > data->sent_serial &&
+        data->turn_serial > data->stored_serial && (!is_untold || data->untold_turns > 0)) {
+        return;
+    }
+    struct turn *turn = mem_alloc(sizeof *turn);
+    *turn = (struct turn){
+        .data = data_ref(data),
+        .serial = ++data->mount->pool.last_serial,
+        .untold_bytes = is_untold && data->untold_turns == 0 ? data_size(data) : 0,
+        .is_untold = is_untold,
+    };
+    list_append(&self->turns, &turn->link);
+    self->turn_count++;
+    self->untold_count += is_untold;
+    self->untold_bytes += turn->untold_bytes;
+    data->turns++;
+    data->untold_turns += is_untold;
+    data->turn_serial = turn->serial;
+}
+
+static void end_untold(struct turn *turn)
+{
+    struct backlog *self = &turn->data->mount->pool.backlog;
+    if (turn->is_untold) {
+        CHECK(self->untold_count > 0 && self->untold_bytes >= turn->untold_bytes);
+        turn->is_untold = false;
+        turn->data->untold_turns--;
+        self->untold_count--;
+        self->untold_bytes -= turn->untold_bytes;
+        self->progress_us = clock_now_us();
+    }
+}
+
+static void end_turn(struct turn *turn)
+{
+    struct data *data = turn->data;
+    CHECK(data->turns > 0 && data->mount->pool.backlog.turn_count > 0);
+    end_untold(turn);
+    list_remove(&turn->link);
+    free(turn);
+    data->mount->pool.backlog.turn_count--;
+    if (--data->turns == 0) {
+        count_bytes(data, 0);
+    }
+    if (data->turns == 0 && data_is_dirty(data)) {
+        background_note_change(data); /* of another writer */
+    }
+    data_close(data);
+}
+
+/* The last replacement to be finished wins. */
+static void cancel_closed_drafts(const struct data *finished)
+{
+    for (struct data *at = finished->inode->copies; at != NULL; at = at->next_copy) {
+        if (at != finished && at->turns > 0 && at->turn_serial > at->stored_serial) {
+            data_cancel(at);
+        }
+    }
+}
+
+void backlog_add(struct data *data, enum backlog_close close)
+{
+    if (!data_needs_commit(data) || data->torn_error != 0) {
+        return;
+    }
+    if (close == BACKLOG_FAILED && data->turns == 0 && data->store_error == 0) {
+        host_log(LOG_WARNING, "not stored yet path=%s error=%s", data->inode->path, strerror(EIO));
+    }
+    if (close == BACKLOG_FAILED || data->writers == 0 || close == BACKLOG_UNTOLD) {
+        data_set_overdue(data, clock_now_us() + (close == BACKLOG_FAILED ? 0 : OVERDUE_AFTER_US));
+    }
+    if (data->role == DATA_DRAFT && data->turns == 0) {
+        cancel_closed_drafts(data);
+    }
+    take_turn(data, close == BACKLOG_UNTOLD);
+    if (data->failures == 0 &&
+        (close == BACKLOG_UNTOLD || data->mount->pool.backlog.untold_count == 0)) {
+        background_start(data);
+    }
+}
+
+void backlog_note_late_change(struct data *data)
+{
+    if (data->turns > 0) {
+        take_turn(data, data->untold_turns > 0);
+    }
+}
+
+static void forget_damage(struct backlog *self, uint64_t id)
+{
+    for (size_t i = 0; i < self->damaged_count && i < BACKLOG_DAMAGED_MAX; i++) {
+        self->damaged[i] = self->damaged[i] == id ? 0 : self->damaged[i];
+    }
+}
+
+void backlog_note_stored(struct data *data, bool is_replacement)
+{
+    if (data->sent_serial > data->stored_serial) {
+        data->stored_serial = data->sent_serial;
+    }
+    if (is_replacement) {
+        forget_damage(&data->mount->pool.backlog, data->inode->id);
+    }
+    if (is_replacement && data->role == DATA_DRAFT && !data->is_conflicted && data->turns == 0) {
+        cancel_closed_drafts(data);
+    }
+}
+
+void backlog_note_superseded(struct data *data)
+{
+    if (data->turns > 0) {
+        data->stored_serial = ++data->mount->pool.last_serial;
+        mount_tick_at(data->mount, 0);
+    }
+}
+
+void backlog_note_dropped(struct data *data, int error)
+{
+    bool is_loss = false;
+    for (struct list *link = data->mount->pool.backlog.turns.next; data->untold_turns > 0;
+         link = link->next) {
+        if (TURN(link)->data == data) {
+            is_loss |= TURN(link)->is_untold && TURN(link)->serial > data->stored_serial;
+            end_untold(TURN(link));
+        }
+    }
+    if (is_loss) {
+        writeback_note_loss(data, error);
+        mount_tick_at(data->mount, 0);
+    }
+}
+
+/* --- Damage. After a mere conflict, an older file has another host's version, which is whole. */
+
+void backlog_note_saved(const struct data *data)
+{
+    struct backlog *self = &data->mount->pool.backlog;
+    self->has_saved_at_end |= self->is_ending;
+    if ((data->is_new || data->changes.kind == DATA_REPLACED || data->store_error != 0) &&
+        !backlog_is_damaged(data->mount, data->inode)) {
+        self->damaged[self->damaged_count++ % BACKLOG_DAMAGED_MAX] = data->inode->id;
+    }
+}
+
+bool backlog_is_damaged(const struct mount *mount, const struct inode *inode)
+{
+    const struct backlog *self = &mount->pool.backlog;
+    for (size_t i = 0; i < self->damaged_count && i < BACKLOG_DAMAGED_MAX; i++) {
+        if (self->damaged[i] == inode->id && inode->id != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- Waits */
+
+/* B3. A file that was refused gets one more attempt, at once. */
+static void press(struct mount *mount)
+{
+    LIST_FOR(link, &mount->pool.backlog.turns)
+    {
+        struct turn *turn = TURN(link);
+        if (turn->failures_max == 0) {
+            turn->failures_max = turn->data->failures + 1;
+            turn->data->must_us = 1;
+            mount_tick_at(mount, 0);
+        }
+    }
+}
+
+static bool is_full(const struct backlog *self)
+{
+    return self->turn_count >= TURNS_MAX || self->bytes >= BYTES_MAX;
+}
+
+bool backlog_blocks_writes(struct mount *mount)
+{
+    struct backlog *self = &mount->pool.backlog;
+    if (is_full(self)) {
+        self->has_blocked_writes = true;
+        press(mount);
+    }
+    return is_full(self);
+}
+
+struct data *backlog_next(const struct mount *mount, const struct inode *inode, uint64_t *cursor,
+                          uint64_t last)
+{
+    LIST_FOR(link, &mount->pool.backlog.turns)
+    {
+        const struct turn *turn = TURN(link);
+        if (turn->serial > *cursor && turn->serial <= last &&
+            turn->serial > turn->data->stored_serial && data_is_dirty(turn->data) &&
+            inode_is_within(turn->data->inode, inode)) {
+            *cursor = turn->serial;
+            return turn->data;
+        }
+    }
+    return NULL;
+}
+
+static struct wait *add_wait(struct mount *mount, struct wait model)
+{
+    struct wait *wait = mem_alloc(sizeof *wait);
+    *wait = model;
+    wait->serial = ++mount->pool.last_serial;
+    list_append(&mount->pool.backlog.waits, &wait->link);
+    return wait;
+}
+
+static void end_wait(struct wait *wait, int error)
+{
+    struct wait ended = *wait;
+    list_remove(&wait->link);
+    free(wait);
+    ended.done(ended.arg, error);
+}
+
+void data_await_closed(struct mount *mount, data_done done, void *arg)
+{
+    if (mount->pool.backlog.turn_count == 0) {
+        done(arg, 0);
+    } else {
+        add_wait(mount, (struct wait){ .done = done, .arg = arg });
+        press(mount);
+    }
+}
+
+static void cancel(struct op *op)
+{
+    uint64_t limit_us =
+        op->mount->pool.backlog.progress_us + (uint64_t)op->mount->timeout_ms * 1000;
+    int error = op->is_expired ? EIO : EINTR;
+    op->is_expired = false;
+    if (error == EIO && clock_now_us() < limit_us) {
+        op->ends_us = limit_us;
+    } else {
+        end_wait(op->awaited, error);
+    }
+}
+
+void op_await_untold(struct op *op, data_done done, op_step step)
+{
+    if (op->mount->pool.backlog.untold_count == 0) {
+        op->step = step;
+        done(op, 0);
+    } else {
+        struct wait wait = { .is_for_untold = true, .done = done, .arg = op };
+        op_wait(op, step, OP_UNTIL_DEADLINE, cancel, add_wait(op->mount, wait));
+    }
+}
+
+/* Returns a wait that has no turn of its kind ahead of it, or NULL. */
+static struct wait *find_ended_wait(const struct backlog *self)
+{
+    uint64_t first = UINT64_MAX;
+    uint64_t first_untold = UINT64_MAX;
+    for (struct list *link = self->turns.next; link != &self->turns && first_untold == UINT64_MAX;
+         link = link->next) {
+        first = first == UINT64_MAX ? TURN(link)->serial : first;
+        first_untold = TURN(link)->is_untold ? TURN(link)->serial : first_untold;
+    }
+    LIST_FOR(link, &self->waits)
+    {
+        if (WAIT(link)->serial < (WAIT(link)->is_for_untold ? first_untold : first)) {
+            return WAIT(link);
+        }
+    }
+    return NULL;
+}
+
+static void end_waits(struct mount *mount)
+{
+    struct backlog *self = &mount->pool.backlog;
+    for (struct wait *wait;
+         !list_is_empty(&self->waits) && (wait = find_ended_wait(self)) != NULL;) {
+        if (wait->is_for_untold) {
+            struct op *op = wait->arg;
+            op->ends_us += clock_now_us() - op->started_us; /* its own work is still to come */
+        }
+        end_wait(wait, 0);
+    }
+}
+
+/* --- Time */
+
+static bool is_over(const struct turn *turn)
+{
+    return turn->serial < turn->data->stored_serial || !data_needs_commit(turn->data);
+}
+
+static bool is_refusal(int error)
+{
+    return error != 0 && error != EIO && error != EBUSY && error != ENOMEM && error != EINTR &&
+           error != EPROTO;
+}
+
+/* B3. Those who still write the file keep their changes, as if a lock had ended. */
+static void settle_refusal(struct turn *turn)
+{
+    struct data *data = turn->data;
+    int error = data->store_error;
+    const char *reason = error == EDQUOT ? "quota" : error == ENOSPC ? "no-space" : "refused";
+    bool is_pressed = turn->failures_max != 0 && data->failures >= turn->failures_max;
+    bool has_writers = data->writers > 0 && !data->mount->pool.backlog.is_ending;
+    backlog_note_dropped(data, error);
+    if (!has_writers && (is_pressed || !error_lacks_room(error))) {
+        data_abandon(data, reason);
+    } else if (is_pressed) {
+        data_save(data, reason);
+        data_outlive_lock(data);
+        backlog_note_superseded(data);
+    }
+}
+
+static void wake(struct data *data)
+{
+    op_queue_wake(&data->progress);
+}
+
+void backlog_tick(struct mount *mount, uint64_t now_us)
+{
+    struct backlog *self = &mount->pool.backlog;
+    bool is_behind_untold = false;
+    LIST_FOR_SAFE(link, &self->turns)
+    {
+        struct turn *turn = TURN(link);
+        struct data *data = turn->data;
+        bool is_idle = data->task == NULL && !data->is_in_background && data_can_be_stored(data);
+        if (is_idle && !is_over(turn) && is_refusal(data->store_error)) {
+            settle_refusal(turn);
+        }
+        if (is_over(turn)) {
+            end_turn(turn);
+            continue;
+        }
+        if (is_idle && (turn->is_untold || !is_behind_untold) && /* B4 */
+            (data->failures == 0 || data->must_us <= now_us)) {
+            background_start(data);
+        }
+        is_behind_untold |= turn->is_untold;
+    }
+    end_waits(mount);
+    if (self->has_blocked_writes && !is_full(self)) {
+        self->has_blocked_writes = false;
+        data_visit_all(mount, wake);
+    }
+}
+
+static void close_for_end(struct data *data)
+{
+    if (data->turns == 0 && data_can_be_stored(data)) {
+        backlog_add(data, BACKLOG_UNATTENDED);
+    }
+}
+
+bool backlog_finish(struct mount *mount)
+{
+    struct backlog *self = &mount->pool.backlog;
+    self->is_ending = true;
+    data_visit_all(mount, close_for_end);
+    press(mount);
+    return self->turn_count > 0;
+}
+
+static void save_at_end(struct data *data)
+{
+    if (data_needs_commit(data)) {
+        data_save(data, "mount-ended");
+        data->mount->pool.backlog.has_saved_at_end = true;
+    }
+}
+
+bool backlog_end(struct mount *mount)
+{
+    data_visit_all(mount, save_at_end);
+    return !mount->pool.backlog.has_saved_at_end;
+}
