@@ -4,7 +4,10 @@
  * A client's connection: CONNECTED → (HELLO) → GREETED → requests. Reading pauses while too many
  * requests, or too many of their bytes, are unanswered, or too many bytes wait to be sent; and
  * what was asked before gets no values beyond a limit (request_origin.room). So a client that only
- * asks costs bounded memory. */
+ * asks costs bounded memory.
+ *
+ * A client may open a second connection for bulk data (wire/bulk.h), and can do without it. So at a
+ * limit on connections, such a one is closed to admit another client. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -15,6 +18,7 @@
 #include "request/request.h"
 #include "proto/client.pb-c.h"
 #include "server/server.h"
+#include "wire/bulk.h"
 #include "wire/conn.h"
 #include "wire/message.h"
 #include "wire/secret.h"
@@ -28,13 +32,14 @@ struct server {
     struct node *node;
     struct env_listener *listener;
     struct list clients;
+    struct list bulk_clients; /* those that are for bulk data, oldest first */
     size_t client_count;
     uint64_t next_revoked_log_us; /* until then, revoked certificates are refused silently */
     uint64_t next_share_log_us;   /* the same for connections beyond a share */
 };
 
 struct client {
-    struct list link;
+    struct list link, bulk_link;
     struct server *server;
     struct conn *conn;
     struct request_origin origin;
@@ -91,6 +96,7 @@ static void client_free(struct client *client)
     request_origin_gone(&client->origin);
     requests_remove_client(node_requests(client->server->node), &client->origin);
     list_remove(&client->link);
+    list_remove(&client->bulk_link);
     client->server->client_count--;
     mem_free(client);
 }
@@ -219,12 +225,39 @@ static void log_revoked(const struct client *client, const char *reason)
     }
 }
 
-/* A client beyond its user's share is closed, because it would still hold a descriptor. */
-static bool admit(struct client *client, const struct frame *frame)
+/* Closes the oldest connection for bulk data of this account, or of any if it is NULL. Returns
+ * false if there is none. */
+static bool make_room(struct server *server, const struct account *account)
 {
+    LIST_FOR(at, &server->bulk_clients)
+    {
+        struct client *bulk = container_of(at, struct client, bulk_link);
+        if (!account || bulk->origin.account == account) {
+            list_remove(&bulk->bulk_link);
+            requests_remove_client(node_requests(server->node), &bulk->origin);
+            conn_close(bulk->conn);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A client beyond its user's share is closed, because it would still hold a descriptor. */
+static bool admit(struct client *client, const struct frame *frame, bool is_bulk)
+{
+    struct server *server = client->server;
+    struct requests *requests = node_requests(server->node);
     struct err err;
-    if (requests_add_client(node_requests(client->server->node), &client->origin, &client->listed,
-                            &err) == 0) {
+    list_remove(&client->bulk_link); /* it may repeat its hello */
+    int status = requests_add_client(requests, &client->origin, &client->listed, &err);
+    if (status != 0 && !is_bulk &&
+        make_room(server, status == ERR_SHARE ? client->origin.account : NULL)) {
+        status = requests_add_client(requests, &client->origin, &client->listed, &err);
+    }
+    if (status == 0) {
+        if (is_bulk) {
+            list_append(&server->bulk_clients, &client->bulk_link);
+        }
         return true;
     }
     uint64_t now_us = env_now_us(client->server->env);
@@ -252,6 +285,7 @@ static void on_hello(struct client *client, const struct frame *frame)
         client->origin.is_restorer = hello->is_restorer;
         snprintf(client->listed.program, sizeof client->listed.program, "%s", hello->name);
     }
+    bool is_bulk = hello && bulk_is_marked(hello->name);
     bool is_admitted =
         is_node && node_admit_peer(client->server->node, client->conn, hello, frame->request_id);
     arena_fini(&arena);
@@ -282,7 +316,7 @@ static void on_hello(struct client *client, const struct frame *frame)
         LOG_WARN(client->server->logger, "client=%s refused: %s", conn_peer(client->conn),
                  err_info(status)->name);
         send_error(client, frame, FRAME_HELLO_OK, status, err_info(status)->text);
-    } else if (admit(client, frame)) {
+    } else if (admit(client, frame, is_bulk)) {
         if (!client->is_greeted) {
             node_count_client(client->server->node, 1);
         }
@@ -345,7 +379,7 @@ static void on_accept(void *ctx, struct env_conn *raw)
 {
     struct server *server = ctx;
     size_t capacity = share_capacity(SHARE_CONNECTIONS, node_has_users(server->node));
-    if (server->client_count >= capacity) {
+    if (server->client_count >= capacity && !make_room(server, NULL)) {
         LOG_WARN(server->logger, "refused a connection: too many connections (the limit is %zu)",
                  capacity);
         env_conn_close(server->env, raw);
@@ -375,6 +409,7 @@ int server_start(struct env *env, struct logger *logger, const struct node_confi
     server->env = env;
     server->logger = logger;
     list_init(&server->clients);
+    list_init(&server->bulk_clients);
     /* First: a port that is taken is noticed before any data is made. Connections come later, from the loop. */
     int status = env_listen(env, config->listen ? config->listen : "127.0.0.1:7400", on_accept,
                             server, &server->listener, err);

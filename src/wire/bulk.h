@@ -1,0 +1,18 @@
+/* How a client marks its connection for bulk data (client/transport/bulk.c): the program name in
+ * its hello ends with BULK_SUFFIX. Nodes before 0.4.0 serve it like any other connection, and
+ * `cairn clients` shows the mark with them too. */
+#ifndef WIRE_BULK_H
+#define WIRE_BULK_H
+
+#include <stdbool.h>
+#include <string.h>
+
+#define BULK_SUFFIX " (bulk)"
+
+static inline bool bulk_is_marked(const char *program)
+{
+    size_t size = strlen(program), suffix_size = sizeof BULK_SUFFIX - 1;
+    return size >= suffix_size && strcmp(program + size - suffix_size, BULK_SUFFIX) == 0;
+}
+
+#endif
