@@ -91,6 +91,16 @@ void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appen
     core_note_append(cairn->core, request, appended);
 }
 
+void file_access_note_size(struct cairn *cairn, uint64_t request, uint64_t value_size)
+{
+    core_note_size(cairn->core, request, value_size);
+}
+
+uint64_t file_access_idle_us(const struct cairn *cairn)
+{
+    return core_bulk_idle_us(cairn->core, sockets_now_us());
+}
+
 void file_access_separate_links(struct cairn *cairn)
 {
     core_separate_links(cairn->core);

@@ -60,6 +60,11 @@ int core_open(const struct core_options *options, const struct core_transport *t
  * closed before. */
 void core_close(struct core *core);
 
+/* For a driver that knows how many of the bytes given to `send` have not reached the other side yet.
+ * Without that, a slow upload cannot be told from a silent node. `ctx` is the transport's. */
+typedef uint64_t core_backlog_fn(void *ctx, uint64_t link);
+void core_use_backlog(struct core *core, core_backlog_fn *backlog);
+
 /* Who asks: shown to nodes from the next connection on. Copied; NULL: nothing. ERR_NO_MEMORY. */
 int core_identify(struct core *core, const char *token, const char *user);
 
@@ -210,6 +215,9 @@ void core_separate_links(struct core *core);
 bool core_separates_links(const struct core *core);
 /* As file_access_note_append. In a reference, the bytes must have been added to the tail. */
 void core_note_append(struct core *core, uint64_t id, size_t appended);
+/* As file_access_note_size and file_access_idle_us. */
+void core_note_size(struct core *core, uint64_t id, uint64_t value_size);
+uint64_t core_bulk_idle_us(const struct core *core, uint64_t now_us);
 uint64_t core_value_bytes_max(const struct core *core);
 /* Node believed to be the primary of the partition at this index of topology->partitions; 0:
  * unknown. */

@@ -2,6 +2,7 @@
  *
  *   core.c     open, close, step, timers, the session, errors for people
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer
+ *   bulk.c     a second link for bulk data, and what counts as progress
  *   mismatch.c decides when another cluster has replaced this one
  *   route.c    topology, primaries, which link a key goes to
  *   call.c     the life of an operation: submitted, routed, repeated, finished
@@ -59,6 +60,11 @@ enum {
      * a loaded node takes for an answer, shorter than an election. Not for larger values. */
     CORE_HEDGE_US = 300 * 1000,
     CORE_HEDGE_BYTES_MAX = 64 << 10,
+    /* A call with more bytes than this is bulk data. They take 100 ms at 5 Mbit/s. */
+    CORE_BULK_BYTES = 64 << 10,
+    /* So many failed attempts restart a request's timeout if their bytes were moving. More would let
+     * a request that is always refused go on for ever. */
+    CORE_RENEWALS_MAX = 3,
     CORE_REDIRECTS_AT_ONCE = 3, /* follow hints without waiting so often in a row */
     /* A write's client time must be recent: entries far past it are refused as unknown. After
      * so long without a word from the cluster, a new write first asks for the time. */
@@ -207,6 +213,10 @@ struct link_part {
 
 struct flight;
 
+/* Which link a question's answer belongs on. bulk.c changes MAY_BE_BULK to BULK if the answer turns
+ * out to be large, and the owner then asks again on a bulk link. */
+enum question_size { QUESTION_SMALL, QUESTION_MAY_BE_BULK, QUESTION_BULK };
+
 /* A request that goes to one chosen link as soon as that is ready. */
 struct question {
     struct list node; /* in link->questions until sent */
@@ -214,6 +224,7 @@ struct question {
     struct link *link; /* asked, NULL when idle */
     /* Its answer may take as long as it likes: the silence of the link says nothing. Who asks has a timer of his own. */
     bool is_patient;
+    enum question_size size;
     /* Writes the frame with link_send_frame. */
     void (*send)(struct core *core, struct question *question, uint64_t request_id);
     /* The answer; NULL: the link was lost. The question is idle again when this is called. A
@@ -221,8 +232,25 @@ struct question {
     int (*answered)(struct core *core, struct question *question, const struct frame *frame);
 };
 
+/* How the bytes of a link's present connection are moving; see bulk.c. */
+struct link_progress {
+    uint64_t sent, delivered; /* bytes given to the transport, and those that the node has */
+    uint64_t backlog_end;     /* `sent` at the last measurement, if there was a backlog; else 0 */
+    uint64_t measured_us;
+    uint64_t run_us;          /* since when every read has ended in the middle of a frame */
+    uint64_t read_us;         /* when a slow download last moved */
+    uint32_t slow_count;      /* measurements in a row that saw it move */
+};
+
 struct link {
-    struct list node; /* in core->links */
+    struct list node; /* in core->links, unless it is a bulk link */
+    struct link *bulk;        /* of an ordinary link; NULL: none was needed yet */
+    struct link *ordinary;    /* of a bulk link; NULL: this is an ordinary link */
+    uint64_t shared_until_us; /* until then, an ordinary link carries the bulk data too */
+    struct link_progress progress;
+    uint64_t opened_us;     /* when connecting began */
+    uint64_t round_trip_us; /* of the hello */
+    uint64_t received_us;   /* when any byte last arrived */
     char *address;
     uint64_t node_id; /* 0 until the hello was answered or the topology told */
     bool is_seed;     /* named by the endpoints: stays when the topology doesn't know it */
@@ -260,6 +288,8 @@ struct flight {
     struct link *link;
     uint64_t id;
     uint16_t verb;
+    uint64_t end;      /* link->progress.sent after its bytes; 0: they have not left yet */
+    uint64_t moved_us; /* when a slow upload of its bytes, or of those before, last moved */
     struct question *question; /* or operations */
     uint32_t count;
     struct operation *operations[]; /* NULL where the operation no longer waits */
@@ -303,8 +333,26 @@ void link_fini(struct core *core);
 /* The program was away for so long, which does not count as silence of the nodes. */
 void link_excuse_all(struct core *core, uint64_t away_us);
 void link_flush_all(struct core *core);
+/* Whether a READY link has something to send. */
+bool link_any_has_work(const struct core *core);
 void question_ask(struct core *core, struct question *question, struct link *link);
 void question_withdraw(struct question *question);
+
+/* --- bulk.c */
+
+static inline struct link *link_ordinary(struct link *link)
+{
+    return link->ordinary ? link->ordinary : link;
+}
+
+/* Returns the link for bulk data to the same node. That may be `ordinary` itself. */
+struct link *bulk_link(struct core *core, struct link *ordinary);
+/* Whether a slow transfer is filling the network, so that any answer may be late. */
+bool bulk_is_congested(const struct core *core);
+/* Returns how many chunks of a value may be in flight; at least 1. */
+uint32_t bulk_window(const struct core *core);
+/* Returns when a slow transfer that the flight depends on last moved, or 0. */
+uint64_t flight_moved_us(const struct flight *flight);
 
 /* mismatch.c: an attempt to connect has failed; is_foreign: it reached another cluster. Ends all
  * requests if that cluster has replaced this one. */
@@ -345,6 +393,7 @@ struct operation {
     bool may_have_happened;
     /* Its answer didn't fit beside others: not to be put into a MULTI again. */
     bool is_alone;
+    bool is_bulk; /* it goes over a bulk link */
     bool is_patient, is_staged; /* a transaction's: see TxnRequest */
     bool is_unguarded;          /* see operation_guards_xattrs */
     /* Large values: what the key names; the value is a reference, or may be; the bytes that one names are being gathered. */
@@ -404,6 +453,7 @@ struct call {
     struct write_guard *guard; /* of its writes; NULL: none */
     size_t count, left;
     uint64_t progress_us; /* submitted, or the last answer */
+    uint8_t renewals;     /* since the last answer; see CORE_RENEWALS_MAX */
     struct cairn_result *results;
     struct operation operations[];
 };
@@ -535,6 +585,8 @@ struct link *route_choose(struct core *core, size_t partition, uint64_t avoid);
 /* As route_choose, for reads that any replica answers: each handle begins with another replica, and
  * stays with it. */
 struct link *route_choose_replica(struct core *core, size_t partition, uint64_t avoid);
+/* As route_choose_replica or route_choose, but returns a link for bulk data. */
+struct link *route_choose_bulk(struct core *core, size_t partition, uint64_t avoid, bool is_stale);
 /* The link to this handle's home, the node that its gathered gets go to; NULL: no replica there, or the link isn't well. */
 struct link *route_choose_home(struct core *core, size_t partition);
 /* Index into topology->nodes of the replica that a handle's stale reads go to first. */
@@ -640,6 +692,12 @@ struct core {
 
     struct list links;
     uint64_t next_link, next_ask;
+    struct {
+        core_backlog_fn *backlog; /* NULL: the driver cannot tell */
+        uint64_t moved_us; /* when bulk data last moved; 0: never */
+        uint64_t congested_until_us;
+        uint32_t window; /* 0: not measured */
+    } bulk;
     bool was_reached; /* some node answered a hello once */
     uint64_t replaced_us; /* since when only another cluster has answered (mismatch.c); 0: not so */
 

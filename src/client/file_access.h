@@ -26,6 +26,14 @@ void file_access_keep(struct cairn *cairn, const void *key, size_t key_size);
  * if the key is internal, or turns out to be a hard link. A wrong claim stores a wrong value. */
 void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appended);
 
+/* Call this right after submitting a get whose value probably has this size. A large value is then
+ * read over the connection for bulk data (transport/bulk.c). A wrong size affects only speed. */
+void file_access_note_size(struct cairn *cairn, uint64_t request, uint64_t value_size);
+
+/* Returns how long ago the handle's bulk data last moved in either direction, or UINT64_MAX if it
+ * never has. Small requests do not count, nor do large ones that are refused at once. */
+uint64_t file_access_idle_us(const struct cairn *cairn);
+
 /* From now on, a version that the handle reads through a hard link has an offset, so that it never
  * matches another file that takes the key (base/name.h). Such versions must not be shown to users.
  * The handle's deletes also leave side records to file_access_remove, and its watches report a

@@ -748,6 +748,16 @@ void file_access_note_append(struct cairn *cairn, uint64_t request, size_t appen
     (void)cairn; /* it has the whole value */
 }
 
+void file_access_note_size(struct cairn *cairn, uint64_t request, uint64_t value_size)
+{
+    (void)cairn; /* it has no connections */
+}
+
+uint64_t file_access_idle_us(const struct cairn *cairn)
+{
+    return UINT64_MAX; /* its values arrive whole */
+}
+
 void file_access_separate_links(struct cairn *cairn)
 {
     (void)cairn; /* all its keys share one counter of versions */

@@ -20,6 +20,10 @@
  * round. A source whose page is not confirmed starts again. That page and all later ones are
  * confirmed by the nodes, because the other nodes are not asked at the same time.
  *
+ * A source asks on the ordinary link at first, because most scans are small. It changes to the bulk
+ * link (transport/bulk.c) after a large page. The caller may leave the pages that are read ahead in
+ * the socket for any time, so a link that has carried row locks is never asked for values.
+ *
  * Invariants
  *   M1  Every group belongs to one source, and a source's entries lie in [from, to) of its last
  *       request, in strict order: so the merged keys are in strict order too. Servers that break
@@ -77,6 +81,8 @@ struct source {
     bool is_done;        /* nothing is left to ask for */
     bool is_paused;
     uint32_t retries, page_entries;
+    uint8_t renewals;  /* attempts at this page whose progress has postponed its deadline */
+    bool is_renewed;   /* the present attempt is one */
     uint32_t silences; /* nodes that were left in this page because they were silent */
     uint64_t avoid, retry_us, deadline_us; /* deadline_us 0: no page is being asked for */
     struct page *current, *next;
@@ -264,6 +270,7 @@ static struct source *source_new(struct core_scan *scan, struct span from, struc
     source->scan = scan;
     source->question.send = source_send;
     source->question.answered = source_answered;
+    source->question.size = QUESTION_MAY_BE_BULK;
     source->timer.fire = source_timer_fired;
     source->page_entries = scan->page_entries;
     source->is_unordered = scan->is_unordered;
@@ -521,9 +528,15 @@ static bool source_wants_page(const struct source *source)
 static struct link *source_choose(struct core *core, const struct source *source, uint64_t avoid)
 {
     size_t partition = route_find_group(core, source->groups[0]);
-    return scan_consistency(source->scan) == CAIRN_STALE
-               ? route_choose_replica(core, partition, avoid)
-               : route_choose(core, partition, avoid);
+    const struct core_scan *scan = source->scan;
+    bool is_stale = scan_consistency(scan) == CAIRN_STALE;
+    if (source->question.size != QUESTION_BULK) {
+        struct link *link = (is_stale ? route_choose_replica : route_choose)(core, partition, avoid);
+        if (!link || link->voucher_number == 0 || scan->keys_only || scan->meta_only) {
+            return link;
+        }
+    }
+    return route_choose_bulk(core, partition, avoid, is_stale);
 }
 
 /* The link is looked at every now and then until retry_us, or the deadline. */
@@ -544,18 +557,39 @@ static bool source_must_leave(struct core *core, const struct source *source)
     if (core->now_us >= source->retry_us) {
         return true;
     }
-    if (is_ready && link_silence_us(core, link) < patience_us) {
+    if ((is_ready && link_silence_us(core, link) < patience_us) || bulk_is_congested(core)) {
         return false;
     }
     const struct link *other = source_choose(core, source, link->node_id);
     return other && other != link && !link_is_doubtful(core, other);
 }
 
+static uint64_t source_resend_us(const struct source *source)
+{
+    uint64_t third = source->scan->timeout_us / 3;
+    return third > CORE_HEDGE_US ? third : CORE_HEDGE_US;
+}
+
+/* Restarts the timeout while the page, or what is before it on its link, arrives slowly. */
+static void source_note_progress(struct source *source)
+{
+    uint64_t moved_us = source->question.flight ? flight_moved_us(source->question.flight) : 0;
+    if (moved_us == 0 || moved_us + source_resend_us(source) <= source->retry_us ||
+        source->renewals == CORE_RENEWALS_MAX) {
+        return;
+    }
+    source->is_renewed = true;
+    source->retry_us = moved_us + source_resend_us(source);
+    source->deadline_us = moved_us + source->scan->timeout_us;
+}
+
 static void source_ask(struct core *core, struct source *source)
 {
+    source->renewals += source->is_renewed;
+    source->is_renewed = false;
     if (!source->deadline_us) {
         source->deadline_us = core->now_us + source->scan->timeout_us;
-        source->retries = source->silences = 0;
+        source->retries = source->silences = source->renewals = 0;
     }
     struct link *link = source_choose(core, source, source->avoid);
     source->avoid = 0;
@@ -563,8 +597,7 @@ static void source_ask(struct core *core, struct source *source)
         source_failed(core, source, core->was_reached ? ERR_UNAVAILABLE : ERR_CONNECT);
         return;
     }
-    uint64_t third = source->scan->timeout_us / 3;
-    source->retry_us = core->now_us + (third > CORE_HEDGE_US ? third : CORE_HEDGE_US);
+    source->retry_us = core->now_us + source_resend_us(source);
     source_watch(core, source);
     question_ask(core, &source->question, link);
 }
@@ -596,6 +629,9 @@ static void source_send(struct core *core, struct question *question, uint64_t r
     page_bytes = page_bytes < STREAM_PAGE_BYTES_MIN   ? STREAM_PAGE_BYTES_MIN
                  : page_bytes > LIMIT_SCAN_PAGE_BYTES ? LIMIT_SCAN_PAGE_BYTES
                                                       : page_bytes;
+    if (scan->is_unordered && question->size != QUESTION_BULK && !question->link->ordinary) {
+        page_bytes = CORE_BULK_BYTES; /* the caller may lock a row before this page has come */
+    }
     Cairn__V1__ScanRequest request = CAIRN__V1__SCAN_REQUEST__INIT;
     request.from = (ProtobufCBinaryData){ source->from.size, source->from.data };
     request.to = (ProtobufCBinaryData){ source->to.size, source->to.data };
@@ -871,6 +907,9 @@ static int source_answered(struct core *core, struct question *question, const s
         return status;
     }
     timer_clear(core, &source->timer);
+    if (frame->payload.size > CORE_BULK_BYTES / 2) {
+        question->size = QUESTION_BULK; /* the next page may be twice as large */
+    }
     if (source->round_state != ROUND_ANSWERED) {
         source->deadline_us = 0;
     }
@@ -935,6 +974,7 @@ static void source_timer_fired(struct core *core, struct timer *timer)
 {
     struct source *source = container_of(timer, struct source, timer);
     core->streams_dirty = true;
+    source_note_progress(source);
     if (core->now_us >= source->deadline_us) {
         bool was_asked = source->question.link;
         question_withdraw(&source->question);

@@ -1,4 +1,5 @@
-/* Links: one connection a node, opened when first needed and kept.
+/* Links: one connection a node, opened when first needed and kept. A link may have a second one
+ * beside it for bulk data, which is closed when idle (bulk.c).
  *
  *   IDLE ──link_connect──▶ CONNECTING ──link_on_connected──▶ HELLO ──hello_answered──▶ READY
  *     ▲                        │                               │                        │
@@ -16,6 +17,8 @@
 
 #include "base/level.h"
 #include "client/core_private.h"
+#include "client/transport/bulk.h"
+#include "wire/bulk.h"
 #include "wire/gets_page.h"
 
 enum { LINK_BUF_KEEP_BYTES = 256 << 10 };
@@ -24,7 +27,23 @@ static void flight_free(struct core *core, struct flight *flight);
 static void link_flush(struct core *core, struct link *link);
 static void link_close(struct core *core, struct link *link, const char *reason);
 
+/* Iterates over the ordinary links, each followed by its bulk link. NULL starts and ends it. */
+static struct link *link_next(const struct core *core, const struct link *link)
+{
+    if (link && link->bulk) {
+        return link->bulk;
+    }
+    const struct list *at = !link ? &core->links : link->ordinary ? &link->ordinary->node : &link->node;
+    return at->next == &core->links ? NULL : container_of(at->next, struct link, node);
+}
+
 /* --- A sign of life */
+
+/* Returns how long a link may take for what normally takes at most `us`. */
+static uint64_t patience_us(const struct core *core, uint64_t us)
+{
+    return bulk_is_congested(core) ? us * BULK_PATIENCE_FACTOR : us;
+}
 
 /* What every node answers at once, and shortly to who has its topology. */
 static void pulse_send(struct core *core, struct question *question, uint64_t request_id)
@@ -53,21 +72,49 @@ static int pulse_answered(struct core *core, struct question *question, const st
     return response ? 0 : ERR_PROTOCOL;
 }
 
+void link_ask_pulse(struct core *core, struct link *link)
+{
+    if (!link->pulse.link) {
+        link->pulse_us = core->now_us;
+        question_ask(core, &link->pulse, link);
+    }
+}
+
+/* Closes a bulk link that owes no answers, once it has been idle for long enough. */
+static void link_rest(struct core *core, struct link *link)
+{
+    bool has_work = !list_is_empty(&link->queue) || !list_is_empty(&link->questions);
+    if (has_work || core->now_us < link->alive_us + BULK_IDLE_US) {
+        timer_set(core, &link->timer, (has_work ? core->now_us : link->alive_us) + BULK_IDLE_US);
+        return;
+    }
+    bulk_note_idle(core);
+    link_retire(core, link);
+}
+
 /* A READY link that owes answers is asked after CORE_PULSE_US of silence: half of what makes it a silent one. */
 static void link_feel_pulse(struct core *core, struct link *link)
 {
     if (list_is_empty(&link->sent)) {
+        if (link->ordinary) {
+            link_rest(core, link);
+        }
         return;
     }
-    if (link->pulse.link && link->alive_us <= link->pulse_us &&
-        core->now_us - link->pulse_us >= CORE_SILENCE_US - CORE_PULSE_US) {
+    bulk_measure(core, link);
+    if (bulk_divert(core, link)) {
+        link_retire(core, link);
+        return;
+    }
+    uint64_t since_us = link->alive_us > link->pulse_us ? link->alive_us : link->pulse_us;
+    if (link->pulse.link &&
+        core->now_us - since_us >= patience_us(core, CORE_SILENCE_US) - CORE_PULSE_US) {
         link_fail(core, link, "no answer");
         return;
     }
     bool is_quiet = core->now_us - link->alive_us >= CORE_PULSE_US;
-    if (!link->pulse.link && is_quiet) {
-        link->pulse_us = core->now_us;
-        question_ask(core, &link->pulse, link);
+    if (is_quiet) {
+        link_ask_pulse(core, link);
     }
     timer_set(core, &link->timer, (is_quiet ? core->now_us : link->alive_us) + CORE_PULSE_US);
 }
@@ -103,14 +150,16 @@ static void link_timer_fired(struct core *core, struct timer *timer)
         return;
     }
     CHECK(link->state == LINK_CONNECTING || link->state == LINK_HELLO);
+    if (core->now_us < link->opened_us + patience_us(core, CORE_HELLO_TIMEOUT_US)) {
+        timer_set(core, timer, core->now_us + CORE_PULSE_US);
+        return;
+    }
     link_fail(core, link, link_stage(link));
 }
 
 const char *core_trouble(struct core *core)
 {
-    LIST_FOR(at, &core->links)
-    {
-        const struct link *link = container_of(at, struct link, node);
+    for (struct link *link = NULL; (link = link_next(core, link));) {
         if (!core->trouble[0] && (link->state == LINK_CONNECTING || link->state == LINK_HELLO)) {
             snprintf(core->trouble, sizeof core->trouble, "%s: %s", link->address,
                      link_stage(link));
@@ -119,15 +168,8 @@ const char *core_trouble(struct core *core)
     return core->trouble;
 }
 
-struct link *link_get(struct core *core, const char *address)
+static struct link *link_new(struct core *core, const char *address)
 {
-    LIST_FOR(at, &core->links)
-    {
-        struct link *link = container_of(at, struct link, node);
-        if (strcmp(link->address, address) == 0) {
-            return link;
-        }
-    }
     size_t size = strlen(address) + 1;
     struct link *link = MEM_TRY_NEW(core->gate, struct link);
     char *copy = mem_try_alloc(core->gate, size);
@@ -145,15 +187,38 @@ struct link *link_get(struct core *core, const char *address)
     list_init(&link->patient);
     list_init(&link->queue);
     list_init(&link->questions);
-    list_append(&core->links, &link->node);
     return link;
 }
 
-struct link *link_find_number(struct core *core, uint64_t number)
+struct link *link_get(struct core *core, const char *address)
 {
     LIST_FOR(at, &core->links)
     {
         struct link *link = container_of(at, struct link, node);
+        if (strcmp(link->address, address) == 0) {
+            return link;
+        }
+    }
+    struct link *link = link_new(core, address);
+    if (link) {
+        list_append(&core->links, &link->node);
+    }
+    return link;
+}
+
+struct link *link_add_bulk(struct core *core, struct link *ordinary)
+{
+    CHECK(!ordinary->bulk && !ordinary->ordinary);
+    ordinary->bulk = link_new(core, ordinary->address);
+    if (ordinary->bulk) {
+        ordinary->bulk->ordinary = ordinary;
+    }
+    return ordinary->bulk;
+}
+
+struct link *link_find_number(struct core *core, uint64_t number)
+{
+    for (struct link *link = NULL; (link = link_next(core, link));) {
         if (link->number == number && number) {
             return link;
         }
@@ -161,7 +226,7 @@ struct link *link_find_number(struct core *core, uint64_t number)
     return NULL;
 }
 
-void link_free(struct core *core, struct link *link)
+static void link_free_one(struct core *core, struct link *link)
 {
     if (link->state != LINK_IDLE && link->state != LINK_BACKOFF) {
         link_close(core, link, "closing");
@@ -179,6 +244,15 @@ void link_free(struct core *core, struct link *link)
     mem_free(link);
 }
 
+void link_free(struct core *core, struct link *link)
+{
+    if (link->bulk) {
+        link_free_one(core, link->bulk);
+        link->bulk = NULL;
+    }
+    link_free_one(core, link);
+}
+
 bool link_is_usable(const struct link *link)
 {
     return link->state != LINK_BACKOFF;
@@ -187,15 +261,21 @@ bool link_is_usable(const struct link *link)
 bool link_is_late(const struct core *core, const struct link *link)
 {
     return (link->state == LINK_CONNECTING || link->state == LINK_HELLO) &&
-           core->now_us + CORE_HELLO_TIMEOUT_US >= link->timer.due_us + CORE_HEDGE_US;
+           core->now_us >= link->opened_us + CORE_HEDGE_US;
 }
 
-bool link_is_doubtful(const struct core *core, const struct link *link)
+static bool link_is_doubtful_itself(const struct core *core, const struct link *link)
 {
     if (link->state != LINK_READY) {
         return link->failures > 0 || link_is_late(core, link);
     }
     return !list_is_empty(&link->sent) && core->now_us >= link->heard_us + CORE_HEDGE_US;
+}
+
+bool link_is_doubtful(const struct core *core, const struct link *link)
+{
+    return link_is_doubtful_itself(core, link) ||
+           (link->ordinary && link_is_doubtful_itself(core, link->ordinary));
 }
 
 uint64_t link_silence_us(const struct core *core, const struct link *link)
@@ -206,18 +286,27 @@ uint64_t link_silence_us(const struct core *core, const struct link *link)
 
 void link_excuse_all(struct core *core, uint64_t away_us)
 {
-    LIST_FOR(at, &core->links)
-    {
-        struct link *link = container_of(at, struct link, node);
+    for (struct link *link = NULL; (link = link_next(core, link));) {
+        LIST_FOR(at, &link->sent)
+        {
+            struct flight *flight = container_of(at, struct flight, node);
+            if (flight->moved_us != 0) {
+                flight->moved_us = core_excuse(core, flight->moved_us, away_us);
+            }
+        }
         if (!list_is_empty(&link->sent)) {
+            struct link_progress *progress = &link->progress;
+            progress->run_us = core_excuse(core, progress->run_us, away_us);
+            if (progress->read_us != 0) {
+                progress->read_us = core_excuse(core, progress->read_us, away_us);
+            }
             link->heard_us = core_excuse(core, link->heard_us, away_us);
             link->alive_us = core_excuse(core, link->alive_us, away_us);
             link->pulse_us = core_excuse(core, link->pulse_us, away_us);
         }
         if (link->state == LINK_CONNECTING || link->state == LINK_HELLO) {
-            uint64_t since_us = link->timer.due_us - CORE_HELLO_TIMEOUT_US;
-            timer_set(core, &link->timer,
-                      core_excuse(core, since_us, away_us) + CORE_HELLO_TIMEOUT_US);
+            link->opened_us = core_excuse(core, link->opened_us, away_us);
+            timer_set(core, &link->timer, link->opened_us + CORE_HELLO_TIMEOUT_US);
         }
     }
 }
@@ -226,6 +315,9 @@ void link_probe(struct core *core, struct link *link)
 {
     if (link->failures > 0) {
         link_connect(core, link);
+    }
+    if (link->ordinary && link->ordinary->failures > 0) {
+        link_connect(core, link->ordinary);
     }
 }
 
@@ -238,6 +330,7 @@ void link_connect(struct core *core, struct link *link)
     }
     link->state = LINK_CONNECTING;
     link->number = core->next_link++;
+    link->opened_us = core->now_us;
     timer_set(core, &link->timer, core->now_us + CORE_HELLO_TIMEOUT_US);
     core->transport->connect(core->transport_ctx, link->number, link->address);
 }
@@ -248,7 +341,11 @@ void link_on_connected(struct core *core, struct link *link)
     Cairn__V1__Hello hello = CAIRN__V1__HELLO__INIT;
     hello.protocol_min = PROTOCOL_MIN;
     hello.protocol_max = PROTOCOL_MAX;
-    hello.name = core->program;
+    char name[LIMIT_NAME_BYTES + 1];
+    snprintf(name, sizeof name, "%.*s" BULK_SUFFIX, (int)(sizeof name - sizeof BULK_SUFFIX),
+             core->program);
+    hello.name = link->ordinary ? name : core->program;
+    link->alive_us = core->now_us;
     hello.token = core->token ? core->token : hello.token;
     hello.user = core->user ? core->user : hello.user;
     hello.is_restorer = core->is_restorer;
@@ -307,7 +404,10 @@ static void hello_answered(struct core *core, struct link *link, const struct fr
     if (status) {
         link->failures += 4; /* it will say the same again soon */
         link_close(core, link, err.text);
-        mismatch_note_failure(core, link, status == ERR_CLUSTER_MISMATCH);
+        bulk_note_failure(core, link, frame->status == ERR_BUSY);
+        if (!link->ordinary) {
+            mismatch_note_failure(core, link, status == ERR_CLUSTER_MISMATCH);
+        }
         return;
     }
     link->refused_us = core->replaced_us = 0;
@@ -316,6 +416,9 @@ static void hello_answered(struct core *core, struct link *link, const struct fr
     link->is_cut_off = false;
     link->failures = 0;
     timer_clear(core, &link->timer);
+    if (link->ordinary) {
+        link_rest(core, link);
+    }
     core->was_reached = true;
 }
 
@@ -341,6 +444,31 @@ static void link_forget_bytes(struct link *link)
     link->is_starved = false;
     buf_fini(&link->in);
     memset(&link->in, 0, sizeof link->in);
+}
+
+static void link_lose_flights(struct core *core, struct link *link)
+{
+    struct list *node;
+    while ((node = list_take_first(&link->sent)) || (node = list_take_first(&link->patient))) {
+        struct flight *flight = container_of(node, struct flight, node);
+        slots_take(&link->flights, flight->id);
+        flight_lost(core, flight);
+    }
+    link->progress = (struct link_progress){ 0 };
+}
+
+void link_retire(struct core *core, struct link *link)
+{
+    CHECK(link->state == LINK_READY);
+    core->transport->close(core->transport_ctx, link->number);
+    link->number = 0;
+    link->state = LINK_IDLE;
+    link_forget_bytes(link);
+    timer_clear(core, &link->timer);
+    link_lose_flights(core, link);
+    if (!list_is_empty(&link->queue) || !list_is_empty(&link->questions)) {
+        link_connect(core, link);
+    }
 }
 
 static void link_close(struct core *core, struct link *link, const char *reason)
@@ -369,12 +497,8 @@ static void link_close(struct core *core, struct link *link, const char *reason)
         core->stats.reconnects++;
         route_want_topology(core, NULL); /* whoever is reached next knows the new primaries */
     }
+    link_lose_flights(core, link);
     struct list *node;
-    while ((node = list_take_first(&link->sent)) || (node = list_take_first(&link->patient))) {
-        struct flight *flight = container_of(node, struct flight, node);
-        slots_take(&link->flights, flight->id);
-        flight_lost(core, flight);
-    }
     while ((node = list_take_first(&link->questions))) {
         struct question *question = container_of(node, struct question, node);
         question->link = NULL;
@@ -391,7 +515,9 @@ void link_fail(struct core *core, struct link *link, const char *reason)
 {
     bool was_ready = link->state == LINK_READY;
     link_close(core, link, reason);
-    if (!was_ready) {
+    if (!was_ready && link->ordinary) {
+        bulk_note_failure(core, link, false);
+    } else if (!was_ready) {
         mismatch_note_failure(core, link, false);
     }
 }
@@ -480,6 +606,9 @@ static int link_on_frame(struct core *core, struct link *link, const struct fram
     }
     link->heard_us = flight->question == &link->pulse ? link->heard_us : core->now_us;
     list_remove(&flight->node);
+    if (frame->status == 0 && (link->ordinary || core->now_us < link->shared_until_us)) {
+        bulk_note_answer(core, flight);
+    }
     int status = flight_answered(core, flight, frame);
     flight_free(core, flight);
     return status;
@@ -546,6 +675,10 @@ uint8_t *core_take_payload(struct core *core, struct span payload, struct span *
 void link_on_bytes(struct core *core, struct link *link, struct span bytes)
 {
     size_t need = FRAME_HEADER_BYTES;
+    if (link->state == LINK_HELLO) {
+        link->round_trip_us = core->now_us - link->alive_us;
+    }
+    bulk_note_received(core, link);
     link->alive_us = core->now_us; /* also where a large answer takes its time to come */
     while (link->in.size && bytes.size) { /* at most twice: the header's end, then the frame's */
         struct frame probe;
@@ -739,7 +872,7 @@ struct flight *link_add_flight(struct core *core, struct link *link, uint16_t ve
         link->heard_us = link->alive_us = core->now_us;
     }
     list_append(&link->sent, &flight->node);
-    if (!link->timer.slot) {
+    if (!link->timer.slot || link->timer.due_us > core->now_us + CORE_PULSE_US) {
         timer_set(core, &link->timer, core->now_us + CORE_PULSE_US);
     }
     return flight;
@@ -781,6 +914,14 @@ static void link_flush(struct core *core, struct link *link)
         const struct link_part *part = &link->parts[i];
         spans[i] = span_of(part->bytes ? part->bytes : link->out.data + part->offset, part->size);
         core->stats.bytes_sent += part->size;
+        link->progress.sent += part->size;
+    }
+    for (struct list *at = link->sent.prev; at != &link->sent; at = at->prev) {
+        struct flight *flight = container_of(at, struct flight, node);
+        if (flight->end != 0) {
+            break;
+        }
+        flight->end = link->progress.sent;
     }
     core->transport->send(core->transport_ctx, link->number, spans, link->part_count);
     link->part_count = 0;
@@ -793,9 +934,7 @@ static void link_flush(struct core *core, struct link *link)
 
 void link_flush_all(struct core *core)
 {
-    LIST_FOR(at, &core->links)
-    {
-        struct link *link = container_of(at, struct link, node);
+    for (struct link *link = NULL; (link = link_next(core, link));) {
         if (link->state != LINK_READY) {
             continue;
         }
@@ -804,6 +943,17 @@ void link_flush_all(struct core *core)
         link_flush(core, link);
         arena_reset(&core->arena);
     }
+}
+
+bool link_any_has_work(const struct core *core)
+{
+    for (struct link *link = NULL; (link = link_next(core, link));) {
+        if (link->state == LINK_READY &&
+            (!list_is_empty(&link->queue) || !list_is_empty(&link->questions))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- Questions */

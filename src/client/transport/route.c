@@ -455,12 +455,28 @@ size_t route_preferred_replica(const struct core *core, size_t partition)
     return replica_node(core, partition, 0);
 }
 
-struct link *route_choose_replica(struct core *core, size_t partition, uint64_t avoid)
+static struct link *link_of(struct core *core, size_t node_index, bool is_bulk)
+{
+    struct link *link = core->node_links[node_index];
+    return is_bulk ? bulk_link(core, link) : link;
+}
+
+/* Whether the link's node is known to be reachable. */
+static bool is_reached(struct link *link)
+{
+    return link->state == LINK_READY || link_ordinary(link)->state == LINK_READY;
+}
+
+static struct link *choose_primary(struct core *core, size_t partition, uint64_t avoid,
+                                   bool is_bulk);
+
+static struct link *choose_replica(struct core *core, size_t partition, uint64_t avoid,
+                                   bool is_bulk)
 {
     size_t count = (size_t)core->topology->partitions[partition].replica_count;
     struct link *doubtful = NULL;
     for (size_t i = 0; i < count; i++) {
-        struct link *link = core->node_links[replica_node(core, partition, i)];
+        struct link *link = link_of(core, replica_node(core, partition, i), is_bulk);
         if (!link_is_usable(link) || (avoid != 0 && link->node_id == avoid)) {
             continue;
         }
@@ -470,7 +486,12 @@ struct link *route_choose_replica(struct core *core, size_t partition, uint64_t 
         link_probe(core, link);
         doubtful = doubtful ? doubtful : link; /* else two silent ones would be asked in turn */
     }
-    return doubtful ? doubtful : route_choose(core, partition, avoid);
+    return doubtful ? doubtful : choose_primary(core, partition, avoid, is_bulk);
+}
+
+struct link *route_choose_replica(struct core *core, size_t partition, uint64_t avoid)
+{
+    return choose_replica(core, partition, avoid, false);
 }
 
 struct link *route_choose_home(struct core *core, size_t partition)
@@ -514,30 +535,31 @@ void route_pass_over(struct core *core, size_t partition, uint64_t node_id)
 /* The replicas are tried in turn. A majority of them is on the working side of a network split,
  * and only they learn of a new primary without asking. NULL: none looks reachable. */
 static struct link *choose_next_replica(struct core *core, size_t partition, uint64_t avoid,
-                                        const struct link *preferred)
+                                        struct link *preferred, bool is_bulk)
 {
     /* A client that cannot connect to the primary may reach only its endpoints. */
-    bool may_connect = preferred->state == LINK_READY;
+    bool may_connect = is_reached(preferred);
     for (int i = 1; i <= core->topology->partitions[partition].replica_count; i++) {
-        struct link *link =
-            core->node_links[replica_after(core, partition, avoid ? avoid : preferred->node_id, i)];
+        struct link *link = link_of(
+            core, replica_after(core, partition, avoid ? avoid : preferred->node_id, i), is_bulk);
         if (link_is_usable(link) && !link_is_doubtful(core, link) && link->node_id != avoid &&
-            (link->state == LINK_READY || may_connect)) {
+            (is_reached(link) || may_connect)) {
             return link;
         }
     }
     return NULL;
 }
 
-struct link *route_choose(struct core *core, size_t partition, uint64_t avoid)
+static struct link *choose_primary(struct core *core, size_t partition, uint64_t avoid,
+                                   bool is_bulk)
 {
-    struct link *preferred = core->node_links[route_preferred(core, partition)];
+    struct link *preferred = link_of(core, route_preferred(core, partition), is_bulk);
     if (link_is_usable(preferred) && !link_is_doubtful(core, preferred) &&
         (preferred->node_id != avoid || avoid == 0)) {
         return preferred;
     }
     link_probe(core, preferred);
-    struct link *replica = choose_next_replica(core, partition, avoid, preferred);
+    struct link *replica = choose_next_replica(core, partition, avoid, preferred, is_bulk);
     if (replica) {
         return replica;
     }
@@ -546,17 +568,27 @@ struct link *route_choose(struct core *core, size_t partition, uint64_t avoid)
     struct link *last = link_is_usable(preferred) ? preferred : NULL;
     struct link *doubtful = NULL, *coming = NULL;
     for (size_t i = 0; i < count; i++) {
-        struct link *link = core->node_links[(start + i) % count];
+        struct link *link = link_of(core, (start + i) % count, is_bulk);
         if (!link_is_usable(link) || link->node_id == avoid) {
             continue;
         }
         if (link_is_doubtful(core, link)) {
             doubtful = link;
-        } else if (link->state == LINK_READY) {
+        } else if (is_reached(link)) {
             return link;
         } else {
             coming = link;
         }
     }
     return coming ? coming : doubtful ? doubtful : last;
+}
+
+struct link *route_choose(struct core *core, size_t partition, uint64_t avoid)
+{
+    return choose_primary(core, partition, avoid, false);
+}
+
+struct link *route_choose_bulk(struct core *core, size_t partition, uint64_t avoid, bool is_stale)
+{
+    return (is_stale ? choose_replica : choose_primary)(core, partition, avoid, true);
 }

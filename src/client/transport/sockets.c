@@ -21,11 +21,13 @@
 #include "client/transport/sockets.h"
 
 #include <errno.h>
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -91,7 +93,7 @@ struct sockets {
     struct sockets_set *set;
     struct list in_set, in_touched;
     struct core *core;
-    struct list socks;               /* few: one a node */
+    struct list socks;               /* few: at most two a node */
     struct credentials *credentials; /* NULL: plain text */
     bool is_secret;                  /* that goes to loopback addresses alone */
 };
@@ -162,9 +164,12 @@ int sockets_open(struct sockets *beside, struct sockets **out, struct err *err)
     return 0;
 }
 
+static core_backlog_fn sockets_backlog;
+
 void sockets_attach(struct sockets *sockets, struct core *core)
 {
     sockets->core = core;
+    core_use_backlog(core, sockets_backlog);
 }
 
 int sockets_use_tls(struct sockets *sockets, const struct cairn_tls *tls, struct err *err)
@@ -518,6 +523,16 @@ static void sockets_drop(void *ctx, uint64_t number)
     if (sock) {
         sock_free(sock);
     }
+}
+
+static uint64_t sockets_backlog(void *ctx, uint64_t number)
+{
+    const struct sock *sock = sock_find(ctx, number);
+    int unacknowledged = 0;
+    if (!sock || sock->fd < 0 || ioctl(sock->fd, SIOCOUTQ, &unacknowledged) != 0) {
+        return 0;
+    }
+    return sock->unsent.size - sock->unsent_at + (uint64_t)unacknowledged;
 }
 
 const struct core_transport sockets_transport = { sockets_connect, sockets_send, sockets_drop };

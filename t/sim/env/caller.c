@@ -145,6 +145,12 @@ static void transport_close(void *ctx, uint64_t number)
     }
 }
 
+uint64_t caller_backlog(void *ctx, uint64_t number)
+{
+    const struct caller_link *link = find_link(ctx, number);
+    return link && link->conn ? link->waiting.size + network_backlog(link->conn) : 0;
+}
+
 const struct core_transport caller_transport = { transport_connect, transport_send,
                                                  transport_close };
 
@@ -202,6 +208,7 @@ static void open_core(struct caller *caller, const struct caller_config *config)
     int status =
         core_open(&options, &caller_transport, caller, caller_now_us(caller), &caller->core, &err);
     CHECK(status == 0);
+    core_use_backlog(caller->core, caller_backlog);
     if (config->chunk_bytes > 0) {
         caller->core->chunk_bytes = caller->core->whole_bytes = config->chunk_bytes;
     }
@@ -216,10 +223,11 @@ size_t caller_open_requests(const struct caller *caller)
     size_t count = 0;
     LIST_FOR(at, &caller->core->links)
     {
-        const struct link *link = container_of(at, struct link, node);
-        const struct caller_link *below = find_link(caller, link->number);
-        bool is_alive = below && below->conn && network_is_alive(below->conn);
-        count += is_alive ? link->flights.count : 0;
+        for (const struct link *link = container_of(at, struct link, node); link; link = link->bulk) {
+            const struct caller_link *below = find_link(caller, link->number);
+            bool is_alive = below && below->conn && network_is_alive(below->conn);
+            count += is_alive ? link->flights.count : 0;
+        }
     }
     return count;
 }

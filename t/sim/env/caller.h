@@ -34,6 +34,7 @@ void caller_init(struct caller *caller, const struct caller_config *config);
 /* The same without a core. The owner opens one on caller_transport, whose ctx is the caller. */
 void caller_init_process(struct caller *caller, const struct caller_config *config);
 extern const struct core_transport caller_transport;
+core_backlog_fn caller_backlog; /* of that transport */
 /* Adds another client to the process of `first`. End it with caller_close before that process. */
 void caller_init_beside(struct caller *caller, const struct caller *first,
                         const struct caller_config *config);

@@ -924,3 +924,8 @@ void network_process_booted(struct network *network, struct env_sim *env)
         }
     }
 }
+
+size_t network_backlog(const struct env_conn *conn)
+{
+    return waiting_bytes(conn);
+}

@@ -71,5 +71,7 @@ void network_close(struct env_conn *conn);
 /* Whether both processes have the stream open: what one has sent the other can answer. A machine that lost its power took its end with
  * it, and this end may not have heard of that. */
 bool network_is_alive(const struct env_conn *conn);
+/* Returns the bytes that were written to the connection and not delivered yet. */
+size_t network_backlog(const struct env_conn *conn);
 
 #endif
