@@ -850,7 +850,7 @@ static void pump(struct core_content *content)
                 }
                 break;
             }
-            if (content->sending == SENDING_MAX) {
+            if (content->sending >= SENDING_MAX || content->sending >= bulk_window(content->core)) {
                 break;
             }
             send(content, index);
@@ -1132,13 +1132,15 @@ static int busy(const struct core_content *content)
 static void load_ahead(struct core_content *content, uint32_t index, bool is_in_order)
 {
     uint32_t end = index + (is_in_order ? AHEAD_CELLS : 1);
+    uint32_t loading = 0;
     for (uint32_t i = index; i < end && i < content->count && content->error == 0; i++) {
         struct cell *cell = &content->cells[i];
         cell->used = ++content->uses; /* so that cells already read are evicted before these */
         if (!cell->bytes && cell->stored > 0 && cell->state == CELL_IDLE &&
-            (!cell->copy || i == index)) {
+            (!cell->copy || i == index) && loading < bulk_window(content->core)) {
             load(content, i, true);
         }
+        loading += cell->state == CELL_LOADING;
     }
 }
 
