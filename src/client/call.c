@@ -18,7 +18,10 @@
  * The deadline: timeout_us after the call's last progress, so that a large batch may take longer
  * than one operation. Nodes are told one that lies a little before it (CORE_WORD_US): a write that
  * they could not apply is answered by then, and ends as not applied. A write is not sent any more
- * when its answer could not come in time, since that alone would make its outcome unknown. */
+ * when its answer could not come in time, since that alone would make its outcome unknown.
+ *
+ * Progress is an answer, or the movement of a slow transfer that an open attempt depends on
+ * (transport/bulk.c). Such an attempt neither times out nor is repeated. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -198,6 +201,7 @@ static int call_make(struct core *core, const struct cairn_request *requests, si
     uint8_t *at = (uint8_t *)(call->results + count);
     for (size_t i = 0; i < count; i++) {
         at = operation_init(core, call, &call->operations[i], &requests[i], at);
+        call->operations[i].is_bulk = bytes > CORE_BULK_BYTES;
     }
     core->stats.requests += count;
     call->id = slots_put(&core->calls, call);
@@ -247,6 +251,7 @@ int call_submit_question(struct core *core, const struct core_question *question
         call->operations[0].is_staged = question->is_staged;
         call->operations[0].is_unguarded = question->is_unguarded;
         call->operations[0].space = (uint8_t)question->space;
+        call->operations[0].is_bulk |= question->space == CAIRN__V1__SPACE__CHUNKS;
         call->operations[0].group = question->group;
         call->done_one = done;
         call->arg = arg;
@@ -298,6 +303,7 @@ void core_note_append(struct core *core, uint64_t id, size_t appended)
     CHECK(put->verb == CAIRN_PUT && put->condition == CAIRN_IF_VERSION);
     CHECK(appended <= put->value.size);
     put->appended = internal_key_is_inside(put->key) ? 0 : (uint32_t)appended;
+    put->is_bulk = put->is_bulk && (put->appended == 0 || appended > CORE_BULK_BYTES);
 }
 
 struct session_mark call_mark(struct core *core, uint64_t id)
@@ -475,6 +481,7 @@ void operation_finish(struct core *core, struct operation *operation, int status
     }
     if (err_is_answer(status)) { /* else the operations of a call would time out one by one */
         call->progress_us = core->now_us;
+        call->renewals = 0;
         core->told_us = 0;
     }
     CHECK(call->left > 0);
@@ -494,8 +501,21 @@ void operation_hook(struct operation *operation, struct flight *flight, uint32_t
     operation->flight_count++;
 }
 
+/* An attempt ends, and the next one gets a whole timeout if this one was making progress. Other
+ * answers that were arriving count only if the link was lost, because they hid no refusal. */
+static void call_keep_progress(struct call *call, const struct flight *flight)
+{
+    uint64_t moved_us =
+        flight->link->state == LINK_READY ? flight->moved_us : flight_moved_us(flight);
+    if (moved_us > call->progress_us && call->renewals < CORE_RENEWALS_MAX) {
+        call->progress_us = moved_us;
+        call->renewals++;
+    }
+}
+
 void operation_unhook(struct operation *operation, struct flight *flight)
 {
+    call_keep_progress(operation->call, flight);
     for (uint8_t i = 0; i < operation->flight_count; i++) {
         if (operation->flights[i].flight == flight) {
             CHECK(flight->operations[operation->flights[i].slot] == operation);
@@ -542,12 +562,23 @@ void call_excuse_new(struct core *core)
     }
 }
 
+/* Returns when an open attempt last made progress, but no earlier than since_us. */
+static uint64_t operation_moved_us(const struct operation *operation, uint64_t since_us)
+{
+    for (uint8_t i = 0; i < operation->flight_count; i++) {
+        uint64_t moved_us = flight_moved_us(operation->flights[i].flight);
+        since_us = moved_us > since_us ? moved_us : since_us;
+    }
+    return since_us;
+}
+
 /* Writes that nobody works on end when it is too late to send them. */
 static uint64_t operation_deadline(const struct operation *operation)
 {
     return operation->is_write && operation->flight_count == 0
                ? operation_answer_due_us(operation)
-               : operation->call->progress_us + operation->timeout_us;
+               : operation_moved_us(operation, operation->call->progress_us) +
+                     operation->timeout_us;
 }
 
 bool operation_may_fly(const struct core *core, const struct operation *operation,
@@ -558,7 +589,11 @@ bool operation_may_fly(const struct core *core, const struct operation *operatio
             return false;
         }
     }
-    bool is_late = operation->is_write && core->now_us >= operation_answer_due_us(operation);
+    /* Past its own deadline, a read only waits for the attempt that is making progress. */
+    bool is_late = operation->is_write
+                       ? core->now_us >= operation_answer_due_us(operation)
+                       : operation->flight_count > 0 &&
+                             core->now_us >= operation->call->progress_us + operation->timeout_us;
     return !is_late && !operation->refusal && operation->flight_count < OPERATION_FLIGHTS;
 }
 
@@ -600,10 +635,15 @@ void call_wake(struct core *core, struct list *list, uint64_t count_max)
  * still, and know better by then), and no more: beyond, patience, or an overloaded cluster would
  * get its load many times. Not after a failure: when a node has died, silence is an election's, and
  * the other node has parked the request until there is a primary. Not for large values, nor
- * for transactions whose parts are staged: those take long, and each node that is asked does all of it. */
-static uint64_t operation_ask_again_us(const struct operation *operation)
+ * for transactions whose parts are staged: those take long, and each node that is asked does all of it.
+ * Not for bulk data on a congested network, where a second answer would only delay the first. */
+static uint64_t operation_ask_again_us(const struct core *core, const struct operation *operation)
 {
-    uint64_t patient = operation->routed_us + operation_resend_us(operation);
+    uint64_t patient =
+        operation_moved_us(operation, operation->routed_us) + operation_resend_us(operation);
+    if (operation->is_bulk && bulk_is_congested(core)) {
+        return patient;
+    }
     uint64_t hedged = operation->routed_us + CORE_HEDGE_US;
     if (operation->state == OPERATION_SENT && operation->flight_count > 0) {
         uint8_t flights = operation->flight_count;
@@ -624,7 +664,7 @@ static void operation_timer_fired(struct core *core, struct timer *timer)
     }
     bool is_waiting = operation->state == OPERATION_SENT || operation->state == OPERATION_QUEUED;
     if (is_waiting) {
-        operation->retry_us = operation_ask_again_us(operation); /* the link was heard meanwhile */
+        operation->retry_us = operation_ask_again_us(core, operation); /* the link was heard */
     }
     if (operation->state == OPERATION_PAUSED && core->now_us >= operation->retry_us) {
         operation_make_ready(core, operation);
@@ -716,6 +756,10 @@ static bool operation_uses_ids(const struct operation *operation)
 static struct link *operation_choose(struct core *core, const struct operation *operation,
                                      size_t partition)
 {
+    if (operation->is_bulk) {
+        return route_choose_bulk(core, partition, operation->avoid,
+                                 operation->consistency == CAIRN_STALE);
+    }
     if (operation->consistency == CAIRN_STALE) {
         return route_choose_replica(core, partition, operation->avoid);
     }
@@ -815,9 +859,10 @@ static void operation_route(struct core *core, struct operation *operation)
         return;
     }
     operation->asked = link->node_id;
-    operation->is_at_preferred = link == route_node_link(core, route_preferred(core, partition));
+    operation->is_at_preferred =
+        link_ordinary(link) == route_node_link(core, route_preferred(core, partition));
     operation->routed_us = core->now_us;
-    operation->retry_us = operation_ask_again_us(operation);
+    operation->retry_us = operation_ask_again_us(core, operation);
     operation_wait(core, operation, OPERATION_QUEUED, &link->queue);
     link_connect(core, link);
 }

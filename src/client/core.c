@@ -346,24 +346,11 @@ int core_step(struct core *core, uint64_t now_us)
     return calls;
 }
 
-static bool link_has_work(const struct core *core)
-{
-    LIST_FOR(at, &core->links)
-    {
-        const struct link *link = container_of(at, struct link, node);
-        if (link->state == LINK_READY &&
-            (!list_is_empty(&link->queue) || !list_is_empty(&link->questions))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 uint64_t core_due_us(const struct core *core)
 {
     if (!list_is_empty(&core->ready) || !list_is_empty(&core->finished) ||
         !list_is_empty(&core->asks_done) || !list_is_empty(&core->looks_done) ||
-        core->streams_dirty || !list_is_empty(&core->dirty_watches) || link_has_work(core)) {
+        core->streams_dirty || !list_is_empty(&core->dirty_watches) || link_any_has_work(core)) {
         return 0;
     }
     return core->timer_count ? core->timers[0]->due_us : UINT64_MAX;
