@@ -83,7 +83,8 @@ static void schedule(struct data *data, uint64_t append_after_us)
 
 void background_review(struct data *data)
 {
-    unsigned doublings = data->failures > RETRY_DOUBLINGS_MAX ? RETRY_DOUBLINGS_MAX + 1 : data->failures;
+    unsigned doublings =
+        data->failures > RETRY_DOUBLINGS_MAX ? RETRY_DOUBLINGS_MAX + 1 : data->failures;
     if (!data_needs_commit(data)) {
         data->must_us = 0;
     } else if (data->must_us == 0 && data->failures > 0) {

@@ -59,8 +59,7 @@ static struct cairn_attributes attributes_to_store(const struct data *data, uint
         attributes.expires_at_us = known->expires_at_us;
     }
     if (data->changed_us != 0 && data->mount->knows_nodes_clock &&
-        (data->is_time_shown ||
-         data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
+        (data->is_time_shown || data->changed_us + LATELY_US < clock_wall_us(data->mount))) {
         attributes.mask |= CAIRN_ATTR_MTIME;
         attributes.mtime_us = data->changed_us;
         *ctime_us = data->is_time_shown ? data->changed_us : 0;
@@ -247,7 +246,8 @@ void commit_send(struct data *data)
     struct cairn_request request = {
         .verb = data_has_bytes_to_store(data) ? CAIRN_PUT : CAIRN_SETATTR,
         .condition = CAIRN_IF_VERSION,
-        .version = data_needs_base(data) && !data->is_created ? data->base_version : data->meta.version,
+        .version =
+            data_needs_base(data) && !data->is_created ? data->base_version : data->meta.version,
         .id = data->inode->id,
     };
     request.attributes = attributes_to_store(data, &request.ctime_us);
@@ -283,10 +283,9 @@ void commit_send(struct data *data)
     if (!data_is_pinned(data)) {
         data->seen_version = request.version;
     }
-    request.timeout_ms = must_learn_outcome(data, &request) ? UINT32_MAX : 0;
+    request.timeout_ms = must_learn_outcome(data, &request) ? TIMEOUT_NEVER : 0;
     task->is_sending = true;
     data->sent_serial = ++data->mount->pool.last_serial;
     data->must_us = 0;
     task_submit(data, request, sent);
 }
-

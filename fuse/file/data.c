@@ -647,17 +647,21 @@ void task_submit(struct data *data, struct cairn_request request, cairn_done don
             : claim_make_shared(&claim, data->mount, data->writer, &data->changes.labels);
     request.key = data->key;
     request.key_size = data->key_size;
-    data->task->endless_us = request.timeout_ms == UINT32_MAX ? clock_now_us() : 0;
+    data->task->endless_us = request.timeout_ms == TIMEOUT_NEVER ? clock_now_us() : 0;
     request.timeout_ms = request.timeout_ms != 0 ? request.timeout_ms : data->mount->timeout_ms;
     if (request.verb == CAIRN_GET) {
         request.attributes.form = CAIRN_LARGE;
     }
     uint64_t id = 0;
+    write_guard_use(data->mount->cairn, &data->inode->writers.guard);
     int status = request.verb == CAIRN_PUT && data->buffer.content != NULL
                      ? cairn_content_submit(data->buffer.content, &request, done, data)
                      : cache_submit(data->mount->cache, &request, done, data, &id);
+    write_guard_use(data->mount->cairn, NULL);
     if (status != 0) {
         done(data, &(struct cairn_result){ .status = status });
+    } else if (request.verb == CAIRN_GET && data->meta.attributes.form != CAIRN_LARGE) {
+        file_access_note_size(data->mount->cairn, id, data->meta.size);
     } else if (only_appends(data, &request)) {
         file_access_note_append(data->mount->cairn, id, request.value_size - data->base.size);
     }
@@ -836,7 +840,8 @@ void data_end_write(struct data *data, struct data_write *write)
     if (write->is_waiting) {
         write->is_waiting = false;
         data_note_failed_write(
-            data, write->kind == DATA_APPENDED ? data_size(data) : write->offset + write->done, EIO);
+            data, write->kind == DATA_APPENDED ? data_size(data) : write->offset + write->done,
+            EIO);
     }
     if (write->is_blocked) {
         write->is_blocked = false;

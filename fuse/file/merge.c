@@ -194,8 +194,8 @@ static bool may_meet(const struct data *data, const struct cairn_meta *meta)
  * name. So do the appends to a new file, which has no predecessor. */
 static bool may_change_file(const struct data *data)
 {
-    bool is_log = data->changes.kind == DATA_APPENDED &&
-                  (data->is_created || description_has_appender(data));
+    bool is_log =
+        data->changes.kind == DATA_APPENDED && (data->is_created || description_has_appender(data));
     return !data->is_in_doubt && (is_log || !data_is_overdue(data));
 }
 

@@ -97,9 +97,7 @@ static void handle(fuse_req_t request, pid_t thread, const struct change *change
 static void note_failure(const struct change *change)
 {
     if (change->kind == CHANGE_WRITE) {
-        struct data *data = description_of(change->file)->data;
-        data->torn_error = data->changes.kind == DATA_REPLACED ? EIO : data->torn_error;
-        data->torn_offset = (uint64_t)change->offset;
+        data_note_failed_write(description_of(change->file)->data, (uint64_t)change->offset, EIO);
     }
 }
 

@@ -136,7 +136,9 @@ static void link_send(struct op *op, int error)
         .timeout_ms = op_left_ms(op),
     };
     op_wait(op, NULL, OP_UNTIL_KILLED, NULL, NULL);
+    write_guard_use(op->mount->cairn, &op->guard);
     int status = cairn_submit_link(op->mount->cairn, &linking, link_answered, self);
+    write_guard_use(op->mount->cairn, NULL);
     if (status != 0) {
         link_answered(self, &(struct cairn_result){ .status = status });
     }

@@ -92,7 +92,8 @@ static void again(struct rename *self)
 {
     struct op *op = &self->op;
     uint64_t now_us = clock_now_us(), timeout_us = (uint64_t)op->mount->timeout_ms * 1000;
-    bool is_hopeless = ++self->attempts > ATTEMPTS_MIN && now_us > op->started_us + timeout_us;
+    bool is_hopeless =
+        ++self->attempts > ATTEMPTS_MIN && now_us > op->started_us + mount_contention_us(op->mount);
     op->ends_us = now_us + timeout_us; /* the cluster does answer */
     release_found(self);
     attempt(op, is_hopeless ? EBUSY : 0);
