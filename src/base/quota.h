@@ -31,8 +31,8 @@ struct quota {
     uint64_t max_bytes, max_keys;
     uint64_t used_bytes, used_keys, replaced_bytes; /* lower bounds, unless is_measured */
     bool is_measured;
-    /* While there are too many bytes or replaced bytes: the linked inodes that have a name with the
-     * prefix and were changed last. The refusal applies to them too. */
+    /* While the bytes or the replaced bytes exceed the limit: the linked inodes that have a name with
+     * the prefix and were changed last. The quota applies to them too. */
     struct span inodes;
 };
 
@@ -41,13 +41,19 @@ enum quota_state {
     QUOTA_KEYS_EXCEEDED = 2,
     QUOTA_EXCEEDED = QUOTA_BYTES_EXCEEDED | QUOTA_KEYS_EXCEEDED,
     QUOTA_NEARLY_FULL = 4,       /* 90% of a limit are in use, and none is exceeded */
-    QUOTA_REPLACED_EXCEEDED = 8, /* only new large values are refused */
+    QUOTA_REPLACED_EXCEEDED = 8, /* only large values that add size are refused */
 };
 
-/* Twice the limit, so that a prefix that has overshot can delete everything and start again. */
+/* Replaced values beyond twice the limit are freed early (request/usage/quota_replaced.h). */
+static inline uint64_t quota_replaced_allowance(uint64_t max_bytes)
+{
+    return max_bytes <= QUOTA_NONE / 2 ? 2 * max_bytes : QUOTA_NONE;
+}
+
+/* Three times the limit is reached only by what cannot be freed early. */
 static inline bool quota_has_too_many_replaced(uint64_t replaced_bytes, uint64_t max_bytes)
 {
-    return replaced_bytes / 2 > max_bytes;
+    return replaced_bytes / 3 > max_bytes;
 }
 
 static inline bool quota_is_nearly_full(uint64_t used, uint64_t max)

@@ -10,7 +10,9 @@
  *
  * Each node measures age by its own clock from when it first saw the item, whether or not it was
  * the primary then. A note may therefore wait longer than necessary, but never less: a client that
- * is reading a value while it is replaced always has replaced_ms to finish.
+ * is reading a value while it is replaced has replaced_ms to finish. The exception is a note beyond
+ * a quota's allowance (request/usage/quota_replaced.h). It is freed at once, unless a read snapshot
+ * needs it.
  *
  * An *upload* is the set of chunks that a client writes for one new value. node/node.c calls
  * requests_free_large periodically. The work runs as background requests (txn_begin_own), which
@@ -21,10 +23,13 @@
 
 #include "base/check.h"
 #include "request/txn/verb_txn_private.h"
+#include "request/usage/quota_replaced.h"
 #include "store/history/command_history.h"
+#include "store/snapshot/store_snapshot.h"
 
 enum {
     TRY_MS = 10 * 1000,
+    HELD_MS = 1000, /* between two checks whether a read snapshot still needs a note */
     /* How long late chunks are refused. A client that stalls for longer leaks a chunk. */
     ENDED_MS = 24 * 3600 * 1000,
     ROUND_CHUNKS = 512, /* chunks of one note that are dropped per round */
@@ -55,6 +60,7 @@ static void forget(struct requests *requests, struct replica *replica, struct la
     struct command command = { .type = COMMAND_FREED,
                                .value = span_of(item->key, sizeof item->key) };
     item->seen_ms += TRY_MS; /* try again then if the item still exists */
+    item->early_ms = item->early_ms ? env_now_us(requests->host.env) / 1000 + TRY_MS : 0;
     send_command(requests, replica_group(replica), &command);
 }
 
@@ -302,6 +308,16 @@ static bool is_due(struct large_item *item, uint64_t now_ms, bool is_primary, ui
     return is_primary && !item->is_busy && now_ms >= item->seen_ms + old_ms;
 }
 
+static bool is_due_early(struct replica *primary, struct large_item *note, uint64_t now_ms)
+{
+    if (note->early_ms == 0 || now_ms < note->early_ms || note->is_busy) {
+        return false;
+    }
+    note->is_held = store_note_is_in_snapshot(replica_store(primary), note);
+    note->early_ms = note->is_held ? now_ms + HELD_MS : note->early_ms;
+    return !note->is_held;
+}
+
 /* Processes the notes that are due. With `is_first`, it visits all notes, so that each gets its
  * seen_ms. Otherwise it stops after the oldest few, because there may be a million. */
 static void check_notes(struct requests *requests, struct replica *replica, uint64_t now_ms,
@@ -312,10 +328,11 @@ static void check_notes(struct requests *requests, struct replica *replica, uint
     LIST_FOR_SAFE(link, &store_replica_txns(replica_store(replica))->notes)
     {
         struct large_item *note = container_of(link, struct large_item, link);
-        if (is_due(note, now_ms, is_primary, requests->host.replaced_ms) &&
-            requests->freeing < ROUNDS_MAX) {
+        bool is_old = is_due(note, now_ms, is_primary, requests->host.replaced_ms);
+        if (requests->freeing < ROUNDS_MAX &&
+            (is_old || (is_primary && is_due_early(replica, note, now_ms)))) {
             process_note(requests, replica, note);
-        } else if (!is_first && ++passed > PASSED_MAX) {
+        } else if (!is_first && !note->is_held && ++passed > PASSED_MAX) {
             return;
         }
     }
@@ -346,6 +363,9 @@ void requests_free_large(struct requests *requests)
 {
     const struct groups *groups = requests->host.groups;
     uint64_t now_ms = env_now_us(requests->host.env) / 1000;
+    if (requests->quotas) {
+        quota_replaced_update(requests);
+    }
     for (size_t i = 1; i < groups->count; i++) {
         struct replica *replica = groups->replicas[i];
         if (replica && !store_has_txns(replica_store(replica))) {

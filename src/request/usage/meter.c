@@ -82,7 +82,8 @@ static struct quota update(struct quota quota, const struct meter_total *total, 
     }
     quota.is_measured |= is_complete;
     if (is_complete) {
-        bool is_exceeded = quota_state(&quota) & (QUOTA_BYTES_EXCEEDED | QUOTA_REPLACED_EXCEEDED);
+        bool is_exceeded =
+            quota.used_bytes > quota.max_bytes || quota.replaced_bytes > quota.max_bytes;
         quota.inodes = span_of(total->inodes, is_exceeded ? 8 * total->inode_count : 0);
     }
     return quota;
@@ -129,6 +130,7 @@ static bool is_outdated(const struct requests *requests)
         const struct quota_item *item = &requests->quotas->items[i];
         struct quota quota = meter_read(requests, i);
         if (quota_state(&quota) != item->state || quota.is_measured != item->quota.is_measured ||
+            quota_replaced_has_excess(&quota) != quota_replaced_has_excess(&item->quota) ||
             !span_equal(quota.inodes, item->quota.inodes)) {
             return true;
         }

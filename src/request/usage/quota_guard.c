@@ -13,47 +13,15 @@
 
 enum { PACKED_WEIGHT_BYTES = 20, TEXT_BYTES = ACCESS_TEXT_BYTES + 200 };
 
+const char quota_guard_wait[] = "replaced large values under a quota are being freed";
+
 /* --- The quotas of a key */
-
-static bool has_inode(const struct quota_item *item, uint64_t number)
-{
-    for (size_t at = 0; at < item->quota.inodes.size; at += 8) {
-        if (get_u64(item->quota.inodes.data + at) == number) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool is_inode(struct span key)
-{
-    return key.size == sizeof INTERNAL_LINKS - 1 + 16 &&
-           internal_key_parse(key).kind == INTERNAL_CONTENT;
-}
-
-/* Returns the key's next quota, or its first if `last` is NULL; NULL at the end. */
-static const struct quota_item *next_quota(const struct quota_list *list, struct span key,
-                                           const struct quota_item *last)
-{
-    if (!is_inode(key)) {
-        return last ? last->parent : quota_list_find(list, key);
-    }
-    uint64_t number = internal_key_parse(key).number;
-    bool has_inodes = list->exceeded_count + list->replaced_exceeded_count > 0;
-    const struct quota_item *end = list->items + (has_inodes ? list->count : 0);
-    for (const struct quota_item *item = last ? last + 1 : list->items; item < end; item++) {
-        if (has_inode(item, number)) {
-            return item;
-        }
-    }
-    return NULL;
-}
 
 static bool is_under_exceeded(const struct quota_list *list, struct span key)
 {
     const struct quota_item *item = NULL;
     do {
-        item = next_quota(list, key, item);
+        item = quota_list_next(list, key, item);
     } while (item && !(item->state & QUOTA_EXCEEDED));
     return item != NULL;
 }
@@ -85,7 +53,7 @@ static bool weigh(struct store_replica *store, const struct batch_item *write, u
     if ((status != 0 && status != ERR_NOT_FOUND) || is_doomed(write, status == 0 ? &old : NULL)) {
         return false;
     }
-    out->keys = is_inode(write->key) ? 0 : (write->kind == BATCH_PUT) - (status == 0);
+    out->keys = quota_key_is_inode(write->key) ? 0 : (write->kind == BATCH_PUT) - (status == 0);
     out->bytes = (int64_t)(size - (status == 0 && !is_append ? record_size(&old) : 0));
     return true;
 }
@@ -132,7 +100,8 @@ static const char *refuse(struct request *request, const struct quota_item *item
 }
 
 /* The same for a quota with too many replaced values. */
-static const char *refuse_upload(struct request *request, const struct quota_item *item)
+static const char *refuse_upload(struct request *request, const struct quota_item *item,
+                                 const char *kinds)
 {
     char *text = request_try_alloc(request, TEXT_BYTES);
     char prefix[ACCESS_TEXT_BYTES], limit[32];
@@ -142,9 +111,9 @@ static const char *refuse_upload(struct request *request, const struct quota_ite
     }
     units_format_bytes(item->quota.max_bytes, limit);
     snprintf(text, TEXT_BYTES,
-             "replaced large values under \"%s\" take more than twice its quota of %s; try again "
-             "later: they are freed after --keep-replaced",
-             access_escape_quoted(item->quota.prefix, prefix), limit);
+             "%s large values under \"%s\" take more than three times its quota of %s; try "
+             "again later, or have the quota raised",
+             kinds, access_escape_quoted(item->quota.prefix, prefix), limit);
     return text;
 }
 
@@ -155,7 +124,7 @@ static const char *judge_put(struct request *request, struct store_replica *stor
                              const struct batch_item *write, uint64_t size, bool is_append)
 {
     const struct quota_list *list = request_owner(request)->quotas;
-    for (const struct quota_item *item = NULL; (item = next_quota(list, write->key, item));) {
+    for (const struct quota_item *item = NULL; (item = quota_list_next(list, write->key, item));) {
         bool is_too_large = size > item->quota.max_bytes;
         struct quota_weight weight;
         if ((is_too_large || (item->state & QUOTA_EXCEEDED)) &&
@@ -167,18 +136,43 @@ static const char *judge_put(struct request *request, struct store_replica *stor
     return NULL;
 }
 
-/* Judges a large value before its first chunk. An upload that has begun may finish, because
- * aborting it would only add to the replaced values. An upload for a hard link is first tried under
- * the link's own key, so it is refused there, whether or not the quota lists its inode. */
+/* Judges a large value by the replaced values that could not be freed early. It is never refused for
+ * those unless it adds size. */
+static const char *judge_large(struct request *request, struct store_replica *store,
+                               const struct batch_item *write, uint64_t size)
+{
+    const struct quota_list *list = request_owner(request)->quotas;
+    const char *refusal = judge_put(request, store, write, size, false);
+    const struct quota_item *item = NULL;
+    while (!refusal && (item = quota_list_next(list, write->key, item))) {
+        struct quota_weight weight;
+        if ((item->state & QUOTA_REPLACED_EXCEEDED) && weigh(store, write, size, false, &weight) &&
+            weight.bytes > 0) {
+            refusal = refuse_upload(request, item, "replaced and unfinished");
+        }
+    }
+    return refusal;
+}
+
+/* Judges an upload before its first chunk. One that has begun may finish, because aborting it would
+ * only add to the replaced values. */
 static const char *judge_new_upload(struct request *request, struct store_replica *store,
                                     const struct batch_item *write, uint64_t size)
 {
     struct requests *requests = request_owner(request);
     struct span key = quota_charged_key(write->key);
-    const char *refusal = judge_put(request, store, write, size, false);
+    const char *refusal = judge_large(request, store, write, size);
     const struct quota_item *item = NULL;
-    while (!refusal && (item = next_quota(requests->quotas, key, item))) {
-        refusal = quota_replaced_is_exceeded(requests, item) ? refuse_upload(request, item) : NULL;
+    if (!refusal && quota_list_next(requests->quotas, key, NULL) &&
+        quota_replaced_update(requests)) {
+        requests_free_large(requests); /* a writer can replace a lot between two sweeps */
+    }
+    while (!refusal && (item = quota_list_next(requests->quotas, key, item))) {
+        if (quota_has_too_many_replaced(item->here.unfinished_bytes, item->quota.max_bytes)) {
+            refusal = refuse_upload(request, item, "unfinished");
+        } else if (item->here.freeing_bytes > quota_replaced_allowance(item->quota.max_bytes)) {
+            refusal = quota_guard_wait;
+        }
     }
     return refusal;
 }
@@ -188,7 +182,8 @@ static bool may_refuse(const struct quota_list *list, struct span key, const str
 {
     uint8_t type = packed->data[0];
     return (type == COMMAND_PUT || type == COMMAND_UPLOAD) &&
-           (next_quota(list, key, NULL) || span_has_prefix(key, span_of_string(INTERNAL_UPLOAD)));
+           (quota_list_next(list, key, NULL) ||
+            span_has_prefix(key, span_of_string(INTERNAL_UPLOAD)));
 }
 
 const char *quota_guard_key(struct request *request, struct store_replica *store, struct span key,
@@ -219,7 +214,7 @@ const char *quota_guard_key(struct request *request, struct store_replica *store
     }
     struct batch_item final = { .kind = BATCH_PUT, .key = quota_announced_key(&write) };
     if (final.key.size > 0) { /* the client has put both keys into one partition */
-        return judge_put(request, store, &final, get_u64(command.value.data), false);
+        return judge_large(request, store, &final, get_u64(command.value.data));
     }
     bool is_free = is_marker(&write) && !(write.attributes.mask & ATTRIBUTE_MODE); /* Q2 */
     return is_free ? NULL : judge_put(request, store, &write, size_of(&write), is_append);
@@ -297,7 +292,8 @@ static bool add_item(void *ctx, const struct batch_item *item)
         return true;
     }
     weight.keys = is_marker(item) ? 0 : weight.keys; /* Q2 */
-    for (const struct quota_item *at = NULL; (at = next_quota(weighing->list, item->key, at));) {
+    for (const struct quota_item *at = NULL;
+         (at = quota_list_next(weighing->list, item->key, at));) {
         add_weight(&weighing->weights->items[at - weighing->list->items], (uint64_t)weight.keys,
                    (uint64_t)weight.bytes);
     }

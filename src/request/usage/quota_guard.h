@@ -21,8 +21,10 @@ static inline bool quota_guard_is_ready(const struct replica *primary)
     return replica_applied(primary) >= replica_raft(primary)->noop_index;
 }
 
-/* Returns NULL if the packed command for one key may be proposed, and otherwise the text for
- * ERR_QUOTA. Call it only if the node has quotas. */
+extern const char quota_guard_wait[];
+
+/* Returns NULL if the packed command for one key may be proposed, quota_guard_wait if it must be
+ * tried again later, and otherwise the text for ERR_QUOTA. Call it only if the node has quotas. */
 const char *quota_guard_key(struct request *request, struct store_replica *store, struct span key,
                             const struct blob *packed);
 

@@ -55,6 +55,7 @@ int quota_list_unpack(struct span packed, struct quota_list **out, struct err *e
         list->prefixes_hash = hash_key(list->prefixes_hash + 1, quota.prefix);
         list->nearly_full_count += item->state == QUOTA_NEARLY_FULL;
         list->replaced_exceeded_count += (item->state & QUOTA_REPLACED_EXCEEDED) != 0;
+        list->inode_count += quota.inodes.size / 8;
         if (item->state & QUOTA_EXCEEDED) {
             quota_pack_mark(&quota, marks + list->exceeded_count++ * QUOTA_MARK_BYTES);
         }
@@ -76,4 +77,36 @@ const struct quota_item *quota_list_find(const struct quota_list *list, struct s
         }
     }
     return low > 0 && !internal_key_is_inside(key) ? climb(&list->items[low - 1], key) : NULL;
+}
+
+static bool has_inode(const struct quota_item *item, uint64_t number)
+{
+    for (size_t at = 0; at < item->quota.inodes.size; at += 8) {
+        if (get_u64(item->quota.inodes.data + at) == number) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool quota_key_is_inode(struct span key)
+{
+    return key.size == sizeof INTERNAL_LINKS - 1 + 16 &&
+           internal_key_parse(key).kind == INTERNAL_CONTENT;
+}
+
+const struct quota_item *quota_list_next(const struct quota_list *list, struct span key,
+                                         const struct quota_item *last)
+{
+    if (!quota_key_is_inode(key)) {
+        return last ? last->parent : quota_list_find(list, key);
+    }
+    uint64_t number = internal_key_parse(key).number;
+    const struct quota_item *end = list->items + (list->inode_count > 0 ? list->count : 0);
+    for (const struct quota_item *item = last ? last + 1 : list->items; item < end; item++) {
+        if (has_inode(item, number)) {
+            return item;
+        }
+    }
+    return NULL;
 }

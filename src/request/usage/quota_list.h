@@ -11,14 +11,21 @@ struct quota_item {
     struct quota quota;
     const struct quota_item *parent; /* the longest other prefix of its prefix, or NULL */
     unsigned state;                  /* quota_state */
-    uint64_t replaced_here_bytes;    /* in this node's replicas, when they were last summed */
+    /* The replaced values in this node's replicas, when they were last summed. */
+    struct quota_sums {
+        uint64_t unfinished_bytes; /* uploads and temporary keys */
+        uint64_t counted_bytes;    /* against the node's allowance */
+        uint64_t freeing_bytes;    /* that its primaries are about to free early */
+    } here;
 };
 
 struct quota_list {
     uint64_t prefixes_hash; /* equal for lists with the same prefixes */
     size_t count, exceeded_count, nearly_full_count, replaced_exceeded_count;
+    size_t inode_count;         /* listed by all quotas together */
     struct span marks;          /* of the exceeded quotas (base/quota.h) */
-    uint64_t replaced_until_us; /* the items' replaced_here_bytes may be used until then */
+    uint64_t summed_us;
+    uint64_t replaced_until_us; /* the items' sums may be used until then */
     struct quota_item items[];
 };
 
@@ -29,5 +36,10 @@ int quota_list_unpack(struct span packed, struct quota_list **out, struct err *e
 /* Returns the quota with the longest prefix of the key, or NULL. Its parents apply too. No quota
  * applies to internal keys. */
 const struct quota_item *quota_list_find(const struct quota_list *list, struct span key);
+/* Returns the next quota that applies to the key, or the first if `last` is NULL; NULL at the end.
+ * For a linked inode, these are the quotas that list it. */
+const struct quota_item *quota_list_next(const struct quota_list *list, struct span key,
+                                         const struct quota_item *last);
+bool quota_key_is_inode(struct span key);
 
 #endif

@@ -1,6 +1,8 @@
 /* See quota_replaced.h. */
 #include "request/usage/quota_replaced.h"
 
+#include <stdlib.h>
+
 #include "request/usage/key_walk.h"
 #include "store/changes.h"
 #include "store/txn/txn_table.h"
@@ -13,6 +15,9 @@ enum {
     REUSE_US_MAX = 10 * 1000 * 1000,
     /* Most uploads end sooner, and have written far less than they have reserved. */
     STALLED_MS = 5000,
+    /* A report marks the excess first, unless that was done so recently. Two rounds of the meter are
+     * further apart, so they cannot both see values that are about to be freed. */
+    REPORT_AFTER_US = 50 * 1000,
     /* Beyond this size, a report leaves out further inodes, and beyond twice this size, names. */
     REPORT_BYTES = 1 << 20,
 };
@@ -21,19 +26,21 @@ enum {
 
 struct survey {
     struct key_walk walk;
-    void (*charge)(struct survey *survey, struct span key, uint64_t bytes);
+    /* `note` is NULL for an upload or a temporary key. */
+    void (*charge)(struct survey *survey, struct large_item *note, struct span key, uint64_t bytes);
     uint64_t now_ms;
     uint64_t count; /* of the items that were read */
 };
 
-static void survey_item(struct survey *survey, const struct large_item *item, uint64_t divisor)
+static void survey_item(struct survey *survey, struct large_item *item, bool is_note)
 {
     struct span key;
     uint64_t bytes;
     struct err err;
     survey->count++;
     if (store_large_usage(survey->walk.store, item, &key, &bytes, &err) == 0 && key.size > 0) {
-        survey->charge(survey, quota_charged_key(key), bytes / divisor);
+        survey->charge(survey, is_note ? item : NULL, quota_charged_key(key),
+                       is_note ? bytes : bytes / 2);
     }
 }
 
@@ -42,7 +49,7 @@ static bool visit_temporary_key(struct key_walk *walk, struct span key, const st
     struct survey *survey = container_of(walk, struct survey, walk);
     survey->count++;
     if (record->attributes.form != FORM_INLINE) {
-        survey->charge(survey, quota_charged_key(key), record_size(record));
+        survey->charge(survey, NULL, quota_charged_key(key), record_size(record));
     }
     return true;
 }
@@ -56,13 +63,13 @@ static void survey_replica(struct survey *survey, struct store_replica *store)
     survey->walk = (struct key_walk){ .store = store, .visit = visit_temporary_key };
     LIST_FOR(link, &store_replica_txns(store)->notes)
     {
-        survey_item(survey, container_of(link, struct large_item, link), 1);
+        survey_item(survey, container_of(link, struct large_item, link), true);
     }
     LIST_FOR(link, &store_replica_txns(store)->uploads)
     {
-        const struct large_item *upload = container_of(link, struct large_item, link);
+        struct large_item *upload = container_of(link, struct large_item, link);
         if (upload->seen_ms != 0 && survey->now_ms >= upload->seen_ms + STALLED_MS) {
-            survey_item(survey, upload, 2);
+            survey_item(survey, upload, false);
         }
     }
     (void)key_walk_range(&survey->walk, prefix, key_walk_end(prefix, room), &err);
@@ -70,48 +77,161 @@ static void survey_replica(struct survey *survey, struct store_replica *store)
 
 /* --- This node's sums */
 
+struct candidate {
+    struct large_item *note;
+    struct replica *replica;
+    size_t order; /* among notes that were seen at the same time */
+    bool is_marked;
+};
+
 struct summing {
     struct survey survey;
     struct quota_list *list;
+    struct mem_gate *gate;
+    struct replica *replica; /* that is being read */
+    size_t primary_count, partition_count;
+    struct candidate *candidates; /* the unmarked notes under any quota, as far as memory allows */
+    size_t candidate_count, candidate_capacity;
+    bool has_work;
 };
 
-static void charge_here(struct survey *survey, struct span key, uint64_t bytes)
+static struct quota_sums *sums_of(const struct summing *summing, const struct quota_item *item)
 {
-    struct quota_list *list = container_of(survey, struct summing, survey)->list;
-    for (const struct quota_item *at = quota_list_find(list, key); at; at = at->parent) {
-        list->items[at - list->items].replaced_here_bytes += bytes;
+    return &summing->list->items[item - summing->list->items].here;
+}
+
+static bool counts_replica(const struct quota_item *item, const struct replica *replica)
+{
+    return !quota_replaced_has_excess(&item->quota) || replica_is_primary(replica);
+}
+
+static bool is_over_allowance(const struct summing *summing, const struct quota_item *item)
+{
+    uint64_t allowance = quota_replaced_allowance(item->quota.max_bytes);
+    if (quota_replaced_has_excess(&item->quota)) {
+        allowance = allowance / summing->partition_count * summing->primary_count;
+    }
+    return item->here.counted_bytes > allowance;
+}
+
+static void add_candidate(struct summing *summing, struct large_item *note)
+{
+    size_t count = summing->candidate_count;
+    size_t capacity = mem_try_grow(summing->gate, &summing->candidates, summing->candidate_capacity,
+                                   count + 1, sizeof *summing->candidates);
+    note->seen_ms = note->seen_ms ? note->seen_ms : summing->survey.now_ms;
+    if (capacity > 0) {
+        summing->candidate_capacity = capacity;
+        summing->candidates[summing->candidate_count++] =
+            (struct candidate){ .note = note, .replica = summing->replica, .order = count };
     }
 }
 
-static void update_sums(struct requests *requests)
+static void charge_here(struct survey *survey, struct large_item *note, struct span key,
+                        uint64_t bytes)
+{
+    struct summing *summing = container_of(survey, struct summing, survey);
+    const struct quota_item *first = quota_list_next(summing->list, key, NULL);
+    bool is_marked = note && note->early_ms != 0;
+    bool is_freeing = is_marked && !note->is_held && note->done < note->chunks &&
+                      replica_is_primary(summing->replica);
+    for (const struct quota_item *at = first; at; at = quota_list_next(summing->list, key, at)) {
+        struct quota_sums *sums = sums_of(summing, at);
+        sums->unfinished_bytes += note ? 0 : bytes;
+        sums->counted_bytes += !is_marked && counts_replica(at, summing->replica) ? bytes : 0;
+        sums->freeing_bytes += is_freeing ? bytes : 0;
+    }
+    summing->has_work |= is_freeing;
+    if (first && note && !is_marked) {
+        add_candidate(summing, note);
+    }
+}
+
+static int compare_age(const void *a, const void *b)
+{
+    const struct candidate *left = a, *right = b;
+    uint64_t left_ms = left->note->seen_ms, right_ms = right->note->seen_ms;
+    return left_ms != right_ms ? (left_ms > right_ms) - (left_ms < right_ms)
+                               : (left->order > right->order) - (left->order < right->order);
+}
+
+/* Marks the note if that helps one of its quotas. */
+static void consider(struct summing *summing, struct candidate *candidate)
+{
+    const struct quota_list *list = summing->list;
+    const struct quota_item *at = NULL;
+    struct span key;
+    uint64_t bytes;
+    struct err err;
+    if (store_large_usage(replica_store(candidate->replica), candidate->note, &key, &bytes, &err) !=
+        0) {
+        return;
+    }
+    key = quota_charged_key(key);
+    while (!candidate->is_marked && (at = quota_list_next(list, key, at))) {
+        candidate->is_marked =
+            counts_replica(at, candidate->replica) && is_over_allowance(summing, at);
+    }
+    for (at = NULL; candidate->is_marked && (at = quota_list_next(list, key, at));) {
+        sums_of(summing, at)->counted_bytes -= counts_replica(at, candidate->replica) ? bytes : 0;
+    }
+}
+
+static void mark_excess(struct summing *summing)
+{
+    bool has_excess = false;
+    for (size_t i = 0; i < summing->list->count; i++) {
+        has_excess |= is_over_allowance(summing, &summing->list->items[i]);
+    }
+    if (!has_excess || !summing->candidates) {
+        return;
+    }
+    qsort(summing->candidates, summing->candidate_count, sizeof *summing->candidates, compare_age);
+    for (size_t i = 0; i < summing->candidate_count; i++) {
+        consider(summing, &summing->candidates[i]);
+    }
+    /* Most searches for notes that are due look only at the start of a list. */
+    for (size_t i = summing->candidate_count; i-- > 0;) {
+        const struct candidate *candidate = &summing->candidates[i];
+        if (candidate->is_marked) {
+            candidate->note->early_ms = summing->survey.now_ms > 0 ? summing->survey.now_ms : 1;
+            list_remove(&candidate->note->link);
+            list_prepend(&store_replica_txns(replica_store(candidate->replica))->notes,
+                         &candidate->note->link);
+            summing->has_work = true;
+        }
+    }
+}
+
+bool quota_replaced_update(struct requests *requests)
 {
     struct quota_list *list = requests->quotas;
     const struct groups *groups = requests->host.groups;
     uint64_t now_us = env_now_us(requests->host.env);
-    struct summing summing = { { .charge = charge_here, .now_ms = now_us / 1000 }, list };
+    struct summing summing = { .survey = { .charge = charge_here, .now_ms = now_us / 1000 },
+                               .list = list,
+                               .gate = env_gate(requests->host.env, MEM_SCAN),
+                               .partition_count = groups->topology->partition_count - 1 };
     if (now_us < list->replaced_until_us) {
-        return;
+        return false;
     }
     for (size_t i = 0; i < list->count; i++) {
-        list->items[i].replaced_here_bytes = 0;
+        list->items[i].here = (struct quota_sums){ 0 };
     }
     for (size_t i = 1; i < groups->count; i++) {
-        if (groups->replicas[i]) {
-            survey_replica(&summing.survey, replica_store(groups->replicas[i]));
+        summing.replica = groups->replicas[i];
+        if (summing.replica) {
+            summing.primary_count += replica_is_primary(summing.replica);
+            survey_replica(&summing.survey, replica_store(summing.replica));
         }
     }
+    mark_excess(&summing);
+    mem_free(summing.candidates);
     uint64_t count = summing.survey.count;
     uint64_t reuse_us = count > FEW_ITEMS ? count * REUSE_US_PER_ITEM : 0;
+    list->summed_us = now_us;
     list->replaced_until_us = now_us + (reuse_us < REUSE_US_MAX ? reuse_us : REUSE_US_MAX);
-}
-
-bool quota_replaced_is_exceeded(struct requests *requests, const struct quota_item *item)
-{
-    if (item->quota.max_bytes == QUOTA_NONE || (item->state & QUOTA_REPLACED_EXCEEDED)) {
-        return item->state & QUOTA_REPLACED_EXCEEDED;
-    }
-    update_sums(requests);
-    return quota_has_too_many_replaced(item->replaced_here_bytes, item->quota.max_bytes);
+    return summing.has_work;
 }
 
 /* --- Reports for the meter */
@@ -165,11 +285,15 @@ static void charge_inode(struct reporting *reporting, uint64_t number, uint64_t 
     }
 }
 
-static void charge_in_report(struct survey *survey, struct span key, uint64_t bytes)
+static void charge_in_report(struct survey *survey, struct large_item *note, struct span key,
+                             uint64_t bytes)
 {
     struct reporting *reporting = container_of(survey, struct reporting, survey);
     const struct quota_list *list = reporting->list;
     struct internal_id id = internal_key_parse(key);
+    if (note && note->early_ms != 0) {
+        return;
+    }
     if (id.kind == INTERNAL_CONTENT) {
         charge_inode(reporting, id.number, bytes);
     }
@@ -201,6 +325,9 @@ int quota_replaced_report(const struct request *request, struct store_replica *s
     if (since == store_replica_applied(store) &&
         list_is_empty(&store_replica_txns(store)->uploads)) {
         return 0;
+    }
+    if (env_now_us(request->host->env) > list->summed_us + REPORT_AFTER_US) {
+        quota_replaced_update(request_owner(request));
     }
     struct reporting reporting = {
         .survey = { .charge = charge_in_report, .now_ms = env_now_us(request->host->env) / 1000 },

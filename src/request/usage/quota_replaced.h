@@ -1,21 +1,33 @@
-/* Counts the *replaced values* under the quotas: all chunks that no present value of a key holds.
+/* Bounds the *replaced values* under the quotas: all chunks that no present value of a key holds.
  *
  *   a note of chunks to free     its bytes (store/large/store_large.c)
  *   an unfinished upload         half of its reservation, which doubles when it is used up; only
  *                                if that reservation is 5 seconds old
  *   a temporary key              its value, which waits for a transaction (client/large/upload.h)
  *
- * They are counted twice. Each node sums those in all its replicas, so a fast writer cannot outrun
- * it. The meter sums those of the whole cluster from the primaries' reports. Only the meter knows
- * the names of linked inodes, and only its figures are shown. Either sum can refuse an upload. */
+ * What exceeds a quota's *allowance* is freed early, oldest note first. A node only marks such notes
+ * in its memory. Its primaries then free them like any old note (request/large/verb_large.c), so
+ * history still keeps what it needs, and replicas apply nothing new. Marked notes count no longer.
+ *
+ * There are two sums. Each node sums the values in all its replicas, so a fast writer cannot outrun
+ * it. The meter sums those of the whole cluster from the primaries' reports. While that sum is over
+ * the allowance, each node counts only its primaries, against their share of it. Only the meter
+ * knows the names of linked inodes, and only its figures are shown. */
 #ifndef REQUEST_QUOTA_REPLACED_H
 #define REQUEST_QUOTA_REPLACED_H
 
 #include "request/request_private.h"
 #include "request/usage/quota_list.h"
 
-/* Whether a quota of the node's list has too many replaced values, by either sum. */
-bool quota_replaced_is_exceeded(struct requests *requests, const struct quota_item *item);
+/* Whether the meter's sum is over the allowance. */
+static inline bool quota_replaced_has_excess(const struct quota *quota)
+{
+    return quota->replaced_bytes > quota_replaced_allowance(quota->max_bytes);
+}
+
+/* Updates the sums in the node's list, unless they may still be used, and marks the notes that are
+ * to be freed early. Returns whether any wait for that. Call it only if the node has quotas. */
+bool quota_replaced_update(struct requests *requests);
 
 /* A report is the number of items that were read (8 bytes), and then charges: quota 4, inode 8,
  * bytes 8. A charge means one of three things:

@@ -33,7 +33,7 @@
  *
  * From LEVEL_0_3 on, the ranges of a note end with one whose count is 0, unless history has left the
  * note. Its first 8 bytes are the size of the chunks, and the user's key follows it. Only `cairn du`
- * needs these.
+ * and quotas need these.
  *
  * store.c passes the commands for uploads and chunks to store_large_apply. For any write that may
  * replace a reference, it calls store_large_plan, which allocates the note and may fail, and then
@@ -640,6 +640,45 @@ int store_large_usage(struct store_replica *replica, const struct large_item *it
     *key = has_key ? span_of(value.data + key_at, value.size - key_at) : span_of(NULL, 0);
     *bytes = has_key ? get_u64(value.data + end) : item->chunks * CHUNK_BYTES;
     return 0;
+}
+
+/* `arg` is a span of ranges. */
+static bool names_chunk_of(const void *arg, const struct record *record)
+{
+    const struct span *ranges = arg;
+    struct reference reference;
+    if (record->attributes.form == FORM_INLINE || !reference_unpack(record->value, &reference)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < reference.count; i++) {
+        struct reference_piece piece;
+        reference_piece(&reference, i, &piece);
+        uint32_t number = get_u32(piece.key + REFERENCE_UPLOAD_BYTES);
+        for (size_t at = 0; at < ranges->size; at += RANGE_BYTES) {
+            const uint8_t *range = ranges->data + at;
+            uint32_t first = get_u32(range + REFERENCE_UPLOAD_BYTES);
+            if (number >= first && number - first < get_u32(range + REFERENCE_UPLOAD_BYTES + 4) &&
+                memcmp(range, piece.key, REFERENCE_UPLOAD_BYTES) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool store_note_is_in_snapshot(struct store_replica *replica, const struct large_item *note)
+{
+    struct span value;
+    struct err err;
+    if (list_is_empty(&replica->moments) ||
+        store_state_get(replica, span_of(note->key, sizeof note->key), &value, &err) != 0) {
+        return false;
+    }
+    struct span ranges = ranges_of(value);
+    size_t key_at = ranges.size + RANGE_BYTES;
+    return key_at < value.size &&
+           store_snapshots_have_saved(replica, span_of(value.data + key_at, value.size - key_at),
+                                      names_chunk_of, &ranges);
 }
 
 bool store_note_is_wide(const struct large_item *note)

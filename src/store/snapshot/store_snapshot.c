@@ -498,6 +498,25 @@ int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *re
     return store_get(replica, key, out, err);
 }
 
+bool store_snapshots_have_saved(struct store_replica *replica, struct span key,
+                                bool (*matches)(const void *arg, const struct record *record),
+                                const void *arg)
+{
+    LIST_FOR(link, &replica->moments)
+    {
+        const struct overlay_node *node = overlay_find(part_of(link)->saved, key);
+        struct record record;
+        if (node && !overlay_entry(node)->is_deleted) {
+            overlay_record(node, &record);
+            record_show(&record);
+            if (matches(arg, &record)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 bool store_snapshot_is_locked(const struct store_snapshot *snapshot,
                               const struct store_replica *replica, struct span from, struct span to)
 {

@@ -38,6 +38,12 @@ bool store_snapshot_is_settled(const struct store_snapshot *snapshot,
  * replica. */
 int store_snapshot_get(struct store_snapshot *snapshot, struct store_replica *replica,
                        struct span key, struct record *out, struct err *err);
+/* Whether `matches` is true of any old record of the key that the replica's snapshots have saved. */
+bool store_snapshots_have_saved(struct store_replica *replica, struct span key,
+                                bool (*matches)(const void *arg, const struct record *record),
+                                const void *arg);
+/* Whether a snapshot shows a value of the note's key that has one of its chunks (store_large.c). */
+bool store_note_is_in_snapshot(struct store_replica *replica, const struct large_item *note);
 /* Identifies the state that store_snapshot_cursor shows; see struct store_view. */
 struct store_view store_snapshot_view(const struct store_snapshot *snapshot,
                                       const struct store_replica *replica);

@@ -92,6 +92,9 @@ struct large_item {
     uint8_t key[LARGE_ITEM_KEY_BYTES];
     uint64_t seen_ms; /* local; reset to 0 when an upload continues */
     uint64_t chunks;  /* for a note: how many it lists */
+    /* Local, for a note beyond a quota's allowance: when to free it early; otherwise 0. */
+    uint64_t early_ms;
+    bool is_held;     /* local: a read snapshot keeps it from being freed early */
     uint32_t done;    /* local, for a note: chunks freed so far */
     bool is_busy;     /* local: its chunks are being freed */
 };
