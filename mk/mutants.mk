@@ -5,7 +5,7 @@
 MUTANT_SECONDS ?= 60
 JOBS           ?= 1
 .PHONY: mutants
-mutants: $(BUILD)/t/sim $(BUILD)/t/simfs ## sim: apply each bug in t/sim/mutants and check that the simulator finds it (MUTANT=101-199 JOBS=2 RESUME=1)
+mutants: $(BUILD)/t/sim $(BUILD)/t/simfs $(BINARIES) $(UNIT_TESTS) $(BUILD)/t/shim.so ## sim: apply each bug in t/sim/mutants and check that the simulator finds it (MUTANT=101-199 JOBS=2 RESUME=1)
 	@SAN='$(SAN)' t/sim/mutants/run.pl --build '$(BUILD)' --only '$(MUTANT)' \
 	  --seconds $(MUTANT_SECONDS) --jobs $(JOBS) --sim-flags '$(SIM_FLAGS)' \
 	  $(if $(RESUME),--resume) $(if $(LEARN),--learn)

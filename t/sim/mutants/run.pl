@@ -10,8 +10,9 @@
 #
 # A patch with a "# scenario:" line must fail that part of the simulator's self-test instead.
 #
-# A patch with a "# test:" line is a bug in the PostgreSQL wrapper, which has no simulator. The named
-# system test must pass without it and fail with it (t/sql/mutants/README.md).
+# A patch with a "# test:" line is a bug that no simulator can reach. The named test must pass without
+# it and fail with it. That is the source of a unit test, or a system test. For a system test, the
+# bug is built into the "# program:", or else into the PostgreSQL wrapper (t/sql/mutants/README.md).
 #
 #   --work    where the copies and results go, instead of DIR/mutants
 #   --first   the first seed; also ignores seeds.txt
@@ -64,6 +65,9 @@ my $results_path = "$option{work}/results";
 
 # --- Patches: unified diffs behind a few lines of comment
 
+# The program of a unit test's source, below the build directory; undef for another test.
+sub unit_target { return $_[0] =~ m{^t/unit/(.*)\.c$} ? "t/$1" : undef }
+
 # { number, name, path, bug, flags, bias, program, seconds, check, hunks => [ { file, before, after } … ] }; dies with a text when it is malformed.
 sub mutant_read {
     my ($path) = @_;
@@ -92,7 +96,9 @@ sub mutant_read {
     for my $field (qw(bug row effect)) {
         defined $mutant{$field} or die "$path: no \"# $field:\" line\n";
     }
-    $mutant{binary} = "$option{build}/" . ($mutant{test} ? 'pgext/cairn_fdw.so' : "t/$mutant{program}");
+    $mutant{target} = !$mutant{test}              ? "t/$mutant{program}"
+                    : unit_target($mutant{test}) // ($mutant{program} eq 'sim' ? 'pgext/cairn_fdw.so' : "bin/$mutant{program}");
+    $mutant{binary} = "$option{build}/$mutant{target}";
     !$mutant{test} || -f $mutant{test} or die "$path: there is no test $mutant{test}\n";
     @{ $mutant{hunks} } or die "$path: it changes nothing\n";
     return \%mutant;
@@ -162,10 +168,10 @@ sub absolute {
     return $path =~ m{^/} ? $path : getcwd() . "/$path";
 }
 
-# Builds the mutant's simulator, and returns its path.
+# Builds the mutant's simulator or other program, and returns its path.
 sub tree_build {
     my ($mutant, $tree) = @_;
-    my $simulator = "$tree_build/t/$mutant->{program}";
+    my $simulator = "$tree_build/$mutant->{target}";
     tree_make($tree);
     mutant_apply($mutant, $tree, 0);
     my @san = ("BUILD=$tree_build", $ENV{SAN} ? "SAN=$ENV{SAN}" : ());
@@ -174,6 +180,16 @@ sub tree_build {
       run_quietly($option{'build-seconds'}, 'make', '-s', '-C', $tree, @san, @quick, $simulator);
     die "it does not build:\n", @lines > 20 ? @lines[-20 .. -1] : @lines if $status != 0;
     return "$tree/$simulator";
+}
+
+# The same for a system test, which finds the other programs beside it.
+sub programs_build {
+    my ($mutant, $tree) = @_;
+    tree_build($mutant, $tree);
+    for my $path (glob "$option{build}/{released,pgext,bin/*,t/*}") {
+        my $link = "$tree/$tree_build" . substr $path, length $option{build};
+        -e $link or symlink absolute($path), $link or die "$link: $!\n";
+    }
 }
 
 # The same for the wrapper, which has its own Makefile. The other programs are shared.
@@ -258,19 +274,22 @@ sub search {
     return \%result;
 }
 
-# Runs a system test. Returns its exit status, and the lines in which it or pg_regress reports a failure.
+# Runs a test. Returns its exit status, and the lines in which it or pg_regress reports a failure.
 sub test_run {
     my ($test, $build) = @_;
     local $ENV{BUILD} = absolute($build);
-    my ($status, @lines) = run_quietly($option{elapsed}, $^X, '-It/lib', $test);
-    return ($status, map { join ' ', split } grep { /^[\s#]*not ok |\.\.\. FAILED/ } @lines);
+    local $ENV{CMOCKA_MESSAGE_OUTPUT} = 'TAP';
+    my $unit = unit_target($test);
+    my ($status, @lines) = run_quietly($option{elapsed}, $unit ? "$build/$unit" : ($^X, '-It/lib', $test));
+    return ($status, map { join ' ', split } grep { /^[\s#]*not ok |^PANIC: |\.\.\. FAILED/ } @lines);
 }
 
 # Each of these three builds the mutant in $tree and tries it. They return { verdict, text, seed, like }.
 sub try_with_test {
     my ($mutant, $tree) = @_;
-    wrapper_build($mutant, $tree);
-    my ($status, @failures) = test_run($mutant->{test}, "$tree/build");
+    my $is_wrapper = $mutant->{target} =~ m{^pgext/};
+    ($is_wrapper ? \&wrapper_build : \&programs_build)->($mutant, $tree);
+    my ($status, @failures) = test_run($mutant->{test}, $is_wrapper ? "$tree/build" : "$tree/$tree_build");
     my ($failure) = grep { index($_, $mutant->{check}) >= 0 } @failures;
     return { verdict => 'found', text => "found by $mutant->{test}: $failure" } if $status != 0 && $failure;
     return { verdict => 'survived',
