@@ -1,13 +1,16 @@
 /* Turns one queued name at a time into calls of the child.
  *
- *   verify   ask the cluster whether a name is really gone, back, or of another kind
+ *   verify   ask the cluster whether a name is really gone, back, of another kind, or replaced
  *   plan     choose the calls, from the difference between the name's state and what was told
  *   raise    make each call; notify_route.c answers its requests
  *
  * Changes to different keys arrive in any order, so a directory can seem empty for a moment, and a
  * local call can be ahead of the watch. A name that fails the verification is left alone, because the
  * change that explains it is still to come. One that came and went unreported still gets IN_DELETE,
- * because a watcher may have listed it meanwhile. */
+ * because a watcher may have listed it meanwhile.
+ *
+ * A watch is on an inode, so it stays with a directory that is replaced. A directory with another id
+ * therefore gets IN_DELETE and IN_CREATE, after which a recursive watcher watches the new one. */
 #include "notify_private.h"
 
 #include <errno.h>
@@ -116,14 +119,30 @@ static void verified(void *arg, int error)
     struct notify *notify = arg;
     struct delivery *delivery = &notify->delivery;
     enum resolve_kind kind = error == 0 ? delivery->resolve.kind : RESOLVE_NONE;
+    uint64_t id = delivery->resolve.has_marker ? delivery->resolve.marker_meta.id : 0;
     delivery->is_waiting = false;
     if (error != 0 && error != ENOENT && error != ENAMETOOLONG && error != EACCES) {
         delivery->due_us = clock_now_us() + RETRY_US;
-    } else if (kind == tree_kind(delivery->name)) {
+    } else if (kind == tree_kind(delivery->name) &&
+               (!tree_is_replaced(delivery->name) || id == delivery->name->id)) {
         delivery->phase = DELIVERY_VERIFIED;
     } else {
         finish(notify);
     }
+}
+
+/* Whether this host has moved the name's directory here along with one above it. Its watches have
+ * come along too. */
+static bool has_come_along(const struct tree_name *name, const struct inode *inode)
+{
+    if (inode == NULL || inode->id != name->id) {
+        return false;
+    }
+    const struct inode *above = inode->parent;
+    while (above != NULL && above->turn < inode->turn) {
+        above = above->parent;
+    }
+    return above != NULL;
 }
 
 static void verify(struct notify *notify)
@@ -139,8 +158,11 @@ static void verify(struct notify *notify)
     bool is_local = inode != NULL && (inode->is_virtual || file_is_unstored(inode));
     bool was_removed_here = name->told == RESOLVE_NONE && own_was_removed(notify, &resolve->path);
     bool has_other_kind = inode != NULL && inode->is_directory != (kind == RESOLVE_DIRECTORY);
+    if (tree_is_replaced(name) && has_come_along(name, inode)) {
+        tree_tell(name, kind, name->id);
+    }
     if (!may_be_watched(notify, name, inode, resolve->path.size)) {
-        name->told = kind;
+        tree_tell(name, kind, name->id);
         name->written = name->changed = 0;
         finish(notify);
     } else if (is_storing && name->written != NOTIFY_FOREIGN &&
@@ -149,7 +171,8 @@ static void verify(struct notify *notify)
         delivery->due_us = clock_now_us() + POLL_US;
     } else if (kind == RESOLVE_NONE && (is_local || was_removed_here)) {
         finish(notify);
-    } else if (kind == RESOLVE_NONE || was_removed_here || has_other_kind) {
+    } else if (kind == RESOLVE_NONE || was_removed_here || has_other_kind ||
+               tree_is_replaced(name)) {
         delivery->is_waiting = true;
         resolve_start(resolve, notify->mount->cache, verified, notify);
     } else {
@@ -189,6 +212,8 @@ static void plan(struct notify *notify)
     enum resolve_kind kind = tree_kind(name);
     delivery->phase = DELIVERY_PLANNED;
     delivery->is_directory = kind == RESOLVE_NONE ? name->was_directory : kind == RESOLVE_DIRECTORY;
+    delivery->is_replaced = tree_is_replaced(name);
+    delivery->id = name->id;
     delivery->written = name->written;
     delivery->changed = name->changed;
     name->written = name->changed = 0;
@@ -199,7 +224,10 @@ static void plan(struct notify *notify)
         add_step(delivery, (struct step){ .event = NOTIFIER_DELETE, .needs_stand_in = true });
         return;
     }
-    bool is_new = kind != name->told;
+    if (delivery->is_replaced) {
+        add_step(delivery, (struct step){ .event = NOTIFIER_DELETE, .needs_stand_in = true });
+    }
+    bool is_new = kind != name->told || delivery->is_replaced;
     if (is_new) {
         add_step(delivery, (struct step){ .event = NOTIFIER_CREATE });
     }
@@ -225,6 +253,14 @@ static bool has_left(const struct notify *notify)
 {
     const struct tree_name *name = notify->delivery.name;
     return name->parent != NULL && find_parent(notify, name) == NULL;
+}
+
+void deliver_note_told(struct notify *notify, enum notifier_event event)
+{
+    const struct delivery *delivery = &notify->delivery;
+    enum resolve_kind kind = delivery->is_directory ? RESOLVE_DIRECTORY : RESOLVE_FILE;
+    tree_tell(delivery->name, event == NOTIFIER_CREATE ? kind : RESOLVE_NONE,
+              delivery->id != 0 ? delivery->id : delivery->name->id);
 }
 
 static void raised(void *arg, int error)
@@ -261,9 +297,9 @@ static void raised(void *arg, int error)
                       "move or cover the mount point\"");
     }
     if (step->event == NOTIFIER_CREATE || step->event == NOTIFIER_DELETE) {
-        enum resolve_kind kind = delivery->is_directory ? RESOLVE_DIRECTORY : RESOLVE_FILE;
-        delivery->name->told = step->event == NOTIFIER_CREATE ? kind : RESOLVE_NONE;
-        if (delivery->name->told != tree_kind(delivery->name)) {
+        deliver_note_told(notify, step->event);
+        delivery->stand_in += step->event == NOTIFIER_DELETE; /* the kernel has removed that one */
+        if (delivery->name->told != tree_kind(delivery->name) || tree_is_replaced(delivery->name)) {
             tree_queue(&notify->tree, delivery->name);
         }
     }

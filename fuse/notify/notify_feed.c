@@ -92,6 +92,7 @@ static void put_key(struct notify *notify, const struct mapping_path *path, enum
     }
     tree_set_version(&notify->tree, name, key, version);
     if (key == TREE_MARKER) {
+        tree_set_id(&notify->tree, name, change->meta.id);
         /* Mounts also write a marker for the directory's time, which raises no event on a disk. */
         if (set_rights(name, &change->meta) && before != 0) {
             note_write(notify, name, change, true);

@@ -53,9 +53,12 @@ static void note_name(struct notify *notify, const struct own_change *change)
     }
     struct tree_name *name = tree_get(&notify->tree, &path);
     if (name != NULL) {
-        name->told = change->inode == NULL         ? RESOLVE_NONE
-                     : change->inode->is_directory ? RESOLVE_DIRECTORY
-                                                   : RESOLVE_FILE;
+        const struct inode *inode = change->inode;
+        if (inode == NULL) {
+            tree_tell(name, RESOLVE_NONE, 0);
+        } else {
+            tree_tell(name, inode->is_directory ? RESOLVE_DIRECTORY : RESOLVE_FILE, inode->id);
+        }
         notify->delivery.is_outdated |= name == notify->delivery.name;
         tree_prune(&notify->tree, name);
     }

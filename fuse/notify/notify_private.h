@@ -40,6 +40,8 @@ struct delivery {
     bool is_calling;  /* for the child */
     bool is_outdated; /* the plan must be made again */
     bool is_directory;
+    bool is_replaced; /* the name is reported as deleted and created, although it exists */
+    uint64_t id;      /* of the directory that is reported; or 0 */
     uint64_t taken_us, due_us;
     uint64_t written, changed; /* taken from the name */
     uint64_t stand_in;         /* the node id of an inode that only the child sees */
@@ -102,6 +104,8 @@ struct knode *move_choose_knode(struct notify *notify, struct knode *latest, uin
 /* --- notify_deliver.c: from the tree's queue to calls of the child */
 
 void deliver_tick(struct notify *notify);
+/* Watchers have got IN_CREATE or IN_DELETE for the delivery's name. */
+void deliver_note_told(struct notify *notify, enum notifier_event event);
 /* The inode that the mount has for the name, or NULL. */
 struct inode *deliver_inode(const struct notify *notify, const struct tree_name *name);
 /* The knode that a lookup has returned last, or NULL. Accepts NULL. */

@@ -161,7 +161,9 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     bool is_in_kernel = latest != NULL && is_placed(latest, parent, name->text);
     bool is_fresh = is_in_kernel && latest->returned_us > delivery->taken_us;
     if (step->event == NOTIFIER_DELETE) {
-        delivery->is_outdated |= tree_kind(name) != RESOLVE_NONE || is_fresh;
+        delivery->is_outdated |= delivery->is_replaced
+                                     ? !tree_is_replaced(name)
+                                     : tree_kind(name) != RESOLVE_NONE || is_fresh;
     } else if (latest != NULL && latest->inode->is_directory != delivery->is_directory) {
         /* A file has replaced a directory or the reverse, and no lookup here has noticed it yet. */
         delivery->is_outdated |= is_fresh;
@@ -172,7 +174,7 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     }
     if (delivery->is_outdated) {
         fuse_reply_err(request, DECLINED);
-    } else if (step->event == NOTIFIER_CREATE && !is_in_kernel) {
+    } else if (step->event == NOTIFIER_CREATE && (!is_in_kernel || delivery->is_replaced)) {
         fuse_reply_err(request, ENOENT);
     } else if (latest != NULL && !step->needs_stand_in) {
         bool is_same_file = chosen != NULL && chosen->inode == latest->inode;
@@ -211,8 +213,7 @@ static void create(struct notify *notify, fuse_req_t request, fuse_ino_t parent,
 {
     struct fuse_entry_param entry = stand_in_entry(notify, request);
     if (may_raise(notify, NOTIFIER_CREATE, parent, text)) {
-        notify->delivery.name->told =
-            S_ISDIR(entry.attr.st_mode) ? RESOLVE_DIRECTORY : RESOLVE_FILE;
+        deliver_note_told(notify, NOTIFIER_CREATE);
         fuse_reply_entry(request, &entry);
     } else {
         fuse_reply_err(request, DECLINED);
@@ -230,7 +231,7 @@ static void remove_name(struct notify *notify, fuse_req_t request, fuse_ino_t pa
     if (latest != NULL && is_placed(latest, parent, text)) {
         latest->name_hash = 0; /* the stand-in has taken its dentry */
     }
-    notify->delivery.name->told = RESOLVE_NONE;
+    deliver_note_told(notify, NOTIFIER_DELETE);
     fuse_reply_err(request, 0);
 }
 

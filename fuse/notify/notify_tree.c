@@ -134,6 +134,32 @@ void tree_set_version(struct tree *tree, struct tree_name *name, enum tree_key k
         tree_set_link(tree, name, 0);
     }
     note_kind(tree, name, before);
+    if (key == TREE_MARKER && version == 0) {
+        tree_set_id(tree, name, 0);
+    }
+}
+
+/* An implicit directory that gets a marker stays the same directory (inode/inode.c, rule 1). */
+void tree_set_id(struct tree *tree, struct tree_name *name, uint64_t id)
+{
+    name->id = id;
+    if (name->told == RESOLVE_DIRECTORY && name->told_id == 0) {
+        name->told_id = id;
+    }
+    if (tree_is_replaced(name)) {
+        tree_queue(tree, name);
+    }
+}
+
+bool tree_is_replaced(const struct tree_name *name)
+{
+    return name->told_id != 0 && name->told_id != name->id && tree_kind(name) == RESOLVE_DIRECTORY;
+}
+
+void tree_tell(struct tree_name *name, enum resolve_kind kind, uint64_t id)
+{
+    name->told = kind;
+    name->told_id = kind == RESOLVE_DIRECTORY ? id : 0;
 }
 
 void tree_set_link(struct tree *tree, struct tree_name *name, uint64_t link)
@@ -150,7 +176,7 @@ void tree_set_link(struct tree *tree, struct tree_name *name, uint64_t link)
 void tree_queue(struct tree *tree, struct tree_name *name)
 {
     if (tree->is_silent || name->parent == NULL) {
-        name->told = tree_kind(name);
+        tree_tell(name, tree_kind(name), name->id);
         name->written = name->changed = 0;
     } else if (!list_is_linked(&name->queued)) {
         list_append(&tree->queue, &name->queued);

@@ -120,6 +120,61 @@ subtest 'a name changes its type' => sub {
     is(read_bytes("$ours/x"), '1', 'and can be used');
 };
 
+sub exchange {
+    system('python3', '-c', 'import ctypes, os, sys; a, b = map(os.fsencode, sys.argv[1:]); '
+            . 'sys.exit(ctypes.CDLL(None).renameat2(-100, a, -100, b, 2))', @_) == 0 or die "cannot exchange @_";
+    return;
+}
+
+subtest 'a directory is replaced' => sub {
+    my ($conf, $new, $old) = map { $there->path($_) } 'd/w/conf', 'outside/conf', 'outside/former';
+    my $make = sub {
+        for my $directory ($_[0], "$_[0]/sub") {
+            mkdir $directory or die "$directory: $!";
+            write_bytes("$directory/f", 'x');
+        }
+    };
+    mkdir $there->path('d/w') or die "mkdir: $!";
+    $make->($conf);
+    events();
+    my $recursive = Cairn::Inotify->new(qw(inotifywait -mr --format), '%e %w%f', '-e', 'create,delete,close_write', $here->path('d/w'));
+    my @ways = (
+        [ 'an exchange',        sub { exchange($new, $conf) } ],
+        [ 'two renames',        sub { rename $conf, $old and rename $new, $conf or die "rename: $!" } ],
+        [ 'removing and making', sub { system('rm', '-r', $conf); $make->($conf) } ],
+    );
+    my $round = 0;
+    for (@ways) {
+        my ($way, $replace) = @$_;
+        system('rm', '-rf', $new, $old);
+        $make->($new);
+        kill 'STOP', $here->pid;    # so that it finds the name taken again
+        $replace->();
+        kill 'CONT', $here->pid;
+        is(read_bytes($here->path('d/w/conf/sub/f')), 'x', "after $way, this host reads the new directory");
+        like($recursive->until(qr{^CREATE,ISDIR .*/conf$}), qr{DELETE,ISDIR \S*/conf;}, 'which is reported as deleted and created');
+        wait_until('its watches', sub { $recursive->watches($here->path('d/w/conf/sub')) });
+        $round++;
+        write_bytes("$conf/sub/later$round", 'x');
+        like($recursive->until(qr/^CLOSE_WRITE .*later$round$/), qr{/conf/sub/later$round$}, 'and watched from then on');
+    }
+    $recursive->stop;
+
+    system('rm', '-rf', $new);
+    $make->($new);
+    events();
+    my $home = getcwd();
+    chdir $here->path('outside/conf/sub') or die "chdir: $!";
+    my $own = Cairn::Inotify->inotifywait($here->path('d/w'), $here->path('d/end'));
+    exchange(map { $here->path($_) } 'outside/conf', 'd/w/conf');
+    events();
+    write_bytes($there->path('d/w/last'), 'x');
+    unlike($own->until(qr/^CLOSE_WRITE last/), qr/DELETE/, "this host's exchange is not reported as a removal");
+    is(getcwd(), $here->path('d/w/conf/sub'), 'and leaves a working directory in place');
+    chdir $home or die "chdir: $!";
+    $own->stop;
+};
+
 subtest 'hard links' => sub {
     write_bytes($there->path('outside/a'), 'one');
     link $there->path('outside/a'), $there->path("d/$_") or die "link: $!" for 'b', 'c';

@@ -57,6 +57,14 @@ sub until {
     return join '; ', @$seen;
 }
 
+# Whether the program has a watch on what the path leads to now.
+sub watches {
+    my ($self, $path) = @_;
+    my $inode = sprintf '%x', (stat $path)[1] // return 0;
+    local @ARGV = glob "/proc/$self->{pid}/fdinfo/*";
+    return scalar grep { /^inotify .* ino:$inode / } <<>>;
+}
+
 sub stop {
     my ($self) = @_;
     my $pid = delete $self->{pid} or return;
