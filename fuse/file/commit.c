@@ -110,6 +110,7 @@ static void stored(struct data *data, const struct cairn_meta *written)
     bool is_new_entry = data->is_created && data->key[data->key_size - 1] != '/'; /* not "%E" */
     if (was_put) {
         writeback_note_put(data, task->sent.size);
+        drafts_note_put(data, task->sent.size);
         meta->attributes.mask &= META_KEPT_BY_PUT;
         meta->attributes.form = task->sent.is_known ? 0 : CAIRN_LARGE;
         meta->size = task->sent.size;
@@ -243,11 +244,11 @@ void commit_send(struct data *data)
         merge_upload_again(data);
         return;
     }
+    bool rests_on_base = data_needs_base(data) || data->draft.has_origin;
     struct cairn_request request = {
         .verb = data_has_bytes_to_store(data) ? CAIRN_PUT : CAIRN_SETATTR,
         .condition = CAIRN_IF_VERSION,
-        .version =
-            data_needs_base(data) && !data->is_created ? data->base_version : data->meta.version,
+        .version = rests_on_base && !data->is_created ? data->base_version : data->meta.version,
         .id = data->inode->id,
     };
     request.attributes = attributes_to_store(data, &request.ctime_us);
@@ -260,9 +261,9 @@ void commit_send(struct data *data)
     } else if (data_is_pinned(data) && data->seen_version == 0) {
         merge_start(data);
         return;
-    } else if (data_is_pinned(data)) {
+    } else if (data_is_pinned(data) && !data->draft.has_origin) {
         request.version = data->seen_version;
-    } else if (!data_needs_base(data) && task->attempts > GUESSES_MAX) {
+    } else if (!rests_on_base && task->attempts > GUESSES_MAX) {
         /* A plain key has a new id after every write. */
         request.condition = data->meta.id != 0 ? CAIRN_IF_ID : CAIRN_IF_PRESENT;
         request.version = 0;

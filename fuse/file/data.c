@@ -178,6 +178,7 @@ void data_close(struct data *data)
     }
     list_remove(&data->link);
     leave_inode(data);
+    draft_forget_origin(data);
     buffer_clear(&data->buffer);
     changes_clear(&data->changes);
     openers_clear_absent(data);
@@ -413,7 +414,7 @@ static const struct data *find_busy(const struct inode *inode)
     return at;
 }
 
-/* I1. Other hosts' lines must not get into the middle of an append, and a draft must have an append
+/* I1. Other hosts' lines must not get into the middle of an append, and a draft must have a change
  * before it discards that from the working copy. */
 static bool must_wait(const struct data *data)
 {
@@ -422,7 +423,9 @@ static bool must_wait(const struct data *data)
             return true;
         }
     }
-    return pause_covers(data) || (data->role == DATA_DRAFT && data->inode->draft_appends > 0);
+    const struct data *working = data->inode->data;
+    return pause_covers(data) ||
+           (data->role == DATA_DRAFT && working != NULL && working->carries > 0);
 }
 
 void data_pump(struct data *data)

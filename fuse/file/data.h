@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "buffer.h"
 #include "creator.h"
+#include "draft.h"
 #include "fuse/inode/inode.h"
 #include "fuse/op/op.h"
 #include "ranges.h"
@@ -52,6 +53,9 @@ struct data {
     uint32_t readers, writers; /* a reader that has taken a lock counts as a writer */
     uint64_t shown_number;     /* the st_ino of an old version */
     bool is_removed;           /* an old version whose inode has passed to another file */
+
+    struct draft draft;
+    uint32_t carries; /* changes of a working copy that have not reached all drafts yet (carry.c) */
 
     /* opener.c */
     struct opener *absent;
@@ -121,7 +125,6 @@ struct data {
     uint32_t blocked_appends;
     struct op_queue progress; /* operations that got EAGAIN */
     uint64_t progress_us;     /* monotonic: when a chunk last moved, or a task succeeded */
-    unsigned unknown_count;
 };
 
 /* The inode's working copy, which is made if necessary. Returns a reference. */

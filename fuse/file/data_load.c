@@ -112,7 +112,7 @@ static void check_blank(struct data *data, const struct cairn_result *result)
 static bool may_rebind(const struct data *data, const struct cairn_meta *meta)
 {
     return !data->task->has_moved && !data->is_loaded && list_is_empty(&data->descriptions) &&
-           data->inode->copies == NULL && !key_is_marker(meta) &&
+           data->inode->copies == NULL && !inode_has_locks(data->inode) && !key_is_marker(meta) &&
            inode_may_rebind(data->inode, meta);
 }
 

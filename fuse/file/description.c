@@ -1,15 +1,19 @@
 /* The rules for open files.
  *
  * O1  Writers that do not truncate share one *working copy*, and readers see their edits. A conflict
- *     with another host drops the edits, never the appends (commit.c).
- * O2  Each truncating open has its own *draft*, which only its opener and that process's descendants
- *     see. The last draft to be finished wins, and discards the changes in the working copy
- *     (versions.c). So others' appends go to the working copy and to each draft (ops/io.c).
+ *     with another host drops the edits, never the appends (merge.c).
+ * O2  Each truncating open has its own *draft*, which only its opener's process, that one's
+ *     descendants and the heirs of its descriptor see (draft.c). The last draft to be finished wins,
+ *     and discards the changes in the working copy (versions.c). So each later change of the working
+ *     copy is made in the drafts too, unless it belongs to another replacement (carry.c). An empty
+ *     draft gives way to any other draft or file.
  * O3  Only its writer finishes a draft: by the last close, by fsync, or by its own unlock or rename.
  * O4  A read-only description reads one version and what is appended to it, until it takes a lock.
  *     A lock brings any description up to date, but never to a file that took the name.
  * O5  Attributes and lookups do not wait for unstored data (ops/attr.c), and appends are stored
  *     within 100 ms (background.c).
+ * O6  An inode with a held or awaited lock never becomes another file. Its data moves to a new inode
+ *     instead (successor.c), so a description's data and its knode can have different inodes.
  *
  * Versions that are open at once need separate knodes; pages.c says what happens if they share one. */
 #include "description.h"
@@ -58,10 +62,11 @@ struct description *description_open(struct knode *knode, struct data *data,
         .knode = knode,
         .opened_us = clock_now_us(),
         .opener = *opener,
-        .holders.opener = opener->process.thread,
+        .holders = { .opener = opener->process.thread, .process = opener->process.thread },
     };
     if (description->can_write) {
         holders_note(&description->holders, opener->process.thread);
+        description->opener.process.thread = description->holders.process; /* it lives longer */
     }
     join_data(description, data_ref(data));
     pages_choose_mode(description);
@@ -104,7 +109,7 @@ bool description_needs_draft(const struct data *working, int flags, pid_t opener
 
 void description_truncate(struct description *description, bool is_opening)
 {
-    pid_t opener = description->holders.opener;
+    pid_t opener = is_opening ? description->holders.opener : description->holders.process;
     description->has_truncated = description->is_used = true;
     description->is_stale = false;
     description->is_blind = !holders_are_visible(opener);
@@ -124,10 +129,17 @@ void description_truncate(struct description *description, bool is_opening)
         description_move(description, data);
         data_close(data);
     }
+    if (is_opening && description->is_append && data->role == DATA_DRAFT && data->is_created) {
+        draft_keep_origin(data); /* nothing is stored yet; otherwise ops/open.c has loaded it */
+    }
+    if (!data->is_new) {
+        description->holders.descriptors = 0; /* their number does not prove a last close */
+    }
     mode_t mode = data->creator.mode;
     data->creator = description->opener.process;
     data->creator.mode = mode;
     description->has_edits = true;
+    data->draft.has_own_bytes = false;
     data_replace(data);
     data_note_label(data, &description->opener.label);
 }
@@ -152,6 +164,7 @@ void description_begin_change(struct description *description)
 void description_note_change(struct description *description, enum data_change kind)
 {
     *(kind == DATA_APPENDED ? &description->has_appends : &description->has_edits) = true;
+    description->data->draft.has_own_bytes = data_size(description->data) > 0;
     data_note_label(description->data, &description->opener.label);
 }
 
@@ -168,7 +181,9 @@ enum data_change description_change_kind(const struct description *description)
 int description_write_error(const struct description *description)
 {
     bool is_stale = description->is_stale || description->is_superseded;
-    return description_lock_is_lost(description) ? EIO : is_stale ? ESTALE : 0;
+    bool is_expelled =
+        description_lock_is_lost(description) || description->data->inode->writers.is_expelled;
+    return is_expelled ? EIO : is_stale ? ESTALE : 0;
 }
 
 bool description_may_store(const struct description *description)
@@ -202,23 +217,6 @@ void description_note_stored(struct data *data, enum data_change rest)
     {
         DESCRIPTION(link)->has_appends &= rest != DATA_CLEAN;
         DESCRIPTION(link)->has_edits &= rest != DATA_CLEAN && rest != DATA_APPENDED;
-        DESCRIPTION(link)->has_unknown_appends = false;
-    }
-}
-
-void description_note_unknown(struct data *data)
-{
-    LIST_FOR(link, &data->descriptions)
-    {
-        DESCRIPTION(link)->has_unknown_appends |= DESCRIPTION(link)->has_appends;
-    }
-}
-
-void description_note_guess(struct data *data)
-{
-    LIST_FOR(link, &data->descriptions)
-    {
-        DESCRIPTION(link)->may_lack_appends |= DESCRIPTION(link)->has_unknown_appends;
     }
 }
 
@@ -284,33 +282,85 @@ void description_note_lock(struct description *description)
     description->has_locked = true;
 }
 
-/* --- Drafts */
+/* --- Copies of the descriptor */
 
-struct data *drafts_find(const struct inode *inode, pid_t caller)
+/* The other writable descriptions of the same file, whose descriptors /proc shows alike. */
+struct rivals {
+    unsigned writers;    /* with this one, and with readers that have locked */
+    unsigned lookalikes; /* see struct held_file */
+};
+
+static struct rivals count_rivals(const struct description *description)
 {
-    for (struct data *draft = inode->copies; draft != NULL; draft = draft->next_copy) {
-        /* A closed draft is being stored, and its writer may have told others so. */
-        if (data_is_dirty(draft) &&
-            (draft->writers == 0 ||
-             (caller > 0 && holders_are_family(draft->creator.thread, caller)))) {
-            return draft;
+    struct rivals rivals = { 0 };
+    for (const struct data *data = NULL;
+         (data = data_next(description->data->inode, data)) != NULL;) {
+        rivals.writers += data->writers;
+        LIST_FOR(link, &data->descriptions)
+        {
+            const struct description *at = DESCRIPTION(link);
+            rivals.lookalikes +=
+                at != description && !at->was_flushed && at->can_write &&
+                at->can_read == description->can_read && at->is_append == description->is_append &&
+                at->holders.process == description->holders.process &&
+                shown_numbers_have(&description->knode->shown, at->knode->shown.last[0]);
         }
     }
-    return NULL;
+    return rivals;
 }
 
-struct data *drafts_or_data(const struct inode *inode, pid_t caller)
+/* Whether the thread's process, or one of its ancestors, has opened a rival. */
+static bool may_have_rival(const struct description *description, pid_t thread)
 {
-    struct data *draft = drafts_find(inode, caller);
-    return draft != NULL ? draft : inode->data;
-}
-
-struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller)
-{
-    for (struct data *draft = inode->copies; draft != NULL; draft = draft->next_copy) {
-        if (caller == 0 && draft->creator.thread == 0 && data_is_dirty(draft)) {
-            return draft;
+    for (const struct data *data = NULL;
+         (data = data_next(description->data->inode, data)) != NULL;) {
+        LIST_FOR(link, &data->descriptions)
+        {
+            const struct description *at = DESCRIPTION(link);
+            if (at != description && at->can_write && at->can_read == description->can_read &&
+                holders_are_family(at->holders.process, thread)) {
+                return true;
+            }
         }
     }
-    return drafts_or_data(inode, caller);
+    return false;
+}
+
+static struct held_file as_held_file(const struct description *description)
+{
+    const struct data *data = description->data;
+    struct rivals rivals = count_rivals(description);
+    return (struct held_file){
+        .device = data->mount->device,
+        .shown = description->knode->shown,
+        .is_append = description->is_append,
+        .can_read = description->can_read,
+        .position = description->position,
+        .is_only_writer = data->changes.kind == DATA_REPLACED && rivals.writers == 1,
+        .lookalikes = rivals.lookalikes,
+    };
+}
+
+bool description_may_have_copies(const struct description *description, pid_t closing)
+{
+    const struct data *data = description->data;
+    bool is_replacement = data->changes.kind == DATA_REPLACED;
+    if (description->is_blind) {
+        return is_replacement && data_size(data) == 0;
+    }
+    /* /proc cannot tell a copy from another writer. Only a replacement must not be stored early. */
+    if (data->writers > 1 && !is_replacement) {
+        return false;
+    }
+    struct held_file file = as_held_file(description);
+    file.is_openers_only = is_replacement && !file.is_only_writer &&
+                           !may_have_rival(description, description->holders.process);
+    return holders_remain(&description->holders, closing, &file);
+}
+
+bool description_is_inherited(const struct description *description, pid_t thread)
+{
+    struct held_file file = as_held_file(description);
+    return description->can_write && !may_have_rival(description, thread) &&
+           holders_have_heir(&description->holders, thread, &file);
 }

@@ -19,7 +19,6 @@ struct description {
     bool is_used;                /* truncated or written to */
     bool has_truncated;          /* by O_TRUNC or later */
     bool has_edits, has_appends; /* that are not stored yet */
-    bool has_unknown_appends;    /* their put has timed out, and the writer has had no error */
     bool may_lack_appends;       /* they count as stored without proof; fsync and close report it */
     bool is_blind;               /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
@@ -69,10 +68,6 @@ int description_store_error(const struct description *description, int error);
 
 /* The changes are stored, except newer ones of the kind `rest`. */
 void description_note_stored(struct data *data, enum data_change rest);
-/* A put of the changes has an unknown outcome. */
-void description_note_unknown(struct data *data);
-/* Such a put counts as applied, only because the file has the same bytes. */
-void description_note_guess(struct data *data);
 /* The edits are dropped, and perhaps the appends. */
 void description_note_dropped(struct data *data, bool with_appends);
 /* The inode has passed to a file that took its name. Only appenders and truncating writers follow. */
@@ -87,15 +82,11 @@ bool description_keeps_version(const struct description *description);
 /* It has taken a lock, and follows the working copy from now on. */
 void description_note_lock(struct description *description);
 
-/* --- Drafts */
+/* --- Copies of the descriptor, as far as /proc shows them */
 
-/* The draft that this thread sees, or NULL. */
-struct data *drafts_find(const struct inode *inode, pid_t caller);
-/* That draft, or else inode->data, which may be NULL. */
-struct data *drafts_or_data(const struct inode *inode, pid_t caller);
-
-/* The same for a change by name. Callers in another PID namespace cannot be told apart, so none of
- * them reads an open draft, but one that changes the file is taken for the draft's writer. */
-struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller);
+/* Whether any may be left after the close by this thread. */
+bool description_may_have_copies(const struct description *description, pid_t closing);
+/* Whether the thread's process, or one of its ancestors, has one. */
+bool description_is_inherited(const struct description *description, pid_t thread);
 
 #endif

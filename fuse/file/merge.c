@@ -8,7 +8,10 @@
  *   appended    append to that version       append to that file         ESTALE
  *   patched     copy the written ranges      ESTALE                      ESTALE
  *   edited      ESTALE if the bytes differ   ESTALE                      ESTALE
- *   replaced    replace it                   replace that file           create it, unless empty
+ *   replaced    replace it                   replace that file           create it
+ *
+ * An empty replacement is dropped in the last two columns: its truncation came first, and has left
+ * nothing to keep. An appender's draft first takes the appends in another version (draft.c).
  *
  * Changes that get ESTALE are saved (data_abandon). The appends among such edits go on alone.
  *
@@ -140,21 +143,6 @@ void merge_upload_again(struct data *data)
 
 /* --- Meeting another version */
 
-void data_succeed(struct data *data, const struct cairn_meta *meta)
-{
-    struct inode_table *table = &data->mount->inodes;
-    struct inode *inode = data->inode;
-    if (inode_child(table, inode->parent, inode->name) == NULL) {
-        inode_move(table, inode, inode->parent, inode->name);
-    }
-    inode_rebind(table, inode, meta);
-    data->meta = *meta;
-    for (struct data *at = NULL; !data->is_created && (at = data_next(inode, at)) != NULL;) {
-        description_note_succession(at);
-        data_forbid_merge(at);
-    }
-}
-
 static void refuse(struct data *data)
 {
     data_abandon(data, data->is_in_doubt                 ? "unknown-outcome"
@@ -208,6 +196,8 @@ static void meet_version(struct data *data, struct cairn_result *result)
     if (data->is_conflicted || description_has_lost_lock(data) || !may_meet(data, &result->meta) ||
         (kind == DATA_EDITED && !is_same && data->changes.appends.count == 0)) {
         refuse(data);
+    } else if (data->draft.has_origin) {
+        draft_take_appends(data, result, commit_send);
     } else if ((data_needs_base(data) && !is_same) ||
                (kind == DATA_APPENDED && data->buffer.content != NULL)) {
         task_take_version(data, result, rebase);
@@ -296,7 +286,7 @@ static void meet_nothing(struct data *data)
     bool is_linked = data->inode->parent == data->mount->inodes.linked;
     if (data->changes.kind != DATA_REPLACED || !may_change_file(data)) {
         refuse_bytes(data);
-    } else if (data_size(data) == 0 || is_linked || data->task->has_moved) {
+    } else if (is_linked || data->task->has_moved) {
         data->is_local = true; /* as if it had been deleted just after this commit */
         task_end(data, 0);
     } else {
@@ -360,14 +350,19 @@ static void take_turn(struct data *data, struct cairn_result *result)
     const struct cairn_meta *meta = &result->meta;
     bool is_marked = meta_asks_to_yield(meta, clock_wall_us(data->mount));
     task->yields = is_marked ? task->yields : 0;
+    bool is_appender = data->changes.kind == DATA_APPENDED || data->draft.has_origin;
     if (is_marked && meta->version != task->mark_version && task->yields++ < YIELDS_MAX) {
         task_yield(data, resume);
-    } else if (!is_marked && task->defeats >= DEFEATS_MAX && data->changes.kind == DATA_APPENDED &&
-               meta->id != 0) {
+    } else if (!is_marked && task->defeats >= DEFEATS_MAX && is_appender && meta->id != 0) {
         ask_to_yield(data, meta);
     } else {
         meet_version(data, result);
     }
+}
+
+static bool needs_value(const struct data *data)
+{
+    return data_needs_base(data) || data->draft.has_origin;
 }
 
 static void rival_read(void *arg, struct cairn_result *result)
@@ -378,7 +373,7 @@ static void rival_read(void *arg, struct cairn_result *result)
     if (is_error || data->is_local) {
         task_end(data, data->is_local ? 0 : data_errno(result->status));
     } else if (data_follow_inode(data) ||
-               (result->status == 0 && result->value == NULL && data_needs_base(data))) {
+               (result->status == 0 && result->value == NULL && needs_value(data))) {
         merge_start(data); /* moved, or written to, since the request */
     } else if (data->is_created) {
         meet_first_creator(data, result);
@@ -386,6 +381,9 @@ static void rival_read(void *arg, struct cairn_result *result)
         take_turn(data, result);
     } else if (!task->is_gone) {
         task_locate(data, data->inode, file_located);
+    } else if (draft_is_empty(data) && !data->is_conflicted) {
+        draft_drop(data);
+        task_end(data, 0);
     } else if (result->status == 0 && !task->has_moved) {
         task->is_gone = false;
         meet_successor(data, result);
@@ -401,6 +399,6 @@ void merge_start(struct data *data)
         task_end(data, EBUSY);
         return;
     }
-    struct cairn_request read = { .verb = data_needs_base(data) ? CAIRN_GET : CAIRN_GET_META };
+    struct cairn_request read = { .verb = needs_value(data) ? CAIRN_GET : CAIRN_GET_META };
     task_submit(data, read, rival_read);
 }

@@ -118,7 +118,10 @@ void commit_send(struct data *data);
 void merge_start(struct data *data);
 /* The same if the file's new chunks were uploaded for another key. */
 void merge_upload_again(struct data *data);
-/* The inode stands for this other file from now on. */
+
+/* --- successor.c */
+
+/* All of the inode's data stands for this other file from now on. That can change data->inode. */
 void data_succeed(struct data *data, const struct cairn_meta *meta);
 
 /* --- pause.c */

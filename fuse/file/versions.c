@@ -68,7 +68,6 @@ static void move_on(struct data *data, struct buffer *next, const struct cairn_m
     data->base = (struct buffer_digest){ .size = meta->size };
     data->is_loaded = true;
     data->is_outdated = data->is_created = data->is_new = false;
-    data->unknown_count = 0;
     op_queue_wake(&data->progress);
     if (had_bytes) {
         pages_note_version(data, (has_grown || is_same) && data->mount->outage.began_us == 0);
@@ -133,27 +132,6 @@ static bool is_small_extension(struct data *draft, struct data *working)
            offset == data_size(working);
 }
 
-/* In `(flock 9; echo data >f) 9>f` and `program >f 2>f`, one draft is a mere truncation that came
- * first. It must not wipe the file afterwards. If it is written to after all, it begins again.
- * Returns whether other drafts remain. */
-static bool end_empty_drafts(const struct data *finished)
-{
-    bool has_others = false;
-    for (struct data *draft = finished->inode->copies; draft != NULL; draft = draft->next_copy) {
-        bool is_other = draft != finished && draft->role == DATA_DRAFT && draft->writers > 0;
-        has_others |= is_other;
-        if (is_other && data_can_be_stored(draft) && data_size(draft) == 0 && draft->writers == 1 &&
-            draft->changes.attributes.mask == 0 && draft->withheld_mode == 0) {
-            data_discard(draft);
-            LIST_FOR(link, &draft->descriptions)
-            {
-                DESCRIPTION(link)->is_used = false;
-            }
-        }
-    }
-    return has_others;
-}
-
 void data_finish_draft(struct data *draft)
 {
     struct data *working = data_open(draft->mount, draft->inode);
@@ -166,7 +144,7 @@ void data_finish_draft(struct data *draft)
     working->is_created = working->is_exclusive = working->is_new = false;
     /* It stays a draft if it was written to meanwhile. So it does if its last close may be yet to
  * come, and another draft could get in between. */
-    bool has_others = end_empty_drafts(draft);
+    bool has_others = drafts_end_empty(draft);
     if (!data_is_dirty(draft) && !(has_others && description_has_blind(draft))) {
         /* Emptying a log that is being written makes no new version for tail -f. */
         bool is_followed = data_size(draft) == 0 && description_has_appender(working);

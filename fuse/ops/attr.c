@@ -86,6 +86,10 @@ static struct data *find_seen(const struct attr *self)
 {
     const struct knode *knode = self->knode;
     pid_t caller = self->op.thread;
+    const struct description *owner = pages_owner(knode);
+    if (self->description == NULL && owner != NULL && owner->data->inode != knode->inode) {
+        return owner->data; /* file/description.c, O6 */
+    }
     if (self->description != NULL || knode->inode->copies == NULL) {
         return self->description != NULL ? self->description->data : knode->inode->data;
     }
@@ -98,7 +102,7 @@ static struct data *find_seen(const struct attr *self)
         bool is_unlikely = at->data->role == DATA_OLD_VERSION && (is_looked_up || own != NULL);
         own = caller > 0 && at->holders.opener == caller && !is_unlikely ? at : own;
     }
-    const struct description *meant = own != NULL ? own : pages_owner(knode);
+    const struct description *meant = own != NULL ? own : owner;
     bool is_by_path = has_cached_name(knode);
     if (meant != NULL && meant->data->role == DATA_DRAFT) {
         /* The caller may have passed a cached name that has expired since. */

@@ -103,54 +103,6 @@ void ops_fsync(fuse_req_t request, fuse_ino_t number, int only_data, struct fuse
     }
 }
 
-static unsigned count_lookalikes(const struct description *description)
-{
-    unsigned count = 0;
-    for (const struct data *data = NULL;
-         (data = data_next(description->data->inode, data)) != NULL;) {
-        LIST_FOR(link, &data->descriptions)
-        {
-            const struct description *at = DESCRIPTION(link);
-            count += !at->was_flushed && at->can_write && at->can_read == description->can_read &&
-                     at->is_append == description->is_append &&
-                     at->holders.opener == description->holders.opener &&
-                     shown_numbers_have(&description->knode->shown, at->knode->shown.last[0]);
-        }
-    }
-    return count;
-}
-
-static unsigned count_writers(const struct inode *inode)
-{
-    unsigned count = 0;
-    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-        count += data->writers;
-    }
-    return count;
-}
-
-static bool may_have_copies(const struct description *description, pid_t closing)
-{
-    const struct data *data = description->data;
-    if (description->is_blind) {
-        return data->changes.kind == DATA_REPLACED && data_size(data) == 0;
-    }
-    /* /proc cannot tell a copy from another writer. Only a replacement must not be stored early. */
-    if (data->writers > 1 && data->changes.kind != DATA_REPLACED) {
-        return false;
-    }
-    struct held_file file = {
-        .device = data->mount->device,
-        .shown = description->knode->shown,
-        .is_append = description->is_append,
-        .can_read = description->can_read,
-        .position = description->position,
-        .is_only_writer = data->changes.kind == DATA_REPLACED && count_writers(data->inode) == 1,
-        .lookalikes = count_lookalikes(description),
-    };
-    return holders_remain(&description->holders, closing, &file);
-}
-
 void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file)
 {
     struct description *description = description_of(file);
@@ -159,7 +111,7 @@ void ops_flush(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
         return;
     }
     description->is_closed = !data_needs_commit(description->data) || description->is_stale ||
-                             !may_have_copies(description, fuse_req_ctx(request)->pid);
+                             !description_may_have_copies(description, fuse_req_ctx(request)->pid);
     description->holders.descriptors = 0; /* a second FLUSH proves that there were copies */
     if (description->is_closed) {
         commit(request, description, true);

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "fuse/file/carry.h"
 #include "fuse/file/description.h"
 #include "fuse/file/pages.h"
 #include "fuse/op/errors.h"
@@ -33,9 +34,8 @@ struct io {
     /* WRITE and FALLOCATE */
     struct data_write write;
     bool must_store;
-    bool holds_drafts;     /* it counts in inode->draft_appends */
-    uint64_t draft_serial; /* the drafts from this one on have the append, or came after it */
-    uint64_t zeros_end, grows_to;
+    struct carry carry;
+    uint64_t zeros_start, zeros_end, grows_to;
 };
 
 /* Makes the operation continue on other data, which may be NULL. */
@@ -54,20 +54,11 @@ static void use_data(struct io *self, struct data *data)
     data_close(old);
 }
 
-static void release_drafts(struct io *self)
-{
-    if (self->holds_drafts) {
-        self->holds_drafts = false;
-        self->data->inode->draft_appends--;
-        data_pump_all(self->data->inode);
-    }
-}
-
 static void io_finish(struct op *op)
 {
     struct io *self = OP_STATE(struct io, op);
-    release_drafts(self);
     use_data(self, NULL);
+    carry_end(&self->carry);
     free(self->bytes);
 }
 
@@ -278,7 +269,6 @@ static bool awaits_commit(const struct description *description, const struct da
 
 static void write_done(struct io *self)
 {
-    release_drafts(self);
     if (self->must_store || awaits_commit(self->description, &self->write)) {
         op_data(&self->op, self->description->data, DATA_COMMIT, write_committed);
     } else {
@@ -286,43 +276,44 @@ static void write_done(struct io *self)
     }
 }
 
-/* The newest unfinished draft that is older than `serial`, or NULL. */
-static struct data *draft_before(const struct inode *inode, uint64_t serial)
+/* What a description writes after its own truncation is a part of another replacement, unless it
+ * appends. A mapped page has bytes of the old file, and may have been changed before the truncation. */
+static bool reaches_drafts(const struct description *description, enum data_change kind,
+                           bool is_page)
 {
-    struct data *draft = inode->copies;
-    while (draft != NULL && (draft->serial >= serial || !data_is_dirty(draft))) {
-        draft = draft->next_copy;
-    }
-    return draft;
+    return carry_has_drafts(description->data) && !is_page &&
+           (kind == DATA_APPENDED || !description->has_truncated);
 }
 
-static bool reaches_drafts(const struct data *data, const struct data_write *write)
+static void note_carried(struct op *op, struct data *draft)
 {
-    return write->kind == DATA_APPENDED && data->role == DATA_WORKING_COPY &&
-           draft_before(data->inode, UINT64_MAX) != NULL;
+    file_drop_privileges(op->request, draft);
+    pages_note_change(draft, NULL, false);
 }
 
-/* A draft that cannot take the append is torn, and its own writer gets the error. */
-static void append_to_drafts(struct op *op, int error)
+/* An open draft that cannot take the bytes is torn, and its own writer gets the error. */
+static int write_to_draft(struct op *op, struct data *draft, bool is_again)
 {
     struct io *self = OP_STATE(struct io, op);
-    if (op_failed(op, error)) {
-        return;
+    self->write.done = is_again ? self->write.done : 0;
+    use_data(self, draft);
+    int error = data_write(draft, &self->write);
+    if (error == EAGAIN) {
+        return EAGAIN;
     }
-    for (struct data *draft;
-         (draft = draft_before(self->data->inode, self->draft_serial)) != NULL;) {
-        self->write.done = draft == self->data ? self->write.done : 0;
-        use_data(self, draft);
-        if (data_write(draft, &self->write) == EAGAIN) {
-            op_data_progress(op, draft, append_to_drafts);
-            return;
-        }
-        data_note_label(draft, &self->description->opener.label);
-        file_drop_privileges(op->request, draft);
-        pages_note_change(draft, NULL, false);
-        self->draft_serial = draft->serial;
+    note_carried(op, draft);
+    return draft->torn_error != 0 ? 0 : error;
+}
+
+static void write_to_drafts(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    error = error != 0 ? error
+                       : carry_finish(&self->carry, op, &self->description->opener.label,
+                                      write_to_draft, write_to_drafts);
+    if (error != EAGAIN && !op_failed(op, error)) {
+        write_done(self);
     }
-    write_done(self);
 }
 
 /* An edit of a file whose name another one has taken should fail now, and not at the close. */
@@ -345,23 +336,15 @@ static void write_loaded(struct op *op, int error)
     if (op_failed(op, error == ESTALE && self->write.kind == DATA_APPENDED ? 0 : error)) {
         return;
     }
-    if (!self->holds_drafts && reaches_drafts(data, &self->write)) {
-        for (struct data *draft = data->inode->copies; draft != NULL; draft = draft->next_copy) {
-            if (draft->task != NULL) {
-                use_data(self, draft);
-                op_data_progress(op, draft, write_loaded);
-                return;
-            }
-        }
-        self->holds_drafts = true;
-        data->inode->draft_appends++;
+    if (reaches_drafts(self->description, self->write.kind, self->is_page) &&
+        carry_begin(&self->carry, op, data, write_loaded) == EAGAIN) {
+        return;
     }
     error = write_bytes(op->request, self->description, data, &self->write, self->is_page);
     if (error == EAGAIN) {
         op_data_progress(op, data, write_loaded);
     } else {
-        self->draft_serial = self->holds_drafts ? UINT64_MAX : 0;
-        append_to_drafts(op, error);
+        write_to_drafts(op, error);
     }
 }
 
@@ -397,7 +380,7 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
                           ? description->is_closed
                           : description->is_direct && (file->flags & (O_SYNC | O_DSYNC));
     bool is_ready = is_ready_for(data, &write);
-    int error = is_ready && !reaches_drafts(data, &write)
+    int error = is_ready && !reaches_drafts(description, write.kind, file->writepage)
                     ? write_bytes(request, description, data, &write, file->writepage)
                     : EAGAIN;
     if (error != 0 && error != EAGAIN) {
@@ -429,15 +412,13 @@ void ops_write(fuse_req_t request, fuse_ino_t number, const char *bytes, size_t 
 
 /* --- Fallocate. The cluster reserves no space, so only the size and the zeros remain. */
 
-static void allocate(struct op *op, int error)
+/* Continues at self->offset. */
+static int allocate_in(struct io *self, struct data *data)
 {
     static const uint8_t zeros[ZEROS_BYTES];
-    struct io *self = OP_STATE(struct io, op);
-    use_data(self, self->description->data);
-    error = error != 0 ? error : description_write_error(self->description);
-    struct data *data = self->data;
     enum data_change kind = description_change_kind(self->description);
     uint64_t end = self->zeros_end < data_size(data) ? self->zeros_end : data_size(data);
+    int error = 0;
     while (error == 0 && self->offset < end) {
         size_t size = end - self->offset < sizeof zeros ? end - self->offset : sizeof zeros;
         struct data_write write = {
@@ -449,17 +430,52 @@ static void allocate(struct op *op, int error)
     if (error == 0 && self->grows_to > data_size(data)) {
         error = data_resize(data, self->grows_to, kind);
     }
-    if (error == EAGAIN) {
-        data_note_label(data,
-                        &self->description->opener.label); /* a part may be stored meanwhile */
-        op_data_progress(op, data, allocate);
+    return error;
+}
+
+static int allocate_in_draft(struct op *op, struct data *draft, bool is_again)
+{
+    struct io *self = OP_STATE(struct io, op);
+    self->offset = is_again ? self->offset : self->zeros_start;
+    int error = allocate_in(self, draft);
+    if (error != EAGAIN) {
+        note_carried(op, draft);
+    }
+    return error;
+}
+
+static void allocate_in_drafts(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    error = error != 0 ? error
+                       : carry_finish(&self->carry, op, &self->description->opener.label,
+                                      allocate_in_draft, allocate_in_drafts);
+    if (error != EAGAIN && !op_failed(op, error)) {
+        op_await_pages(op, self->data->inode, op_fail);
+    }
+}
+
+static void allocate(struct op *op, int error)
+{
+    struct io *self = OP_STATE(struct io, op);
+    struct description *description = self->description;
+    use_data(self, description->data);
+    struct data *data = self->data;
+    enum data_change kind = description_change_kind(description);
+    error = error != 0 ? error : description_write_error(description);
+    if (error == 0 && reaches_drafts(description, kind, false) &&
+        carry_begin(&self->carry, op, data, allocate) == EAGAIN) {
         return;
     }
-    if (!op_failed(op, error)) {
+    error = error != 0 ? error : allocate_in(self, data);
+    if (error == EAGAIN) {
+        data_note_label(data, &description->opener.label); /* a part may be stored meanwhile */
+        op_data_progress(op, data, allocate);
+    } else if (!op_failed(op, error)) {
         file_drop_privileges(op->request, data);
-        description_note_change(self->description, kind);
-        pages_note_change(data, self->description->knode, true);
-        op_await_pages(op, data->inode, op_fail);
+        description_note_change(description, kind);
+        pages_note_change(data, description->knode, true);
+        allocate_in_drafts(op, 0);
     }
 }
 
@@ -481,7 +497,7 @@ void ops_fallocate(fuse_req_t request, fuse_ino_t number, int mode, off_t offset
     description_begin_change(description);
     description->data->writer = fuse_req_ctx(request)->uid;
     struct io *self = io_start(request, description);
-    self->offset = (uint64_t)offset;
+    self->offset = self->zeros_start = (uint64_t)offset;
     self->zeros_end = mode & zeroing ? end : 0;
     self->grows_to = grows ? end : 0;
     op_data(&self->op, self->data, DATA_LOAD, allocate);

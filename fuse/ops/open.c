@@ -23,6 +23,7 @@ struct open {
     struct knode *knode;
     struct fuse_file_info file;
     struct data *data;               /* a reference */
+    struct data *draft;              /* a reference to one that has loaded its origin; or NULL */
     struct description *description; /* until the kernel has it */
     struct opener opener;
 };
@@ -36,6 +37,7 @@ static void open_finish(struct op *op)
     if (self->description != NULL) {
         description_close(self->description);
     }
+    data_close(self->draft);
     data_close(self->data);
 }
 
@@ -89,7 +91,9 @@ static void open_described(struct open *self)
     struct op *op = &self->op;
     struct knode *knode = self->knode;
     if (needs_draft(self)) {
-        struct data *draft = data_open_copy(self->data, DATA_DRAFT);
+        bool has_origin = self->draft != NULL && self->draft->draft.has_origin;
+        struct data *draft =
+            has_origin ? data_ref(self->draft) : data_open_copy(self->data, DATA_DRAFT);
         data_close(self->data);
         self->data = draft;
     }
@@ -176,6 +180,21 @@ static void open_checked(struct op *op, int error)
     }
 }
 
+/* A user who may not read the file replaces it without other hosts' appends. */
+static void origin_loaded(struct op *op, int error)
+{
+    if (error == 0) {
+        draft_keep_origin(OP_STATE(struct open, op)->draft);
+    }
+    open_checked(op, error == EACCES ? 0 : error);
+}
+
+static bool needs_origin(const struct open *self)
+{
+    return (self->file.flags & O_APPEND) && access_of(self) != O_RDONLY && self->draft == NULL &&
+           needs_draft(self) && !self->data->is_created && !self->data->is_local;
+}
+
 static void open_begin(struct op *op, int error)
 {
     struct open *self = OP_STATE(struct open, op);
@@ -183,7 +202,7 @@ static void open_begin(struct op *op, int error)
     const struct description *owner = pages_owner(self->knode);
     struct data *draft = self->file.flags & O_TRUNC ? NULL : drafts_find(inode, op->thread);
     if (owner != NULL && owner->data->role == DATA_DRAFT && owner->data->is_local &&
-        !(self->file.flags & O_TRUNC) && holders_are_family(owner->holders.opener, op->thread)) {
+        !(self->file.flags & O_TRUNC) && holders_are_family(owner->holders.process, op->thread)) {
         draft = owner->data; /* it was unlinked, and is opened again through /proc */
     }
     struct data *data = draft != NULL ? data_ref(draft) : data_open(op->mount, inode);
@@ -196,6 +215,9 @@ static void open_begin(struct op *op, int error)
         op_fail(op, EROFS);
     } else if (is_change(self) && !cairn_may_write(op->mount->cairn, data->key, data->key_size)) {
         op_fail(op, EACCES); /* few programs would notice an error from close */
+    } else if (needs_origin(self)) {
+        self->draft = data_open_copy(data, DATA_DRAFT);
+        op_data(op, self->draft, DATA_LOAD, origin_loaded);
     } else if (draft != NULL || is_fresh || !needs_bytes(self)) {
         open_checked(op, 0);
     } else {

@@ -3,9 +3,11 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "fuse/file/carry.h"
 #include "fuse/file/pages.h"
 #include "fuse/sys/host.h"
 #include "handlers.h"
+#include "open_files.h"
 #include "refusal.h"
 #include "reply.h"
 
@@ -19,6 +21,8 @@ struct truncation {
     struct cairn_attributes set;
     uint64_t size;
     uint64_t changed_us;
+    struct carry carry;
+    int carry_error;
 };
 
 static void truncation_finish(struct op *op)
@@ -26,6 +30,7 @@ static void truncation_finish(struct op *op)
     struct truncation *self = OP_STATE(struct truncation, op);
     self->knode->inode->resizes--;
     self->knode->inode->resized_us = clock_now_us();
+    carry_end(&self->carry);
     data_close(self->data);
 }
 
@@ -49,13 +54,13 @@ static void truncation_stored(struct op *op, int error)
 {
     struct truncation *self = OP_STATE(struct truncation, op);
     struct data *data = self->data;
-    if (error != 0 && data->writers == 0 && !data->is_created) {
-        data_abandon(data);
+    if (error != 0 && data->writers == 0 && !data->is_created && data->turns == 0) {
+        data_cancel(data);
     }
     if (error == ESTALE) {
         op_refuse(op, self->knode);
     } else {
-        truncation_reply(op, error);
+        truncation_reply(op, error != 0 ? error : self->carry_error);
     }
 }
 
@@ -92,6 +97,40 @@ static int change_size(struct truncation *self)
     return 0;
 }
 
+/* A truncation to nothing begins another replacement, and so does not reach the drafts. Neither do
+ * later changes through its description. */
+static bool reaches_drafts(const struct truncation *self)
+{
+    return self->size > 0 && (self->description == NULL || !self->description->has_truncated);
+}
+
+static int resize_draft(struct op *op, struct data *draft, bool is_again)
+{
+    int error = data_resize(draft, OP_STATE(struct truncation, op)->size, DATA_EDITED);
+    if (error != EAGAIN) {
+        file_drop_privileges(op->request, draft);
+        pages_note_change(draft, NULL, false);
+    }
+    return error;
+}
+
+static void resize_drafts(struct op *op, int error)
+{
+    struct truncation *self = OP_STATE(struct truncation, op);
+    const struct description *description = self->description;
+    const struct label *label = description != NULL ? &description->opener.label : op_label(op);
+    error = error != 0 ? error : carry_finish(&self->carry, op, label, resize_draft, resize_drafts);
+    if (error == EAGAIN) {
+        return;
+    }
+    if (description == NULL && self->data->role != DATA_DRAFT) {
+        self->carry_error = error;
+        op_data(op, self->data, DATA_COMMIT, truncation_stored);
+    } else {
+        truncation_reply(op, error);
+    }
+}
+
 static void resize(struct op *op, int error)
 {
     struct truncation *self = OP_STATE(struct truncation, op);
@@ -110,6 +149,9 @@ static void resize(struct op *op, int error)
         op_data(op, self->data, DATA_LOAD, resize);
         return;
     }
+    if (reaches_drafts(self) && carry_begin(&self->carry, op, self->data, resize) == EAGAIN) {
+        return;
+    }
     error = change_size(self);
     if (error == EAGAIN) {
         op_data_progress(op, self->data, resize);
@@ -125,13 +167,10 @@ static void resize(struct op *op, int error)
     if (description != NULL) {
         description_note_change(description, DATA_EDITED);
     } else {
+        self->data->draft.has_own_bytes = self->size > 0;
         data_note_label(self->data, op_label(op));
     }
-    if (description == NULL && self->data->role != DATA_DRAFT) {
-        op_data(op, self->data, DATA_COMMIT, truncation_stored);
-    } else {
-        truncation_reply(op, 0);
-    }
+    resize_drafts(op, 0);
 }
 
 void truncate_file(fuse_req_t request, struct knode *knode, uint64_t size,

@@ -1,0 +1,49 @@
+/* Who sees a draft, and which other hosts' appends it takes along. description.c has the rules. */
+#ifndef FUSE_DRAFT_H
+#define FUSE_DRAFT_H
+
+#include <sys/types.h>
+
+#include "buffer.h"
+#include "ranges.h"
+
+struct data;
+struct inode;
+
+/* The part of a struct data that only a draft uses. Zeroed at first. */
+struct draft {
+    bool has_own_bytes; /* its writers have filled it; other bytes were carried into it */
+    /* An appender's draft remembers the stored file at its truncation, its *origin*. It is then
+     * stored only over data->base_version, the last version whose appends it has taken. */
+    bool has_origin;
+    struct buffer origin;
+    struct ranges known; /* beyond the origin: bytes that it has taken, or that this mount stored */
+};
+
+/* The draft that this thread sees, or NULL. */
+struct data *drafts_find(const struct inode *inode, pid_t caller);
+/* That draft, or else inode->data, which may be NULL. */
+struct data *drafts_or_data(const struct inode *inode, pid_t caller);
+/* The same for a change by name. Callers in another PID namespace cannot be told apart, so none of
+ * them reads an open draft, but one that changes the file is taken for the draft's writer. */
+struct data *drafts_or_data_to_change(const struct inode *inode, pid_t caller);
+
+/* Whether the data is a replacement, in a draft or in place, whose writers have put nothing in. */
+bool draft_is_empty(const struct data *data);
+/* Forgets an empty replacement. It begins again if its writer writes after all. */
+void draft_drop(struct data *data);
+/* Drops the file's other open drafts that are empty. Returns whether it has any other open draft. */
+bool drafts_end_empty(const struct data *finished);
+
+/* The new draft's bytes, which were just loaded or are none, become its origin. */
+void draft_keep_origin(struct data *draft);
+/* Harmless if the data has none. */
+void draft_forget_origin(struct data *data);
+/* A put of `size` bytes has succeeded, and data->base is still the one that it has replaced. */
+void drafts_note_put(const struct data *data, uint64_t size);
+/* In a commit: appends what other hosts have appended to the origin, given the result of a GET.
+ * Continues with `taken`, or ends the task with an error. */
+void draft_take_appends(struct data *draft, struct cairn_result *result,
+                        void (*taken)(struct data *draft));
+
+#endif
