@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/level.h"
 #include "node/node_private.h"
+#include "replica/service_clock.h"
 #include "request/lock/row_locks.h"
 
 enum {
@@ -603,6 +604,9 @@ static void node_tick(struct env_timer *timer)
         if (node->ticks % NODE_HISTORY_TICKS == 1) {
             tend_history(node);
             requests_tend_quotas(&node->requests);
+        }
+        if (node->ticks % (SERVICE_CLOCK_SAMPLE_US / NODE_TICK_US) == 0) {
+            requests_count_service(&node->requests);
         }
         lease_grace_tick(node);
         rollback_tick(node->recall);

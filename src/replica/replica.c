@@ -16,6 +16,7 @@
  *   replica_open.c     reconciles log and store at the start
  *   replica_write.c    writes, from admission to the answer
  *   replica_read.c     reads and their confirmation
+ *   replica_deadline.c writes with a deadline, and the reads that wait for them
  *   replica_apply.c    changes to the store: entries and replica snapshots
  *   replica_send.c     outgoing messages and their payloads
  *   replica_members.c  membership changes

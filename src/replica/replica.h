@@ -28,12 +28,13 @@ struct replica_write {
     struct list link; /* in the partition's queue or ring; zeroed: not waiting */
     struct blob *payload; /* a packed command; the partition takes the reference */
     uint64_t index, term; /* once proposed */
+    uint64_t not_after_us; /* not proposed after that (replica_deadline_clock_us); 0: no deadline */
     bool ack_all;         /* done() waits until every replica within reach has it durably, too */
     bool is_applied;      /* by a majority; waits for the others */
     struct store_result result; /* then */
     int status;           /* the partition's, until done() */
-    /* status 0: *result is the store's answer. ERR_NOT_PRIMARY, ERR_BUSY, ERR_STORE_FULL, ERR_DISK_FULL: nothing was or will be
-     * applied. ERR_UNKNOWN_OUTCOME: it was proposed and lost its place, and may still be applied; or (ack_all) it is
+    /* status 0: *result is the store's answer. ERR_NOT_PRIMARY, ERR_BUSY, ERR_STORE_FULL, ERR_DISK_FULL, ERR_OVERDUE:
+     * nothing was or will be applied. ERR_UNKNOWN_OUTCOME: it was proposed and lost its place, and may still be applied; or (ack_all) it is
      * applied, and leadership was lost before all had it. */
     void (*done)(struct replica_write *write, int status, const struct store_result *result);
 };
@@ -74,7 +75,9 @@ struct replica_host {
     struct replica_scratch *scratch;
     struct hlc *hlc; /* the log's time as the node knows it */
     uint64_t *changes; /* the node's count of changes, see raft_config */
-    uint32_t *behind;       /* primaries here that have not applied all that is committed, after their turn */
+    /* Primaries here that, after their turn, have not applied all that is committed or has a
+     * deadline. */
+    uint32_t *behind;
     const uint64_t *now_ms; /* monotonic time: of the frame that replica_message is called for, of the turn */
     const enum raft_cut *cut_level; /* how far logs are to be cut */
     const bool *is_tight; /* the disk is nearly full: nothing is applied that the own log lacks */
@@ -161,6 +164,8 @@ void replica_level_raised(struct replica *replica);
 bool replica_has_durable_members(const struct replica *replica);
 
 void replica_write(struct replica *replica, struct replica_write *write);
+/* Returns the present on the scale of deadlines, which is that of the times that clients see. */
+uint64_t replica_deadline_clock_us(const struct replica *replica);
 /* Whether the store and the disk have adjacent pages for a write of this size, if they have room
  * for it at all. Returns 0, ERR_STORE_FULL or ERR_DISK_FULL. */
 int replica_admit_adjacent(const struct replica_host *host, size_t bytes);
@@ -300,6 +305,15 @@ bool replica_pause(struct replica *replica);
 bool replica_resume(struct replica *replica, uint64_t time);
 /* It has applied all that it has committed: all that anybody was told of. */
 bool replica_is_level(const struct replica *replica);
+
+/* A primary's time of service (service_clock.h). Call replica_count_service every
+ * SERVICE_CLOCK_SAMPLE_US. `is_reachable`: the node takes requests, and reaches a majority. */
+void replica_count_service(struct replica *replica, uint64_t now_us, bool is_reachable);
+void replica_reset_service(struct replica *replica);
+/* Whether this primary has served for SERVICE_CLOCK_SILENCE_US since it applied that version. */
+bool replica_has_served_since(const struct replica *replica, uint64_t version);
+/* The highest version that an applied entry can have written. */
+uint64_t replica_version(const struct replica *replica);
 
 uint32_t replica_group(const struct replica *replica);
 const struct raft *replica_raft(const struct replica *replica);

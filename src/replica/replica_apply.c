@@ -173,9 +173,12 @@ void replica_note_behind(struct replica *replica, bool is_gone)
 {
     bool is_behind =
         !is_gone && replica->raft.role == RAFT_LEADER && replica->applied < replica->raft.commit;
-    if (is_behind != replica->is_behind) {
-        *replica->host->behind += is_behind ? 1 : -1u;
-        replica->is_behind = is_behind;
+    /* Reads of all groups at once cannot check D2 in replica_deadline.c. */
+    bool is_counted = is_behind || (!is_gone && replica_has_deadlines(replica));
+    replica->is_behind = is_behind;
+    if (is_counted != replica->is_counted) {
+        *replica->host->behind += is_counted ? 1 : -1u;
+        replica->is_counted = is_counted;
     }
 }
 

@@ -5,6 +5,7 @@
 #include <stddef.h>
 
 #include "replica/replica.h"
+#include "replica/service_clock.h"
 
 /* A read of the log for a laggard. */
 struct replica_fetch {
@@ -12,6 +13,12 @@ struct replica_fetch {
     uint64_t to;
     bool is_active;
     bool is_paced; /* it is of a move */
+};
+
+/* Consecutive entries with a deadline that a primary has proposed. */
+struct deadline_span {
+    uint64_t last_index, term;
+    uint64_t earliest_us; /* of their deadlines */
 };
 
 /* What every event looks at stands together; the large and the seldom used is behind. */
@@ -31,7 +38,10 @@ struct replica {
     bool failed;
     bool is_held;         /* I8 */
     bool is_paused;       /* see replica_pause */
-    bool is_behind;       /* counted in *host->behind */
+    bool is_behind;       /* a primary that has not applied all that is committed */
+    bool is_counted;      /* in *host->behind */
+    /* The older and the newer ones. With one span, steady writes would keep an old deadline. */
+    struct deadline_span deadlines[2];
     uint64_t unapplied;   /* bytes proposed in this reign, not applied; part of budget->unapplied */
     struct list queued;   /* writes not proposed yet */
     struct list inflight; /* writes by index */
@@ -66,6 +76,7 @@ struct replica {
     struct replica_write fence; /* see replica_fence */
     struct replica_write mark; /* the last one proposed, linked while it waits */
     uint64_t mark_since;         /* commit index at the last replica_mark */
+    struct service_clock service;
     int turns_to_skip; /* for CHECK_TURN */
 };
 
@@ -153,6 +164,15 @@ void replica_want_round(struct replica *replica);
 
 /* Entries have come into the log: holders are asked about them (I12). */
 void replica_ask_holders(struct replica *replica, uint64_t first, struct blob *const *payloads, uint32_t count);
+
+/* --- replica_deadline.c */
+
+/* Call it for each write with a deadline that was just proposed. */
+void replica_note_deadline(struct replica *replica, const struct replica_write *write);
+/* Whether this primary has not applied such a write yet. */
+bool replica_has_deadlines(const struct replica *replica);
+/* Returns the index that must be applied before a read that begins now (D2), or 0. */
+uint64_t replica_overdue_index(const struct replica *replica);
 
 /* --- replica_apply.c */
 

@@ -49,6 +49,8 @@ static void register_read(struct replica *replica, struct replica_read *read)
                      ? ERR_NOT_PRIMARY
                      : raft_read(&replica->raft, &read->sequence, &read->index);
     if (status == 0) {
+        uint64_t overdue = replica_overdue_index(replica);
+        read->index = overdue > read->index ? overdue : read->index;
         list_append(&replica->reads, &read->link);
     } else if (status == ERR_UNAVAILABLE) {
         list_append(&replica->early, &read->link);
@@ -228,7 +230,7 @@ bool replica_may_read_unconfirmed(const struct replica *replica)
     const struct raft *raft = &replica->raft;
     return raft->role == RAFT_LEADER && replica->applied >= raft->noop_index &&
            !replica->is_behind && !replica->is_closing && !replica_cannot_serve(replica) &&
-           replica_is_readable(replica);
+           replica_is_readable(replica) && replica_overdue_index(replica) == 0;
 }
 
 /* A replica that knows no leader may have just started from an old disk, so its term proves
@@ -352,7 +354,7 @@ bool replica_is_following(const struct replica *replica)
 
 uint64_t replica_grant(struct replica *replica, uint64_t member, uint64_t term)
 {
-    return raft_read_grant(&replica->raft, member, term);
+    return replica_overdue_index(replica) != 0 ? 0 : raft_read_grant(&replica->raft, member, term);
 }
 
 bool replica_is_readable(const struct replica *replica)
@@ -367,7 +369,8 @@ bool replica_has_lease(const struct replica *replica)
 {
     const struct raft *raft = &replica->raft;
     return replica_is_readable(replica) && replica->applied >= raft->commit &&
-           raft_lease(raft, env_now_us(replica->host->env) / 1000) == 0;
+           raft_lease(raft, env_now_us(replica->host->env) / 1000) == 0 &&
+           replica_overdue_index(replica) == 0;
 }
 
 uint64_t replica_staleness_ms(const struct replica *replica)

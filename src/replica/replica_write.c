@@ -196,6 +196,10 @@ void replica_propose_queued(struct replica *replica)
             break;
         }
         struct replica_write *write = container_of(node, struct replica_write, link);
+        if (write->not_after_us != 0 && replica_deadline_clock_us(replica) > write->not_after_us) {
+            replica_finish_write(replica, write, ERR_OVERDUE);
+            continue;
+        }
         if (is_dated && !date(replica, write)) {
             replica_finish_write(replica, write, ERR_NO_MEMORY);
             continue;
@@ -231,6 +235,9 @@ void replica_propose_queued(struct replica *replica)
                          ttl_start_us(is_dated ? wall_us : hlc_to_us(time), latest_us));
         write->index = first + i;
         write->term = raft->term;
+        if (write->not_after_us != 0) {
+            replica_note_deadline(replica, write);
+        }
         replica_count_unapplied(replica, sizes[i] + BUDGET_ENTRY_BYTES, 0);
         list_append(&replica->inflight, &write->link);
     }
@@ -242,6 +249,37 @@ void replica_propose_queued(struct replica *replica)
     if (!list_is_empty(&replica->queued) && !replica->is_held) {
         replica_wake(replica);
     }
+}
+
+uint64_t replica_version(const struct replica *replica)
+{
+    return store_replica_partition(replica->store)->version_base + replica->applied;
+}
+
+void replica_count_service(struct replica *replica, uint64_t now_us, bool is_reachable)
+{
+    const struct raft *raft = &replica->raft;
+    struct service_sample sample = {
+        .now_us = now_us,
+        .term = raft->term,
+        .is_serving = is_reachable && replica->applied >= raft->noop_index &&
+                      raft->transfer_to == 0 && !replica->is_held && !replica->is_paused &&
+                      replica_is_readable(replica),
+        .last_index = raft->last_index,
+        .applied = replica->applied,
+        .version = replica_version(replica),
+    };
+    service_clock_sample(&replica->service, &sample);
+}
+
+void replica_reset_service(struct replica *replica)
+{
+    service_clock_reset(&replica->service);
+}
+
+bool replica_has_served_since(const struct replica *replica, uint64_t version)
+{
+    return service_clock_is_old(&replica->service, replica->raft.term, version);
 }
 
 void replica_hear_time(const struct replica *replica, uint64_t time)

@@ -209,6 +209,9 @@ void requests_sweep(struct requests *requests, bool is_expiry);
 /* Settles abandoned transactions in the partitions whose primary is here (verb_txn_settle.c). Call
  * periodically. */
 void requests_settle(struct requests *requests);
+/* Measures the time that the primaries here have served (files/session_judge.h). Call every
+ * SERVICE_CLOCK_SAMPLE_US. */
+void requests_count_service(struct requests *requests);
 /* Adds the secret that signs tickets to a list of users stored by release 0.1.0, if this node is
  * the primary of the control group. Call periodically. */
 void requests_add_ticket_secret(struct requests *requests);

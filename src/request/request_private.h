@@ -66,6 +66,7 @@ struct operation {
     uint64_t max_staleness_ms;          /* 0: any */
     struct span key;          /* the request's arena */
     struct blob *command;     /* writes */
+    uint64_t not_after_us;    /* writes: as in Session */
     struct replica *replica;
     /* The result. */
     int status;

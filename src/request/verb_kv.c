@@ -25,6 +25,8 @@
  *
  * A write stays NEW at its primary until it is its user's turn (share/pacing.h).
  *
+ * A write that has missed its deadline (replica/replica_deadline.c) ends with ERR_OVERDUE, unless its session has its result.
+ *
  * A read of the past takes the linearizable way, but waits only as past_read.h says.
  *
  * Here: what an operation goes through. verb_kv_take.c takes requests apart, verb_kv_forward.c asks other
@@ -33,6 +35,7 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "request/files/session_judge.h"
 #include "request/files/xattr_guard.h"
 #include "request/history/past_read.h"
 #include "request/usage/quota_guard.h"
@@ -131,8 +134,15 @@ static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct operation *operation = container_of(write, struct operation, write);
+    if (status != 0 && status != ERR_OVERDUE && status != ERR_SHUTDOWN) {
+        session_judge_note_refused(operation, operation->replica);
+    }
     operation->replica = NULL;
     end_paced_write(operation);
+    if (status == ERR_OVERDUE && recall(operation)) {
+        status = 0;
+        result = &operation->result;
+    }
     if (status == ERR_NOT_PRIMARY || (status == ERR_UNKNOWN_OUTCOME && operation->has_session) ||
         (status == 0 && result->status == ERR_LOCKED)) {
         /* With a session the retry is harmless whatever became of the first try. */
@@ -291,6 +301,8 @@ static void start_here(struct operation *operation, struct replica *replica)
         } else {
             operation->text = NULL;
         }
+    } else if (session_judge_refuses(operation, replica)) {
+        kv_finish(operation, operation->result.status);
     } else if (own_command(operation)) {
         struct blob *refusal =
             operation->guards_xattrs
@@ -302,6 +314,7 @@ static void start_here(struct operation *operation, struct replica *replica)
         operation->request->may_have_written = true;
         operation->state = OPERATION_WRITING;
         operation->write = (struct replica_write){ .payload = payload,
+                                                   .not_after_us = operation->not_after_us,
                                                    .ack_all = operation->ack_all,
                                                    .done = on_write_done };
         if (operation->request->account) {

@@ -237,6 +237,7 @@ static void answer_single(struct request *request)
         Cairn__V1__DeleteResponse response = CAIRN__V1__DELETE_RESPONSE__INIT;
         response.version = operation->result.version;
         response.existed = operation->result.existed;
+        response.time = status == ERR_CONDITION_FAILED ? operation->result.time : 0;
         response.hint = &hint;
         request_answer(request, status, 0, &response.base, NULL, 0);
         return;

@@ -65,6 +65,7 @@ static Operation *remake_operation(const struct operation *operation, struct rem
         out->session->number = command.number;
         out->session->lowest = command.lowest;
         out->session->client_time = command.client_time;
+        out->session->not_after_us = operation->not_after_us;
         out->session->user = remake_text(room->user, command.author.user);
         out->session->claim = remake_text(room->claim, command.author.claim);
     }

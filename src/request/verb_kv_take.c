@@ -44,6 +44,7 @@ static int make_command(struct operation *operation, const Operation *from, stru
         command.lowest = from->session->lowest;
         command.client_time = from->session->client_time;
         operation->has_session = command.number != 0;
+        operation->not_after_us = operation->has_session ? from->session->not_after_us : 0;
     }
     if (command.type <= COMMAND_SETATTR && !from->is_control &&
         !request_take_author(operation->request, from->session, &command.author)) {

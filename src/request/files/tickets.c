@@ -24,7 +24,8 @@
  *       numbers have only 30 bits, so a user could otherwise collect tickets for numbers that other
  *       users draw later. Contents and sessions have 64 bits.
  *   T4  A session is written only by its creator. Another user can delete it only at a version that
- *       a node has seen to be older than SESSION_STALE_US.
+ *       a node has seen to be older than SESSION_STALE_US, or from LEVEL_0_4 by a delete that the
+ *       primary judges (session_judge.h).
  *   T5  A user who may only read a file changes only its own locks (request/files/lock_change.h).
  *   T6  A record of the past yields only a past ticket, for the time at which it was read. A get of
  *       the past accepts only the past ticket for its time. So neither an old name nor a new one
@@ -318,8 +319,14 @@ uint64_t tickets_journal_end(const struct request *request, struct span key)
 static bool deletes_stale_session(const struct request *request, const struct batch_item *write)
 {
     struct proof proof = { internal_key_parse(write->key), TICKET_READ, 0 };
-    return write->kind == BATCH_DELETE && write->condition == BATCH_IF_VERSION && request->shown &&
-           request->shown->tickets.size == TICKET_BYTES &&
+    if (write->kind != BATCH_DELETE || write->condition != BATCH_IF_VERSION) {
+        return false;
+    }
+    if (request->verb == VERB_DELETE &&
+        request->host->groups->topology->feature_level >= LEVEL_0_4) {
+        return true;
+    }
+    return request->shown && request->shown->tickets.size == TICKET_BYTES &&
            is_valid(request, request->shown->tickets.data, proof, write->version);
 }
 

@@ -31,6 +31,9 @@
  * While a quota is exceeded, a transaction that may add to it is first *weighed*: its parts go to
  * their primaries, which propose nothing and report what the part would add (usage/quota_guard.h).
  *
+ * A request's deadline (Session.not_after_us) applies to the decision. If that is refused after the
+ * others have prepared, the attempt is aborted, and the client makes a new one.
+ *
  * If this node dies or is too slow, other nodes settle the transaction (verb_txn_settle.c).
  *
  * request.c calls the handlers in verb_txn, verb_stage and verb_outcome for clients
@@ -54,6 +57,8 @@
 #include "store/txn/store_txn_result.h"
 
 enum { SETTLE_TIMEOUT_MS = 3000 };
+/* A deadline that has passed by every clock. A decision with it only fetches a stored result. */
+enum { LONG_AGO_US = 1 };
 
 /* --- Dividing the items among partitions */
 
@@ -403,6 +408,7 @@ static void answer(struct request *request)
     Cairn__V1__Hint hint;
     int status = request->txn->status;
     if (status != 0 && !is_final(status)) {
+        status = request->txn->may_be_decided ? ERR_UNKNOWN_OUTCOME : status;
         bool is_reach = status == ERR_UNAVAILABLE;
         request_fail(request, status,
                      is_reach ? request_tell_reach(request, request->txn->steps[0].group) : NULL);
@@ -427,9 +433,23 @@ static void note(struct txn *txn, uint32_t step, int status, uint64_t reported)
     }
 }
 
+/* Sends home's command, and calls `next` with its result. */
+static void decide(struct request *request, void (*next)(struct request *request))
+{
+    struct txn *txn = request->txn;
+    txn->phase = TXN_DECIDING;
+    txn->next = next;
+    struct blob *command = txn->prepares[0];
+    txn->prepares[0] = NULL;
+    txn_step_begin(request, &txn->steps[0], command);
+    txn->steps[0].not_after_us = txn->not_after_us;
+    txn_go_on(request);
+}
+
 static void alone_done(struct request *request)
 {
     struct txn *txn = request->txn;
+    txn->may_be_decided = txn->steps[0].maybe_applied;
     const struct store_result *result = &txn->steps[0].result;
     txn->status = 0;
     note(txn, 0, result->status, result->version);
@@ -478,13 +498,13 @@ static void aborted(struct request *request)
         txn->status = status; /* only the client knows whether it used another coordinator too */
     }
     if (!home->is_applied || (status != 0 && !is_final(status))) {
-        /* This coordinator has not decided and never will. Its locks are settled later. */
+        /* This coordinator will send no further decision. Its locks are settled later. */
         answer(request);
         return;
     }
     /* Status 0 means that another coordinator has already committed this attempt. */
-    bool needs_new_attempt =
-        txn->status == ERR_LATE || (txn->status == ERR_LOCKED && !txn->is_patient);
+    bool needs_new_attempt = txn->status == ERR_LATE || txn->status == ERR_OVERDUE ||
+                             (txn->status == ERR_LOCKED && !txn->is_patient);
     txn->status = status == 0 ? 0 : needs_new_attempt ? ERR_ABORTED : txn->status;
     settle(request);
 }
@@ -504,12 +524,13 @@ static void decided(struct request *request)
     struct txn *txn = request->txn;
     const struct txn_step *home = &txn->steps[0];
     int status = home->result.status;
+    txn->may_be_decided = home->maybe_applied;
     if (status != 0) {
         note(txn, 0, status, home->result.version);
     }
     if (status == 0 || (home->is_applied && is_final(status))) {
         settle(request);
-    } else if (status == ERR_UNKNOWN_OUTCOME) {
+    } else if (status == ERR_UNKNOWN_OUTCOME || txn->not_after_us == LONG_AGO_US) {
         answer(request);
     } else {
         abort_at_home(request);
@@ -577,12 +598,7 @@ static void prepared(struct request *request)
         txn_step_begin(request, &txn->steps[0], command);
         txn_go_on(request);
     } else {
-        txn->phase = TXN_DECIDING;
-        txn->next = decided;
-        struct blob *command = txn->prepares[0];
-        txn->prepares[0] = NULL;
-        txn_step_begin(request, &txn->steps[0], command);
-        txn_go_on(request);
+        decide(request, decided);
     }
 }
 
@@ -689,6 +705,7 @@ static int take_txn(struct request *request, const Cairn__V1__TxnRequest *messag
     struct txn *txn = request->txn;
     txn->id = (struct txn_id){ head.session, head.number };
     txn->client_time = head.client_time;
+    txn->not_after_us = message->session->not_after_us;
     txn->is_patient = message->is_patient;
     txn->guards_xattrs = message->guards_xattrs;
     txn->next = txn->expired = expired;
@@ -736,6 +753,18 @@ static bool waits_for_turn(struct request *request)
     return false;
 }
 
+static bool is_overdue(const struct request *request)
+{
+    const struct txn *txn = request->txn;
+    if (txn->not_after_us == 0) {
+        return false;
+    }
+    const struct replica *home = groups_find(request->host->groups, txn->steps[0].group);
+    return txn->not_after_us == LONG_AGO_US ||
+           (home && replica_is_primary(home) &&
+            replica_deadline_clock_us(home) > txn->not_after_us);
+}
+
 /* Begins the first steps, or parks the transaction while it holds no locks (V2 in reservations.h). */
 static void begin(struct request *request)
 {
@@ -750,12 +779,12 @@ static void begin(struct request *request)
         return;
     }
     if (txn->step_count == 1 && !txn->is_staged) {
-        txn->phase = TXN_DECIDING;
-        txn->next = alone_done;
-        struct blob *command = txn->prepares[0];
-        txn->prepares[0] = NULL;
-        txn_step_begin(request, &txn->steps[0], command);
-        txn_go_on(request);
+        decide(request, alone_done);
+        return;
+    }
+    if (is_overdue(request)) { /* it locks nothing, and its number stays unused */
+        txn->not_after_us = LONG_AGO_US;
+        decide(request, decided);
         return;
     }
     txn->next = prepared;

@@ -32,6 +32,7 @@ struct txn_step {
     bool is_blocked; /* is waiting for keys now */
     bool is_refused; /* by files/xattr_guard.h, when it was last proposed */
     bool maybe_applied;
+    uint64_t not_after_us; /* as in Session; only a decision has one */
     struct list patient_link; /* in requests->patient */
     struct list waiting_link; /* in requests->waiting */
     uint64_t waiting_us;      /* when it entered that list */
@@ -58,7 +59,9 @@ enum txn_phase { TXN_PREPARING, TXN_DECIDING, TXN_ABORTING, TXN_SETTLING };
 struct txn {
     struct txn_id id;
     uint64_t client_time;
+    uint64_t not_after_us; /* of the decision; 0: no deadline */
     enum txn_phase phase;
+    bool may_be_decided; /* a try of the decision got no answer */
     bool guards_xattrs; /* see files/xattr_guard.h */
     bool is_patient;
     uint32_t weight;        /* see pacing_begin_write */

@@ -202,6 +202,7 @@ void txn_step_begin(struct request *request, struct txn_step *step, struct blob 
     step->command = command;
     step->state = STEP_NEW;
     step->maybe_applied = step->is_applied = false;
+    step->not_after_us = 0;
     request->txn->open++;
     if (!command) {
         fail(step, ERR_NO_MEMORY);
@@ -251,10 +252,22 @@ static void end_reservations(const struct txn_step *step)
     }
 }
 
+/* Returns whether the replica's session table has the step's result. */
+static bool recall(const struct txn_step *step, struct store_result *out)
+{
+    struct command command = command_of(step);
+    return store_recall(replica_store(step->replica), command.session, command.number, out);
+}
+
 static void on_write_done(struct replica_write *write, int status,
                           const struct store_result *result)
 {
     struct txn_step *step = container_of(write, struct txn_step, write);
+    struct store_result stored;
+    if (status == ERR_OVERDUE && recall(step, &stored)) {
+        status = 0;
+        result = &stored;
+    }
     if (status == ERR_NOT_PRIMARY) {
         step->retry_us = env_now_us(step->request->host->env) + REFUSED_PAUSE_US;
     }
@@ -445,7 +458,9 @@ static void propose(struct txn_step *step, struct replica *replica, uint64_t cos
         blob_unref(entry);
         entry = refusal;
     }
-    step->write = (struct replica_write){ .payload = entry, .done = on_write_done };
+    step->write = (struct replica_write){ .payload = entry,
+                                          .not_after_us = step->not_after_us,
+                                          .done = on_write_done };
     replica_write(replica, &step->write);
 }
 
@@ -457,6 +472,7 @@ static bool forward(struct txn_step *step, struct peer_link *link)
     struct conn_piece piece = { blob_span(step->command), step->command };
     message.group = step->group;
     message.is_patient = step->is_patient;
+    message.not_after_us = step->not_after_us;
     message.guards_xattrs = request->txn->guards_xattrs;
     message.weighs_for = request->txn->weights ? request->txn->weights->version : 0;
     struct forward *made =
@@ -653,7 +669,8 @@ static void step_done(struct request *request)
 {
     const struct txn_step *step = &request->txn->steps[0];
     if (!step->is_applied) {
-        request_fail_elsewhere(request, step->result.status, step->group);
+        int status = step->maybe_applied ? ERR_UNKNOWN_OUTCOME : step->result.status;
+        request_fail_elsewhere(request, status, step->group);
         return;
     }
     Cairn__V1__StepResponse response = CAIRN__V1__STEP_RESPONSE__INIT;
@@ -706,6 +723,7 @@ static void step_start(struct request *request, const struct frame *frame)
     request->txn->steps[0].is_patient = message->is_patient;
     request->txn->guards_xattrs = message->guards_xattrs;
     txn_step_begin(request, &request->txn->steps[0], copy);
+    request->txn->steps[0].not_after_us = message->not_after_us;
     txn_go_on(request);
 }
 
