@@ -99,12 +99,11 @@ void ask_excuse_all(struct core *core, uint64_t away_us)
 static void ask_send(struct core *core, struct question *question, uint64_t request_id)
 {
     struct ask *ask = container_of(question, struct ask, question);
-    uint64_t left_ms = (ask->deadline_us - core->now_us) / 1000;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = ask->verb,
                            .request_id = request_id,
                            .flags = ask->target[0] ? FRAME_NO_FORWARD : 0,
-                           .deadline_ms = left_ms ? (uint32_t)left_ms : 1,
+                           .deadline_ms = core_left_ms(core->now_us, ask->deadline_us),
                            .message = buf_span(&ask->message) };
     ask->was_sent = true;
     link_send_packed(core, question->link, &frame);
@@ -248,7 +247,7 @@ static struct ask *ask_new(struct core *core, const char *node, uint16_t verb, s
     ask->question.send = ask_send;
     ask->question.answered = ask_answered;
     ask->timer.fire = ask_timer_fired;
-    ask->timeout_us = (uint64_t)(timeout_ms ? timeout_ms : core->timeout_ms) * 1000;
+    ask->timeout_us = core_timeout_us(timeout_ms ? timeout_ms : core->timeout_ms);
     ask->deadline_us = core->now_us + ask->timeout_us;
     list_append(&core->asks, &ask->node);
     timer_set(core, &ask->timer, ask->deadline_us);

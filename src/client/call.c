@@ -1,7 +1,8 @@
 /* The life of an operation.
  *
  *             ┌──────────── HOMELESS (no topology yet, or no recent time)
- *             ▼             WINDOW (a write; too many are unanswered)
+ *             │             WINDOW (a write; too many are unanswered)
+ *             ▼             GUARDED (a write; it waits for its guard or for an inquiry)
  *   submit → READY ──route──▶ QUEUED on a link ──exchange──▶ SENT ──answer──▶ DONE → callback
  *             ▲                                               │
  *             ├── PAUSED (backoff) ◀──── refused, link lost ──┤
@@ -21,7 +22,10 @@
  * when its answer could not come in time, since that alone would make its outcome unknown.
  *
  * Progress is an answer, or the movement of a slow transfer that an open attempt depends on
- * (transport/bulk.c). Such an attempt neither times out nor is repeated. */
+ * (transport/bulk.c). Such an attempt neither times out nor is repeated.
+ *
+ * An operation without a deadline (CORE_NEVER_US) is repeated until it is answered or cancelled. A
+ * node gets ATTEMPT_US for each attempt. write_outcome.h says when a write's outcome is unknown. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -30,7 +34,13 @@
 #include "client/core_private.h"
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
-#include "client/write_guard.h"
+#include "client/session.h"
+#include "client/write_outcome.h"
+
+enum {
+    ATTEMPT_US = 10 * 1000 * 1000,
+    STAGED_ATTEMPT_US = 60 * 1000 * 1000, /* preparing a large transaction takes long */
+};
 
 static void operation_timer_fired(struct core *core, struct timer *timer);
 static void operation_expire(struct core *core, struct operation *operation);
@@ -310,7 +320,7 @@ struct session_mark call_mark(struct core *core, uint64_t id)
 {
     const struct call *call = slots_find(&core->calls, id);
     const struct operation *operation = call ? &call->operations[0] : NULL;
-    return operation ? (struct session_mark){ core->session.id_low, operation->number,
+    return operation ? (struct session_mark){ operation->session_low, operation->number,
                                               operation->client_time, operation->commit }
                      : (struct session_mark){ 0 };
 }
@@ -464,16 +474,15 @@ void operation_finish(struct core *core, struct operation *operation, int status
     gather_abandon(operation);
     names_abandon(operation);
     tickets_abandon(core, operation);
+    write_abandon_inquiry(operation);
     list_remove(&operation->node);
     timer_clear(core, &operation->timer);
     while (operation->flight_count) {
         operation_unhook(operation, operation->flights[0].flight);
     }
-    if (operation->number && operation->verb == CORE_TXN &&
-        (status == ERR_UNKNOWN_OUTCOME || status == ERR_CANCELLED)) {
-        session_doubt(core, operation->number);
-    } else if (operation->number) {
-        session_answered(core, operation->number);
+    if (operation->number) {
+        bool is_unknown = status == ERR_UNKNOWN_OUTCOME || status == ERR_CANCELLED;
+        session_end_write(core, operation, is_unknown && operation->verb == CORE_TXN);
     }
     call->results[operation - call->operations].status = status;
     if (!err_is_answer(status) && status != ERR_CANCELLED) {
@@ -536,6 +545,21 @@ uint64_t operation_answer_due_us(const struct operation *operation)
     uint64_t fifth = operation->timeout_us / 5;
     return operation->call->progress_us + operation->timeout_us -
            (fifth < CORE_WORD_US ? fifth : CORE_WORD_US);
+}
+
+/* Returns how long a node may take for one attempt. */
+static uint64_t operation_attempt_us(const struct operation *operation)
+{
+    return operation->timeout_us != CORE_NEVER_US ? operation->timeout_us
+           : operation->is_staged                 ? STAGED_ATTEMPT_US
+                                                  : ATTEMPT_US;
+}
+
+uint32_t operation_node_deadline_ms(const struct core *core, const struct operation *operation)
+{
+    return operation->timeout_us == CORE_NEVER_US
+               ? (uint32_t)(operation_attempt_us(operation) / 1000)
+               : core_left_ms(core->now_us, operation_answer_due_us(operation));
 }
 
 void call_excuse_all(struct core *core, uint64_t away_us)
@@ -608,7 +632,7 @@ static void operation_set_timer(struct core *core, struct operation *operation)
 
 static uint64_t operation_resend_us(const struct operation *operation)
 {
-    uint64_t third = operation->timeout_us / 3;
+    uint64_t third = operation_attempt_us(operation) / 3;
     return third > CORE_HEDGE_US ? third : CORE_HEDGE_US;
 }
 
@@ -682,12 +706,12 @@ static void operation_timer_fired(struct core *core, struct timer *timer)
 static void operation_expire(struct core *core, struct operation *operation)
 {
     int last = operation->last_status;
-    bool is_open = operation->may_have_happened || (operation->is_write && operation->flight_count);
-    if (is_open) {
+    if (write_is_open(operation)) {
         last = ERR_UNKNOWN_OUTCOME;
     } else if (!core->was_reached) {
         last = ERR_CONNECT;
-    } else if (operation->flight_count || operation->state == OPERATION_WINDOW) {
+    } else if (operation->flight_count || operation->state == OPERATION_WINDOW ||
+               last == ERR_OVERDUE) {
         last = ERR_TIMEOUT;
     } else if (last != ERR_BUSY && last != ERR_TIMEOUT && last != ERR_LOCKED) {
         last = ERR_UNAVAILABLE;
@@ -727,8 +751,8 @@ static bool operation_reads_history(const struct operation *operation)
 /* Whether the cluster must be heard before this operation is sent: where to, or at what time. */
 static bool operation_needs_word(const struct core *core, const struct operation *operation)
 {
-    bool is_new_write = operation->is_write && operation->number == 0;
-    return !core->topology || (is_new_write && core->now_us - core->time_us > CORE_TIME_AGE_US);
+    bool may_be_dated = operation->is_write && !write_is_open(operation);
+    return !core->topology || (may_be_dated && core->now_us - core->time_us > CORE_TIME_AGE_US);
 }
 
 /* Linearizable gets that are under way at the same time go to one node, which answers for every replica that it holds: so they share
@@ -780,19 +804,36 @@ static bool operation_passes_cache(struct core *core, struct operation *operatio
     return status == 0;
 }
 
-/* Returns false if the write must wait for its guard, or has ended. */
+/* Returns false if the write must wait for its guard or for the session table, or has ended. */
 static bool operation_passes_guard(struct core *core, struct operation *operation)
 {
-    struct write_guard *guard = operation->call->guard;
-    operation->not_after_us = 0;
-    enum write_verdict verdict = guard->ask(guard, &operation->not_after_us);
-    if (verdict == WRITE_WAIT) {
-        operation_wait(core, operation, OPERATION_GUARDED, &core->guarded);
-    } else if (verdict == WRITE_REFUSE) {
-        bool is_open = operation->may_have_happened || operation->flight_count > 0;
-        operation_finish(core, operation, is_open ? ERR_UNKNOWN_OUTCOME : ERR_GUARDED);
+    enum write_verdict verdict = write_ask_guard(core, operation);
+    if (verdict == WRITE_GO) {
+        return true;
     }
-    return verdict == WRITE_GO;
+    if (write_is_open(operation)) {
+        write_inquire(core, operation);
+    } else if (verdict == WRITE_WAIT) {
+        operation->last_status = ERR_TIMEOUT;
+        operation_wait(core, operation, OPERATION_GUARDED, &core->guarded);
+    } else {
+        operation_finish(core, operation, ERR_GUARDED);
+    }
+    return false;
+}
+
+/* Returns false if the write must wait or has ended. */
+static bool operation_prepare_write(struct core *core, struct operation *operation)
+{
+    if (!operation_passes_guard(core, operation) ||
+        (write_is_aging(core, operation) && !write_renew(core, operation))) {
+        return false;
+    }
+    if (operation->number == 0 && !session_begin_write(core, operation)) {
+        operation_wait(core, operation, OPERATION_WINDOW, &core->window);
+        return false;
+    }
+    return true;
 }
 
 static void operation_route(struct core *core, struct operation *operation)
@@ -832,15 +873,8 @@ static void operation_route(struct core *core, struct operation *operation)
     if (core->tickets && tickets_fetch(core, operation, false)) {
         return;
     }
-    if (operation->is_write && operation->call->guard && !operation_passes_guard(core, operation)) {
+    if (operation->is_write && !operation_prepare_write(core, operation)) {
         return;
-    }
-    if (operation->is_write && operation->number == 0) {
-        operation->number = session_number(core);
-        if (operation->number == 0) {
-            operation_wait(core, operation, OPERATION_WINDOW, &core->window);
-            return;
-        }
     }
     if (core->reads_stale && operation->consistency == CAIRN_LINEARIZABLE &&
         (operation->verb == CAIRN_GET || operation->verb == CAIRN_GET_META)) {
@@ -855,7 +889,9 @@ static void operation_route(struct core *core, struct operation *operation)
     if (!link) {
         operation->last_status = core->was_reached ? ERR_UNAVAILABLE : ERR_CONNECT;
         core->topology_wanted = true;
-        operation_pause(core, operation, core_jitter(core, CORE_LINK_BACKOFF_MIN_US));
+        bool is_long = core->now_us - operation->call->progress_us > ATTEMPT_US;
+        operation_pause(core, operation,
+                        core_jitter(core, is_long ? CORE_RETRY_MAX_US : CORE_LINK_BACKOFF_MIN_US));
         return;
     }
     operation->asked = link->node_id;

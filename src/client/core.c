@@ -1,4 +1,4 @@
-/* The heart's frame: opening and closing, the step, timers, the session, errors for people. See
+/* The heart's frame: opening and closing, the step, timers, errors for people. See
  * core.h for the contract and core_private.h for the files.
  *
  * One step: fire timers → call back → route what is ready → drive topology and scans → send, one
@@ -8,8 +8,8 @@
  *   I1  Nothing calls back outside core_step and core_close.
  *   I2  After a step every operation that isn't done has its timer armed, so that it ends by its
  *       deadline whatever the servers do. Until then a new one stands among the ready.
- *   I3  A write keeps its session number and client time from its first sending to its end,
- *       and lowest <= number < lowest + LIMIT_SESSION_RESULTS while it is unanswered.
+ *   I3  A write keeps its session number and client time while it may have been applied
+ *       (write_outcome.h), and the `lowest` of its session is not above that number (session.h).
  */
 #include "client/core.h"
 
@@ -27,6 +27,7 @@
 #include "client/cache/cache.h"
 #include "client/files/ticket_cache.h"
 #include "client/read_quorum.h"
+#include "client/session.h"
 #include "client/history/undo.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
@@ -208,9 +209,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     core->chunk_bytes = CHUNK_BYTES;
     core->program = program;
     core->timeout_ms = options->timeout_ms;
-    core->session.id_high = options->seed[0];
-    core->session.id_low = options->seed[1];
-    core->session.next = core->session.lowest = 1;
+    session_init(&core->session, options->seed[0], options->seed[1]);
     core->next_link = 1;
     core->frame_bytes = CORE_TXN_BYTES;
     core->piece_bytes = CORE_PIECE_BYTES;
@@ -238,7 +237,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->dirty_watches);
     list_init(&core->locks);
     list_init(&core->undos);
-    bool has_memory = timers_reserve(core, 1); /* topology_timer */
+    bool has_memory = timers_reserve(core, 2); /* topology_timer and the session's */
     for (size_t i = 0; i < seed_count && has_memory; i++) {
         struct link *link = link_get(core, seeds[i]);
         has_memory = link != NULL;
@@ -466,53 +465,6 @@ uint64_t core_backoff(struct core *core, uint32_t failures, uint64_t min_us, uin
 {
     uint64_t us = failures < 20 ? min_us << failures : max_us;
     return core_jitter(core, us < max_us ? us : max_us);
-}
-
-/* --- The session */
-
-uint64_t session_number(struct core *core)
-{
-    struct session *session = &core->session;
-    if (session->next - session->lowest >= LIMIT_SESSION_RESULTS && session->doubtful) {
-        uint64_t doubtful = session->doubtful;
-        session->doubtful = 0;
-        session_answered(core, doubtful);
-    }
-    if (session->next - session->lowest >= LIMIT_SESSION_RESULTS) {
-        return 0;
-    }
-    uint64_t number = session->next++;
-    uint32_t bit = number % LIMIT_SESSION_RESULTS;
-    session->answered[bit / 8] &= (uint8_t) ~(1u << bit % 8);
-    return number;
-}
-
-void session_answered(struct core *core, uint64_t number)
-{
-    struct session *session = &core->session;
-    CHECK(number >= session->lowest && number < session->next);
-    uint32_t bit = number % LIMIT_SESSION_RESULTS;
-    session->answered[bit / 8] |= (uint8_t)(1u << bit % 8);
-    uint64_t before = session->lowest;
-    while (session->lowest < session->next) {
-        bit = session->lowest % LIMIT_SESSION_RESULTS;
-        if (!(session->answered[bit / 8] >> bit % 8 & 1)) {
-            break;
-        }
-        session->lowest++;
-    }
-    if (session->lowest != before) {
-        call_wake(core, &core->window, session->lowest - before);
-    }
-}
-
-void session_doubt(struct core *core, uint64_t number)
-{
-    uint64_t before = core->session.doubtful;
-    core->session.doubtful = number;
-    if (before) {
-        session_answered(core, before);
-    }
 }
 
 /* --- For people */

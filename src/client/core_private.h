@@ -1,6 +1,8 @@
 /* What the files of the client's heart share; nobody else includes it but the simulated clients (t/sim/env/caller.c).
  *
- *   core.c     open, close, step, timers, the session, errors for people
+ *   core.c     open, close, step, timers, errors for people
+ *   session.c  the numbers of writes
+ *   write_outcome.c  whether a write may be sent again, and what became of it
  *   link.c     one link a node: connecting, hello, frames in and out, what waits for which answer
  *   bulk.c     a second link for bulk data, and what counts as progress
  *   mismatch.c decides when another cluster has replaced this one
@@ -519,6 +521,8 @@ struct session_mark call_mark(struct core *core, uint64_t id);
 size_t operation_partition(const struct core *core, const struct operation *operation);
 /* When a node must have answered, so that the answer is in time. */
 uint64_t operation_answer_due_us(const struct operation *operation);
+/* The time that a node is given for an attempt that leaves now. */
+uint32_t operation_node_deadline_ms(const struct core *core, const struct operation *operation);
 /* Whether to send it over this link now. Not when the node has it already and will answer, not to ever more
  * nodes, and no write whose answer would come too late: then it waits for the answers that are due. */
 bool operation_may_fly(const struct core *core, const struct operation *operation,
@@ -797,10 +801,5 @@ uint64_t core_jitter(struct core *core, uint64_t us);
 void core_set_error(struct core *core, int status, const char *detail);
 /* min << failures, at most max, with jitter */
 uint64_t core_backoff(struct core *core, uint32_t failures, uint64_t min_us, uint64_t max_us);
-/* 0: the window is full */
-uint64_t session_number(struct core *core);
-/* As session_answered, but its outcome may be asked for. */
-void session_doubt(struct core *core, uint64_t number);
-void session_answered(struct core *core, uint64_t number);
 
 #endif

@@ -40,6 +40,7 @@
 #include "client/files/names.h"
 #include "client/files/record_move.h"
 #include "client/files/side_records.h"
+#include "client/session.h"
 
 enum {
     ATTEMPTS_MAX = 1000, /* the deadline usually comes first */
@@ -596,7 +597,7 @@ bool names_follow(struct core *core, struct operation *operation)
     /* The refused writes of a large batch would fill the session's window, and leave no number for
      * the writes that replace them. A cache tracks the write by its number until it ends. */
     if (operation->number != 0 && !core->keep) {
-        session_answered(core, operation->number);
+        session_end_write(core, operation, false);
         operation->number = 0;
     }
     if (operation->is_write) {

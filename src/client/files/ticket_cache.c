@@ -507,7 +507,7 @@ static void add_read(struct visit *visit, struct entry *entry)
                                   .key_size = entry->source_size,
                                   .attributes.form = CAIRN_NAME,
                                   .consistency = (enum cairn_consistency)operation->consistency,
-                                  .timeout_ms = (uint32_t)(operation->timeout_us / 1000) };
+                                  .timeout_ms = core_left_ms(0, operation->timeout_us) };
     if (is_log && entry->time != 0) {
         visit->snapshot = (struct cairn_snapshot){ .id = entry->time, .is_past = true };
     }

@@ -47,12 +47,12 @@ static void send_request(struct core *core, struct question *question, uint64_t 
 {
     struct cairn_row_call *call = container_of(question, struct cairn_row_call, question);
     struct link *link = question->link;
-    uint64_t left_us = call->deadline_us > core->now_us ? call->deadline_us - core->now_us : 0;
+    uint32_t left_ms = core_left_ms(core->now_us, call->deadline_us);
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_ROW_LOCK,
                            .request_id = request_id,
                            .flags = FRAME_NO_FORWARD,
-                           .deadline_ms = (uint32_t)(left_us / 1000) + 1,
+                           .deadline_ms = left_ms + (left_ms < UINT32_MAX),
                            .message = span_of(call->message, call->message_size) };
     note_voucher(core, link);
     link_send_packed(core, link, &frame);
@@ -185,7 +185,8 @@ int row_call_start(struct core *core, const struct cairn_row_request *request,
     call->partition =
         request->key ? topology_locate(core->topology, span_of(request->key, request->key_size))
                      : 0;
-    call->deadline_us = core->now_us + ((uint64_t)core->timeout_ms + request->wait_ms) * 1000;
+    call->deadline_us =
+        core->now_us + core_timeout_us(core->timeout_ms) + request->wait_ms * 1000ull;
     call->result.status = ERR_UNAVAILABLE;
     call->done = done;
     call->arg = arg;

@@ -663,12 +663,10 @@ static void source_send(struct core *core, struct question *question, uint64_t r
         request.unordered = source->is_unordered;
         request.first_from = bytes_of(buf_span(&source->first_from));
     }
-    uint64_t left_ms =
-        source->deadline_us > core->now_us ? (source->deadline_us - core->now_us) / 1000 : 0;
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = VERB_SCAN,
                            .request_id = request_id,
-                           .deadline_ms = left_ms ? (uint32_t)left_ms : 1 };
+                           .deadline_ms = core_left_ms(core->now_us, source->deadline_us) };
     link_send_frame(core, question->link, &frame, &request.base, NULL, 0);
 }
 
@@ -1214,7 +1212,7 @@ int core_scan_open(struct core *core, const struct cairn_scan_options *options, 
     scan->shape = options->shape;
     scan->shape_from = options->shape_from;
     scan->timeout_us =
-        (uint64_t)(options->timeout_ms ? options->timeout_ms : core->timeout_ms) * 1000;
+        core_timeout_us(options->timeout_ms ? options->timeout_ms : core->timeout_ms);
     scan->page_entries = options->page_entries ? options->page_entries : STREAM_PAGE_ENTRIES_FIRST;
     if (scan->page_entries > LIMIT_SCAN_PAGE_ENTRIES) {
         scan->page_entries = LIMIT_SCAN_PAGE_ENTRIES;

@@ -14,7 +14,9 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/files/ticket_cache.h"
+#include "client/session.h"
 #include "client/snapshot/tentative.h"
+#include "client/write_outcome.h"
 #include "wire/attributes_message.h"
 #include "wire/gets_page.h"
 
@@ -33,7 +35,7 @@ struct packed_write {
 
 /* The client time is fixed when the write first leaves, not earlier: while it waited for a link the
  * cluster's time may have gone on by more than a retry's age. Nor later, but for what
- * operation_renew says. */
+ * write_outcome.h says. */
 static void pack_write(struct core *core, struct operation *operation, struct packed_write *out)
 {
     if (operation->client_time == 0) {
@@ -41,9 +43,10 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     }
     Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
     session.id_high = core->session.id_high;
-    session.id_low = core->session.id_low;
+    session.id_low = operation->session_low;
     session.number = operation->number;
-    session.lowest = core->session.lowest;
+    session.lowest = session_lowest(core, operation);
+    session.not_after_us = operation->not_after_us;
     session.client_time = operation->client_time;
     if (operation->claim) {
         session.claim = operation->claim;
@@ -67,14 +70,6 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     }
     attributes_message_pack(&attributes, &out->attributes);
     out->has_attributes = attributes.mask != 0;
-}
-
-/* What the node has for its answer. */
-static uint32_t deadline_ms(const struct core *core, const struct operation *operation)
-{
-    uint64_t due_us = operation_answer_due_us(operation);
-    uint64_t left_ms = due_us > core->now_us ? (due_us - core->now_us) / 1000 : 0;
-    return left_ms ? (uint32_t)(left_ms < UINT32_MAX ? left_ms : UINT32_MAX) : 1;
 }
 
 static ProtobufCBinaryData binary(struct span span)
@@ -285,7 +280,7 @@ static void exchange_send_one(struct core *core, struct link *link, struct opera
     struct frame frame = { .type = FRAME_REQUEST,
                            .verb = flight->verb,
                            .request_id = flight->id,
-                           .deadline_ms = deadline_ms(core, operation) };
+                           .deadline_ms = operation_node_deadline_ms(core, operation) };
     struct packed_write write;
     if (operation->is_write) {
         pack_write(core, operation, &write);
@@ -379,7 +374,7 @@ static void exchange_send_multi(struct core *core, struct link *link, struct ope
         if (operations[i]->value.size) {
             payloads[payload_count++] = operations[i]->value;
         }
-        uint32_t left_ms = deadline_ms(core, operations[i]);
+        uint32_t left_ms = operation_node_deadline_ms(core, operations[i]);
         longest_ms = left_ms > longest_ms ? left_ms : longest_ms;
     }
     struct frame frame = { .type = FRAME_REQUEST,
@@ -421,7 +416,7 @@ static void exchange_send_gets(struct core *core, struct link *link, struct oper
                                     .consistency = operation->consistency,
                                     .meta_only = operation->verb == CAIRN_GET_META };
         gets_page_ask(&core->scratch, flight->id, &get);
-        uint32_t left_ms = deadline_ms(core, operation);
+        uint32_t left_ms = operation_node_deadline_ms(core, operation);
         frame.deadline_ms = left_ms > frame.deadline_ms ? left_ms : frame.deadline_ms;
     }
     frame.payload = buf_span(&core->scratch);
@@ -438,6 +433,10 @@ void exchange_send_queue(struct core *core, struct link *link)
         struct operation *operation = container_of(node, struct operation, node);
         operation->state = OPERATION_SENT;
         if (!operation_may_fly(core, operation, link)) {
+            continue;
+        }
+        if (write_ask_guard(core, operation) != WRITE_GO) { /* it has changed its answer */
+            operation_retry(core, operation, ERR_TIMEOUT, true);
             continue;
         }
         if (may_share(operation)) {
@@ -521,7 +520,8 @@ bool exchange_is_retryable(int status)
     return status == ERR_NOT_PRIMARY || status == ERR_WRONG_PARTITION || status == ERR_BUSY ||
            status == ERR_UNAVAILABLE || status == ERR_TIMEOUT || status == ERR_SHUTDOWN ||
            status == ERR_CLOSED || status == ERR_CONNECT || status == ERR_NO_MEMORY ||
-           status == ERR_UNKNOWN_OUTCOME || status == ERR_LATE || status == ERR_LOCKED;
+           status == ERR_UNKNOWN_OUTCOME || status == ERR_LATE || status == ERR_LOCKED ||
+           status == ERR_OVERDUE;
 }
 
 /* The answer has the bytes of a large value not here, and the caller wants them. */
@@ -582,28 +582,18 @@ static bool operation_answer(struct core *core, struct operation *operation,
     return true;
 }
 
-/* A write was refused as too late: the clock of the node that leads had leapt, and what we knew of
- * the cluster's time was from others. That applied nothing, so if nothing else was ever sent of it,
- * or was answered likewise, it gets a new time, by the word that came with the answer. Else the
- * time stays: a later one would say that no earlier attempt can be forgotten yet. But then nobody will
- * ever know more: where this attempt stands in the log no earlier one is remembered, and what comes
- * behind it is late as well. So unless an attempt is still to be answered, the outcome is unknown now;
- * asking on to the deadline would only hold up the session's window. */
+/* A write was refused as too late: it has waited for minutes, or the primary's clock has leapt. That
+ * applied nothing, and no later attempt with this client time would. So when all attempts have
+ * ended, the write gets a new time, unless one of them was lost. Only an inquiry can then tell. */
 static void operation_late(struct core *core, struct operation *operation)
 {
-    bool is_heard = operation->flight_count == 0; /* whatever was sent */
-    if (is_heard && operation->may_have_happened) {
-        operation_finish(core, operation, ERR_UNKNOWN_OUTCOME);
-        return;
+    if (operation->flight_count > 0) {
+        operation_retry(core, operation, ERR_LATE, false);
+    } else if (operation->may_have_happened) {
+        write_inquire(core, operation);
+    } else if (write_renew(core, operation)) {
+        operation_retry(core, operation, ERR_LATE, true);
     }
-    if (is_heard &&
-        operation->verb ==
-            CORE_TXN) { /* some partition may have prepared it: it begins anew, under another number */
-        operation_finish(core, operation, ERR_ABORTED);
-        return;
-    }
-    operation->client_time = is_heard ? 0 : operation->client_time;
-    operation_retry(core, operation, ERR_LATE, is_heard);
 }
 
 static void operation_refused(struct core *core, struct operation *operation,
@@ -816,6 +806,7 @@ static int read_delete(struct core *core, const struct frame *frame, struct outc
     }
     out->version = delete->version;
     out->existed = delete->existed;
+    out->time = delete->time;
     route_learn(core, delete->hint);
     return 0;
 }

@@ -46,6 +46,7 @@ struct stage {
     void (*moved)(void *arg);
     void *arg;
     uint32_t timeout_ms;    /* of each request */
+    uint64_t session_low;   /* the pieces stay in their session when that is retired */
     uint64_t number, asked; /* asked: id of the request for the topology */
     struct part *parts;     /* one per partition; NULL until the topology is known */
     size_t part_count;
@@ -85,7 +86,8 @@ int stage_new(struct core *core, uint64_t timeout_us, void (*moved)(void *arg), 
         return ERR_NO_MEMORY;
     }
     *stage = (struct stage){ .core = core, .moved = moved, .arg = arg, .number = ++core->staged };
-    uint32_t timeout_ms = (uint32_t)(timeout_us / 1000);
+    uint32_t timeout_ms = core_left_ms(0, timeout_us);
+    stage->session_low = core->session.id_low;
     stage->timeout_ms = timeout_ms > core->timeout_ms ? timeout_ms : core->timeout_ms;
     int status = core_want_topology(core, on_topology, stage, stage->timeout_ms, core->now_us,
                                     &stage->asked);
@@ -137,7 +139,7 @@ static bool pack_piece(const struct stage *stage, const struct part *part, struc
     Cairn__V1__StageRequest message = CAIRN__V1__STAGE_REQUEST__INIT;
     Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
     session.id_high = core->session.id_high;
-    session.id_low = core->session.id_low;
+    session.id_low = stage->session_low;
     message.session = &session;
     message.staged = stage->number;
     message.group = part->group;
@@ -280,12 +282,23 @@ int stage_end(struct stage *stage)
     if (status == 0 && stage->flying_count > 0) {
         return CORE_LOAD_WAITS;
     }
-    for (size_t i = 0; i < stage->part_count && status == 0; i++) {
+    return status == 0 && stage_is_old(stage) ? ERR_ABORTED : status;
+}
+
+bool stage_is_old(const struct stage *stage)
+{
+    for (size_t i = 0; i < stage->part_count; i++) {
         const struct part *part = &stage->parts[i];
-        bool is_old = part->pieces > 0 && stage->core->now_us > part->sent_us + STAGE_AGE_US;
-        status = is_old ? ERR_ABORTED : 0;
+        if (part->pieces > 0 && stage->core->now_us > part->sent_us + STAGE_AGE_US) {
+            return true;
+        }
     }
-    return status;
+    return false;
+}
+
+uint64_t stage_session(const struct stage *stage)
+{
+    return stage->session_low;
 }
 
 int stage_flush(struct stage *stage)

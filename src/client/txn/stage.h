@@ -39,6 +39,10 @@ int stage_add(struct stage *stage, const struct batch_item *item);
  * must be called again after `moved`. Returns ERR_ABORTED if staging took so long that the nodes
  * may have discarded pieces, or another error. */
 int stage_end(struct stage *stage);
+/* Returns whether the nodes may have discarded pieces because they were not used. */
+bool stage_is_old(const struct stage *stage);
+/* Returns the low half of the id of the session in which the pieces are staged. */
+uint64_t stage_session(const struct stage *stage);
 /* Like stage_end, but more items may follow. The nodes will prepare their partitions first. */
 int stage_flush(struct stage *stage);
 

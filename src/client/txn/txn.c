@@ -41,6 +41,7 @@
 #include "client/core_private.h"
 #include "client/files/names.h"
 #include "client/files/side_records.h"
+#include "client/session.h"
 #include "client/txn/range.h"
 #include "client/txn/stage.h"
 #include "client/files/ticket_cache.h"
@@ -48,6 +49,7 @@
 #include "client/txn/txn_uploads.h"
 #include "client/txn/txn_values.h"
 #include "client/txn/txn_xattrs.h"
+#include "client/write_outcome.h"
 
 enum { ATTEMPTS_MAX = 1000 }; /* then CAIRN_ABORTED; the deadline usually comes first */
 /* Room for 256 MiB of values and the keys and headers of about 100,000 items. */
@@ -233,15 +235,7 @@ static bool is_refusal(int status)
 /* Returns the group that decides the transaction. The core must have a topology. */
 static uint32_t home_group(const struct core_txn *txn)
 {
-    const struct core *core = txn->core;
-    size_t home = SIZE_MAX;
-    struct batch_item item;
-    for (struct span rest = sent_batch(txn); !txn->stage && batch_next(&rest, &item);) {
-        /* a range condition involves all partitions */
-        size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
-        home = partition < home ? partition : home;
-    }
-    return txn->stage ? stage_home(txn->stage) : core->topology->partitions[home].group;
+    return txn->stage ? stage_home(txn->stage) : write_home_group(txn->core, sent_batch(txn));
 }
 
 /* Sets outcome.id to identify the attempt that has just ended or is being abandoned. */
@@ -254,7 +248,7 @@ static void note_id(struct core_txn *txn)
     }
     uint32_t group = home_group(txn);
     snprintf(txn->outcome.id, sizeof txn->outcome.id, "%016lx%016lx-%lx-%lx-%x",
-             core->session.id_high, core->session.id_low, mark.number, mark.client_time, group);
+             core->session.id_high, mark.id_low, mark.number, mark.client_time, group);
 }
 
 /* Returns whether a request may have failed only because the deadline was near. Nodes answer
@@ -284,6 +278,21 @@ static bool has_time_to_retry(const struct core_txn *txn)
     return txn->range_costs ? !is_time_over(txn) : txn->core->now_us < txn->deadline_us;
 }
 
+/* Returns whether there may be another attempt. */
+static bool count_attempt(struct core_txn *txn)
+{
+    txn->attempts += txn->attempts < ATTEMPTS_MAX;
+    return txn->attempts < ATTEMPTS_MAX || (txn->timeout_us == CORE_NEVER_US && !txn->is_load);
+}
+
+/* Returns whether the items should be staged again. Nodes discard unused pieces, and then abort
+ * every attempt. Without a deadline, nothing else would end that. */
+static bool may_restage(const struct core_txn *txn)
+{
+    return txn->stage && txn->timeout_us == CORE_NEVER_US && !txn->is_load &&
+           stage_is_old(txn->stage);
+}
+
 static void on_names(void *arg, int status)
 {
     struct core_txn *txn = arg;
@@ -300,7 +309,7 @@ static bool find_names(struct core_txn *txn, int status, size_t failed)
 {
     bool is_due = status == ERR_LINKED ||
                   (txn->names && is_refusal(status) && txn_names_is_ours(txn->names, failed));
-    if (!is_due || txn->is_load || ++txn->attempts >= ATTEMPTS_MAX ||
+    if (!is_due || txn->is_load || !count_attempt(txn) ||
         txn->core->now_us >= txn->deadline_us) {
         return false;
     }
@@ -393,7 +402,7 @@ static void compare_values(struct core_txn *txn)
     int status = ERR_ABORTED;
     drop_values(txn);
     txn->outcome.failed = 0;
-    if (++txn->attempts < ATTEMPTS_MAX && txn->core->now_us < txn->deadline_us) {
+    if (count_attempt(txn) && txn->core->now_us < txn->deadline_us) {
         status = txn_values_compare(txn->core, linked_batch(txn), txn->deadline_us, on_compared,
                                     txn, &txn->values);
     }
@@ -426,7 +435,7 @@ static void on_xattrs_found(void *arg, int status)
  * failed. A load cannot take back those checks. */
 static void find_xattrs(struct core_txn *txn)
 {
-    if (++txn->attempts >= ATTEMPTS_MAX || !has_time_to_retry(txn) ||
+    if (!count_attempt(txn) || !has_time_to_retry(txn) ||
         (txn->xattrs && txn->is_load)) {
         finish(txn, ERR_ABORTED);
     } else if (txn->xattrs) {
@@ -447,8 +456,12 @@ static void on_tried(void *arg, struct cairn_result *result)
                      ? ERR_UNSUPPORTED
                      : is_crowded_out(txn, result->status) ? ERR_ABORTED : result->status;
     note_id(txn);
-    if (status == ERR_ABORTED && ++txn->attempts < ATTEMPTS_MAX && has_time_to_retry(txn)) {
-        try(txn);
+    if (status == ERR_ABORTED && count_attempt(txn) && has_time_to_retry(txn)) {
+        if (may_restage(txn)) {
+            resend(txn);
+        } else {
+            try(txn);
+        }
         return;
     }
     size_t failed =
@@ -506,6 +519,9 @@ static int submit_attempt(struct core_txn *txn)
     if (status == 0) {
         core_guard(txn->core, txn->request, txn->guard);
     }
+    if (status == 0 && txn->stage) {
+        session_join(txn->core, txn->request, stage_session(txn->stage));
+    }
     return status;
 }
 
@@ -536,6 +552,10 @@ static void fill_stage(void *arg)
     }
     status = status == 0 ? stage_end(txn->stage) : status;
     if (status == CORE_LOAD_WAITS) {
+        return;
+    }
+    if (status == ERR_ABORTED && may_restage(txn)) {
+        resend(txn);
         return;
     }
     if (status == 0 && !stage_name(txn->stage, &txn->named)) {
@@ -1216,7 +1236,6 @@ int core_load_commit(struct core_txn *txn, uint32_t timeout_ms, cairn_done_trans
 int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *arg, uint64_t now_us,
                      uint64_t *request_id)
 {
-    Cairn__V1__OutcomeRequest message = CAIRN__V1__OUTCOME_REQUEST__INIT;
     Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
     unsigned long high, low, number, client_time;
     unsigned group;
@@ -1231,17 +1250,8 @@ int core_txn_outcome(struct core *core, const char *id, cairn_done done, void *a
     session.id_low = low;
     session.number = number;
     session.client_time = client_time;
-    message.session = &session;
-    message.group = group;
-    uint8_t packed[128];
-    CHECK(message_size(&message.base) <= sizeof packed);
-    size_t size = message_size(&message.base);
-    message_pack(&message.base, packed);
     core->now_us = now_us > core->now_us ? now_us : core->now_us;
-    struct core_question question = { .verb = CORE_OUTCOME,
-                                      /* any key will do: every node can find the outcome */
-                                      .key = span_of_string(id),
-                                      .value = span_of(packed, size),
-                                      .timeout_ms = core->timeout_ms };
-    return call_submit_question(core, &question, done, arg, request_id);
+    /* any key will do: every node can find the outcome */
+    struct core_question question = { .key = span_of_string(id), .timeout_ms = core->timeout_ms };
+    return write_ask_outcome(core, &session, group, question, done, arg, request_id);
 }

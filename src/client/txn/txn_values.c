@@ -73,7 +73,6 @@ static int read_keys(struct txn_values *values, enum cairn_verb verb, cairn_done
     if (!reads) {
         return ERR_NO_MEMORY;
     }
-    uint64_t left_us = values->deadline_us > core->now_us ? values->deadline_us - core->now_us : 0;
     for (size_t i = 0; i < values->count; i++) {
         /* With CAIRN_NAME, the version is the key's own even if it has just become a hard link. */
         reads[i] = (struct cairn_request){
@@ -81,7 +80,7 @@ static int read_keys(struct txn_values *values, enum cairn_verb verb, cairn_done
             .key = values->comparisons[i].key.data,
             .key_size = values->comparisons[i].key.size,
             .attributes.form = CAIRN_NAME,
-            .timeout_ms = left_us >= 1000 ? (uint32_t)(left_us / 1000) : 1,
+            .timeout_ms = core_left_ms(core->now_us, values->deadline_us),
         };
     }
     int status =

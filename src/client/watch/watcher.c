@@ -906,7 +906,7 @@ int core_watch_open(struct core *core, const struct cairn_watch_options *options
     watch->meta_only = options->meta_only;
     watch->opened_us = core->now_us;
     watch->timeout_us =
-        (uint64_t)(options->timeout_ms ? options->timeout_ms : core->timeout_ms) * 1000;
+        core_timeout_us(options->timeout_ms ? options->timeout_ms : core->timeout_ms);
     watch->timer.fire = watch_timer_fired;
     core->watch_count++;
     mark(watch);
@@ -958,7 +958,7 @@ static int open_scan(struct core_watch *watch)
     uint8_t end[LIMIT_KEY_BYTES + 1];
     struct span filter = buf_span(&watch->filter);
     struct cairn_scan_options options = { .meta_only = watch->meta_only,
-                                          .timeout_ms = (uint32_t)(watch->timeout_us / 1000) };
+                                          .timeout_ms = core_left_ms(0, watch->timeout_us) };
     if (watch->is_key) {
         memcpy(end, filter.data, filter.size);
         end[filter.size] = 0;

@@ -1,0 +1,162 @@
+/* See write_outcome.h. */
+#include "client/write_outcome.h"
+
+#include "base/batch.h"
+#include "base/hlc.h"
+#include "base/level.h"
+#include "client/cache/cache.h"
+#include "client/session.h"
+
+/* The times of store/session.h, less a margin. All releases have the same. */
+enum {
+    ACCEPTED_US = (5 * 60 - 1) * 1000 * 1000,
+    REMEMBERED_US = 2 * ACCEPTED_US,
+};
+
+static uint64_t age_us(const struct core *core, const struct operation *operation)
+{
+    CHECK(operation->client_time <= core->time);
+    return hlc_to_us(core->time - operation->client_time);
+}
+
+/* Returns whether the nodes would still have the result, as of their last answer. */
+static bool is_remembered(const struct core *core, const struct operation *operation)
+{
+    return age_us(core, operation) < REMEMBERED_US;
+}
+
+bool write_is_aging(const struct core *core, const struct operation *operation)
+{
+    return operation->client_time != 0 && !write_is_open(operation) &&
+           age_us(core, operation) > CORE_TIME_AGE_US;
+}
+
+bool write_renew(struct core *core, struct operation *operation)
+{
+    CHECK(!write_is_open(operation));
+    if (operation->verb == CORE_TXN) {
+        /* Some partition may have prepared it, so txn.c begins anew under another number. */
+        operation_finish(core, operation, ERR_ABORTED);
+        return false;
+    }
+    operation->client_time = 0;
+    return true;
+}
+
+enum write_verdict write_ask_guard(const struct core *core, struct operation *operation)
+{
+    struct write_guard *guard = operation->call->guard;
+    operation->not_after_us = 0;
+    if (!guard || !operation->is_write || operation->inquiry.is_stored) {
+        return WRITE_GO;
+    }
+    uint64_t deadline_us = 0;
+    enum write_verdict verdict = guard->ask(guard, &deadline_us);
+    operation->not_after_us = core->topology->feature_level >= LEVEL_0_4 ? deadline_us : 0;
+    return verdict;
+}
+
+/* The write's number can never be applied. If its guard allows, it goes on under a new one. */
+static void start_over(struct core *core, struct operation *operation)
+{
+    operation->may_have_happened = false;
+    operation->refusal = 0;
+    if (!write_renew(core, operation)) {
+        return;
+    }
+    if (core->keep) {
+        core_cache_end_write(core->keep, operation, ERR_ABORTED);
+    }
+    session_end_write(core, operation, false);
+    operation->number = 0;
+    operation_retry(core, operation, ERR_TIMEOUT, true);
+}
+
+static void on_inquired(void *arg, struct cairn_result *result)
+{
+    struct operation *operation = arg;
+    struct core *core = operation->inquiry.core;
+    int status = result->status;
+    operation->inquiry.id = 0;
+    if (status == ERR_ABORTED) {
+        start_over(core, operation);
+    } else if (err_is_answer(status)) {
+        operation->inquiry.is_stored = true; /* a duplicate fetches the whole result */
+        operation_retry(core, operation, ERR_TIMEOUT, true);
+    } else if (exchange_is_retryable(status) && is_remembered(core, operation)) {
+        operation_retry(core, operation, status, false);
+    } else {
+        operation_finish(core, operation, ERR_UNKNOWN_OUTCOME);
+    }
+}
+
+void write_inquire(struct core *core, struct operation *operation)
+{
+    CHECK(write_is_open(operation) && operation->inquiry.id == 0);
+    CHECK(operation->timer.slot != 0); /* it still ends at its deadline */
+    list_remove(&operation->node);
+    operation->state = OPERATION_GUARDED;
+    operation->may_have_happened = true;
+    while (operation->flight_count > 0) {
+        operation_unhook(operation, operation->flights[0].flight);
+    }
+    Cairn__V1__Session session = CAIRN__V1__SESSION__INIT;
+    session.id_high = core->session.id_high;
+    session.id_low = operation->session_low;
+    session.number = operation->number;
+    /* With a later time than the write's, the nodes answer for as long as they remember. */
+    uint64_t latest = operation->client_time + hlc_from_us(ACCEPTED_US);
+    session.client_time = core->time < latest ? core->time : latest;
+    uint32_t group = operation->verb == CORE_TXN && !operation->is_staged
+                         ? write_home_group(core, operation->value)
+                         : core->topology->partitions[operation_partition(core, operation)].group;
+    struct core_question question = {
+        .key = operation->key,
+        .group = group,
+        .timeout_ms = core_left_ms(core->now_us, operation_answer_due_us(operation)),
+    };
+    operation->inquiry.core = core;
+    if (core->topology->feature_level < LEVEL_TXN || operation->inquiry.is_stored ||
+        !is_remembered(core, operation) ||
+        write_ask_outcome(core, &session, group, question, on_inquired, operation,
+                          &operation->inquiry.id) != 0) {
+        operation_finish(core, operation, ERR_UNKNOWN_OUTCOME);
+    }
+}
+
+void write_abandon_inquiry(struct operation *operation)
+{
+    uint64_t id = operation->inquiry.id;
+    if (id != 0) {
+        operation->inquiry.id = 0;
+        core_abandon(operation->inquiry.core, id);
+    }
+}
+
+uint32_t write_home_group(const struct core *core, struct span batch)
+{
+    size_t home = SIZE_MAX;
+    struct batch_item item;
+    while (batch_next(&batch, &item)) {
+        /* a range condition involves all partitions */
+        size_t partition = batch_names_group(&item) ? 1 : topology_locate(core->topology, item.key);
+        home = partition < home ? partition : home;
+    }
+    CHECK(home != SIZE_MAX);
+    return core->topology->partitions[home].group;
+}
+
+int write_ask_outcome(struct core *core, Cairn__V1__Session *session, uint32_t group,
+                      struct core_question question, cairn_done done, void *arg, uint64_t *id)
+{
+    Cairn__V1__OutcomeRequest message = CAIRN__V1__OUTCOME_REQUEST__INIT;
+    message.session = session;
+    message.group = group;
+    uint8_t packed[128];
+    size_t size = message_size(&message.base);
+    CHECK(size <= sizeof packed);
+    message_pack(&message.base, packed);
+    question.verb = CORE_OUTCOME;
+    question.value = span_of(packed, size);
+    return call_submit_question(core, &question, done, arg, id);
+}

@@ -1,0 +1,40 @@
+/* What the client knows about a write that it has sent, and whether it may send it again.
+ *
+ * A write is *open* if an attempt is under way or was lost, so that it may have been applied. The
+ * nodes apply no attempt that is five minutes older than its client time, and remember a result for
+ * ten (store/session.h). A write that is not open may get a newer client time. An open one keeps
+ * its time, and its outcome is unknown only when those ten minutes have passed.
+ *
+ * If an open write is too old to be resent, or its guard (write_guard.h) does not let it go, the
+ * client *inquires*: it sends VERB_OUTCOME, which returns the stored result or else bars the write's
+ * number for good. */
+#ifndef CLIENT_WRITE_OUTCOME_H
+#define CLIENT_WRITE_OUTCOME_H
+
+#include "client/core_private.h"
+#include "client/write_guard.h"
+
+static inline bool write_is_open(const struct operation *operation)
+{
+    return operation->may_have_happened || (operation->is_write && operation->flight_count > 0);
+}
+
+/* Returns whether a write that is not open should get a new client time before it is resent. */
+bool write_is_aging(const struct core *core, const struct operation *operation);
+/* Prepares a write that is not open for a new client time. Returns false if it has ended instead. */
+bool write_renew(struct core *core, struct operation *operation);
+
+/* Asks the guard of a write, if it has one, and notes the deadline for the next attempt. */
+enum write_verdict write_ask_guard(const struct core *core, struct operation *operation);
+/* Starts the inquiry for an open write, which ends by retrying or finishing the write. */
+void write_inquire(struct core *core, struct operation *operation);
+/* Ends the inquiry, if there is one. */
+void write_abandon_inquiry(struct operation *operation);
+
+/* Returns the group that decides a transaction with these items. The core must have a topology. */
+uint32_t write_home_group(const struct core *core, struct span batch);
+/* Asks that group for the outcome of the write with this identity, and aborts it if it has none. */
+int write_ask_outcome(struct core *core, Cairn__V1__Session *session, uint32_t group,
+                      struct core_question question, cairn_done done, void *arg, uint64_t *id);
+
+#endif
