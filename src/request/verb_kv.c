@@ -296,10 +296,10 @@ static void start_here(struct operation *operation, struct replica *replica)
                yields_to_rename(operation)) {
         operation->text = "a directory above the key is being renamed";
     } else if (request_owner(operation->request)->quotas && exceeds_quota(operation, replica)) {
-        if (quota_guard_is_ready(replica)) {
-            kv_finish(operation, ERR_QUOTA);
-        } else {
+        if (!quota_guard_is_ready(replica)) {
             operation->text = NULL;
+        } else if (operation->text != quota_guard_wait) {
+            kv_finish(operation, ERR_QUOTA);
         }
     } else if (session_judge_refuses(operation, replica)) {
         kv_finish(operation, operation->result.status);
