@@ -1,0 +1,129 @@
+#!/usr/bin/perl
+# Shows that a process which has lost an exclusive lock cannot change files. Several shells hold
+# locks on a mount whose link is cut, and one rival on another host ends that mount's session. A
+# second mount is paused, with `cairn lock` as the holder. Processes without a lock are not affected.
+#
+# Tier: gate
+use strict;
+use warnings;
+use File::Temp qw(tempdir);
+use IO::Handle ();
+use IPC::Open2 qw(open2);
+use Test::More;
+use Cairn::Cluster qw(bin run_command wait_until);
+use Cairn::Mount qw(can_mount read_bytes write_bytes names);
+
+plan skip_all => 'no /dev/fuse here' unless can_mount();
+
+my $cluster = Cairn::Cluster->new(nodes => 1, delay => 0, args => [qw(--partitions 16)]);
+my $cut = Cairn::Mount->new(source => $cluster->endpoints, launcher => $cluster->host_launcher(1));
+my ($paused, $other) = map { Cairn::Mount->new(source => $cluster->endpoints) } 1, 2;
+my $local = tempdir(CLEANUP => 1);
+my @cairn = (bin('cairn'), '--endpoints', $cluster->endpoints);
+
+# Starts a shell in the mount, behind the given words. It is ready when this returns.
+sub shell {
+    my ($mount, @before) = @_;
+    my $pid = open2(my $out, my $in, @before, 'bash');
+    my $shell = { pid => $pid, in => $in, out => $out };
+    run($shell, "exec 2>>$local/errors; cd " . $mount->root) eq '0' or die 'no shell';
+    return $shell;
+}
+
+# Returns the exit status of a command in that shell.
+sub run {
+    my ($shell, $command) = @_;
+    print { $shell->{in} } "$command; echo \$?\n";
+    local $SIG{ALRM} = sub { die "no answer to $command" };
+    alarm 90;
+    my $line = readline $shell->{out};
+    alarm 0;
+    return ($line // 'ended') =~ s/\n//r;
+}
+
+sub finish {
+    my ($shell) = @_;
+    close $shell->{in};
+    waitpid $shell->{pid}, 0;
+    return $? >> 8;
+}
+
+# The contents of what the mount has saved for this file.
+sub saved {
+    my ($mount, $name) = @_;
+    my $find = sub { $mount->log_text =~ /changes saved path=\S*\b$name reason=\S+ file=(\S+)/ && $1 };
+    return read_bytes(wait_until("$name to be saved", $find));
+}
+
+my @files = qw(draft edit log daemon bystander reader late state victim);
+write_bytes($other->path($_), 'old') for @files;
+
+my %shell = (
+    holder    => shell($cut, 'flock', $cut->path('holder.lock')),
+    reader    => shell($cut, 'flock', '--shared', $cut->path('reader.lock')),
+    bystander => shell($cut),
+    closer    => shell($cut),
+    # The processes that opened and locked this one's lock have exited.
+    daemon  => shell($cut,    'flock', $cut->path('daemon.lock'), 'setsid', '--fork'),
+    command => shell($paused, @cairn,  qw(lock --ttl 10s service --)),
+);
+is(run($shell{holder}, 'exec 3>draft 4<>edit 5>>log 6>late; printf outdated >&3; printf NEW >&4'), 0,
+    'a holder writes');
+is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell locks a descriptor');
+is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
+is(run($shell{$_},      "exec 3>$_; printf 'by the $_' >&3"), 0, "the $_ writes")
+    for qw(daemon bystander reader);
+
+# --- The locks are suspended, and then lost
+$cluster->host_link(1, is_cut => 1);
+is(run($shell{holder}, '/usr/bin/printf appended >&5'), 0, 'a child of the holder appends, and exits');
+kill 'STOP', $paused->pid, $shell{command}{pid};
+my ($status) = run_command([ @cairn, qw(lock service -- sh -c), 'printf successor >' . $other->path('state') ]);
+is($status, 0, 'cairn lock passes to the next command');
+($status) = run_command([ 'flock', $other->path('holder.lock'), 'sh', '-c', 'printf successor >' . $other->path('draft') ]);
+is($status, 0, 'a rival gets the file lock');
+isnt(run($shell{holder},  'printf late >&6'),     0, 'the holder cannot write while it is cut off');
+is(run($shell{bystander}, 'printf ", twice" >&3'), 0, 'but a process without a lock can');
+$cluster->host_link(1);
+kill 'CONT', $paused->pid, $shell{command}{pid};
+
+is(saved($cut, 'draft'),  'outdated',      "the former holder's draft is saved");
+is(saved($cut, 'edit'),   'NEW',           'and its edit');
+is(saved($cut, 'log'),    'oldappended',   'and the append of its child');
+is(saved($cut, 'daemon'), 'by the daemon', 'and the draft of a daemon that inherited its lock');
+for my $change ('printf x >victim', 'printf x >>victim', 'printf x >new', 'mkdir new', 'rm victim',
+    'mv victim new', 'ln -s victim new', 'chmod 600 victim', 'truncate -s 1 victim')
+{
+    isnt(run($shell{holder}, $change), 0, "a former holder cannot do this: $change");
+}
+is(run($shell{holder}, 'test "$(cat victim)" = old'), 0, 'it can still read');
+isnt(run($shell{closer}, 'printf x >closer'), 0, 'the shell that opened a locked descriptor is refused');
+is(run($shell{closer}, 'exec 9>&-'), 0, 'it closes the descriptor');
+ok(wait_until('the refusal to end', sub { run($shell{closer}, 'printf again >closer') eq '0' }),
+    'and can write again');
+is(run($shell{$_}, 'exec 3>&-'), 0, "the $_ closes its file") for qw(bystander reader daemon);
+finish($shell{$_}) for qw(holder reader bystander closer daemon);
+is(finish($shell{command}), 125,    'cairn lock reports its loss');
+is(saved($paused, 'state'), 'half', "its command's draft is saved");
+
+is($_->unmount, 0, 'the mount stops, with nothing left to store') for $cut, $paused;
+my %wanted = (
+    (map { $_ => 'old' } @files),
+    draft     => 'successor',
+    state     => 'successor',
+    bystander => 'by the bystander, twice',
+    reader    => 'by the reader',
+    closer    => 'again',
+);
+is_deeply({ map { $_ => read_bytes($other->path($_)) } keys %wanted },
+    \%wanted, 'the cluster has no change of a former holder, and all of the others');
+unlike(names($other->root), qr/\bnew\b/, 'and no new name');
+
+# --- A mount that hangs does not stop `cairn lock`
+kill 'STOP', $other->pid;
+($status, my $out, my $err) = run_command([ @cairn, qw(lock service -- echo ran) ]);
+kill 'CONT', $other->pid;
+is("$status $out", "0 ran\n", 'cairn lock runs its command beside a mount that hangs');
+like($err, qr/may still store the command's writes: it has not answered/, 'and warns of it');
+
+done_testing;
