@@ -25,6 +25,7 @@
 
 #include "base/point.h"
 #include "base/version.h"
+#include "client/file_access.h"
 #include "fuse/file/writeback.h"
 #include "fuse/sys/host.h"
 #include "fuse/sys/notifier.h"
@@ -498,7 +499,8 @@ static void begin_refusing(struct daemon *daemon)
     }
 }
 
-/* Waits, as long as a request may take, until everything is stored. The loop never ends while a
+/* Waits until everything is stored, or the timeout has passed and no bulk data moves.
+ * The loop never ends while a
  * notifier thread is in the kernel. That thread may wait, unkillably, for a lock whose holder waits
  * for a reply, and it keeps the connection open. The process could then never exit. */
 static bool may_end(struct daemon *daemon)
@@ -507,7 +509,9 @@ static bool may_end(struct daemon *daemon)
     if (!daemon->is_ending) {
         return false;
     }
-    if (clock_now_us() < daemon->end_us) {
+    bool is_sending = !daemon->is_refusing && file_access_idle_us(mount->cairn) <
+                                                  (uint64_t)daemon->options.timeout_ms * 1000;
+    if (clock_now_us() < daemon->end_us || (is_sending && mount_commit_all(mount))) {
         return !mount_commit_all(mount) && notifier_is_idle(mount->notifier);
     }
     if (!daemon->is_refusing && !notifier_is_idle(mount->notifier)) {

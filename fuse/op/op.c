@@ -6,7 +6,8 @@
  * A wait ends early in two cases. The caller is being killed: the kernel reports only the first
  * signal, fatal or not, so sys/caller.c checks repeatedly while the operation lasts. Or the
  * operation reaches its deadline, four fifths of the mount's timeout. The last fifth is kept for a
- * caller that retries at once, as touch and mv do.
+ * caller that retries at once, as touch and mv do. The time counts from the last movement of bulk
+ * data, because a large file on a slow link is no outage.
  *
  * Under `-o hard` there is no deadline. Work that otherwise goes on when its caller is killed, such
  * as a transaction, would then keep that process for as long as an outage lasts. So the operation
@@ -26,6 +27,7 @@
 
 #include "base/check.h"
 #include "base/mem.h"
+#include "client/file_access.h"
 #include "client/trouble.h"
 #include "fuse/sys/caller.h"
 
@@ -350,7 +352,8 @@ static uint64_t due_us(const struct op *op)
 static void watch_hard(struct op *op, uint64_t now_us)
 {
     op->outage_us = now_us + QUIET_US;
-    if (op->until != OP_UNTIL_SIGNAL && op->started_us >= op->mount->resumed_us) {
+    if (op->until != OP_UNTIL_SIGNAL && op->started_us >= op->mount->resumed_us &&
+        file_access_idle_us(op->mount->cairn) >= HARD_OUTAGE_US) {
         note_outage(op);
     }
     if (op->is_interrupted && caller_is_dying(op->thread)) {
@@ -363,6 +366,19 @@ static void watch_hard(struct op *op, uint64_t now_us)
     }
 }
 
+static void reach_deadline(struct op *op, uint64_t now_us)
+{
+    uint64_t idle_us = file_access_idle_us(op->mount->cairn);
+    uint64_t limit_us = patience_us(op->mount, 0, now_us);
+    if (!op->is_expired && idle_us < limit_us && idle_us < now_us - op->started_us) {
+        op->ends_us = now_us - idle_us + limit_us;
+        return;
+    }
+    op->ends_us = now_us + LOOK_AGAIN_US;
+    op->is_expired = true;
+    op->cancel(op);
+}
+
 static void handle_due(struct op *op, uint64_t now_us)
 {
     uint64_t close_us = op->mount->silent_us != 0 ? CLOSE_IN_VAIN_US : CLOSE_US;
@@ -371,9 +387,7 @@ static void handle_due(struct op *op, uint64_t now_us)
     } else if (op->outage_us != 0 && op->outage_us <= now_us) {
         watch_hard(op, now_us);
     } else if (op->until == OP_UNTIL_DEADLINE && op->ends_us <= now_us) {
-        op->ends_us = now_us + LOOK_AGAIN_US;
-        op->is_expired = true;
-        op->cancel(op);
+        reach_deadline(op, now_us);
     } else if (op->until != OP_UNTIL_SIGNAL && op->is_close && now_us < op->started_us + close_us) {
         op->check_us = op->started_us + close_us;
     } else if (op->until == OP_UNTIL_SIGNAL || (!op->must_finish && caller_is_dying(op->thread))) {
