@@ -101,7 +101,6 @@ static void end_untold(struct turn *turn)
         turn->data->untold_turns--;
         self->untold_count--;
         self->untold_bytes -= turn->untold_bytes;
-        self->progress_us = clock_now_us();
     }
 }
 
@@ -113,6 +112,7 @@ static void end_turn(struct turn *turn)
     list_remove(&turn->link);
     free(turn);
     data->mount->pool.backlog.turn_count--;
+    data->mount->pool.backlog.progress_us = clock_now_us();
     if (--data->turns == 0) {
         count_bytes(data, 0);
     }
@@ -435,6 +435,7 @@ bool backlog_finish(struct mount *mount)
     self->is_ending = true;
     data_visit_all(mount, close_for_end);
     press(mount);
+    backlog_tick(mount, clock_now_us());
     return self->turn_count > 0;
 }
 

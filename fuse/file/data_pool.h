@@ -12,7 +12,7 @@ struct backlog {
     struct list turns, waits; /* oldest first */
     unsigned turn_count, untold_count;
     uint64_t bytes, untold_bytes;
-    uint64_t progress_us; /* monotonic: when an untold turn last ended */
+    uint64_t progress_us; /* monotonic: when a turn last ended */
     bool has_blocked_writes;
     bool is_ending, has_saved_at_end;
     uint64_t damaged[BACKLOG_DAMAGED_MAX]; /* the ids of files that have lost bytes; a ring */
