@@ -145,6 +145,7 @@ void backlog_add(struct data *data, enum backlog_close close)
     }
     if (data->role == DATA_DRAFT && data->turns == 0) {
         cancel_closed_drafts(data);
+        drafts_end_empty(data);
     }
     take_turn(data, close == BACKLOG_UNTOLD);
     if (data->failures == 0 &&

@@ -275,7 +275,7 @@ static void test_a_replacement_that_does_not_fit_replaces_nothing(void **state)
     assert_int_equal(write_text(world, 0, "new"), 0);
     assert_int_equal(write_text(world, data_bytes_max(&world->mount), "x"), EFBIG);
     assert_int_equal(commit(world), EFBIG);
-    data_abandon(world->data);
+    data_abandon(world->data, "write-failed");
     assert_stored(world, "k", "old");
     assert_int_equal(refresh(world), 0);
     assert_bytes(world->data, "old");
@@ -828,68 +828,30 @@ static void test_a_failed_commit_can_be_repeated(void **state)
     assert_stored(world, "k", "Xbc");
 }
 
-/* The put was applied, its answer lost: the next commit finds its own value and doesn't take it for
- * another's. */
-static void test_an_unknown_outcome_is_found_out(void **state)
+/* The nodes have forgotten the outcome. Equal bytes may be another host's, so they prove nothing. */
+static void test_changes_in_doubt_are_stored_only_over_the_same_version(void **state)
 {
+    static const struct {
+        enum data_change kind;
+        const char *stored;
+    } cases[] = { { DATA_APPENDED, "abcX" },
+                  { DATA_PATCHED, "Xbc" },
+                  { DATA_EDITED, "Xbc" },
+                  { DATA_REPLACED, "Xbc" } };
     struct world *world = *state;
-    put(world->other, "k", "abc");
-    open_key(world, "k");
-    assert_int_equal(refresh(world), 0);
-    assert_int_equal(write_text(world, 0, "X"), 0);
-    fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
-    assert_int_equal(commit(world), EIO);
-    assert_int_equal(commit(world), 0);
-    assert_false(data_is_dirty(world->data));
-    assert_stored(world, "k", "Xbc");
-    assert_int_equal(write_text(world, 1, "Y"), 0);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "k", "XYc");
-}
-
-static void test_an_unknown_append_is_not_doubled(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "log", "1\n");
-    open_key(world, "log");
-    assert_int_equal(refresh(world), 0);
-    assert_int_equal(append_text(world, "mine\n"), 0);
-    fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
-    assert_int_equal(commit(world), EIO);
-    assert_int_equal(append_text(world, "more\n"), 0);
-    put(world->other, "log", "1\nmine\ntheirs\n");
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log", "1\nmine\ntheirs\nmore\n");
-}
-
-static void test_several_unknown_appends_are_not_doubled(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "log", "1\n");
-    open_key(world, "log");
-    assert_int_equal(refresh(world), 0);
-    for (int i = 0; i < 3; i++) {
-        assert_int_equal(append_text(world, "mine\n"), 0);
-        fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, i == 0);
+    for (size_t i = 0; i < 2 * sizeof cases / sizeof *cases; i++) {
+        bool is_applied = i % 2;
+        put(world->other, "k", "abc");
+        data_close(world->data);
+        open_key(world, "k");
+        assert_int_equal(refresh(world), 0);
+        assert_int_equal(write_as(world, cases[i / 2].kind, 0, "X"), 0);
+        fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, is_applied);
         assert_int_equal(commit(world), EIO);
+        assert_int_equal(commit(world), is_applied ? ESTALE : 0);
+        assert_false(data_is_dirty(world->data));
+        assert_stored(world, "k", cases[i / 2].stored);
     }
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log", "1\nmine\nmine\nmine\n");
-}
-
-static void test_any_of_many_unknown_appends_can_have_landed(void **state)
-{
-    struct world *world = *state;
-    put(world->other, "log", "0");
-    open_key(world, "log");
-    assert_int_equal(refresh(world), 0);
-    for (char line[] = "1"; line[0] <= '8'; line[0]++) {
-        assert_int_equal(append_text(world, line), 0);
-        fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, line[0] == '6');
-        assert_int_equal(commit(world), EIO);
-    }
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log", "012345678");
 }
 
 static void create_log_with_unknown_outcome(struct world *world, const char *text, bool is_applied)
@@ -900,27 +862,15 @@ static void create_log_with_unknown_outcome(struct world *world, const char *tex
     assert_int_equal(commit(world), EIO);
 }
 
-static void test_an_unknown_create_is_followed_past_a_successor(void **state)
+static void test_a_new_file_in_doubt_enters_no_other(void **state)
 {
     struct world *world = *state;
     create_log_with_unknown_outcome(world, "mine\n", true);
-    put(world->other, "log", "mine\ntheirs\n");
     rename_theirs(world, "log", "log.1", true);
     put(world->other, "log", "new\n");
-    assert_int_equal(append_text(world, "more\n"), 0);
-    assert_int_equal(commit(world), 0);
-    assert_stored(world, "log.1", "mine\ntheirs\nmore\n");
-    assert_stored(world, "log", "new\n");
-}
-
-static void test_an_unknown_create_is_not_repeated_under_a_free_name(void **state)
-{
-    struct world *world = *state;
-    create_log_with_unknown_outcome(world, "mine\n", true);
-    rename_theirs(world, "log", "log.1", true);
-    assert_int_equal(commit(world), 0);
+    assert_int_equal(commit(world), ESTALE);
     assert_stored(world, "log.1", "mine\n");
-    assert_stored(world, "log", NULL);
+    assert_stored(world, "log", "new\n");
 }
 
 static void test_an_unknown_create_of_a_blank_file_erases_nothing(void **state)
@@ -930,10 +880,8 @@ static void test_an_unknown_create_of_a_blank_file_erases_nothing(void **state)
     fake_cairn_fail(world->cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
     assert_int_equal(commit(world), EIO);
     put(world->other, "log", "theirs\n");
-    rename_theirs(world, "log", "log.1", true);
     assert_int_equal(commit(world), 0);
-    assert_stored(world, "log.1", "theirs\n");
-    assert_stored(world, "log", NULL);
+    assert_stored(world, "log", "theirs\n");
 }
 
 static void test_an_unknown_create_without_effect_is_repeated(void **state)
@@ -1215,12 +1163,8 @@ int main(void)
         TEST(test_a_deleted_file_does_not_come_back),
         TEST(test_writes_during_a_commit_stay_dirty),
         TEST(test_a_failed_commit_can_be_repeated),
-        TEST(test_an_unknown_outcome_is_found_out),
-        TEST(test_an_unknown_append_is_not_doubled),
-        TEST(test_several_unknown_appends_are_not_doubled),
-        TEST(test_any_of_many_unknown_appends_can_have_landed),
-        TEST(test_an_unknown_create_is_followed_past_a_successor),
-        TEST(test_an_unknown_create_is_not_repeated_under_a_free_name),
+        TEST(test_changes_in_doubt_are_stored_only_over_the_same_version),
+        TEST(test_a_new_file_in_doubt_enters_no_other),
         TEST(test_an_unknown_create_of_a_blank_file_erases_nothing),
         TEST(test_an_unknown_create_without_effect_is_repeated),
         TEST(test_an_unknown_outcome_overtaken_is_stale),

@@ -580,6 +580,7 @@ static bool run_hosts(void)
 static void stop_host(struct host *host)
 {
     while (mount_commit_all(&host->mount)) {
+        time_ns += STEP_NS;
         cairn_step(host->mount.cairn);
     }
     finish_notifications();
@@ -979,8 +980,8 @@ static void test_appends_outlast_a_slow_failed_unlink(void **state)
     end_single(host);
 }
 
-/* The mount's first write carries no time, so the bytes in the file prove nothing. */
-static void test_an_unlocking_close_reports_unproven_appends(void **state)
+/* The nodes have forgotten the put, and equal bytes may be another host's. */
+static void test_an_unlocking_close_reports_appends_in_doubt(void **state)
 {
     struct host *host = begin_single();
     struct fuse_file_info log = open_single(host, O_WRONLY | O_APPEND);
@@ -991,9 +992,9 @@ static void test_an_unlocking_close_reports_unproven_appends(void **state)
     time_ns += (uint64_t)100 * 1000 * 1000;
     mount_tick(&host->mount);
     cairn_step(host->mount.cairn);
-    assert_true(description_of(&log)->has_unknown_appends);
+    assert_true(description_of(&log)->data->is_in_doubt);
     mount_operations.flush(&host->request, host->node, &log);
-    assert_int_equal(await_result(&host->request), EIO);
+    assert_int_equal(await_result(&host->request), ESTALE);
     assert_string_equal(read_tree(host->mount.cairn).files[0], "old+1");
     release_single(host, &log);
     end_single(host);
@@ -1566,7 +1567,8 @@ static void test_a_lost_file_counts_once(void **state)
     host->mount.pool.writeback.is_on = true;
     mount_operations.mkdir(&host->request, INODE_ROOT, "d", 0755);
     await_reply(&host->request);
-    mount_operations.create(&host->request, host->request.entry.ino, "f", 0644, &file);
+    fuse_ino_t directory = host->request.entry.ino;
+    mount_operations.create(&host->request, directory, "f", 0644, &file);
     await_reply(&host->request);
     host->node = host->request.entry.ino;
     file = host->request.file;
@@ -1584,12 +1586,277 @@ static void test_a_lost_file_counts_once(void **state)
     assert_int_equal(await_result(&host->request), EDQUOT);
     assert_int_equal(host->mount.pool.writeback.loss_count, 1);
 
+    mount_operations.unlink(&host->request, directory, "f"); /* its bytes are still kept */
+    await_reply(&host->request);
     mount_operations.rmdir(&host->request, INODE_ROOT, "d");
     await_reply(&host->request);
     mount_operations.fsyncdir(&host->request, INODE_ROOT, false, NULL);
     await_result(&host->request);
     assert_int_equal(host->mount.pool.writeback.loss_count, 0);
     end_single(host);
+}
+
+/* --- The backlog */
+
+static void pass_seconds(struct host *host, unsigned seconds)
+{
+    for (unsigned i = 0; i < 100 * seconds; i++) {
+        time_ns += (uint64_t)10 * 1000 * 1000;
+        cairn_step(host->mount.cairn);
+        finish_notifications();
+        mount_tick(&host->mount);
+    }
+}
+
+static int refusal; /* of the puts that contain '+'; 0: none */
+
+static void refuse_marked(void *ctx, const struct cairn_request *request)
+{
+    if (refusal != 0 && request->verb == CAIRN_PUT && request->value_size > 0 &&
+        memchr(request->value, '+', request->value_size) != NULL) {
+        fake_cairn_fail(ctx, 0, 1, refusal, false);
+    }
+}
+
+static struct host *begin_refusing(int status)
+{
+    struct host *host = begin_single();
+    refusal = status;
+    fake_cairn_hook(host->mount.cairn, refuse_marked, host->mount.cairn);
+    return host;
+}
+
+/* Returns the result of the close. */
+static int write_and_close(struct host *host, struct fuse_file_info file, const char *text)
+{
+    mount_operations.write(&host->request, host->node, text, strlen(text), 0, &file);
+    await_reply(&host->request);
+    mount_operations.flush(&host->request, host->node, &file);
+    int error = await_result(&host->request);
+    release_single(host, &file);
+    return error;
+}
+
+static int rewrite(struct host *host, const char *text)
+{
+    return write_and_close(host, open_single(host, O_WRONLY | O_TRUNC), text);
+}
+
+static void assert_file(struct host *host, int file, const char *text)
+{
+    assert_string_equal(read_tree(host->mount.cairn).files[file], text);
+}
+
+static void test_a_failed_close_is_stored_later(void **state)
+{
+    static const int refusals[] = { CAIRN_UNAVAILABLE, CAIRN_QUOTA, CAIRN_STORE_FULL };
+    for (size_t i = 0; i < sizeof refusals / sizeof *refusals; i++) {
+        struct host *host = begin_refusing(refusals[i]);
+        struct fake_cairn_counts counts;
+        assert_int_not_equal(rewrite(host, "+new"), 0);
+        pass_seconds(host, 1200);
+        fake_cairn_counts(host->mount.cairn, &counts);
+        assert_in_range(counts.puts, 0, 400); /* it backs off */
+        assert_file(host, 0, "old");
+        struct fuse_file_info reader = open_single(host, O_RDONLY);
+        assert_bytes(&reader, "+new");
+        release_single(host, &reader);
+        refusal = 0;
+        pass_seconds(host, 5);
+        assert_file(host, 0, "+new");
+        assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+        end_single(host);
+    }
+}
+
+static void test_a_late_store_yields_to_other_hosts(void **state)
+{
+    enum { REWRITTEN, REMOVED, REPLACED, CASES };
+    for (int change = 0; change < CASES; change++) {
+        struct host *host = begin_refusing(CAIRN_UNAVAILABLE);
+        struct cairn_request request = { .verb = CAIRN_DELETE, .key = "a", .key_size = 1 };
+        struct cairn_result result;
+        assert_int_equal(rewrite(host, "first"), 0); /* gives the file an id */
+        uint64_t id = knode_find(&host->mount, host->node)->inode->id;
+        assert_int_equal(rewrite(host, "+new"), EIO);
+        if (change != REMOVED) {
+            request.verb = CAIRN_PUT;
+            request.value = "theirs";
+            request.value_size = 6;
+            request.id = change == REWRITTEN ? id : id + 1;
+        }
+        assert_int_equal(cairn_call(host->mount.cairn, &request, &result), 0);
+        look_up(host, 0); /* the mount learns of that version */
+        await_result(&host->request);
+        refusal = 0;
+        pass_seconds(host, 5);
+        assert_file(host, 0, change == REMOVED ? "-" : "theirs");
+        assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+        assert_int_equal(host->mount.pool.backlog.damaged_count, 1); /* it was saved */
+        end_single(host);
+    }
+}
+
+static void test_a_later_local_change_cancels_a_late_store(void **state)
+{
+    enum { REMOVAL, STORED_REWRITE, KEPT_REWRITE, CASES };
+    static const char *const results[] = { "-", "second", "+second" };
+    for (int change = 0; change < CASES; change++) {
+        struct host *host = begin_refusing(CAIRN_QUOTA);
+        assert_int_equal(rewrite(host, "+first"), EDQUOT);
+        if (change == REMOVAL) {
+            mount_operations.unlink(&host->request, INODE_ROOT, "a");
+            await_reply(&host->request);
+        } else {
+            assert_int_equal(rewrite(host, results[change]), change == KEPT_REWRITE ? EDQUOT : 0);
+        }
+        pass_seconds(host, 1);
+        assert_int_equal(host->mount.pool.backlog.turn_count, change == KEPT_REWRITE);
+        refusal = 0;
+        pass_seconds(host, 5);
+        assert_file(host, 0, results[change]);
+        assert_int_equal(host->mount.pool.backlog.damaged_count, 0);
+        end_single(host);
+    }
+}
+
+static void test_calls_time_out_while_a_put_goes_on(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info log = open_and_append(host);
+    struct fake_cairn_counts counts;
+    uint64_t began_ns = time_ns;
+    fake_cairn_delay_ms(host->mount.cairn, 100 * 1000);
+    mount_operations.flush(&host->request, host->node, &log);
+    fake_cairn_delay_ms(host->mount.cairn, 0);
+    assert_int_equal(await_result(&host->request), EIO);
+    assert_in_range((time_ns - began_ns) / 1000000, 5000, 5200);
+    release_single(host, &log);
+
+    mount_operations.open(&host->request, host->node, &(struct fuse_file_info){ 0 });
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.rename(&host->request, INODE_ROOT, "a", INODE_ROOT, "b", 0);
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.unlink(&host->request, INODE_ROOT, "a");
+    assert_int_equal(await_result(&host->request), EIO);
+
+    pass_seconds(host, 100);
+    assert_file(host, 0, "old+1");
+    fake_cairn_counts(host->mount.cairn, &counts);
+    assert_int_equal(counts.puts, 1);
+    end_single(host);
+}
+
+static struct fuse_file_info create_single(struct host *host, fuse_ino_t parent, const char *name)
+{
+    mount_operations.create(&host->request, parent, name, 0644,
+                            &(struct fuse_file_info){ .flags = O_WRONLY | O_CREAT | O_EXCL });
+    await_reply(&host->request);
+    host->node = host->request.entry.ino;
+    return host->request.file;
+}
+
+static void test_a_directory_is_not_renamed_without_its_closed_files(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_QUOTA);
+    struct cairn_request get = { .verb = CAIRN_GET_META, .key = "e/f", .key_size = 3 };
+    struct cairn_result result;
+    mount_operations.mkdir(&host->request, INODE_ROOT, "d", 0755);
+    await_reply(&host->request);
+    struct fuse_file_info file = create_single(host, host->request.entry.ino, "f");
+    assert_int_equal(write_and_close(host, file, "+new"), EDQUOT);
+    mount_operations.rename(&host->request, INODE_ROOT, "d", INODE_ROOT, "e", 0);
+    assert_int_equal(await_result(&host->request), EDQUOT);
+    refusal = 0;
+    mount_operations.rename(&host->request, INODE_ROOT, "d", INODE_ROOT, "e", 0);
+    await_reply(&host->request);
+    assert_int_equal(cairn_call(host->mount.cairn, &get, &result), 0);
+    assert_int_equal(result.meta.size, 4);
+    end_single(host);
+}
+
+static void note_done(void *arg, int error)
+{
+    *(bool *)arg = true;
+}
+
+static void test_an_unlock_outlasts_an_outage_but_not_a_quota(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_UNAVAILABLE);
+    bool is_done = false;
+    assert_int_equal(rewrite(host, "+new"), EIO);
+    data_await_closed(&host->mount, note_done, &is_done);
+    pass_seconds(host, 60);
+    assert_false(is_done);
+    refusal = CAIRN_QUOTA;
+    pass_seconds(host, 5);
+    assert_true(is_done);
+    refusal = 0;
+    pass_seconds(host, 5);
+    assert_file(host, 0, "old");
+    assert_int_equal(host->mount.pool.backlog.damaged_count, 1);
+    end_single(host);
+}
+
+static void test_a_file_that_has_lost_bytes_replaces_no_other(void **state)
+{
+    struct host *host = begin_refusing(CAIRN_DENIED);
+    assert_int_equal(write_and_close(host, create_single(host, INODE_ROOT, "b"), "+new"), EACCES);
+    pass_seconds(host, 1);
+    assert_int_equal(host->mount.pool.backlog.turn_count, 0);
+    mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "a", 0);
+    assert_int_equal(await_result(&host->request), EIO);
+    assert_file(host, 0, "old");
+    assert_int_equal(rewrite(host, "again"), 0);
+    mount_operations.rename(&host->request, INODE_ROOT, "b", INODE_ROOT, "a", 0);
+    await_reply(&host->request);
+    assert_file(host, 0, "again");
+    end_single(host);
+}
+
+static void test_a_full_backlog_stops_writes(void **state)
+{
+    struct host *host = begin_single();
+    struct fuse_file_info file = open_single(host, O_WRONLY | O_TRUNC);
+    fuse_ino_t node = host->node;
+    refusal = CAIRN_UNAVAILABLE;
+    fake_cairn_hook(host->mount.cairn, refuse_marked, host->mount.cairn);
+    assert_int_equal(write_and_close(host, create_single(host, INODE_ROOT, "b"), "+new"), EIO);
+    /* As if the file were long. */
+    struct data *closed = knode_find(&host->mount, host->node)->inode->data;
+    closed->backlog_bytes = host->mount.pool.backlog.bytes = 256 << 20;
+    host->node = node;
+
+    mount_operations.write(&host->request, node, "x", 1, 0, &file);
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.fsync(&host->request, node, false, &file); /* the replacement lacks a byte */
+    assert_int_equal(await_result(&host->request), EIO);
+    mount_operations.write(&host->request, node, "x", 1, 0, &file);
+    pass_seconds(host, 1);
+    assert_false(host->request.is_answered);
+    refusal = 0;
+    await_reply(&host->request);
+    release_single(host, &file);
+    stop_host(host);
+    assert_file(host, 0, "x");
+    assert_file(host, 1, "+new");
+    end_single(host);
+}
+
+static void test_an_edit_is_stored_within_25_seconds_but_no_draft(void **state)
+{
+    for (int is_draft = 0; is_draft < 2; is_draft++) {
+        struct host *host = begin_single();
+        struct fuse_file_info file = open_single(host, is_draft ? O_WRONLY | O_TRUNC : O_RDWR);
+        for (int second = 0; second < 25; second++) {
+            mount_operations.write(&host->request, host->node, "x", 1, 0, &file);
+            await_reply(&host->request);
+            pass_seconds(host, 1);
+        }
+        assert_file(host, 0, is_draft ? "old" : "xld");
+        release_single(host, &file);
+        end_single(host);
+    }
 }
 
 /* A process stays in directories that another host has removed. If the one above them is then moved
@@ -1630,7 +1897,7 @@ int main(void)
         cmocka_unit_test(test_a_chmod_claims_only_its_own_version),
         cmocka_unit_test(test_a_store_waits_for_a_removal),
         cmocka_unit_test(test_appends_outlast_a_slow_failed_unlink),
-        cmocka_unit_test(test_an_unlocking_close_reports_unproven_appends),
+        cmocka_unit_test(test_an_unlocking_close_reports_appends_in_doubt),
         cmocka_unit_test(test_a_store_that_misses_a_chunk_fails),
         cmocka_unit_test(test_every_refusal_of_a_store_is_reported),
         cmocka_unit_test(test_a_log_without_room_can_be_renamed),
@@ -1652,6 +1919,15 @@ int main(void)
         cmocka_unit_test(test_an_unlink_removes_a_new_file_that_may_be_stored),
         cmocka_unit_test(test_a_failed_lock_of_a_key_leaves_no_thread_deceived),
         cmocka_unit_test(test_a_lost_file_counts_once),
+        cmocka_unit_test(test_a_failed_close_is_stored_later),
+        cmocka_unit_test(test_a_late_store_yields_to_other_hosts),
+        cmocka_unit_test(test_a_later_local_change_cancels_a_late_store),
+        cmocka_unit_test(test_calls_time_out_while_a_put_goes_on),
+        cmocka_unit_test(test_a_directory_is_not_renamed_without_its_closed_files),
+        cmocka_unit_test(test_an_unlock_outlasts_an_outage_but_not_a_quota),
+        cmocka_unit_test(test_a_file_that_has_lost_bytes_replaces_no_other),
+        cmocka_unit_test(test_a_full_backlog_stops_writes),
+        cmocka_unit_test(test_an_edit_is_stored_within_25_seconds_but_no_draft),
         cmocka_unit_test(test_the_past_of_an_overlong_path_is_refused),
     };
     notifier = notifier_new(NULL, NULL);
