@@ -55,6 +55,7 @@ int sockets_open(struct sockets *beside, struct sockets **out, struct err *err)
 void sockets_attach(struct sockets *sockets, struct core *core)
 {
     caller_of(sockets)->core = core;
+    core_use_backlog(core, caller_backlog);
 }
 
 int sockets_use_tls(struct sockets *sockets, const struct cairn_tls *tls, struct err *err)
