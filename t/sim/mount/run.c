@@ -93,6 +93,11 @@ static void run_bend(struct world *world)
     if (options->bias == BIAS_LOST) {
         lose_partitions(run);
     }
+    run->checks_locks = options->bias == BIAS_LOCKS;
+    if (run->checks_locks) {
+        run->is_scripted = run->checks_files = run->is_inplace = run->writes_back = false;
+        site_bend(run);
+    }
     world->victim = 0;
     world->partitions = LIMIT_PARTITIONS_MIN;
     world->segment_bytes = 1 << 20;
@@ -135,16 +140,21 @@ static void draw_load(struct run *run)
 
 /* --- Hosts and actors */
 
-/* M1 */
-static void on_returned(struct vfs_process *process, int result)
+void run_count_call(struct run *run, int result)
 {
-    struct run *run = container_of(process, struct actor, process)->run;
     struct workload_stats *stats = &run->world->workload.stats;
-    uint64_t took_us = run_now_us(run) - process->began_us;
     stats->calls++;
     stats->ok += result >= 0;
     stats->unknown += run_is_outage(result);
     stats->refused += result < 0 && !run_is_outage(result);
+}
+
+/* M1 */
+static void on_returned(struct vfs_process *process, int result)
+{
+    struct run *run = container_of(process, struct actor, process)->run;
+    uint64_t took_us = run_now_us(run) - process->began_us;
+    run_count_call(run, result);
     if (run->is_calm && run_is_outage(result)) {
         run_fail(run, "failure without a fault: %s of pid %d returned %s after %lu ms",
                  process->call, process->pid, strerrorname_np(-result), took_us / 1000);
@@ -180,11 +190,13 @@ static void add_machine(struct run *run)
     snprintf(machine->name, sizeof machine->name, "host%c", 'A' + number);
     snprintf(machine->source, sizeof machine->source, "%s%s%s", world->endpoints,
              run->prefix[0] ? "/" : "", run->prefix);
-    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s", run->timeout_ms,
-             run->is_scripted || random_one_in(&run->shape, 8) ? "noac" : "ac",
+    snprintf(machine->options, sizeof machine->options, "timeout=%ums,%s%s%s", run->timeout_ms,
+             run->is_scripted || random_one_in(&run->shape, run->checks_locks ? 3 : 8) ? "noac"
+                                                                                       : "ac",
              run->is_inplace    ? ",inplace"
              : run->writes_back ? ",writeback"
-                                : "");
+                                : "",
+             run->hard_hosts >> number & 1 ? ",hard" : "");
     machine->is_linux_6_1 = run->is_linux_6_1;
     machine->jiffy_us = jiffies_us[random_below(&run->shape, 3)];
     machine->preempted_every = random_one_in(&run->shape, 3) ? 4 : 60;
@@ -344,8 +356,8 @@ static bool await(struct run *run, uint64_t most_us, bool (*is_done)(struct worl
     return true;
 }
 
-static void expect(struct run *run, uint64_t most_us, bool (*is_done)(struct world *world),
-                   const char *what)
+void run_expect(struct run *run, uint64_t most_us, bool (*is_done)(struct world *world),
+                const char *what)
 {
     if (!await(run, most_us, is_done)) {
         for (uint32_t i = 0; i < run->machine_count; i++) {
@@ -357,17 +369,17 @@ static void expect(struct run *run, uint64_t most_us, bool (*is_done)(struct wor
 
 static void expect_writable(struct run *run)
 {
-    expect(run, FORM_MAX_US, is_upgraded, "the cluster does not form");
+    run_expect(run, FORM_MAX_US, is_upgraded, "the cluster does not form");
     workload_probe(&run->world->workload);
     caller_rouse(&run->world->workload.callers[0]);
-    expect(run, FORM_MAX_US, world_is_writable, "a partition takes no writes");
+    run_expect(run, FORM_MAX_US, world_is_writable, "a partition takes no writes");
 }
 
 static void run_alone(struct actor *actor, void (*main)(struct fiber *fiber))
 {
     if (actor->run->world->report->violations == 0) {
         fiber_start(&actor->process.fiber, &actor->run->world->schedule, main);
-        expect(actor->run, FINISH_MAX_US, are_actors_done, "a system call hangs");
+        run_expect(actor->run, FINISH_MAX_US, are_actors_done, "a system call hangs");
     }
 }
 
@@ -381,8 +393,8 @@ static void run_load(struct run *run)
     world_run_until(world, run_now_us(run) + world->trouble_us, NULL);
     run->is_ending = true;
     run_end_faults(run);
-    expect(run, FINISH_MAX_US, are_daemons_running, "a daemon stays stopped");
-    expect(run, FINISH_MAX_US, are_actors_done, "a system call hangs"); /* M2 */
+    run_expect(run, FINISH_MAX_US, are_daemons_running, "a daemon stays stopped");
+    run_expect(run, FINISH_MAX_US, are_actors_done, "a system call hangs"); /* M2 */
     if (!run->is_calm && world->report->violations == 0) {
         expect_writable(run);
         world_run_until(world, run_now_us(run) + SETTLE_US, NULL);
@@ -403,7 +415,8 @@ static void run_files(struct run *run)
     attach_all(run);
     fiber_start(&run->actors[run->actor_count - 1].process.fiber, &run->world->schedule,
                 files_direct);
-    expect(run, (uint64_t)FILES_MAX_S * SECOND_US, are_actors_done, "the checker for open files");
+    run_expect(run, (uint64_t)FILES_MAX_S * SECOND_US, are_actors_done,
+               "the checker for open files");
 }
 
 static void run_scripts(struct run *run)
@@ -424,14 +437,20 @@ static void run_scripts(struct run *run)
 static void run_live(struct world *world)
 {
     struct run *run = the_run;
-    draw_load(run);
+    if (!run->checks_locks) {
+        draw_load(run);
+    }
     expect_writable(run);
-    for (uint64_t left = random_between(&run->shape, 2, RUN_MACHINES_MAX); left > 0; left--) {
+    uint64_t least = run->checks_locks ? RUN_MACHINES_MAX : 2;
+    for (uint64_t left = random_between(&run->shape, least, RUN_MACHINES_MAX); left > 0; left--) {
         add_machine(run);
     }
     add_actor(run, NULL);
     run_alone(&run->actors[0], actor_prepare);
-    (run->is_scripted ? run_scripts : run->checks_files ? run_files : run_load)(run);
+    (run->checks_locks   ? site_run
+     : run->is_scripted  ? run_scripts
+     : run->checks_files ? run_files
+                         : run_load)(run);
     for (uint32_t i = 0; i < run->actor_count; i++) {
         struct actor *actor = &run->actors[i];
         if (actor->machine && (i == 0 || actor->machine != actor[-1].machine)) {

@@ -8,6 +8,7 @@
 enum { RUN_MACHINES_MAX = 3, RUN_PROCESSES_MAX = 3, RUN_ACTORS_MAX = 12, RUN_PATH_BYTES = 64 };
 
 struct run;
+struct site;
 
 /* A process on a host, or a plain client of the cluster. */
 struct actor {
@@ -52,10 +53,13 @@ struct run {
     uint32_t burst_us; /* actors begin their steps at multiples of it */
     uint32_t rouse_percent;
     uint32_t timeout_ms;
+    uint32_t hard_hosts; /* a bit for each that mounts with -o hard */
+    struct site *site;
     uint32_t host_faults; /* a bit for each kind that may strike */
     bool is_calm;         /* no fault can explain an error or a delay */
     bool is_scripted;     /* scripts.c takes the place of the workloads */
     bool checks_files;    /* files_sim.c does */
+    bool checks_locks;    /* locks/site.c does */
     bool is_inplace;      /* the hosts mount with -o inplace */
     bool writes_back;     /* with -o writeback */
     bool is_linux_6_1;    /* on all hosts */
@@ -69,6 +73,12 @@ static inline uint64_t run_now_us(const struct run *run)
 }
 
 void run_fail(struct run *run, const char *format, ...) __attribute__((format(printf, 2, 3)));
+
+/* Runs the world until the condition holds, or fails the run with `what` after `most_us`. */
+void run_expect(struct run *run, uint64_t most_us, bool (*is_done)(struct world *world),
+                const char *what);
+/* Adds a system call to the report. */
+void run_count_call(struct run *run, int result);
 
 /* Whether the error leaves open what the call did: the cluster or the daemon did not answer. */
 bool run_is_outage(int result);
@@ -109,6 +119,12 @@ void script_share_spool(struct fiber *fiber);
 /* --- files_sim.c: the main function of the plain client's fiber */
 
 void files_direct(struct fiber *fiber);
+
+/* --- locks/site.c */
+
+/* Draws the run, before the cluster is made. */
+void site_bend(struct run *run);
+void site_run(struct run *run);
 
 /* --- run_faults.c */
 
