@@ -99,6 +99,7 @@ static void finish_and_requeue(struct notify *notify)
     struct tree_name *name = delivery->name;
     name->written = own_merge(notify, name->written, delivery->written);
     name->changed = own_merge(notify, name->changed, delivery->changed);
+    name->has_new_marker |= delivery->has_id;
     tree_queue(&notify->tree, name);
     finish(notify);
 }
@@ -119,30 +120,16 @@ static void verified(void *arg, int error)
     struct notify *notify = arg;
     struct delivery *delivery = &notify->delivery;
     enum resolve_kind kind = error == 0 ? delivery->resolve.kind : RESOLVE_NONE;
-    uint64_t id = delivery->resolve.has_marker ? delivery->resolve.marker_meta.id : 0;
+    delivery->has_id = kind == RESOLVE_DIRECTORY;
+    delivery->id = delivery->resolve.has_marker ? delivery->resolve.marker_meta.id : 0;
     delivery->is_waiting = false;
     if (error != 0 && error != ENOENT && error != ENAMETOOLONG && error != EACCES) {
         delivery->due_us = clock_now_us() + RETRY_US;
-    } else if (kind == tree_kind(delivery->name) &&
-               (!tree_is_replaced(delivery->name) || id == delivery->name->id)) {
+    } else if (kind == tree_kind(delivery->name)) {
         delivery->phase = DELIVERY_VERIFIED;
     } else {
         finish(notify);
     }
-}
-
-/* Whether this host has moved the name's directory here along with one above it. Its watches have
- * come along too. */
-static bool has_come_along(const struct tree_name *name, const struct inode *inode)
-{
-    if (inode == NULL || inode->id != name->id) {
-        return false;
-    }
-    const struct inode *above = inode->parent;
-    while (above != NULL && above->turn < inode->turn) {
-        above = above->parent;
-    }
-    return above != NULL;
 }
 
 static void verify(struct notify *notify)
@@ -158,12 +145,9 @@ static void verify(struct notify *notify)
     bool is_local = inode != NULL && (inode->is_virtual || file_is_unstored(inode));
     bool was_removed_here = name->told == RESOLVE_NONE && own_was_removed(notify, &resolve->path);
     bool has_other_kind = inode != NULL && inode->is_directory != (kind == RESOLVE_DIRECTORY);
-    if (tree_is_replaced(name) && has_come_along(name, inode)) {
-        tree_tell(name, kind, name->id);
-    }
+    bool needs_id = kind == RESOLVE_DIRECTORY && name->has_new_marker;
     if (!may_be_watched(notify, name, inode, resolve->path.size)) {
-        tree_tell(name, kind, name->id);
-        name->written = name->changed = 0;
+        tree_skip(name);
         finish(notify);
     } else if (is_storing && name->written != NOTIFY_FOREIGN &&
                own_is_news(notify, name->written) &&
@@ -171,8 +155,7 @@ static void verify(struct notify *notify)
         delivery->due_us = clock_now_us() + POLL_US;
     } else if (kind == RESOLVE_NONE && (is_local || was_removed_here)) {
         finish(notify);
-    } else if (kind == RESOLVE_NONE || was_removed_here || has_other_kind ||
-               tree_is_replaced(name)) {
+    } else if (kind == RESOLVE_NONE || was_removed_here || has_other_kind || needs_id) {
         delivery->is_waiting = true;
         resolve_start(resolve, notify->mount->cache, verified, notify);
     } else {
@@ -204,6 +187,24 @@ static void add_for_each_knode(struct delivery *delivery, const struct inode *in
     add_step(delivery, (struct step){ .event = event });
 }
 
+/* Whether the inode has got its path by the move of a directory above it. */
+static bool has_come_along(const struct inode *inode)
+{
+    const struct inode *above = inode->parent;
+    while (above != NULL && above->turn < inode->turn) {
+        above = above->parent;
+    }
+    return above != NULL;
+}
+
+/* An implicit directory that gets a marker stays the same (inode/inode.c, rule 1). One that has come
+ * along with another has brought its watches, and its dentry must stay. */
+static bool is_replaced(const struct tree_name *name, const struct inode *inode, uint64_t id)
+{
+    return name->told_id != 0 && name->told_id != id &&
+           (inode == NULL || inode->id != id || !has_come_along(inode));
+}
+
 static void plan(struct notify *notify)
 {
     struct delivery *delivery = &notify->delivery;
@@ -212,8 +213,11 @@ static void plan(struct notify *notify)
     enum resolve_kind kind = tree_kind(name);
     delivery->phase = DELIVERY_PLANNED;
     delivery->is_directory = kind == RESOLVE_NONE ? name->was_directory : kind == RESOLVE_DIRECTORY;
-    delivery->is_replaced = tree_is_replaced(name);
-    delivery->id = name->id;
+    delivery->is_replaced = delivery->has_id && is_replaced(name, inode, delivery->id);
+    name->has_new_marker &= !delivery->has_id;
+    if (delivery->has_id && !delivery->is_replaced) {
+        tree_tell(name, name->told, delivery->id);
+    }
     delivery->written = name->written;
     delivery->changed = name->changed;
     name->written = name->changed = 0;
@@ -260,7 +264,7 @@ void deliver_note_told(struct notify *notify, enum notifier_event event)
     const struct delivery *delivery = &notify->delivery;
     enum resolve_kind kind = delivery->is_directory ? RESOLVE_DIRECTORY : RESOLVE_FILE;
     tree_tell(delivery->name, event == NOTIFIER_CREATE ? kind : RESOLVE_NONE,
-              delivery->id != 0 ? delivery->id : delivery->name->id);
+              delivery->has_id ? delivery->id : 0);
 }
 
 static void raised(void *arg, int error)
@@ -299,7 +303,7 @@ static void raised(void *arg, int error)
     if (step->event == NOTIFIER_CREATE || step->event == NOTIFIER_DELETE) {
         deliver_note_told(notify, step->event);
         delivery->stand_in += step->event == NOTIFIER_DELETE; /* the kernel has removed that one */
-        if (delivery->name->told != tree_kind(delivery->name) || tree_is_replaced(delivery->name)) {
+        if (delivery->name->told != tree_kind(delivery->name)) {
             tree_queue(&notify->tree, delivery->name);
         }
     }
@@ -336,7 +340,7 @@ static bool take_next(struct notify *notify)
     struct delivery *delivery = &notify->delivery;
     delivery->name = tree_take(&notify->tree);
     delivery->phase = DELIVERY_TAKEN;
-    delivery->is_outdated = false;
+    delivery->is_outdated = delivery->has_id = false;
     delivery->taken_us = clock_now_us();
     delivery->written = delivery->changed = 0;
     delivery->visited = delivery->held_us = 0;

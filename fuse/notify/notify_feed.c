@@ -76,6 +76,21 @@ static void remove_key(struct tree *tree, const struct mapping_path *path, enum 
     }
 }
 
+/* Only the keys of a listing come with their ids. Setting attributes changes no id, but may store a
+ * marker's first one. */
+static void note_marker(struct tree *tree, struct tree_name *name,
+                        const struct cairn_change *change)
+{
+    bool is_listed = change->kind == CAIRN_CHANGE_PRESENT;
+    bool is_same = is_listed ? change->meta.id == name->told_id
+                             : change->kind == CAIRN_CHANGE_ATTRIBUTES && name->told_id != 0;
+    if (is_listed && tree->is_silent) {
+        tree_tell(name, RESOLVE_DIRECTORY, change->meta.id);
+    } else if (!is_same) {
+        tree_note_marker(tree, name);
+    }
+}
+
 static void put_key(struct notify *notify, const struct mapping_path *path, enum tree_key key,
                     const struct cairn_change *change)
 {
@@ -92,7 +107,7 @@ static void put_key(struct notify *notify, const struct mapping_path *path, enum
     }
     tree_set_version(&notify->tree, name, key, version);
     if (key == TREE_MARKER) {
-        tree_set_id(&notify->tree, name, change->meta.id);
+        note_marker(&notify->tree, name, change);
         /* Mounts also write a marker for the directory's time, which raises no event on a disk. */
         if (set_rights(name, &change->meta) && before != 0) {
             note_write(notify, name, change, true);

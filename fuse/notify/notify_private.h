@@ -41,7 +41,8 @@ struct delivery {
     bool is_outdated; /* the plan must be made again */
     bool is_directory;
     bool is_replaced; /* the name is reported as deleted and created, although it exists */
-    uint64_t id;      /* of the directory that is reported; or 0 */
+    bool has_id;      /* the verification has found a directory, with this id or 0 */
+    uint64_t id;
     uint64_t taken_us, due_us;
     uint64_t written, changed; /* taken from the name */
     uint64_t stand_in;         /* the node id of an inode that only the child sees */

@@ -161,9 +161,8 @@ static void look_up_last(struct notify *notify, fuse_req_t request, fuse_ino_t p
     bool is_in_kernel = latest != NULL && is_placed(latest, parent, name->text);
     bool is_fresh = is_in_kernel && latest->returned_us > delivery->taken_us;
     if (step->event == NOTIFIER_DELETE) {
-        delivery->is_outdated |= delivery->is_replaced
-                                     ? !tree_is_replaced(name)
-                                     : tree_kind(name) != RESOLVE_NONE || is_fresh;
+        delivery->is_outdated |=
+            !delivery->is_replaced && (tree_kind(name) != RESOLVE_NONE || is_fresh);
     } else if (latest != NULL && latest->inode->is_directory != delivery->is_directory) {
         /* A file has replaced a directory or the reverse, and no lookup here has noticed it yet. */
         delivery->is_outdated |= is_fresh;

@@ -129,31 +129,31 @@ void tree_set_version(struct tree *tree, struct tree_name *name, enum tree_key k
                       uint64_t version)
 {
     enum resolve_kind before = tree_kind(name);
+    bool has_lost_marker = key == TREE_MARKER && version == 0 && name->versions[key] != 0;
     name->versions[key] = version;
     if (key == TREE_VALUE && version == 0) {
         tree_set_link(tree, name, 0);
     }
     note_kind(tree, name, before);
-    if (key == TREE_MARKER && version == 0) {
-        tree_set_id(tree, name, 0);
+    if (has_lost_marker) {
+        tree_note_marker(tree, name);
     }
 }
 
-/* An implicit directory that gets a marker stays the same directory (inode/inode.c, rule 1). */
-void tree_set_id(struct tree *tree, struct tree_name *name, uint64_t id)
+void tree_note_marker(struct tree *tree, struct tree_name *name)
 {
-    name->id = id;
-    if (name->told == RESOLVE_DIRECTORY && name->told_id == 0) {
-        name->told_id = id;
-    }
-    if (tree_is_replaced(name)) {
+    name->has_new_marker = true;
+    if (tree_kind(name) == RESOLVE_DIRECTORY) {
         tree_queue(tree, name);
     }
 }
 
-bool tree_is_replaced(const struct tree_name *name)
+void tree_skip(struct tree_name *name)
 {
-    return name->told_id != 0 && name->told_id != name->id && tree_kind(name) == RESOLVE_DIRECTORY;
+    uint64_t id = name->versions[TREE_MARKER] != 0 ? TREE_ID_UNKNOWN : 0;
+    tree_tell(name, tree_kind(name), name->has_new_marker ? id : name->told_id);
+    name->has_new_marker = false;
+    name->written = name->changed = 0;
 }
 
 void tree_tell(struct tree_name *name, enum resolve_kind kind, uint64_t id)
@@ -176,8 +176,7 @@ void tree_set_link(struct tree *tree, struct tree_name *name, uint64_t link)
 void tree_queue(struct tree *tree, struct tree_name *name)
 {
     if (tree->is_silent || name->parent == NULL) {
-        tree_tell(name, tree_kind(name), name->id);
-        name->written = name->changed = 0;
+        tree_skip(name);
     } else if (!list_is_linked(&name->queued)) {
         list_append(&tree->queue, &name->queued);
         tree->queued_count++;

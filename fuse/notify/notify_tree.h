@@ -9,6 +9,8 @@
 
 enum { TREE_NAMES_MAX = 1000 * 1000 }; /* about 200 MiB */
 
+#define TREE_ID_UNKNOWN UINT64_MAX /* a watch reports no ids, and nobody has needed this one yet */
+
 /* A key of a name: its own, or the directory's marker. */
 enum tree_key { TREE_VALUE, TREE_MARKER, TREE_KEYS };
 
@@ -19,9 +21,10 @@ struct tree_name {
     uint32_t listings[TREE_KEYS]; /* the listing during or after which the key was seen last */
     uint32_t existing_children;
     enum resolve_kind told;
-    uint64_t id, told_id; /* of a directory, from its marker; 0: it has none */
-    bool was_directory;   /* when it vanished */
-    uint64_t link;        /* the number of a hard link's inode; or 0 */
+    uint64_t told_id;    /* of that directory; 0: it has no marker; or TREE_ID_UNKNOWN */
+    bool has_new_marker; /* or none any more, so it may be another directory */
+    bool was_directory;  /* when it vanished */
+    uint64_t link;       /* the number of a hard link's inode; or 0 */
     /* Unreported changes of the contents and of the attributes (notify_own.c); 0: none. */
     uint64_t written, changed;
     struct tree_rights {
@@ -57,10 +60,10 @@ enum resolve_kind tree_kind(const struct tree_name *name);
  * the bottom. Frees nothing. */
 void tree_set_version(struct tree *tree, struct tree_name *name, enum tree_key key,
                       uint64_t version);
-/* Takes in the id of the name's marker, or 0. Queues a directory that may have been replaced. */
-void tree_set_id(struct tree *tree, struct tree_name *name, uint64_t id);
-/* Whether watchers were told of another directory than the one that has the name now. */
-bool tree_is_replaced(const struct tree_name *name);
+/* Queues a directory whose marker was put or deleted. */
+void tree_note_marker(struct tree *tree, struct tree_name *name);
+/* Takes the name's state as told, without any event. */
+void tree_skip(struct tree_name *name);
 /* Watchers know that the name has this kind, and this id if it is a directory. */
 void tree_tell(struct tree_name *name, enum resolve_kind kind, uint64_t id);
 void tree_set_link(struct tree *tree, struct tree_name *name, uint64_t link);
