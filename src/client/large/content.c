@@ -116,6 +116,7 @@ struct core_content {
     uint32_t sending;
     int error;
     uint64_t error_us;
+    bool is_upload_error;
     bool is_lost; /* the cluster has discarded staged chunks; the error is permanent */
     bool is_opening;
     bool is_called; /* inside a call, which returns errors directly instead of calling back */
@@ -482,6 +483,7 @@ static void fail(struct core_content *content, int status)
     if (content->error == 0) {
         content->error = status;
         content->error_us = content->core->now_us;
+        content->is_upload_error = false;
     }
 }
 
@@ -512,8 +514,10 @@ static bool restart_upload(struct core_content *content)
 static void fail_upload(struct core_content *content, int status, bool is_optional)
 {
     if (status == ERR_ABORTED ? !restart_upload(content) : !is_optional) {
+        bool is_first = content->error == 0;
         content->is_lost |= status == ERR_ABORTED && !content->shelf;
         fail(content, status);
+        content->is_upload_error |= is_first;
     }
 }
 
@@ -560,6 +564,10 @@ static int take_error(struct core_content *content)
 {
     int error = content->error;
     content->error = content->is_lost ? error : 0;
+    if (error == ERR_SNAPSHOT_LOST) {
+        core_set_error(content->core, error,
+                       "the large value was replaced or deleted, and its chunks have been freed");
+    }
     return error;
 }
 
@@ -1179,6 +1187,9 @@ int64_t core_content_read(struct core_content *content, uint64_t offset, void *o
     forget_old_error(content);
     if (needs_chunk) {
         take_from_shelf(content, index);
+    }
+    if (needs_chunk && !cell->bytes && content->is_upload_error && !content->is_lost) {
+        content->error = 0; /* a full quota must not fail a read; the writer meets it again */
     }
     if (needs_chunk && (is_in_order || !cell->bytes)) {
         load_ahead(content, index, is_in_order);

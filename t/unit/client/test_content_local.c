@@ -1,0 +1,399 @@
+/* Tests that a content with a shelf keeps every written byte through refusals, outages and the
+ * expiry of its upload: a later store succeeds, and a visit finds the bytes until then. */
+#include "fake_cluster.h"
+
+#include "base/level.h"
+#include "base/reference.h"
+#include "client/core_private.h"
+#include "client/large/content.h"
+
+enum { CELL = 100, SIZE_MAX_BYTES = 40 * CELL, SEEDS = 300, STEPS = 60 };
+
+static const uint64_t minute_us = 60 * 1000 * 1000;
+
+/* A test's state. The fake's rule and the shelf have no argument for it. */
+static struct scene {
+    struct fake *fake;
+    struct core_content *content;
+    uint8_t bytes[SIZE_MAX_BYTES]; /* what the content must hold */
+    bool is_unstored[SIZE_MAX_BYTES];
+    size_t size;
+
+    bool is_shelf_full;
+    int copy_count;
+
+    int refusal;                             /* of all writes; or 0 */
+    uint8_t newest[REFERENCE_UPLOAD_BYTES];  /* the upload of the last chunk that arrived */
+    uint8_t aborted[REFERENCE_UPLOAD_BYTES]; /* by expire() */
+    bool has_staged, is_abort_untold;
+    int key_writes, chunk_writes;
+} scene;
+
+static struct span the_key(void)
+{
+    return span_of_string("big");
+}
+
+static void *shelf_put(const void *bytes, size_t size)
+{
+    scene.copy_count += !scene.is_shelf_full;
+    return scene.is_shelf_full ? NULL : mem_dup(bytes, size);
+}
+
+static bool shelf_get(void *copy, void *out, size_t size)
+{
+    memcpy(out, copy, size);
+    return true;
+}
+
+static void shelf_drop(void *copy)
+{
+    scene.copy_count--;
+    mem_free(copy);
+}
+
+static const struct content_shelf shelf = { shelf_put, shelf_get, shelf_drop };
+
+/* --- The nodes. The fake stores reservations under the key, like the value. */
+
+static bool is_writing;
+
+static void note_operation(struct fake *fake, struct span key, bool is_write)
+{
+    is_writing = is_write;
+}
+
+static int judge(struct fake *fake, struct span key)
+{
+    bool is_chunk = key.size == CHUNK_KEY_BYTES;
+    if (!is_writing || scene.refusal != 0) {
+        return is_writing ? scene.refusal : 0;
+    }
+    if (is_chunk ? memcmp(key.data, scene.aborted, sizeof scene.aborted) == 0
+                 : scene.is_abort_untold) {
+        scene.is_abort_untold = false;
+        return ERR_ABORTED;
+    }
+    if (is_chunk) {
+        memcpy(scene.newest, key.data, sizeof scene.newest);
+        scene.has_staged = true;
+    }
+    ++*(is_chunk ? &scene.chunk_writes : &scene.key_writes);
+    return 0;
+}
+
+static void idle(uint64_t ms)
+{
+    bool never = false;
+    uint64_t end_us = scene.fake->now_us + ms * 1000;
+    fake_run(scene.fake, &never, ms);
+    scene.fake->now_us = scene.fake->now_us > end_us ? scene.fake->now_us : end_us;
+    core_step(scene.fake->core, scene.fake->now_us);
+}
+
+/* Aborts the upload, and frees its chunks. */
+static void expire(void)
+{
+    struct fake *fake = scene.fake;
+    if (!scene.has_staged) {
+        return;
+    }
+    memcpy(scene.aborted, scene.newest, sizeof scene.aborted);
+    scene.has_staged = false;
+    scene.is_abort_untold = true;
+    for (size_t i = fake->key_count; i-- > 0;) {
+        if (fake->keys[i].key_size == CHUNK_KEY_BYTES &&
+            memcmp(fake->keys[i].key, scene.aborted, sizeof scene.aborted) == 0) {
+            fake_remove(fake, span_of(fake->keys[i].key, CHUNK_KEY_BYTES));
+        }
+    }
+}
+
+/* --- The caller */
+
+static void begin(uint64_t seed)
+{
+    scene = (struct scene){ .fake = fake_new() };
+    struct fake *fake = scene.fake;
+    fake->random = seed << 32;
+    fake->topology->feature_level = LEVEL_LARGE;
+    fake->core->whole_bytes = fake->core->chunk_bytes = CELL;
+    fake->on_operation = note_operation;
+    fake->operation_rule = judge;
+    assert_int_equal(
+        core_content_open(fake->core, the_key(), span_of(NULL, 0), false, &scene.content), 0);
+    core_content_use_shelf(scene.content, &shelf);
+}
+
+static void end(void)
+{
+    core_content_close(scene.content);
+    assert_int_equal(scene.copy_count, 0);
+    fake_free(scene.fake);
+}
+
+static void on_moved(void *arg)
+{
+    *(bool *)arg = true;
+}
+
+/* Returns whether the call is to be repeated. */
+static bool waits(struct core_content *content, int64_t status)
+{
+    bool has_moved = false;
+    if (status == ERR_BUSY) {
+        core_content_fetch(content, on_moved, &has_moved);
+        fake_run(scene.fake, &has_moved, 600 * 1000);
+        assert_true(has_moved);
+    }
+    return has_moved;
+}
+
+/* A call that fails may have added zeroes. */
+static void follow_size(void)
+{
+    size_t size = core_content_size(scene.content);
+    for (size_t i = size; i < scene.size; i++) {
+        scene.bytes[i] = 0;
+        scene.is_unstored[i] = false;
+    }
+    scene.size = size;
+}
+
+static int write_range(size_t offset, size_t size)
+{
+    uint8_t byte = (uint8_t)(fake_random(scene.fake) % 255 + 1);
+    int64_t taken = 0;
+    for (size_t at = offset; at < offset + size && taken >= 0; at++, byte = byte % 255 + 1) {
+        while (waits(scene.content, taken = core_content_write(scene.content, at, &byte, 1))) {
+        }
+        scene.bytes[at] = taken == 1 ? byte : scene.bytes[at];
+        scene.is_unstored[at] |= taken == 1;
+    }
+    follow_size();
+    return taken < 0 ? (int)taken : 0;
+}
+
+static void expect_bytes(struct core_content *content)
+{
+    assert_int_equal(core_content_size(content), scene.size);
+    for (size_t at = 0; at < scene.size;) {
+        uint8_t bytes[CELL];
+        int64_t got;
+        while (waits(content, got = core_content_read(content, at, bytes, sizeof bytes))) {
+        }
+        assert_in_range(got, 1, CELL);
+        assert_memory_equal(bytes, scene.bytes + at, got);
+        at += (size_t)got;
+    }
+}
+
+static void start_store(struct fake_call *call, uint32_t timeout_ms)
+{
+    struct cairn_request put = { .verb = CAIRN_PUT, .timeout_ms = timeout_ms };
+    call->result.status = core_content_store(scene.content, &put, fake_done, call);
+    call->is_done = call->result.status != 0;
+}
+
+/* After a success, another reader must find the bytes. */
+static int finish_store(struct fake_call *call)
+{
+    fake_run(scene.fake, &call->is_done, 600 * 1000);
+    assert_true(call->is_done);
+    if (call->result.status != 0) {
+        return call->result.status;
+    }
+    size_t at;
+    struct reference reference;
+    struct core_content *reader;
+    const struct fake_key *key = fake_find(scene.fake, the_key(), &at);
+    struct span value = span_of(key->value, key->value_size);
+    assert_int_equal(core_content_open(scene.fake->core, span_of(NULL, 0), value,
+                                       reference_unpack(value, &reference), &reader),
+                     0);
+    expect_bytes(reader);
+    core_content_close(reader);
+    assert_int_equal(scene.copy_count, 0);
+    memset(scene.is_unstored, 0, sizeof scene.is_unstored);
+    scene.has_staged = false;
+    return 0;
+}
+
+static int store(void)
+{
+    struct fake_call call = { 0 };
+    start_store(&call, 0);
+    return finish_store(&call);
+}
+
+static void check_part(void *arg, const struct content_part *part)
+{
+    static const uint8_t zeroes[CELL];
+    bool *is_known = arg;
+    assert_in_range(part->size, 1, CELL);
+    assert_in_range(part->offset + part->size, 1, scene.size);
+    assert_memory_equal(part->bytes  ? part->bytes
+                        : part->copy ? part->copy
+                                     : zeroes,
+                        scene.bytes + part->offset, part->size);
+    memset(is_known + part->offset, true, part->size);
+}
+
+static void expect_unstored_bytes_here(void)
+{
+    bool is_known[SIZE_MAX_BYTES] = { false };
+    core_content_visit_local(scene.content, check_part, is_known);
+    for (size_t i = 0; i < scene.size; i++) {
+        assert_true(is_known[i] || !scene.is_unstored[i]);
+    }
+}
+
+/* --- Tests */
+
+static void an_expired_upload_is_repeated(void **state)
+{
+    for (size_t more = 0; more <= (size_t)10 * CELL; more += (size_t)10 * CELL) {
+        begin(1);
+        assert_int_equal(write_range(0, (size_t)30 * CELL), 0);
+        idle(100);
+        expire();
+        assert_int_equal(write_range(scene.size, more), 0);
+        expect_unstored_bytes_here();
+        expect_bytes(scene.content);
+        assert_int_equal(store(), 0);
+        end();
+    }
+}
+
+static void an_expired_chunk_without_a_copy_is_reported(void **state)
+{
+    begin(1);
+    scene.is_shelf_full = true;
+    assert_int_equal(write_range(0, (size_t)30 * CELL), 0);
+    assert_int_equal(store(), 0); /* a full shelf is no reason to fail */
+    assert_int_equal(write_range(0, (size_t)30 * CELL), 0);
+    idle(100);
+    expire();
+    assert_false(core_content_is_lost(scene.content));
+    assert_int_not_equal(store(), 0);
+    assert_true(core_content_is_lost(scene.content));
+    assert_int_not_equal(store(), 0);
+    end();
+}
+
+static void a_store_that_is_always_aborted_ends(void **state)
+{
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)30 * CELL), 0);
+    scene.refusal = ERR_ABORTED;
+    assert_int_equal(store(), ERR_ABORTED);
+    scene.refusal = 0;
+    assert_int_equal(store(), 0);
+    end();
+}
+
+static void an_idle_upload_is_renewed(void **state)
+{
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)10 * CELL), 0);
+    idle(100);
+    int before = scene.key_writes;
+    for (int minute = 0; minute < 30; minute++) {
+        idle(minute_us / 1000);
+        core_content_renew(scene.content);
+    }
+    assert_in_range(scene.key_writes - before, 5, 15);
+    assert_int_equal(store(), 0);
+    end();
+}
+
+static void the_error_of_a_past_outage_fails_no_write(void **state)
+{
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)6 * CELL), 0);
+    scene.refusal = ERR_UNAVAILABLE;
+    idle(minute_us / 1000);
+    assert_int_equal(write_range(scene.size, (size_t)20 * CELL), ERR_UNAVAILABLE);
+    idle(minute_us / 1000);
+    scene.refusal = 0;
+    assert_int_equal(write_range(scene.size, (size_t)20 * CELL), 0);
+    assert_int_equal(store(), 0);
+    end();
+}
+
+static void a_store_without_a_deadline_outlasts_an_outage(void **state)
+{
+    struct fake_call call = { 0 };
+    begin(1);
+    assert_int_equal(write_range(0, (size_t)12 * CELL), 0);
+    scene.refusal = ERR_UNAVAILABLE;
+    start_store(&call, UINT32_MAX);
+    idle(3 * minute_us / 1000);
+    assert_false(call.is_done);
+    scene.refusal = 0;
+    assert_int_equal(finish_store(&call), 0);
+    end();
+}
+
+static void take_random_step(void)
+{
+    uint64_t random = fake_random(scene.fake);
+    size_t offset = random % 3 == 0 ? scene.size : (random >> 8) % SIZE_MAX_BYTES;
+    size_t size = (random >> 24) % (random % 5 == 0 ? 20 * CELL : CELL);
+    int status = 0;
+    switch ((random >> 48) % 12) {
+    case 0:
+        while (waits(scene.content, status = core_content_resize(scene.content, offset))) {
+        }
+        follow_size();
+        break;
+    case 1:
+        status = store();
+        break;
+    case 2:
+    case 3:
+        idle(100);
+        expire();
+        break;
+    case 4:
+        scene.refusal = scene.refusal == 0 ? ERR_QUOTA : 0;
+        idle(2000);
+        break;
+    case 5:
+        idle(2000);
+        expect_bytes(scene.content);
+        break;
+    default:
+        status =
+            write_range(offset, offset + size < SIZE_MAX_BYTES ? size : SIZE_MAX_BYTES - offset);
+    }
+    assert_true(status == 0 || status == scene.refusal);
+}
+
+static void random_changes_survive_refusals_and_expiries(void **state)
+{
+    for (uint64_t seed = 0; seed < SEEDS; seed++) {
+        begin(seed);
+        for (int step = 0; step < STEPS; step++) {
+            take_random_step();
+            expect_unstored_bytes_here();
+        }
+        scene.refusal = 0;
+        assert_int_equal(store(), 0);
+        end();
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(an_expired_upload_is_repeated),
+        cmocka_unit_test(an_expired_chunk_without_a_copy_is_reported),
+        cmocka_unit_test(a_store_that_is_always_aborted_ends),
+        cmocka_unit_test(an_idle_upload_is_renewed),
+        cmocka_unit_test(the_error_of_a_past_outage_fails_no_write),
+        cmocka_unit_test(a_store_without_a_deadline_outlasts_an_outage),
+        cmocka_unit_test(random_changes_survive_refusals_and_expiries),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
