@@ -6,6 +6,7 @@
  *   delay before pwrite, pwrite64, pwritev and writev to regular files, µs
  *   not 0: fdatasync, fsync and msync of the store hang until it is 0; LMDB's file, that is, and its map
  *   a step of a compaction (enum below), at which the process kills itself or waits
+ *   offset of CLOCK_MONOTONIC, µs     only for a test that must skip a long wait; it may only grow
  *
  * The delays model a device with long latencies (a full write cache, a neighbour's load): each call of each thread waits by itself.
  * They do not model a limited bandwidth, nor reads from a slow device. */
@@ -24,7 +25,7 @@
 #include <unistd.h>
 
 struct shim {
-    volatile int64_t clock_us, sync_us, write_us, store_hangs, compaction;
+    volatile int64_t clock_us, sync_us, write_us, store_hangs, compaction, uptime_us;
 };
 
 enum {
@@ -108,6 +109,9 @@ int clock_gettime(clockid_t id, struct timespec *out)
         int64_t ns = (int64_t)out->tv_sec * 1000000000 + out->tv_nsec + shim->clock_us * 1000;
         out->tv_sec = ns / 1000000000;
         out->tv_nsec = ns % 1000000000;
+    }
+    if (status == 0 && shim && (id == CLOCK_MONOTONIC || id == CLOCK_MONOTONIC_COARSE)) {
+        out->tv_sec += shim->uptime_us / 1000000;
     }
     return status;
 }

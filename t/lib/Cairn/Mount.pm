@@ -127,7 +127,8 @@ sub destroy {
     }
     detach($self->root, 1) if is_mounted($self->root);
     rmdir $self->root;
-    unlink "$self->{folder}/log";
+    unlink "$self->{folder}/log", glob $self->rescue_directory . '/*';
+    rmdir $self->rescue_directory;
     rmdir $self->{folder};
 }
 

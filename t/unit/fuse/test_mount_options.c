@@ -27,6 +27,19 @@ static bool parse(const char *line)
     return mount_options_parse(argc, argv, &options, error);
 }
 
+static void test_rescue(void **state)
+{
+    assert_true(parse("cairn-fuse /mnt"));
+    assert_string_equal(options.rescue, "");
+    assert_int_equal(options.rescue_bytes_max, 4ULL << 30);
+    assert_true(parse("cairn-fuse /mnt -o rescue=/srv/saved,rescue_max=20MiB"));
+    assert_string_equal(options.rescue, "/srv/saved");
+    assert_int_equal(options.rescue_bytes_max, 20 << 20);
+    assert_false(parse("cairn-fuse /mnt -o rescue="));
+    assert_false(parse("cairn-fuse /mnt -o rescue_max=0"));
+    assert_false(parse("cairn-fuse /mnt -o rescue_max=much"));
+}
+
 static void test_by_hand(void **state)
 {
     assert_true(parse("cairn-fuse /mnt"));
@@ -146,7 +159,7 @@ int main(void)
         cmocka_unit_test(test_by_hand),           cmocka_unit_test(test_prefixes),
         cmocka_unit_test(test_as_mount_calls_it), cmocka_unit_test(test_usual_options_are_taken),
         cmocka_unit_test(test_inplace),           cmocka_unit_test(test_wrong_ones_are_named),
-        cmocka_unit_test(test_what_is_mounted),
+        cmocka_unit_test(test_what_is_mounted),   cmocka_unit_test(test_rescue),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
