@@ -1,21 +1,23 @@
 #!/usr/bin/perl
 # Shows that a user within her quota cannot fill the store with replaced large values, with those
-# of hard-linked files, or with those of failed transactions, and that the operator sees the cause.
+# of hard-linked files, or with those of failed transactions. The nodes free them early, except
+# what history and snapshots need. What cannot be freed causes a refusal, whose cause the operator sees.
 #
 # Tier: gate
 use strict;
 use warnings;
 use Test::More;
+use Fcntl qw(O_WRONLY);
 use IO::Handle;
 use JSON::PP qw(decode_json encode_json);
 use Cairn::Cluster qw(bin wait_until);
-use Cairn::Mount qw(write_bytes);
+use Cairn::Mount qw(read_bytes write_bytes);
 use Cairn::Standby qw(must);
 
 delete @ENV{ grep {/^CAIRN_(TOKEN|USER)/} keys %ENV };
 my $MiB     = 1 << 20;
 my $large   = { input => 'x' x (9 * $MiB) };
-my $refusal = qr/^1 .*values under "alice\/" .*twice its quota of 20 MiB.*--keep-replaced.*\(ERR_QUOTA\)/s;
+my $refusal = qr/^1 .*values under "alice\/" .*three times its quota of \d+ MiB.*\(ERR_QUOTA\)/s;
 my $cluster;
 
 sub said { my ($exit, $out, $err) = $cluster->cairn(qw(--timeout 60s), @_); return "$exit $err" }
@@ -25,6 +27,21 @@ sub health { return ($cluster->cairn('health'))[1] }
 sub quota_line { return must($cluster, qw(quota list)) =~ m{^(.*  \Q$_[0]\E)$}m ? $1 : '' }
 sub await_line { my ($prefix, $line) = @_; return wait_until("$prefix to show $line", sub { quota_line($prefix) =~ $line }) }
 sub await_refusal { return wait_until('the refusal', sub { $cluster->log_text(1) =~ /replaced_exceeded=1/ }) }
+
+sub replaced { return decode_json(must($cluster, qw(du -d 0 -o json), @_))->[0]{replaced_bytes} }
+sub await_replaced { my ($MiBs) = @_; return wait_until("$MiBs MiB to remain", sub { replaced('alice/') == $MiBs * $MiB }) }
+
+# A version of 9 MiB, or more, in which each chunk says which it is.
+sub version { my ($letter, $MiBs) = @_; return join '', map { "$letter$_" x ($MiB / 4) } 100 .. 99 + ($MiBs // 9) }
+
+# Starts a command, and reads one byte of its output. The command then blocks on the pipe.
+sub begin_reading {
+    my @words = @_;
+    open my $out, '-|', 'sh', '-c', 'exec "$@" 2>"$0"', $cluster->folder . '/error', bin('cairn'), '--endpoints', $cluster->endpoints,
+        qw(--timeout 60s), @words or die "$!";
+    sysread $out, my $first, 1 or die 'no output';
+    return sub { my $all = $first; 1 while sysread $out, $all, $MiB, length $all; close $out; return ($? >> 8, $all) };
+}
 
 sub start {
     $cluster = Cairn::Cluster->new(args => [qw(--partitions 16 --map-bytes 96MiB)], @_);
@@ -42,47 +59,64 @@ subtest 'overwriting one key' => sub {
         push @bob, said('put', "bob/$i", 'x');
     }
     is(scalar(grep {/^0 /} @bob), 12, "all of Bob's puts succeed");
-    is(join('', map { /^0 / ? 'y' : /$refusal/ ? 'n' : $_ } @alice), 'yyyyyynnnnnn', 'Alice is refused after five replaced values');
-    my ($row) = grep { $_->{prefix} eq 'alice/' } @{ decode_json(must($cluster, qw(du -o json))) };
-    is($row->{replaced_bytes}, 45 * $MiB, 'du names the prefix');
-    ok(await_line('alice/', qr/^ +9 MiB +20 MiB +45 MiB .* replaced /), 'and so does quota list');
-    like(must($cluster, qw(quota list)), qr/^note: alice\/ takes no new large values, because its replaced/m, 'with the cause');
-    ok(wait_until('health', sub { health() =~ /1 quota has too many replaced values/ }), 'health names the cause');
-    like(said('txn', { input => "put alice/dump $large->{input}\n" }), $refusal, 'a transaction is refused too');
-    allowed("Bob's large value", qw(put bob/large), $large);
-    allowed('a small value', qw(put alice/small x));
-    allowed('a rename', 'txn', { input => "delete alice/small\nput alice/other x\n" });
-    allowed('a delete', qw(del alice/dump));
-
-    $cluster->stop($_) for $cluster->nodes;
-    $cluster->start($_, qw(--keep-replaced 100ms)) for $cluster->nodes;
-    $cluster->wait_ready;
-    ok(wait_until('the values to be freed', sub { said(qw(put alice/dump), $large) =~ /^0 / }), 'the refusal ends when they are freed');
-    ok(wait_until('health', sub { health() !~ /quota/ }) && await_line('alice/', qr/ ok /), 'and so do the reports');
+    is(scalar(grep {/^0 /} @alice), 12, "and all of Alice's") or diag @alice;
+    ok(await_replaced(36), 'as many replaced values stay as fit in twice her quota');
+    ok(await_line('alice/', qr/^ +9 MiB +20 MiB +36 MiB .* ok /), 'quota list shows them');
+    unlike(health(), qr/quota/, 'health has no complaint');
+    allowed('a transaction', 'txn', { input => "put alice/dump $large->{input}\n" });
+    allowed("Bob's large value", qw(put bob/large), $large) for 1, 2;
+    allowed('one more', qw(put alice/dump), $large);
+    is(replaced('bob/'), 9 * $MiB, "Bob's replaced value stays");
     $cluster->destroy;
+};
+
+subtest 'readers of old versions' => sub {
+    start(standalone => 1, args => [qw(--partitions 16)]);
+    must($cluster, qw(put alice/dump), { input => version('a', 18) });
+    my $oldest = begin_reading(qw(get alice/dump));
+    must($cluster, qw(put alice/dump), { input => version('b', 18) });
+    my $newer = begin_reading(qw(get alice/dump));
+    must($cluster, qw(put alice/dump), { input => version($_, 18) }) for qw(c d);
+    await_replaced(36);
+    my ($exit, $got) = $newer->();
+    ok($exit == 0 && $got eq version('b', 18), 'a recent version stays readable');
+    ($exit, $got) = $oldest->();
+    ok($exit == 5 && $got eq substr(version('a', 18), 0, length $got), 'the oldest is freed: its reader fails, and gets no wrong byte');
+    like(read_bytes($cluster->folder . '/error'), qr/was replaced or deleted/, 'the error says why');
+};
+
+subtest 'history and snapshots' => sub {
+    start(standalone => 1, args => [qw(--partitions 16)]);
+    must($cluster, qw(put alice/a), { input => 'a' x $MiB });
+    must($cluster, qw(put alice/dump), { input => version('a') });
+    my $export = begin_reading(qw(export - alice/));
+    must($cluster, qw(put alice/dump), { input => version($_) }) for qw(b c d e f g h);
+    ok(await_replaced(36 + 9), 'a read snapshot keeps its version, and no other');
+    my ($exit, $got) = $export->();
+    ok($exit == 0 && $got =~ /a108/ && $got !~ /h108/, 'so an export shows that version');
+    ok(await_replaced(36), 'which is freed afterwards');
+
+    must($cluster, qw(snapshot create kept alice/));
+    must($cluster, qw(put alice/dump), { input => version($_) }) for qw(i j k l m n);
+    await_replaced(36);
+    ok(must($cluster, qw(get --at kept alice/dump)) eq version('h'), 'a named snapshot keeps its version');
 };
 
 subtest 'deleting' => sub {
     start(standalone => 1);
-    must($cluster, 'put', "alice/$_", $large) for 1 .. 3;
-    wait_until('the quota to be exceeded', sub { $cluster->log_text(1) =~ /event=quotas count=1 exceeded=1/ });
-    must($cluster, qw(del --prefix alice/));
-    ok(wait_until('room', sub { said(qw(put alice/4), $large) =~ /^0 / }), 'makes room for a large value');
-    must($cluster, qw(del alice/4));
-    must($cluster, qw(put alice/5), $large);
-    must($cluster, qw(del alice/5));
-    like(said(qw(put alice/6), $large), $refusal, 'but a loop of puts and deletes is bounded');
-    must($cluster, qw(quota set alice/ --bytes 30MiB));
-    allowed('with a higher quota', qw(put alice/6), $large);
+    for my $i (1 .. 12) {
+        must($cluster, 'put', "alice/$i", $large);
+        must($cluster, 'del', "alice/$i");
+    }
+    ok(await_replaced(36), 'a loop of puts and deletes is bounded');
 };
 
 subtest 'failed transactions' => sub {
     start(standalone => 1);
     my $long = 'alice/' . 'k' x 505;
-    my @said = map { said('txn', { input => "if alice/none value x\nput $_ $large->{input}\n" }) } ('alice/dump') x 4, ($long) x 2;
-    is(join('', map { /^4 / ? 'y' : /$refusal/ ? 'n' : $_ } @said), 'yyyyyn', 'Alice is refused after five');
-    is(decode_json(must($cluster, qw(du -d 0 -o json alice/)))->[0]{replaced_bytes}, 45 * $MiB, 'du names the prefix');
-    allowed("Bob's transaction", 'txn', { input => "put bob/dump $large->{input}\n" });
+    my @said = map { said('txn', { input => "if alice/none value x\nput $_ $large->{input}\n" }) } ('alice/dump') x 4, ($long) x 3;
+    is(scalar(grep {/^4 /} @said), 7, 'all fail for their condition') or diag @said;
+    ok(await_replaced(36), 'their values are bounded');
 };
 
 subtest 'what a dead client has left' => sub {
@@ -98,9 +132,16 @@ subtest 'what a dead client has left' => sub {
         close $in;
     }
     ok(await_line('alice/', qr/ 43 MiB /), 'and so do unfinished uploads');
+    must($cluster, qw(quota set alice/ --bytes 14MiB));
+    await_refusal();
     like(said(qw(put alice/dump), $large), $refusal, 'together they cause a refusal');
+    like(must($cluster, qw(quota list)), qr/^note: alice\/ takes no new large values, because its replaced/m, 'quota list has the cause');
+    ok(wait_until('health', sub { health() =~ /1 quota has too many replaced values/ }), 'and so has health');
+    allowed('a small value', qw(put alice/small x));
+    allowed("Bob's large value", qw(put bob/large), $large);
     must($cluster, qw(del --prefix .cairn-locks/upload-));
     is(decode_json(must($cluster, qw(du -d 0 -o json .cairn-locks/)))->[0]{keys}, 0, 'the temporary keys can be removed');
+    ok(wait_until('room', sub { said(qw(put alice/dump), $large) =~ /^0 / }), 'which ends the refusal');
 };
 
 subtest 'users' => sub {
@@ -119,16 +160,12 @@ subtest 'users' => sub {
 subtest 'hard links' => sub {
     start(standalone => 1, args => [qw(--partitions 16)]);
     must($cluster, qw(import -), { input => join '', map { encode_json({ key => $_, link => 'a' x 16, value => '' }) . "\n" } qw(alice/a alice/b free/c) });
-    must($cluster, qw(put alice/a), $large) for 1 .. 6;
-    await_refusal();
-    ok(await_line('alice/', qr/^ +9 MiB +20 MiB +45 MiB .* replaced /), 'their replaced values count once');
-    like(said('put', $_, $large), $refusal, "$_ is refused") for qw(alice/b free/c alice/new);
-    like(said('txn', { input => "put alice/a $large->{input}\n" }), $refusal, 'also in a transaction');
-    allowed('a small value', qw(put alice/a x));
+    must($cluster, qw(put alice/a), $large) for 1 .. 10;
+    ok(await_line('alice/', qr/^ +9 MiB +20 MiB +36 MiB .* ok /), 'their replaced values count once, and are freed early');
     must($cluster, qw(del alice/a alice/b free/c));
-    ok(await_line('alice/', qr/^ +0 B +20 MiB +54 MiB /), 'they still count when the file is deleted');
+    ok(await_line('alice/', qr/^ +0 B +20 MiB +(36|45) MiB /), 'they still count when the file is deleted');
     must($cluster, qw(put alice/other x));
-    ok(await_line('alice/', qr/^ +1 B +20 MiB +54 MiB /), 'and in later rounds');
+    ok(await_line('alice/', qr/^ +1 B +20 MiB +(36|45) MiB /), 'and in later rounds');
 };
 
 subtest 'hard links that the meter never sees' => sub {
@@ -136,12 +173,15 @@ subtest 'hard links that the meter never sees' => sub {
     my $mount = Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=60s');
     my ($first, $second) = map { $mount->path("alice/$_") } qw(a b);
     mkdir $mount->path('alice') or die "mkdir: $!";
-    for (1 .. 5) {
-        write_bytes($first, $large->{input}) eq '1' && link($first, $second) && unlink($first, $second) == 2 or die "$!";
-    }
-    await_refusal();
-    ok(await_line('alice/', qr/^ +0 B +20 MiB +45 MiB /), 'files that are linked and deleted at once count');
-    like(write_bytes($first, $large->{input}), qr/Disk quota exceeded/, 'and the mount reports the refusal');
+    is(write_bytes($mount->path('alice/db'), $large->{input}), 1, 'a file without links');
+    my $result = 1;
+    wait_until('the refusal', sub {
+        $result = write_bytes($first, $large->{input});
+        return $result ne '1' || !(link($first, $second) && unlink($first, $second) == 2);
+    }, 120);
+    like($result, qr/Disk quota exceeded/, 'files that are linked and deleted at once cannot be freed, so new ones are refused');
+    is(write_bytes($mount->path('alice/db'), 'y' x $MiB, O_WRONLY), 1, 'a write that adds no size is not');
+    unlink $first;
     is($mount->unmount, 0, 'umount');
 };
 

@@ -1434,8 +1434,8 @@ const struct ctl_command ctl_commands[] = {
             "Creates or changes a quota. While a limit is exceeded, writes that would add to the "
             "prefix fail with ERR_QUOTA; reads, deletes and renames within the prefix work. The "
             "nodes measure the usage about once a second, so a fast writer can overshoot. History "
-            "does not count. New large values are also refused while replaced ones take more than "
-            "twice the limit on bytes. Only an administrator may change quotas.",
+            "does not count. Replaced large values beyond twice the limit on bytes are freed "
+            "early. Only an administrator may change quotas.",
         .examples = { "cairn quota set home/ann/ --bytes 10GiB --keys 1000000",
                       "cairn quota set home/ann/ --keys none" },
     },
@@ -1445,8 +1445,9 @@ const struct ctl_command ctl_commands[] = {
         .summary = "list the quotas and their usage",
         .arguments = "",
         .run = ctl_quota_list,
-        .details = "The state `replaced` means that new large values are refused, because replaced "
-                   "ones take more than twice the limit on bytes. Users other than administrators "
+        .details = "The state `replaced` means that large values which add size are refused, because "
+                   "replaced and unfinished ones that cannot be freed early take more than three "
+                   "times the limit on bytes. Users other than administrators "
                    "see the quotas that apply to their keys.",
         .examples = { "cairn quota list" },
     },

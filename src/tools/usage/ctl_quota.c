@@ -76,8 +76,8 @@ static void explain_replaced(const struct quota *quota)
 {
     char prefix[PAST_KEY_TEXT_BYTES];
     if (quota_state(quota) & QUOTA_REPLACED_EXCEEDED) {
-        printf("note: %s takes no new large values, because its replaced values take more than "
-               "twice MAX BYTES; wait for --keep-replaced, or raise the limit\n",
+        printf("note: %s takes no new large values, because its replaced and unfinished ones take "
+               "more than three times MAX BYTES; wait, or raise the limit\n",
                past_prefix(quota->prefix.data, quota->prefix.size, prefix));
     }
 }
