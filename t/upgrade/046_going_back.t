@@ -125,6 +125,23 @@ my @formats = (
             is(read_bytes($soft) . ' ' . xattr($hard, 'user.note'), 'linked noted', 'its contents');
         },
     },
+
+    # From level 15 such writes carry a deadline, and the primary judges the mount's session.
+    {   name  => 'writes under a lock',
+        write => sub {
+            open my $file, '>>', $mount->path($_[0], 'locked') or die "open: $!";
+            flock $file, Fcntl::LOCK_EX or die "flock: $!";
+            write_file($mount->path($_[0], 'draft'), 'guarded');
+            rename $mount->path($_[0], 'draft'), $mount->path($_[0], 'guarded')
+                or die "rename: $!";
+            close $file or die "close: $!";
+        },
+        check => sub {
+            open my $file, '<', $mount->path($_[0], 'locked') or die "open: $!";
+            ok(flock($file, Fcntl::LOCK_EX | Fcntl::LOCK_NB), 'the lock is free');
+            is(read_bytes($mount->path($_[0], 'guarded')), 'guarded', 'what its holder wrote');
+        },
+    },
     {   name  => 'history, labels and named snapshots',
         write => sub {
             my ($p) = @_;

@@ -11,9 +11,12 @@
 #include "sim/scenarios/deposed_test.h"
 #include "sim/scenarios/directory_test.h"
 #include "sim/scenarios/distance_test.h"
+#include "sim/scenarios/endless_test.h"
+#include "sim/scenarios/guard_test.h"
 #include "sim/scenarios/handover_test.h"
 #include "sim/scenarios/outage_test.h"
 #include "sim/scenarios/unique_test.h"
+#include "sim/scenarios/verdict_test.h"
 #include "sim/scenarios/lease_test.h"
 #include "sim/scenarios/lookup_test.h"
 #include "sim/scenarios/majority_test.h"
@@ -95,6 +98,9 @@ static const struct {
     { "network", .test = self_test_network },
     { "handover", .scenario = handover_test },
     { "outage", .scenario = outage_test },
+    { "endless", .scenario = endless_test },
+    { "guard", .scenario = guard_test },
+    { "verdict", .scenario = verdict_test },
     { "unique", .scenario = unique_test },
     { "quota", .scenario = quota_test },
     { "linear", .test = self_test_linear },

@@ -1143,7 +1143,7 @@ static int stall_one_key(struct fake *fake, struct span key)
                : 0;
 }
 
-static void a_stuck_write_holds_the_window(void **state)
+static void a_stuck_write_lets_a_large_batch_pass(void **state)
 {
     struct fake *fake = fake_new();
     enum { COUNT = 3000 };
@@ -1162,7 +1162,8 @@ static void a_stuck_write_holds_the_window(void **state)
         assert_int_equal(many.results[i].status, 0);
     }
     many_free(&many);
-    assert_true(stuck.is_done); /* the others had to wait for its end */
+    assert_false(stuck.is_done);
+    fake_run(fake, &stuck.is_done, 2000);
     assert_int_equal(stuck.result.status, CAIRN_UNAVAILABLE);
     assert_int_equal(fake->applied, COUNT);
     mem_free(keys);
@@ -1579,7 +1580,7 @@ int main(void)
         cmocka_unit_test(large_values_are_spread_over_frames),
         cmocka_unit_test(only_refused_operations_of_a_batch_are_repeated),
         cmocka_unit_test(what_does_not_fit_a_common_answer_is_asked_alone),
-        cmocka_unit_test(a_stuck_write_holds_the_window),
+        cmocka_unit_test(a_stuck_write_lets_a_large_batch_pass),
         cmocka_unit_test(garbage_closes_the_link_and_the_request_goes_on),
         cmocka_unit_test(answers_that_do_not_fit_the_question_are_refused),
         cmocka_unit_test(gets_that_leave_together_share_a_frame),

@@ -1,0 +1,248 @@
+/* Tests write guards, writes without a deadline, and the session's window, against the fake cluster.
+ * What needs the nodes' session tables is in t/sim/scenarios/guard_test.c and endless_test.c. */
+#include "base/level.h"
+#include "client/write_guard.h"
+#include "fake_cluster.h"
+
+enum { DEADLINE_US = 4711 };
+
+struct guard {
+    struct write_guard base;
+    enum write_verdict verdict, next; /* `next` replaces `verdict` after each question */
+    int asked;
+};
+
+static const bool never = false;
+/* Of the last put that a node has received. */
+static uint64_t sent_deadline_us;
+static uint32_t sent_node_ms;
+
+static enum write_verdict ask(struct write_guard *base, uint64_t *deadline_us)
+{
+    struct guard *guard = (struct guard *)base;
+    enum write_verdict verdict = guard->verdict;
+    guard->verdict = guard->next;
+    guard->asked++;
+    *deadline_us = DEADLINE_US;
+    return verdict;
+}
+
+static struct guard guard_of(enum write_verdict verdict)
+{
+    return (struct guard){ .base.ask = ask, .verdict = verdict, .next = verdict };
+}
+
+/* Answers puts with fake->rule_state, unless that is 0. */
+static int note_puts(struct fake *fake, int node, const struct frame *frame)
+{
+    if (frame->verb != VERB_PUT) {
+        return FAKE_SERVE;
+    }
+    Cairn__V1__PutRequest *put =
+        cairn__v1__put_request__unpack(NULL, frame->message.size, frame->message.data);
+    sent_deadline_us = put->session->not_after_us;
+    sent_node_ms = frame->deadline_ms;
+    cairn__v1__put_request__free_unpacked(put, NULL);
+    return fake->rule_state;
+}
+
+static struct fake *begin(uint32_t level, uint32_t timeout_ms)
+{
+    struct fake *fake = fake_new_with("10.0.0.1:7400", timeout_ms, NULL);
+    fake->topology->feature_level = level;
+    fake->rule = note_puts;
+    return fake;
+}
+
+static void put(struct fake *fake, const char *key, struct guard *guard, struct fake_call *call)
+{
+    struct cairn_request request = fake_request(CAIRN_PUT, key, "v");
+    fake_submit(fake, &request, call);
+    core_guard(fake->core, call->id, guard ? &guard->base : NULL);
+}
+
+static int await(struct fake *fake, struct fake_call *call)
+{
+    fake_run(fake, &call->is_done, 60000);
+    assert_true(call->is_done);
+    return call->result.status;
+}
+
+static void the_deadline_is_sent_from_level_15(void **state)
+{
+    for (uint32_t level = LEVEL_0_3; level <= LEVEL_0_4; level++) {
+        struct fake *fake = begin(level, 5000);
+        struct guard guard = guard_of(WRITE_GO);
+        struct fake_call call;
+        put(fake, "a", &guard, &call);
+        assert_int_equal(await(fake, &call), 0);
+        assert_int_equal(sent_deadline_us, level == LEVEL_0_4 ? DEADLINE_US : 0);
+        fake_free(fake);
+    }
+}
+
+static void a_waiting_write_goes_after_a_review(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct guard guard = guard_of(WRITE_WAIT);
+    struct fake_call call;
+    put(fake, "a", &guard, &call);
+    fake_run(fake, &never, 3600 * 1000);
+    assert_int_equal(guard.asked, 1);
+    assert_int_equal(fake_put(fake, "b", "unguarded"), 0);
+    assert_int_equal(fake->applied, 1);
+    guard.verdict = guard.next = WRITE_GO;
+    core_review_guards(fake->core);
+    assert_int_equal(await(fake, &call), 0);
+    assert_int_equal(fake->applied, 2);
+    fake_free(fake);
+}
+
+static void a_waiting_write_ends_at_its_timeout(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct guard guard = guard_of(WRITE_WAIT);
+    struct fake_call call;
+    put(fake, "a", &guard, &call);
+    assert_int_equal(await(fake, &call), CAIRN_TIMEOUT);
+    core_review_guards(fake->core);
+    fake_run(fake, &never, 100);
+    assert_int_equal(guard.asked, 1);
+    assert_int_equal(fake->write_count, 0);
+    fake_free(fake);
+}
+
+static void reads_are_not_guarded(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, 5000);
+    struct guard guard = guard_of(WRITE_REFUSE);
+    struct cairn_request get = fake_request(CAIRN_GET, "a", NULL);
+    struct fake_call call;
+    fake_submit(fake, &get, &call);
+    core_guard(fake->core, call.id, &guard.base);
+    assert_int_equal(await(fake, &call), CAIRN_NOT_FOUND);
+    assert_int_equal(guard.asked, 0);
+    fake_free(fake);
+}
+
+/* The write has passed its guard, and waits for its connection. */
+static void the_guard_is_asked_when_the_write_leaves(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_3, 5000);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    guard.next = WRITE_REFUSE;
+    put(fake, "a", &guard, &call);
+    assert_int_equal(await(fake, &call), WRITE_GUARD_REFUSED);
+    assert_int_equal(fake->frames[VERB_PUT], 0);
+    fake_free(fake);
+}
+
+static void an_overdue_write_asks_its_guard_again(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    fake->rule_state = ERR_OVERDUE;
+    put(fake, "a", &guard, &call);
+    fake_run(fake, &never, 10000);
+    assert_in_range(fake->frames[VERB_PUT], 10, 110); /* it backs off */
+    guard.next = WRITE_REFUSE;
+    assert_int_equal(await(fake, &call), WRITE_GUARD_REFUSED);
+    fake_free(fake);
+}
+
+static void a_write_without_a_deadline_outlasts_50_days(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct guard guard = guard_of(WRITE_WAIT);
+    struct fake_call call;
+    put(fake, "a", &guard, &call);
+    fake_run(fake, &never, 60ull * 24 * 3600 * 1000);
+    guard.verdict = guard.next = WRITE_GO;
+    core_review_guards(fake->core);
+    assert_int_equal(await(fake, &call), 0);
+    assert_in_range(sent_node_ms, 1000, 60000); /* a node does not keep it for ever */
+    fake_free(fake);
+}
+
+static void a_full_disk_ends_a_write_without_a_deadline(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake_call call;
+    fake->rule_state = ERR_DISK_FULL;
+    put(fake, "a", NULL, &call);
+    assert_int_equal(await(fake, &call), CAIRN_DISK_FULL);
+    fake_free(fake);
+}
+
+/* --- The window */
+
+static int stall_marked_keys(struct fake *fake, struct span key)
+{
+    return key.data[0] == '!' && !fake->rule_later ? ERR_UNKNOWN_OUTCOME : 0;
+}
+
+static void a_stuck_write_stays_in_its_session_and_blocks_no_other(void **state)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    struct fake_call stuck;
+    fake->operation_rule = stall_marked_keys;
+    put(fake, "!", NULL, &stuck);
+    for (int i = 0; i < 3 * LIMIT_SESSION_RESULTS; i++) {
+        assert_int_equal(fake_put(fake, "a", "v"), 0);
+    }
+    fake->rule_later = 1;
+    assert_int_equal(await(fake, &stuck), 0);
+    const struct fake_write *first = NULL;
+    int sessions = 1;
+    uint64_t session = fake->writes[0].session;
+    for (size_t i = 0; i < fake->write_count; i++) {
+        const struct fake_write *write = &fake->writes[i];
+        if (write->key[0] == '!') {
+            first = first ? first : write;
+            assert_true(write->session == first->session && write->number == first->number);
+            assert_true(write->client_time == first->client_time);
+        } else {
+            sessions += write->session != session;
+            session = write->session;
+        }
+    }
+    assert_int_equal(sessions, 2);
+    fake_free(fake);
+}
+
+static void a_window_of_stuck_writes_stays_closed(void **state)
+{
+    enum { COUNT = LIMIT_SESSION_RESULTS + 1 };
+    static struct fake_call calls[COUNT];
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    fake->operation_rule = stall_marked_keys;
+    for (int i = 0; i < COUNT; i++) {
+        put(fake, "!", NULL, &calls[i]);
+    }
+    fake_run(fake, &never, 1200);
+    for (size_t i = 0; i < fake->write_count; i++) {
+        assert_true(fake->writes[i].number < COUNT);
+    }
+    fake->rule_later = 1;
+    assert_int_equal(await(fake, &calls[COUNT - 1]), 0);
+    fake_free(fake);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_deadline_is_sent_from_level_15),
+        cmocka_unit_test(a_waiting_write_goes_after_a_review),
+        cmocka_unit_test(a_waiting_write_ends_at_its_timeout),
+        cmocka_unit_test(reads_are_not_guarded),
+        cmocka_unit_test(the_guard_is_asked_when_the_write_leaves),
+        cmocka_unit_test(an_overdue_write_asks_its_guard_again),
+        cmocka_unit_test(a_write_without_a_deadline_outlasts_50_days),
+        cmocka_unit_test(a_full_disk_ends_a_write_without_a_deadline),
+        cmocka_unit_test(a_stuck_write_stays_in_its_session_and_blocks_no_other),
+        cmocka_unit_test(a_window_of_stuck_writes_stays_closed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
