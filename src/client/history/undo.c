@@ -10,6 +10,7 @@
  *   undo_outside.c         cancel the writes that would lose a file outside the undone keys
  *   undo_only_copy.c       find the writes that would lose a file that came from outside
  *   undo_obstacle.c        find the names that would be both a file and a directory
+ *   undo_locks.c           refuse to give a locked file another number
  *   undo_copy.c            copy old large values to temporary keys
  *   undo_commit.c          stream the writes into a load, and commit it
  *
@@ -72,8 +73,8 @@ static int (*const steps[])(struct undo *undo) = {
     open_snapshot,     undo_read_journal,   undo_read_receipts, undo_read_records,
     undo_trace_inodes, undo_compare,        undo_judge,         undo_apply_conflicts,
     undo_keep_markers, undo_find_obstacles, close_snapshot,     undo_complete_plan,
-    undo_measure,      undo_check_grants,   undo_copy_values,   undo_commit,
-    undo_drop_copies,
+    undo_measure,      undo_check_locks,    undo_check_grants,  undo_copy_values,
+    undo_commit,       undo_drop_copies,
 };
 enum { STEP_APPLY_CONFLICTS = 7, STEP_CLEANUP = sizeof steps / sizeof *steps - 1 };
 
@@ -142,9 +143,7 @@ static void finish(struct undo *undo, int status)
     done(arg, status, report);
 }
 
-enum { KEY_TEXT_BYTES = 160 };
-
-static const char *key_text(struct span key, char text[KEY_TEXT_BYTES])
+const char *undo_key_text(struct span key, char text[KEY_TEXT_BYTES])
 {
     size_t size = key.size < KEY_TEXT_BYTES ? key.size : KEY_TEXT_BYTES - 1;
     for (size_t i = 0; i < size; i++) {
@@ -160,7 +159,7 @@ static int give_up(struct undo *undo)
     for (size_t i = 0; i < undo->plan.count && !key[0]; i++) {
         const struct undo_record *record = undo->plan.records[i];
         if (record->changed_attempt != 0 && record->write != UNDO_NOTHING) {
-            key_text(record->key, key);
+            undo_key_text(record->key, key);
         }
     }
     snprintf(text, sizeof text, "other clients keep changing the keys to undo%s%s",
@@ -310,7 +309,7 @@ int undo_fail(struct undo *undo, int status, struct span key)
         return status; /* not about the key; the request has set the error */
     }
     char text[KEY_TEXT_BYTES];
-    core_set_error(undo->core, status, key_text(key, text));
+    core_set_error(undo->core, status, undo_key_text(key, text));
     return status;
 }
 

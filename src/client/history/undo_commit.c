@@ -116,9 +116,12 @@ int undo_check_source(struct undo *undo, const struct undo_record *record,
  * file that is restored in place keeps its id. No id is ever taken from the past. */
 static uint64_t id_to_keep(const struct undo_record *record)
 {
+    /* A first lock stores the id that was derived until then. */
+    uint64_t old_id =
+        record->keeps_number ? meta_file_id(record->key, &record->old) : record->old.id;
     bool is_same_file = record->has_current && !undo_is_link(&record->current) &&
                         !undo_is_link(&record->old) && record->role != UNDO_XATTRS &&
-                        (record->old.id == record->current.id || undo_is_marker(record));
+                        (old_id == record->current.id || undo_is_marker(record));
     return is_same_file ? record->current.id : 0;
 }
 

@@ -6,11 +6,15 @@
  *   LEFT     after changes by others: the value that the last selected change left
  *
  * The last phase lets a user undo several transactions, newest first. Each undo is a later change
- * for the next one, but it leaves the keys as that one expects them. */
+ * for the next one, but it leaves the keys as that one expects them. A file's first lock does too.
+ *
+ * That phase cannot judge a change between two selected ones. So two phases before it read the
+ * metadata around such a change, to see whether it was only a first lock. */
+#include "base/hash.h"
 #include "client/history/undo_private.h"
 #include "client/lock/lock.h"
 
-enum { OLD, ORIGIN, LEFT, PHASES };
+enum { OLD, ORIGIN, BEFORE_LOCK, AFTER_LOCK, LEFT, PHASES };
 enum { LOCK_VALUE_BYTES_MAX = 1 << 20 };
 
 static bool may_be_lock(const struct cairn_meta *meta)
@@ -76,6 +80,38 @@ static struct span left_source(const struct undo *undo, const struct undo_record
     return record->key;
 }
 
+static struct span lock_source(const struct undo *undo, const struct undo_record *record,
+                               uint64_t *time)
+{
+    *time = record->lock_time - (undo->phase == BEFORE_LOCK);
+    return record->key;
+}
+
+/* Returns a hash of what a lock leaves unchanged. */
+static uint64_t hash_unlocked(const struct cairn_meta *meta)
+{
+    const struct cairn_attributes *of = &meta->attributes;
+    const uint64_t fields[] = { of->mask & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID),
+                                of->mode,
+                                of->uid,
+                                of->gid,
+                                of->expires_at_us,
+                                undo_mtime_us(meta) };
+    return hash_bytes(fields, sizeof fields);
+}
+
+static void compare_with_lock(const struct undo *undo, struct undo_record *record,
+                              const struct cairn_result *past)
+{
+    uint32_t number = undo->phase == BEFORE_LOCK ? 0 : undo_number(&record->current);
+    if (undo->phase == BEFORE_LOCK) {
+        record->before_lock = hash_unlocked(&past->meta);
+    }
+    record->has_lasting_conflict |= past->status != 0 || undo_number(&past->meta) != number ||
+                                    hash_unlocked(&past->meta) != record->before_lock ||
+                                    !undo_has_bare_number(record);
+}
+
 static int compare_bytes(struct undo *undo, const struct cairn_result *current,
                          const struct cairn_result *past, bool *is_same)
 {
@@ -135,6 +171,10 @@ static int compare_record(struct undo *undo, struct undo_record *record,
         return compare_with_old(undo, record, record, results, &record->is_same_value);
     case ORIGIN:
         return compare_with_old(undo, record, record->origin, results, &record->has_origin_value);
+    case BEFORE_LOCK:
+    case AFTER_LOCK:
+        compare_with_lock(undo, record, &results[1]);
+        return 0;
     default:
         return compare_with_left(undo, record, results);
     }
@@ -150,6 +190,10 @@ static bool is_compared(const struct undo *undo, struct undo_record *record, uin
     case ORIGIN:
         *size = record->current.size;
         return needs_origin_value(record);
+    case BEFORE_LOCK:
+    case AFTER_LOCK:
+        *size = 0;
+        return record->lock_time != 0 && !record->has_lasting_conflict && !record->is_hidden;
     default:
         *size = record->left_size < LIMIT_VALUE_BYTES ? record->left_size : LIMIT_VALUE_BYTES;
         return needs_left_value(undo, record);
@@ -158,7 +202,8 @@ static bool is_compared(const struct undo *undo, struct undo_record *record, uin
 
 static int compare_phase(struct undo *undo)
 {
-    static undo_past_fn *const sources[PHASES] = { undo_old_source, origin_source, left_source };
+    static undo_past_fn *const sources[PHASES] = { undo_old_source, origin_source, lock_source,
+                                                   lock_source, left_source };
     for (; undo->batch_at < undo->batch_count; undo->batch_at++) {
         int status =
             compare_record(undo, undo->batch[undo->batch_at], &undo->results[2 * undo->batch_at]);
@@ -177,7 +222,8 @@ static int compare_phase(struct undo *undo)
             bytes += size + record->current.size;
         }
     }
-    return undo->batch_count > 0 ? undo_ask_batch(undo, CAIRN_GET, sources[undo->phase]) : 0;
+    enum cairn_verb verb = sources[undo->phase] == lock_source ? CAIRN_GET_META : CAIRN_GET;
+    return undo->batch_count > 0 ? undo_ask_batch(undo, verb, sources[undo->phase]) : 0;
 }
 
 int undo_compare(struct undo *undo)

@@ -32,7 +32,9 @@ static bool is_ignored(struct span key)
 
 static void note_left(struct undo_record *record, uint64_t time, uint64_t size)
 {
-    record->has_lasting_conflict |= record->has_conflict || record->is_touched;
+    record->lock_time = record->attributes_time;
+    record->has_lasting_conflict |=
+        (record->has_conflict && record->lock_time == 0) || record->is_touched;
     record->left_time = time;
     record->left_size = size;
 }
@@ -85,6 +87,8 @@ static int note_other(struct undo *undo, struct undo_record *record,
         entry->internal_key_size == 0) {
         record->is_touched = true;
     } else {
+        bool is_first = !record->has_conflict && entry->kind == CAIRN_LOG_ATTRIBUTES;
+        record->attributes_time = is_first ? entry->commit.time : 0;
         record->has_conflict = true;
     }
     record->has_lasting_conflict |= entry->internal_key_size > 0 && record->role == UNDO_KEY;

@@ -380,6 +380,7 @@ static int add_new_list(struct undo *undo, struct undo_record *record)
     list->references = 1;
     undo_join(list, record);
     *flags = (*flags & CAIRN_FLAG_DIRECTORY) | number;
+    record->moves_lock = old == record->current_target;
     record->old_target = list;
     old->reference_change--;
     old->is_reported = true;
@@ -399,6 +400,19 @@ static void plan_xattrs(const struct undo *undo, struct undo_record *list)
                list->old.size > 0 && !list->is_detached) {
         list->write = UNDO_PUT;
     }
+}
+
+/* Whether a file that is restored in place can keep its number: no other record takes that, and the
+ * list will be empty. */
+static bool can_keep_number(const struct undo_record *record)
+{
+    const struct undo_record *list = record->current_target;
+    if ((record->write != UNDO_PUT && record->write != UNDO_SETATTR) || record->old_target ||
+        !list || list->role != UNDO_XATTRS || list->references > 0) {
+        return false;
+    }
+    return list->write == UNDO_DELETE ||
+           (list->write == UNDO_NOTHING && undo_has_bare_number(record));
 }
 
 /* A change of an inode or an attribute list is reported under the keys that refer to it. */
@@ -468,6 +482,7 @@ int undo_complete_plan(struct undo *undo)
     bool has_conflicts = false;
     for (size_t i = 0; i < plan->count; i++) {
         struct undo_record *record = plan->records[i];
+        record->keeps_number = can_keep_number(record);
         if (record->role == UNDO_KEY) {
             report_through(record);
         }

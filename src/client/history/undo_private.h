@@ -67,12 +67,17 @@ struct undo_record {
     uint32_t receipt_flags;
     uint64_t left_time, left_size; /* of the last selected change; the size may be UINT64_MAX */
     bool has_lasting_conflict;     /* it has a conflict even if it is as that change left it */
-    bool is_left_again;            /* others have changed it, but it is as that change left it */
-    uint32_t changed_attempt;      /* it has changed during this attempt, counted from 1; or 0 */
-    bool is_busy;                  /* it keeps changing, and the undo has stopped waiting for it */
-    bool is_watched;               /* a log has shown whether keys were created below its name */
-    bool may_be_directory;         /* some were */
-    struct undo_change other;      /* the latest change by others */
+    /* The commit time of the only change by others so far, if that has changed just attributes. */
+    uint64_t attributes_time;
+    /* The same, once a selected change has followed. That is a lasting conflict, unless it was the
+     * file's first lock. `before_lock` is a hash of the metadata before it. */
+    uint64_t lock_time, before_lock;
+    bool is_left_again;       /* others have changed it, but it is as that change left it */
+    uint32_t changed_attempt; /* it has changed during this attempt, counted from 1; or 0 */
+    bool is_busy;             /* it keeps changing, and the undo has stopped waiting for it */
+    bool is_watched;          /* a log has shown whether keys were created below its name */
+    bool may_be_directory;    /* some were */
+    struct undo_change other; /* the latest change by others */
     /* Where its present file was before the selected renames; NULL: at this key. A transaction can
      * rename several files, so the value from before the commit at origin_time is kept too. */
     struct undo_record *origin, *earlier_origin;
@@ -114,6 +119,8 @@ struct undo_record {
     bool is_discarded;     /* of an outside key: it is deleted because of its receipt */
     bool is_kept;          /* of an outside key: undoing its rename would lose its present state */
     bool is_lock;
+    bool keeps_number;   /* its file keeps a number that its old state lacks; see undo_record.c */
+    bool moves_lock;     /* its file stays, but gets a new number */
     bool can_replace;    /* the nodes can remove its mode and owner */
     bool has_rival_file; /* of an absent marker: a new file has its name */
     bool is_obstructed;  /* of a file that returns: a new directory has its name */
@@ -126,7 +133,7 @@ struct undo_record {
     bool is_committed;           /* of a group's root */
     bool is_renumbered;          /* a copy of an inode or attribute list under a new number */
     bool is_reported;            /* of an internal record: a key stands for it in the report */
-    uint32_t references; /* of an internal record: how many records refer to it after the undo */
+    uint32_t references;    /* of an internal record: how many records refer to it after the undo */
     uint32_t leaving_links; /* of an inode: its links that the chosen writes remove */
     bool keeps_link;        /* of an inode: a key of the plan refers to it after those writes */
     int64_t reference_change; /* of an internal record: references added minus those removed */
@@ -189,9 +196,9 @@ struct undo {
     /* What is in flight or open. */
     uint64_t snapshot, request;
     struct core_log *log;
-    bool has_entries;    /* some log has returned an entry */
+    bool has_entries;        /* some log has returned an entry */
     bool reads_others_share; /* the entry is being noted as others' change (undo_journal.c) */
-    enum undo_role role; /* of the records that are being read */
+    enum undo_role role;     /* of the records that are being read */
     struct core_scan *scan;
     uint64_t search_time;               /* at which names are searched; 0: the read snapshot */
     struct cairn_history_report *rules; /* NULL until undo_fetch_rules has completed */
@@ -238,6 +245,9 @@ int undo_fetch_rules(struct undo *undo);
  * points to `snapshot`. */
 struct cairn_request undo_get(const struct undo *undo, enum cairn_verb verb, struct span key,
                               uint64_t time, struct cairn_snapshot *snapshot);
+enum { KEY_TEXT_BYTES = 160 };
+/* Returns `text`, with the key in printable form. */
+const char *undo_key_text(struct span key, char text[KEY_TEXT_BYTES]);
 /* Sets the handle's error to name the key, and returns `status`. */
 int undo_fail(struct undo *undo, int status, struct span key);
 void undo_advance(struct undo *undo, uint64_t bytes);
@@ -271,6 +281,10 @@ struct span undo_parent(struct span key);
 void undo_sort_by_key(struct undo_plan *plan);
 bool undo_is_marker(const struct undo_record *record);
 uint64_t undo_mtime_us(const struct cairn_meta *meta);
+/* Returns the number that names the file's lock and its attribute list, or 0. */
+uint32_t undo_number(const struct cairn_meta *meta);
+/* Whether the record's current state has a number that names only its lock, and no attributes. */
+bool undo_has_bare_number(const struct undo_record *record);
 /* Whether restoring the record removes a mode or an owner, which needs core_load_replace. */
 bool undo_removes_rights(const struct undo_record *record);
 /* Returns the attributes of the put that restores the record. */
@@ -339,6 +353,7 @@ int undo_keep_markers(struct undo *undo);    /* undo_plan.c */
 int undo_find_obstacles(struct undo *undo);  /* undo_obstacle.c */
 int undo_complete_plan(struct undo *undo);   /* undo_plan.c */
 int undo_measure(struct undo *undo);         /* undo_commit.c */
+int undo_check_locks(struct undo *undo);     /* undo_locks.c */
 int undo_check_grants(struct undo *undo);    /* undo_grants.c */
 int undo_copy_values(struct undo *undo);     /* undo_copy.c */
 int undo_commit(struct undo *undo);          /* undo_commit.c */

@@ -1,4 +1,9 @@
-/* The table of an undo's records, their groups, and the attributes with which one is restored. */
+/* The table of an undo's records, their groups, and the attributes with which one is restored.
+ *
+ * A file's first lock or first extended attribute stores a *number* in its flags. The number names
+ * its list of attributes, and also its lock. It is not data: a file with an empty list equals one
+ * without a number, and a file that is restored in place keeps its number. If it lost that, another
+ * host could take a lock that is still held. */
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -150,6 +155,19 @@ uint64_t undo_mtime_us(const struct cairn_meta *meta)
     return (us >> 63) != ((us >> 62) & 1) ? us ^ (uint64_t)1 << 62 : us;
 }
 
+uint32_t undo_number(const struct cairn_meta *meta)
+{
+    struct attributes attributes = attributes_of_caller(&meta->attributes);
+    return (uint32_t)internal_xattrs_of(&attributes).number;
+}
+
+bool undo_has_bare_number(const struct undo_record *record)
+{
+    const struct undo_record *list = record->current_target;
+    return list && list->role == UNDO_XATTRS && undo_is_gone(list) && !list->is_hidden &&
+           !list->is_detached;
+}
+
 /* Nodes refuse a user's put over a hard link that gives an owner and no mode. */
 bool undo_removes_rights(const struct undo_record *record)
 {
@@ -195,15 +213,20 @@ struct cairn_attributes undo_attributes(const struct undo_record *record)
     if (record->has_current) {
         replace_leftovers(record, &to);
     }
+    if (record->keeps_number) {
+        to.flags = (flags_of(&to) & CAIRN_FLAG_DIRECTORY) | undo_number(&record->current);
+        to.mask |= CAIRN_ATTR_FLAGS;
+    }
     return to;
 }
 
 /* Of the flags, only the directory bit and the attribute list say something about the file. */
-static bool flags_differ(const struct cairn_attributes *a, const struct cairn_attributes *b)
+static bool flags_differ(const struct undo_record *record)
 {
-    struct attributes first = attributes_of_caller(a), second = attributes_of_caller(b);
-    return ((flags_of(a) ^ flags_of(b)) & CAIRN_FLAG_DIRECTORY) ||
-           !internal_id_equal(internal_xattrs_of(&first), internal_xattrs_of(&second));
+    uint32_t changed = flags_of(&record->old.attributes) ^ flags_of(&record->current.attributes);
+    uint32_t old = undo_number(&record->old);
+    return (changed & CAIRN_FLAG_DIRECTORY) ||
+           (old != undo_number(&record->current) && !(old == 0 && undo_has_bare_number(record)));
 }
 
 bool undo_attributes_differ(const struct undo_record *record, bool with_times)
@@ -221,6 +244,7 @@ bool undo_attributes_differ(const struct undo_record *record, bool with_times)
            ((wanted.mask & CAIRN_ATTR_MODE) && wanted.mode != current->mode) ||
            ((wanted.mask & CAIRN_ATTR_UID) && wanted.uid != current->uid) ||
            ((wanted.mask & CAIRN_ATTR_GID) && wanted.gid != current->gid) ||
-           flags_differ(&wanted, current) || expiry_of(&wanted) != expiry_of(current) ||
+           (record->role != UNDO_XATTRS && flags_differ(record)) ||
+           expiry_of(&wanted) != expiry_of(current) ||
            (has_time && wanted.mtime_us != undo_mtime_us(&record->current));
 }

@@ -2,7 +2,8 @@
  *
  * The newest entry of a log is often nothing that a user did. A mount stores the time of a directory
  * after a file was added or removed, and a file's ctime after a change of its extended attributes.
- * The search passes over such entries, and over expiries.
+ * It also stores a number for a file's first lock. The search passes over such entries, and over
+ * expiries.
  *
  * The newest transaction of `rm -r` removes an empty directory, which is not what the user wants
  * back. So the search goes on to the beginning of that series of deletions. Likewise, `cp` can create
@@ -13,6 +14,7 @@
 
 #include "base/file_id.h"
 #include "base/internal_key.h"
+#include "fsformat/xattr_list.h"
 
 enum { FIRST_LIMIT = 16, LIMIT_GROWTH = 8, FILL_US = 5 * 1000 * 1000 };
 
@@ -41,6 +43,19 @@ static uint64_t mtime_of(const struct cairn_meta *meta)
     return meta->attributes.mask & CAIRN_ATTR_MTIME ? meta->attributes.mtime_us : meta->time_us;
 }
 
+/* Whether a change has given the file a number, but no extended attributes. */
+static bool is_first_lock(struct ctl *ctl, const struct cairn_meta *before,
+                          const struct cairn_meta *after, uint64_t time)
+{
+    char key[XATTR_KEY_BYTES];
+    struct cairn_meta list;
+    if (xattr_id(before) != 0 || xattr_id(after) == 0) {
+        return false;
+    }
+    xattr_key(xattr_id(after), key);
+    return read_meta(ctl, span_of_string(key), time, &list) == 0 && list.size == 0;
+}
+
 /* Returns 1 if the entry is a user's change, 0 if it is not, or an error. */
 static int judge_entry(struct ctl *ctl, const struct cairn_log_entry *entry)
 {
@@ -56,7 +71,8 @@ static int judge_entry(struct ctl *ctl, const struct cairn_log_entry *entry)
     }
     const struct cairn_attributes *a = &before.attributes, *b = &after.attributes;
     return ((a->mask ^ b->mask) & (CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID)) ||
-           a->mode != b->mode || a->uid != b->uid || a->gid != b->gid || a->flags != b->flags ||
+           a->mode != b->mode || a->uid != b->uid || a->gid != b->gid ||
+           (a->flags != b->flags && !is_first_lock(ctl, &before, &after, entry->commit.time)) ||
            a->expires_at_us != b->expires_at_us ||
            (!key_is_directory(key) && mtime_of(&before) != mtime_of(&after));
 }
