@@ -326,10 +326,13 @@ static int restore_xattrs(struct restore *restore, const struct cairn_meta *meta
     struct layer_record found;
     struct buf list = { 0 };
     struct err err = { 0 };
-    if (!content || keeps_xattrs(restore)) {
+    if (keeps_xattrs(restore)) {
         return 0;
     }
     put->attributes.flags &= ~xattr_id(meta);
+    if (!content) {
+        return 0;
+    }
     int code = backup_links_read(&restore->links, content, &found, &list, &err);
     if (code != 0) {
         char key[XATTR_KEY_BYTES];
@@ -488,7 +491,8 @@ static int restore_name(struct restore *restore, const struct layer_record *reco
                      record->meta.attributes.mode << NAME_TYPE_SHIFT, is_first ? &put : NULL);
 }
 
-/* Skips the records that other keys refer to; they are restored together with those keys. */
+/* Skips the records that other keys refer to; they are restored together with those keys. A merge
+ * also skips the mounts' lock tables and sessions, which would replace those of living mounts. */
 static int restore_key(struct restore *restore, const struct layer_record *record,
                        struct buf *value, struct err *err)
 {
@@ -504,7 +508,9 @@ static int restore_key(struct restore *restore, const struct layer_record *recor
     bool is_shared =
         span_has_prefix(record->key, span_of_string(CAIRN_NAMES_FOLDER)) ||
         (!keeps_xattrs(restore) && xattrs_take_id(record->key.data, record->key.size, &id));
-    return is_shared ? 0 : restore_value(restore, record, value, err);
+    bool is_lock = restore->load.over != LOAD_INTO_NOTHING &&
+                   span_has_prefix(record->key, span_of_string(INTERNAL_LOCKS));
+    return is_shared || is_lock ? 0 : restore_value(restore, record, value, err);
 }
 
 static int restore_keys(struct restore *restore)

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "base/internal_key.h"
 #include "tools/cli/ctl.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_load.h"
@@ -75,7 +76,9 @@ static int store(struct import *import, const struct table_row *row)
     put.key = key;
     put.key_size += prefix_size;
     import->rows++;
-    if (import->is_check) {
+    /* The mounts' lock tables and sessions would replace those of living mounts. */
+    if (import->is_check ||
+        span_has_prefix(span_of(key, put.key_size), span_of_string(INTERNAL_LOCKS))) {
         return 0;
     }
     import->open_line = import->open_line ? import->open_line : import->reader.line;

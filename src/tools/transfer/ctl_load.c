@@ -26,6 +26,7 @@
 #include "client/files/record_move.h"
 #include "tools/watch/ctl_follow.h"
 #include "tools/transfer/ctl_names.h"
+#include "tools/transfer/xattrs.h"
 
 enum { RETRY_S = 60, PAUSE_US = 200 * 1000, FILE_MODE = 0644 };
 /* A user may create linked inodes only in a transaction that is sent in one piece. */
@@ -82,25 +83,50 @@ static int look_up_keys(const struct load *load, const struct cairn_request *put
     return status;
 }
 
+static uint32_t type_of(const struct cairn_attributes *attributes)
+{
+    uint32_t type = attributes->mask & CAIRN_ATTR_MODE ? attributes->mode & S_IFMT : 0;
+    return type == S_IFREG ? 0 : type;
+}
+
+/* The id of a file's extended attributes also names its lock, which somebody may hold. So a put
+ * that replaces the flags keeps that id, and the file's own. If it brings no attributes, the
+ * existing ones are removed instead. Returns 0 or a status. */
+static int keep_lock(const struct load *load, const struct cairn_meta *there,
+                     struct cairn_request *put)
+{
+    struct cairn_attributes *gets = &put->attributes;
+    uint32_t id = xattr_id(there), given = xattr_id(&(struct cairn_meta){ .attributes = *gets });
+    if (id == 0 || !(gets->mask & CAIRN_ATTR_FLAGS) || (given != 0 && given != id)) {
+        return 0;
+    }
+    int status = given == 0 ? xattrs_clear(load->ctl, id) : 0;
+    if (status == 0) {
+        gets->flags = (gets->flags & CAIRN_FLAG_DIRECTORY) | id;
+        put->id = type_of(gets) == type_of(&there->attributes) ? there->id : 0;
+    }
+    return status;
+}
+
 /* Makes the put overwrite the existing attributes that must not survive. It uses the values that a
- * mount shows by default: FILE_MODE, and the current user as the owner. */
-static void reset_attributes(const struct load *load, const struct cairn_meta *there,
-                             struct cairn_request *put)
+ * mount shows by default: FILE_MODE, and the current user as the owner. Returns 0 or a status. */
+static int reset_attributes(const struct load *load, const struct cairn_meta *there,
+                            struct cairn_request *put)
 {
     enum { OWNED = CAIRN_ATTR_MODE | CAIRN_ATTR_UID | CAIRN_ATTR_GID | CAIRN_ATTR_FLAGS };
     const struct cairn_attributes *has = &there->attributes;
     struct cairn_attributes *gets = &put->attributes;
-    uint32_t type = has->mask & CAIRN_ATTR_MODE ? has->mode & S_IFMT : 0;
-    uint32_t stays = has->form == CAIRN_NAME        ? OWNED
-                     : load->over == LOAD_AS_WAS    ? has->mask & OWNED
-                     : type != 0 && type != S_IFREG ? CAIRN_ATTR_MODE
-                                                    : 0;
+    uint32_t stays = has->form == CAIRN_NAME     ? OWNED
+                     : load->over == LOAD_AS_WAS ? has->mask & OWNED
+                     : type_of(has) != 0         ? CAIRN_ATTR_MODE
+                                                 : 0;
     stays &= ~gets->mask;
     gets->mask |= stays;
     gets->mode = stays & CAIRN_ATTR_MODE ? FILE_MODE : gets->mode;
     gets->uid = stays & CAIRN_ATTR_UID ? getuid() : gets->uid;
     gets->gid = stays & CAIRN_ATTR_GID ? getgid() : gets->gid;
     gets->flags = stays & CAIRN_ATTR_FLAGS ? 0 : gets->flags;
+    return keep_lock(load, there, put);
 }
 
 /* --- Sending */
@@ -174,7 +200,7 @@ static int send_named(struct load *load, size_t *count)
     for (size_t i = 0; i < batch->count && status == 0; i++) {
         named += needs_transaction(&batch->requests[i], &there[i]);
         if (batch->requests[i].attributes.form != CAIRN_NAME) {
-            reset_attributes(load, &there[i], &batch->requests[i]);
+            status = reset_attributes(load, &there[i], &batch->requests[i]);
         }
     }
     if (status == 0 && named > 0) { /* a transaction writes each key once */
@@ -418,7 +444,7 @@ static int put_over(const struct load *load, const struct cairn_request *put,
     struct cairn_meta *there = NULL;
     int status = load->over == LOAD_INTO_NOTHING && !inode ? 0 : look_up_keys(load, put, 1, &there);
     if (status == 0 && there && !inode) {
-        reset_attributes(load, there, &named);
+        status = reset_attributes(load, there, &named);
     }
     if (status == 0 && there && needs_transaction(put, there)) {
         status = reader ? put_linked(load, &named, there, inode, reader, temporary)

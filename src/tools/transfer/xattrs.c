@@ -176,3 +176,20 @@ int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *p
     put->attributes.mask |= CAIRN_ATTR_FLAGS;
     return 0;
 }
+
+int xattrs_clear(struct ctl *ctl, uint32_t id)
+{
+    char key[XATTR_KEY_BYTES];
+    struct cairn_result result = { 0 };
+    xattr_key(id, key);
+    struct cairn_request request = { .verb = CAIRN_GET_META, .key = key, .key_size = strlen(key) };
+    int status = cairn_call(ctl_open(ctl), &request, &result);
+    if (status == 0 && result.meta.size > 0) {
+        request.verb = CAIRN_PUT;
+        request.attributes =
+            (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
+        status = cairn_call(ctl_open(ctl), &request, &result);
+    }
+    cairn_result_free(&result);
+    return status == CAIRN_NOT_FOUND ? 0 : status;
+}

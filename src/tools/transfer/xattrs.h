@@ -26,5 +26,7 @@ int xattrs_read(struct ctl *ctl, const struct cairn_meta *meta,
 int xattrs_store(struct ctl *ctl, const json_t *xattrs, struct cairn_request *put);
 /* Does the same with an already packed list. */
 int xattrs_store_list(struct ctl *ctl, struct span list, struct cairn_request *put);
+/* Removes all attributes from the record with this id. Returns 0 or a status. */
+int xattrs_clear(struct ctl *ctl, uint32_t id);
 
 #endif

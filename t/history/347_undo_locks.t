@@ -1,0 +1,116 @@
+#!/usr/bin/perl
+# Shows that the number which a file's first lock stores is not data. Undo, restore, import and put
+# leave a held lock in place, also when they remove extended attributes, and a reader's lock is
+# neither a difference nor a conflict.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Fcntl qw(:flock);
+use File::Temp qw(tempdir);
+use Cairn::Cluster qw(run_command wait_until);
+use Cairn::Mount qw(read_bytes write_bytes);
+
+plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
+
+my $directory = tempdir(CLEANUP => 1);
+my $cluster = Cairn::Cluster->new(nodes => 1, standalone => 1, timeout => '30s');
+my ($m, $n) = map { Cairn::Mount->new(source => $cluster->endpoints, options => 'timeout=30s') } 1, 2;
+
+sub cairn {
+    my ($exit, $out, $err) = $cluster->cairn(@_);
+    die "cairn @_: exit $exit: $out$err" if $exit ne '0';
+    return $out;
+}
+
+sub put_as_job {
+    local $ENV{CAIRN_LABEL} = 'job';
+    return cairn('put', @_);
+}
+
+sub python {
+    my ($code, $path) = @_;
+    my ($exit, $out, $err) = run_command([ 'python3', '-c', "import os, sys; f = sys.argv[1]; $code", $path ]);
+    die "$code: $err" if $exit ne '0';
+    return $out;
+}
+
+sub hold {
+    my ($path) = @_;
+    open my $file, '<', $path or die "$path: $!";
+    flock $file, LOCK_EX or die "flock: $!";
+    return $file;
+}
+
+sub is_locked { return (run_command([ qw(flock -n -E 9), $n->path($_[0]), 'true' ]))[0] eq '9' }
+
+# With a snapshot and no rule, old attributes return only under a new number.
+mkdir $m->path('s') or die "mkdir: $!";
+write_bytes($m->path('s/file'), 'old');
+python('os.setxattr(f, "user.a", b"1")', $m->path('s/file'));
+cairn(qw(snapshot create alone s/));
+python('os.setxattr(f, "user.a", b"2"); open(f, "a").write("er")', $m->path('s/file'));
+my $lock = hold($m->path('s/file'));
+like(($cluster->cairn(qw(undo s/ --to alone)))[2], qr{s/file .*would end its lock}, 'an undo refuses to move a lock');
+ok(is_locked('s/file'), 'which stays');
+close $lock;
+wait_until('the undo to succeed', sub { ($cluster->cairn(qw(undo s/ --to alone)))[0] eq '0' });
+is(python('print(os.getxattr(f, "user.a"))', $n->path('s/file')), "b'1'\n", 'it succeeds after the unlock');
+
+cairn(qw(history keep p/ --for 1d));
+mkdir $m->path('p') or die "mkdir: $!";
+
+my %ways = (
+    undo    => sub { cairn(qw(undo p/ --to), $_[0]) },
+    restore => sub { cairn(qw(restore --merge), "$directory/$_[0]") },
+    import  => sub { cairn('import', "$directory/$_[0].jsonl") },
+);
+for my $way (sort keys %ways) {
+    # The lock table of this file is in the backup and the export, with a holder that is gone later.
+    write_bytes($m->path("p/$way-$_"), 'old') for qw(same written marked relocked);
+    my $former = hold($n->path("p/$way-relocked"));
+    cairn(qw(snapshot create), $way);
+    cairn('backup', "$directory/$way");
+    cairn('export', "$directory/$way.jsonl");
+    close $former;
+    my %held = map { $_ => hold($m->path("p/$way-$_")) } qw(same written marked relocked);
+    write_bytes($m->path("p/$way-written"), 'new');
+    python('os.setxattr(f, "user.a", b"1")', $m->path("p/$way-marked"));
+    $ways{$way}->($way);
+    ok(is_locked("p/$way-$_"), "$way keeps the lock of the file '$_'") for sort keys %held;
+    is(read_bytes($n->path("p/$way-written")), 'old', "$way restores the value");
+    next if $way eq 'import';    # it leaves the attributes that a row does not have
+    wait_until('the attribute to go', sub { python('print(os.listxattr(f))', $n->path("p/$way-marked")) !~ /user\.a/ });
+    is(cairn(qw(diff p/), $way), '', "nothing differs after $way");
+}
+
+write_bytes($m->path('p/put'), 'old');
+my $held = hold($m->path('p/put'));
+cairn(qw(put p/put new));
+ok(is_locked('p/put'), 'put keeps a lock');
+
+# Each file is written by the author 'job', and locked or changed by another after or between.
+my %others = (lock => sub { hold($_[0]) }, chmod => sub { chmod 0600, $_[0] });
+for my $other (sort keys %others) {
+    for my $when (qw(after between)) {
+        my $key = "p/$other-$when";
+        write_bytes($m->path($key), 'old');
+        cairn(qw(snapshot create), "$other-$when");
+        put_as_job($key, 'bad');
+        $others{$other}->($n->path($key));
+        put_as_job($key, 'worse') if $when eq 'between';
+        $cluster->cairn('undo', $key, '--to', "$other-$when", qw(--by label:job --skip-conflicts));
+        is(cairn('get', $key) =~ /^old/ ? 'undone' : 'conflict', $other eq 'lock' ? 'undone' : 'conflict',
+            "another's $other $when the undone changes");
+    }
+}
+
+write_bytes($m->path('p/last'), 'old');
+cairn(qw(put p/last bad));
+$held = hold($m->path('p/last'));
+cairn(qw(undo p/last --last));
+like(cairn(qw(get p/last)), qr/^old/, '--last passes over a first lock');
+ok(is_locked('p/last'), 'and keeps it');
+close $held;
+done_testing;
