@@ -33,8 +33,8 @@
 enum {
     SHARED_US = 30 * 1000 * 1000,
     RECENT_US = 5 * 1000 * 1000, /* covers a link's backoff and its next attempt */
-    BACKLOG_BYTES = 16 << 10,   /* more than small requests leave unacknowledged */
-    CONGESTED_US = 2000 * 1000, /* after the last progress of a slow transfer */
+    BACKLOG_BYTES = 16 << 10,    /* more than small requests leave unacknowledged */
+    CONGESTED_US = 2000 * 1000,  /* after the last progress of a slow transfer */
     QUEUE_US = 500 * 1000,
     WINDOW_FIRST = 2,
     WINDOW_MAX = 8,
