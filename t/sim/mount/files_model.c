@@ -4,13 +4,17 @@
  *   F1  Local writers that do not truncate share one working copy, and local readers see it. A
  *       conflict with another host drops only edits, never appends.
  *   F2  Each truncating open has its own draft, unless the mount has -o inplace. Its opener sees
- *       it. Finishing it discards earlier local changes. Later local appends go to both versions.
+ *       it. Finishing it discards earlier local changes. Later ones go to both versions, unless
+ *       they belong to another replacement. An appender's draft also gets other hosts' appends.
+ *       The last draft to be finished wins, but an empty one gives way to any other draft or file.
  *   F3  Only its writer finishes a draft: by the last close, fsync, unlock or rename, or as a pid
  *       file.
  *   F4  A read-only descriptor reads one version and what is appended to it. A lock brings any
  *       descriptor up to date, but never loads another file that took the name. Readers that
  *       share a kernel inode with a writer or a lock holder may be brought up to date with it.
  *   F5  Attributes and names do not wait for unstored data. Appends are stored soon.
+ *
+ * An inode with a lock stays its file, also if a draft of it continues under the name.
  *
  * The model demands no more than that. A function that returns false has met a case that the rules
  * leave open, and the checker then does not make the call. */
@@ -55,6 +59,13 @@ static void text_write(struct text *text, int offset, char letter, int count)
 static void text_append(struct text *text, char letter, int count)
 {
     text_write(text, text_size(text), letter, count);
+}
+
+static void text_concatenate(struct text *text, const char *letters)
+{
+    for (const char *letter = letters; *letter; letter++) {
+        text_append(text, *letter, 1);
+    }
 }
 
 /* --- Finding things */
@@ -177,9 +188,7 @@ static bool is_diverged(struct place at)
 static struct text working_copy(struct place at)
 {
     struct text text = at.file->stored;
-    for (const char *letter = at.copy->appends.letters; *letter; letter++) {
-        text_append(&text, *letter, 1);
-    }
+    text_concatenate(&text, at.copy->appends.letters);
     return at.copy->has_edits ? at.copy->edited : text;
 }
 
@@ -262,10 +271,28 @@ static void refuse_edits(struct place at)
     }
 }
 
+/* F2. After any other change, the file may or may not begin with the bytes that a draft has seen. */
+static void offer_appends(struct place at, const struct text *next, bool is_append)
+{
+    FOR_OPEN(at)
+    {
+        at.file->is_unknown |= each->takes_appends && !is_append;
+    }
+    struct place there = other_host(at);
+    FOR_OPEN(there)
+    {
+        at.file->is_unknown |= each->takes_appends && !is_append;
+        if (each->takes_appends && is_append) {
+            text_concatenate(&each->foreign, next->letters + text_size(&at.file->stored));
+        }
+    }
+}
+
 static void publish(struct place at, const struct text *next, bool is_append)
 {
     struct place there = other_host(at);
     if (at.file->has_name) {
+        offer_appends(at, next, is_append);
         if (!is_append) {
             keep_versions(there, next);
         }
@@ -320,9 +347,32 @@ static void store_first_append(struct place at)
     }
 }
 
+static bool is_empty_draft(const struct model_descriptor *fd)
+{
+    return fd->view == VIEW_DRAFT && (!fd->has_own_bytes || text_size(&fd->text) == 0);
+}
+
+/* F2: one draft has won over the host's others, for now. */
+static void end_empty_drafts(struct place at)
+{
+    FOR_OPEN(at)
+    {
+        each->takes_appends = false;
+        each->foreign = (struct text){ 0 };
+        if (is_empty_draft(each)) {
+            each->view = VIEW_UNKNOWN;
+            each->is_dropped = true;
+            each->has_changes = false;
+        }
+    }
+}
+
 /* F2 */
 static void finish_draft(struct place at, struct model_descriptor *fd)
 {
+    text_concatenate(&fd->text, fd->foreign.letters);
+    fd->foreign = (struct text){ 0 };
+    fd->takes_appends = false;
     at.file->is_unknown |= !at.file->has_name;
     fd->view = VIEW_CLOSED; /* the readers that came later do not share its inode */
     keep_versions(at, &fd->text);
@@ -331,9 +381,8 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
     {
         is_log |= each->flags & O_APPEND;
         each->has_changes &= each->view != VIEW_REFUSED; /* perhaps discarded before the conflict */
-        /* An empty draft is dropped, and begins again at its first write. */
-        at.file->is_unknown |= each->view == VIEW_DRAFT && text_size(&each->text) == 0;
     }
+    end_empty_drafts(at);
     FOR_OPEN(at)
     {
         if (is_log && text_size(&fd->text) == 0 && each->view == VIEW_OLD) {
@@ -343,7 +392,7 @@ static void finish_draft(struct place at, struct model_descriptor *fd)
     publish(at, &fd->text, false);
     fd->view = VIEW_SHARED;
     fd->text = (struct text){ 0 };
-    fd->has_appends = at.copy->is_behind = false;
+    fd->has_carried = at.copy->is_behind = false;
     forget_changes(at);
 }
 
@@ -402,7 +451,7 @@ static bool expect_view(struct place at, const struct model_descriptor *fd,
 {
     if (fd->view == VIEW_SHARED && !is_diverged(at) && !(can_write(fd) && at.copy->is_behind)) {
         expect_text(out, working_copy(at));
-    } else if (fd->view == VIEW_DRAFT && !fd->has_appends) {
+    } else if (fd->view == VIEW_DRAFT && !fd->has_carried) {
         expect_text(out, fd->text);
     } else if (fd->view == VIEW_OLD) {
         expect_text(out, fd->text);
@@ -471,6 +520,19 @@ static void change_text(struct text *text, const struct model_descriptor *fd,
     }
 }
 
+/* F2 */
+static void carry(struct place at, const struct model_descriptor *fd, const struct files_step *step)
+{
+    FOR_OPEN(at)
+    {
+        if (each->view == VIEW_DRAFT) {
+            change_text(&each->text, fd, step);
+            each->has_carried = true;
+            limit_sure_size(each, 0);
+        }
+    }
+}
+
 static void append(struct place at, const struct model_descriptor *fd,
                    const struct files_step *step, struct model_outcome *out)
 {
@@ -478,14 +540,7 @@ static void append(struct place at, const struct model_descriptor *fd,
     if (at.copy->has_edits) {
         text_append(&at.copy->edited, step->letter, step->count);
     }
-    FOR_OPEN(at)
-    {
-        if (each->view == VIEW_DRAFT) {
-            text_append(&each->text, step->letter, step->count);
-            each->has_appends = true;
-            limit_sure_size(each, 0);
-        }
-    }
+    carry(at, fd, step);
     bool has_editor = false; /* a lock does not cover what that one writes through another inode */
     FOR_OPEN(at)
     {
@@ -502,7 +557,7 @@ static bool edit(struct place at, struct model_descriptor *fd, const struct file
 {
     bool may_win = (fd->flags & (O_TRUNC | O_APPEND)) || step->is_fcntl || has_appends(at) ||
                    step->call != FILES_WRITE;
-    if (count_open(at, VIEW_DRAFT) > 0 || is_diverged(at) || (at.copy->is_behind && may_win)) {
+    if (is_diverged(at) || (at.copy->is_behind && (may_win || count_open(at, VIEW_DRAFT) > 0))) {
         return false;
     }
     if (at.copy->is_behind && choice > 0) {
@@ -516,6 +571,9 @@ static bool edit(struct place at, struct model_descriptor *fd, const struct file
     at.copy->is_behind = false;
     at.copy->may_win_conflict |= may_win;
     change_text(&at.copy->edited, fd, step);
+    if ((fd->flags & (O_TRUNC | O_EXCL)) != O_TRUNC && step->way != FILES_MMAP) {
+        carry(at, fd, step);
+    }
     FOR_OPEN(at)
     {
         if (each->view == VIEW_SHARED && each->sure_size != MODEL_ANY) {
@@ -535,7 +593,7 @@ static bool has_room(struct place at, const struct files_step *step)
         fits &= text_size(&at.copy->edited) < room;
         FOR_OPEN(at)
         {
-            fits &= text_size(&each->text) < room;
+            fits &= text_size(&each->text) + text_size(&each->foreign) < room;
         }
     }
     return fits;
@@ -546,7 +604,7 @@ static bool can_change(struct place at, const struct model_descriptor *fd,
 {
     struct model_outcome now = { 0 };
     bool is_known = expect_view(at, fd, &now);
-    if (!can_write(fd) || fd->is_orphan || fd->has_appends || !has_room(at, step)) {
+    if (!can_write(fd) || fd->is_orphan || !has_room(at, step)) {
         return false;
     }
     if (step->call == FILES_FTRUNCATE) { /* to 0, it may count as a truncating open */
@@ -568,6 +626,7 @@ static bool call_change(struct place at, struct model_descriptor *fd, const stru
     fd->has_changes = true;
     if (fd->view == VIEW_DRAFT) {
         change_text(&fd->text, fd, step);
+        fd->has_own_bytes = text_size(&fd->text) > 0;
     } else if (step->call == FILES_WRITE && (fd->flags & O_APPEND)) {
         append(at, fd, step, out);
     } else if (!edit(at, fd, step, choice, out)) {
@@ -623,7 +682,7 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
          (find_sibling(at, fd) || access == (lock == LOCK_EX ? O_RDONLY : O_WRONLY))) ||
         count_open(at, VIEW_REFUSED) > 0 || lock == fd->lock ||
         (fd->lock && fd->view == VIEW_DRAFT) ||
-        (fd->is_orphan && ((fd->flags & O_APPEND) || fd->has_changes || fd->has_appends))) {
+        (fd->is_orphan && ((fd->flags & O_APPEND) || fd->has_changes || fd->has_carried))) {
         return false;
     }
     bool is_held_there = is_locked_out(other_host(at), fd, lock);
@@ -638,15 +697,36 @@ static bool call_lock(struct place at, struct model_descriptor *fd, const struct
     return !(step->flags & LOCK_NB);
 }
 
-/* A draft whose file another host has removed or replaced is stored under the old name. After a
- * rename, that is whichever name its host saw last. */
+/* Whether the file's other descriptors are sure to stay with it when the draft leaves. */
+static bool leaves_others(struct place at, const struct model_descriptor *fd)
+{
+    bool has_lock = false;
+    bool has_writer = false;
+    FOR_OPEN(at)
+    {
+        has_lock |= each != fd && each->lock;
+        has_writer |= each != fd && can_write(each) && !is_empty_draft(each);
+    }
+    return count_open(at, MODEL_ANY) == 1 || (has_lock && !has_writer);
+}
+
+/* A draft whose file another host has removed or replaced is stored under the old name, unless it is
+ * empty. After a rename, that is whichever name its host saw last. */
 static bool store_orphan(struct place at, const struct model_descriptor *fd)
 {
+    if (is_empty_draft(fd)) {
+        return true;
+    }
     struct model_file *file = find_file(at.model, at.file->name);
     file = file ? file : create_file(at.model, at.file->name);
     if (!file || is_open_anywhere(at.model, file) || at.file->was_renamed ||
-        text_size(&fd->text) == 0 || count_open(at, MODEL_ANY) > 1) {
+        !leaves_others(at, fd)) {
         return false;
+    }
+    end_empty_drafts(at);
+    FOR_OPEN(at)
+    {
+        each->knows_removal = true;
     }
     file->stored = fd->text;
     file->mode = MODEL_ANY;
@@ -682,7 +762,8 @@ static bool call_on_descriptor(struct model *model, const struct files_step *ste
     /* The opener of a draft may see either version through an older descriptor. */
     if (fd->view == VIEW_CLOSED || !is_predictable(at, fd) ||
         (sibling && sibling->view == VIEW_DRAFT) ||
-        (fd->view == VIEW_REFUSED && step->call != FILES_CLOSE)) {
+        (fd->view == VIEW_REFUSED && step->call != FILES_CLOSE) ||
+        (fd->is_dropped && step->call != FILES_CLOSE && step->call != FILES_FSTAT)) {
         return false;
     }
     switch (step->call) {
@@ -728,6 +809,7 @@ static bool call_open(struct place at, const struct files_step *step, struct mod
     bool truncates = (step->flags & O_TRUNC) && !is_new;
     if (truncates && !at.model->is_inplace) {
         fd->view = VIEW_DRAFT;
+        fd->takes_appends = (step->flags & O_APPEND) != 0;
         FOR_OPEN(at)
         {
             each->shares_inode |= count_open(at, MODEL_ANY) > 1;

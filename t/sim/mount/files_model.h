@@ -47,6 +47,7 @@ enum model_view {
 
 struct model_descriptor {
     struct text text;
+    struct text foreign; /* what other hosts have appended since its truncation */
     int32_t flags;
     int8_t view, file;
     int8_t lock; /* 0, LOCK_SH or LOCK_EX */
@@ -54,7 +55,10 @@ struct model_descriptor {
     int8_t sure_size;
     bool has_locked;    /* ever */
     bool has_changes;   /* that are not stored; with VIEW_REFUSED, it must get ESTALE */
-    bool has_appends;   /* others have appended to its draft */
+    bool has_carried;   /* others' changes have reached its draft */
+    bool has_own_bytes; /* it has put something in its draft */
+    bool takes_appends; /* its draft gets `foreign` when it is finished */
+    bool is_dropped;    /* its empty draft has given way; it is only examined and closed */
     bool is_orphan;     /* its file has lost its name, and its host may lack the last version */
     bool knows_removal; /* it has taken a lock since then */
     bool shares_inode;  /* perhaps with a descriptor of another version */

@@ -1,0 +1,70 @@
+#!/usr/bin/perl
+# Shows what becomes of a draft when its file is changed, replaced or locked meanwhile, to which
+# processes it belongs, and which close finishes it. The cases are in t/lib/drafts.py. Those with a
+# second result also run with -o inplace.
+#
+# Tier: gate
+use strict;
+use warnings;
+use Test::More;
+use Cairn::Cluster qw(run_command);
+use Cairn::Mount;
+
+plan skip_all => 'needs /dev/fuse and root' unless -e '/dev/fuse' && $> == 0;
+
+my $appended = "('None', b'own;here;there;again;')";
+my $whole    = "('None', b'old', 'None', b'new')";
+my $precious = "('None', b'precious', b'precious')";
+my $replaced = "(True, 0, [None, None], b'one;two;')";
+my $followed = "(True, 0, [None, None], b'new;one;two;')";
+my @cases    = (
+    [ idle_draft => 'an empty draft gives way to a file that took the name', $precious, $precious ],
+    [ idle_draft_with_appends => "also if it has others' appends", "('None', b'precious')" ],
+    [ dropped_draft_begins_again => 'and begins again at a write', ("(b'precious', b'late')") x 2 ],
+    [ rerun => 'the last replacement wins', ("('None', b'first run')") x 2 ],
+    [ remote_second_writer => "also over another host's edit", ("('None', b'AAAA')") x 2 ],
+    [   second_writer => 'a local edit is carried into the draft',
+        "(b'prevBBBB', 'None', b'AAAABBBB')", "(b'AAAABBBB', 'None', b'AAAABBBB')"
+    ],
+    [ resizes                  => 'so are resizes and allocations', ("('None', b'A.CD..')") x 2 ],
+    [ large_second_writer      => 'also into chunks', "('None', True)" ],
+    [ replacements_do_not_mix  => 'but not another replacement', "(b'BB', 'None', b'AAAA')" ],
+    [ appends_of_both_hosts    => "an appender's draft gets each host's appends once", $appended ],
+    [ appends_to_a_growing_log => 'also if the log is cut into chunks meanwhile', $appended ],
+    [ appends_to_a_large_log   => 'or has chunks already', $appended ],
+    [ appends_after_a_rewrite  => 'but nothing of a rewritten file', "('None', b'own;')" ],
+    [   ended_thread => 'a draft belongs to the process of the thread that opened it',
+        "((b'previous', b'new', b'new'), b'new')", "((b'previous', b'new', b'new'), b'new')"
+    ],
+    [   daemon => 'and to a daemon whose parent opened it',
+        qq{("(b'new', b'new')", b'previous', b'previous', 'None', b'new')}
+    ],
+    [ chrooted                      => 'a copy is found in a chroot', $whole ],
+    [ new_mount_namespace           => 'in a new mount namespace', $whole ],
+    [ moved_descriptor              => 'in place of another descriptor', $whole ],
+    [ pwrite_beside_a_rival         => 'and at an unknown position', $whole ],
+    [ locked_draft_of_removed_file  => 'a locked inode stays a removed file', $replaced, $replaced ],
+    [ locked_draft_of_replaced_file => 'and does not become its successor', $replaced, $replaced ],
+    [ locked_appender               => 'not for an appender', $followed, $followed ],
+    [ lock_beside_a_draft           => "nor for another process's draft", "(True, 0, b'draft')" ],
+);
+
+my $cluster = Cairn::Cluster->new(nodes => 1, args => [qw(--partitions 16)]);
+my ($m, $inplace, $n) =
+    map { Cairn::Mount->new(source => $cluster->endpoints, options => "timeout=50s$_") } '', ',inplace', '';
+
+sub check {
+    my ($here, $directory, $case, $expected, $name) = @_;
+    mkdir $here->path($directory) or die "mkdir: $!";
+    my (undef, $out, $err) =
+        run_command([ qw(python3 -B t/lib/drafts.py), $case, map { $_->path($directory) } $here, $n ]);
+    return is("$out$err", "$expected\n", $name);
+}
+
+for (@cases) {
+    my ($case, $name, $expected, $in_place) = @$_;
+    check($m,       $case,           $case, $expected, $name);
+    check($inplace, "$case-inplace", $case, $in_place, "$name (-o inplace)") if defined $in_place;
+}
+is($_->unmount, 0, 'umount') for $m, $inplace, $n;
+done_testing;
