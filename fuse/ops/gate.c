@@ -55,7 +55,9 @@ bool gate_refuses(fuse_req_t request)
 /* The inode whose data it may change. For an open, opener_of records the writer. */
 static struct inode *inode_of(struct mount *mount, const struct change *change)
 {
-    if (change->kind == CHANGE_WRITE || change->kind == CHANGE_FALLOCATE) {
+    if (change->kind == CHANGE_WRITE || change->kind == CHANGE_FALLOCATE ||
+        (change->kind == CHANGE_SETATTR && (change->flags & FUSE_SET_ATTR_SIZE) &&
+         change->file != NULL)) {
         return description_of(change->file)->data->inode;
     }
     return change->kind == CHANGE_SETATTR ? knode_find(mount, change->number)->inode : NULL;

@@ -108,7 +108,8 @@ static struct knode *find_best(const struct lookup *self, const struct inode *in
     }
     if (best_score < 2 && data != NULL && !list_is_empty(&data->descriptions)) {
         struct knode *open = DESCRIPTION(data->descriptions.next)->knode;
-        best = suitability(self, open, data) > 0 ? open : best;
+        bool is_own = open->inode == inode; /* file/description.c, O6 */
+        best = is_own && suitability(self, open, data) > 0 ? open : best;
     }
     return best;
 }

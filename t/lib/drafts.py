@@ -273,10 +273,10 @@ def pwrite_beside_a_rival(m, n):
 
     put(m + "/f", b"old")
     child = Child(steps())
-    rival = os.open(m + "/f", os.O_WRONLY)
+    rival = start_draft(m + "/f", b"", os.O_WRONLY)
     child.step()
     seen = child.step(), get(n + "/f"), child.step(), get(n + "/f")
-    os.close(rival)
+    rival.step()
     return seen
 
 
