@@ -36,7 +36,7 @@ SEES_pgext   := client query
 CLIENT_HEADERS_door     := cairn.h
 CLIENT_HEADERS_fsformat := cairn.h
 CLIENT_HEADERS_pgext    := cairn.h files/record_move.h
-CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h trouble.h write_guard.h large/content_local.h progress.h
+CLIENT_HEADERS_fuse     := cairn.h capacity.h file_access.h files/record_move.h trouble.h write_guard.h large/content_local.h
 
 # Subdirectories: which siblings each may include. A subdirectory may also include the headers at the
 # top of its layer, and the files at the top may include every subdirectory. An entry that ends in .h

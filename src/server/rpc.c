@@ -6,8 +6,8 @@
  * what was asked before gets no values beyond a limit (request_origin.room). So a client that only
  * asks costs bounded memory.
  *
- * A client may open a second connection for bulk data (wire/bulk.h), and can do without it. So at a
- * limit on connections, such a one is closed to admit another client. */
+ * A client may open a second connection for bulk data (wire/bulk_mark.h), and can do without it. So
+ * at a limit on connections, such a one is closed to admit another client. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -18,7 +18,7 @@
 #include "request/request.h"
 #include "proto/client.pb-c.h"
 #include "server/server.h"
-#include "wire/bulk.h"
+#include "wire/bulk_mark.h"
 #include "wire/conn.h"
 #include "wire/message.h"
 #include "wire/secret.h"

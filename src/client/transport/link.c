@@ -18,7 +18,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/transport/bulk.h"
-#include "wire/bulk.h"
+#include "wire/bulk_mark.h"
 #include "wire/gets_page.h"
 
 enum { LINK_BUF_KEEP_BYTES = 256 << 10 };
@@ -33,7 +33,8 @@ static struct link *link_next(const struct core *core, const struct link *link)
     if (link && link->bulk) {
         return link->bulk;
     }
-    const struct list *at = !link ? &core->links : link->ordinary ? &link->ordinary->node : &link->node;
+    const struct link *ordinary = link && link->ordinary ? link->ordinary : link;
+    const struct list *at = ordinary ? &ordinary->node : &core->links;
     return at->next == &core->links ? NULL : container_of(at->next, struct link, node);
 }
 

@@ -5,7 +5,7 @@
 #include "base/level.h"
 #include "client/core_private.h"
 #include "client/transport/bulk.h"
-#include "wire/bulk.h"
+#include "wire/bulk_mark.h"
 
 enum { LINKS = 512, TICK_US = 10 * 1000, MIB = 1 << 20, FIVE_MBIT = 625 * 1000, UP = 0, DOWN = 1 };
 
