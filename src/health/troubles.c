@@ -270,8 +270,8 @@ static void add_quotas(json_t *troubles, const json_t *cluster)
                 "exceeded: no new data there", make_room);
     add_counted(troubles, cluster, "quotas_replaced_exceeded", "quota has", "quotas have",
                 "too many replaced values: no new large values there",
-                "`cairn quota list` says which; rewrite large values there less often and "
-                "wait for --keep-replaced, or raise the limit with `cairn quota set`");
+                "`cairn quota list` says which; wait until unfinished uploads and deleted "
+                "hard-linked files are freed, or raise the limit with `cairn quota set`");
     add_counted(troubles, cluster, "quotas_nearly_full", "quota is", "quotas are",
                 "at least 90% full", make_room);
 }

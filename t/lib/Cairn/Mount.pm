@@ -28,6 +28,16 @@ use constant EXIT_UNAVAILABLE => 5;
 my @mounts;
 my $owner = $$;
 
+# A mount that a test starts by itself must not save files in the host's rescue directory either.
+$ENV{CAIRN_RESCUE_DIR} = "/tmp/cairn-test-rescue-$owner";
+END { remove_rescued("/tmp/cairn-test-rescue-$owner") if $$ == $owner }
+
+sub remove_rescued {
+    my ($directory) = @_;
+    unlink glob "$directory/*";
+    return rmdir $directory;
+}
+
 # Whether this user may mount. Without udev, as in many containers, only root may open the device.
 sub can_mount { return -r '/dev/fuse' && -w _ }
 
@@ -127,8 +137,8 @@ sub destroy {
     }
     detach($self->root, 1) if is_mounted($self->root);
     rmdir $self->root;
-    unlink "$self->{folder}/log", glob $self->rescue_directory . '/*';
-    rmdir $self->rescue_directory;
+    remove_rescued($self->rescue_directory);
+    unlink "$self->{folder}/log";
     rmdir $self->{folder};
 }
 
