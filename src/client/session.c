@@ -3,7 +3,8 @@
 
 enum {
     BLOCKED_US = 500 * 1000, /* a full window that does not move for so long is blocked */
-    /* If more are unanswered, the cluster is slow or down, and a new session would only add load. */
+    /* If more are unanswered, the cluster is slow or down, and a new session would only add
+     * load. */
     STRAGGLERS_MAX = LIMIT_SESSION_RESULTS - LIMIT_SESSION_RESULTS / 8,
 };
 
@@ -89,7 +90,7 @@ bool session_begin_write(struct core *core, struct operation *operation)
         operation->session_low = session->id_low;
     }
     uint32_t bit = operation->number % LIMIT_SESSION_RESULTS;
-    session->answered[bit / 8] &= (uint8_t)~(1u << bit % 8);
+    session->answered[bit / 8] &= (uint8_t) ~(1u << bit % 8);
     session->unanswered++;
     return true;
 }

@@ -3,8 +3,9 @@
  * docs/internals/write-guards.md has the protocol and what it assumes of clocks.
  *
  * The library asks a write's guard before every send and resend. For a transaction that is the
- * request that commits it, and for a large value the put that publishes it. Reads, chunks and staged
- * pieces are sent without asking. A write that waits for its guard still ends at its timeout. */
+ * request that commits it, and for a large value the put that publishes it. Reads, chunks and
+ * staged pieces are sent without asking. A write that waits for its guard still ends at its
+ * timeout. */
 #ifndef CLIENT_WRITE_GUARD_H
 #define CLIENT_WRITE_GUARD_H
 
@@ -36,7 +37,8 @@ struct write_guard {
  * cairn_content_submit take it. The library's own writes do not. */
 void write_guard_use(struct cairn *cairn, struct write_guard *guard);
 
-/* Makes the next step ask again for all writes that wait. Call it when an answer may have changed. */
+/* Makes the next step ask again for all writes that wait. Call it when an answer may have
+ * changed. */
 void write_guard_review(struct cairn *cairn);
 
 #endif

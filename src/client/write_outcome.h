@@ -6,8 +6,8 @@
  * its time, and its outcome is unknown only when those ten minutes have passed.
  *
  * If an open write is too old to be resent, or its guard (write_guard.h) does not let it go, the
- * client *inquires*: it sends VERB_OUTCOME, which returns the stored result or else bars the write's
- * number for good. */
+ * client *inquires*: it sends VERB_OUTCOME, which returns the stored result or else bars the
+ * write's number for good. */
 #ifndef CLIENT_WRITE_OUTCOME_H
 #define CLIENT_WRITE_OUTCOME_H
 
@@ -21,7 +21,8 @@ static inline bool write_is_open(const struct operation *operation)
 
 /* Returns whether a write that is not open should get a new client time before it is resent. */
 bool write_is_aging(const struct core *core, const struct operation *operation);
-/* Prepares a write that is not open for a new client time. Returns false if it has ended instead. */
+/* Prepares a write that is not open for a new client time. Returns false if it has ended
+ * instead. */
 bool write_renew(struct core *core, struct operation *operation);
 
 /* Asks the guard of a write, if it has one, and notes the deadline for the next attempt. */

@@ -27,9 +27,9 @@ sub as_rival {
 
 my $began = time;
 must($cluster, 'put', $session, 'heartbeat');
-my @delete = ('delete', '--if-version', json_of($cluster, 'get', $session)->{version}, $session);
+my @delete = ('del', '--if-version', json_of($cluster, 'get', $session)->{version}, $session);
 is(as_rival(@delete),            4, 'the primary refuses the conditional delete');
-is(as_rival('delete', $session), 1, 'the rival may not delete it unconditionally');
+is(as_rival('del', $session), 1, 'the rival may not delete it unconditionally');
 
 kill 'STOP', $cluster->pid(1);
 sleep $stop_seconds;

@@ -10,8 +10,8 @@ static bool is_on_session(const struct operation *operation, Cairn__V1__Operatio
            !operation->is_control && internal_key_parse(operation->key).kind == INTERNAL_SESSION;
 }
 
-/* A heartbeat that is already proposed would win by its place in the log, but not one that waits for
- * its user's turn or for a lock. */
+/* A heartbeat that is already proposed would win by its place in the log, but not one that waits
+ * for its user's turn or for a lock. */
 static bool has_heartbeat(const struct operation *deletion)
 {
     LIST_FOR(link, &request_owner(deletion->request)->all)

@@ -1,14 +1,15 @@
 /* The primary's verdict on the session of a mount (docs/internals/write-guards.md).
  *
  * A mount that holds locks rewrites its session record (base/internal_key.h) every two seconds. A
- * rival ends the session by deleting the record on the condition of its version. The primary refuses
- * that delete until it has served for 12 seconds since it applied that version
+ * rival ends the session by deleting the record on the condition of its version. The primary
+ * refuses that delete until it has served for 12 seconds since it applied that version
  * (replica/service_clock.h), and while a heartbeat is waiting on this node. So an outage of the
  * cluster costs no mount its locks. An unconditional delete, as the owner sends it, is not judged.
  *
- * The refusal is ERR_CONDITION_FAILED with the version that the rival has named, which mounts of all
- * releases take as "still alive". It needs no log entry and no feature level. A primary that has not
- * yet learned of LEVEL_0_4 must judge too, because a rival that has will send its delete at once. */
+ * The refusal is ERR_CONDITION_FAILED with the version that the rival has named, which mounts of
+ * all releases take as "still alive". It needs no log entry and no feature level. A primary that
+ * has not yet learned of LEVEL_0_4 must judge too, because a rival that has will send its delete at
+ * once. */
 #ifndef REQUEST_SESSION_JUDGE_H
 #define REQUEST_SESSION_JUDGE_H
 

@@ -82,9 +82,11 @@ static bool ends(struct trial *trial, enum write_verdict verdict, int status)
     core_review_guards(trial->script->writer.core);
     caller_rouse(&trial->script->writer);
     bool is_done = script_await(trial->script, &trial->call, 30 * SECOND_US);
-    CHECK(is_done);
+    trial->verdict = WRITE_REFUSE;
+    bool has_ended = script_await(trial->script, &trial->call, 30 * SECOND_US);
+    CHECK(has_ended);
     uint64_t version = script_version(trial->script, trial->to.text);
-    return trial->call.status == status && (version != 0) == (status == 0) &&
+    return is_done && trial->call.status == status && (version != 0) == (status == 0) &&
            (trial->shape != PUT || trial->call.meta.version == version);
 }
 
@@ -128,8 +130,9 @@ static void test_queued(struct script *script, enum shape shape)
     submit(&trial);
     script_run(script, SECOND_US + SECOND_US / 10);
     replica_resume(home, 0);
-    script_ok(script, is_paused && waits(&trial) && ends(&trial, WRITE_REFUSE, ERR_GUARDED) &&
-                          script_version(script, trial.from.text) != 0,
+    script_ok(script,
+              is_paused && waits(&trial) && ends(&trial, WRITE_REFUSE, ERR_GUARDED) &&
+                  script_version(script, trial.from.text) != 0,
               "%s that waits at the primary beyond its deadline is not applied",
               shape_names[shape]);
 }

@@ -70,6 +70,7 @@ void script_ok(struct script *script, bool passed, const char *format, ...)
     vsnprintf(name + size, sizeof name - (size_t)size, format, arguments);
     va_end(arguments);
     script->ok(script->ctx, passed, name);
+    fflush(stdout); /* a CHECK may end the scenario after a failure */
 }
 
 uint64_t script_now_us(const struct script *script)

@@ -1,4 +1,5 @@
-/* A small cluster with two clients, and the steps from which the scenarios about writes are made. */
+/* A small cluster with two clients, and the steps from which the scenarios about writes are
+ * made. */
 #ifndef SIM_SCRIPT_H
 #define SIM_SCRIPT_H
 

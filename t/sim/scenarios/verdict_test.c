@@ -120,7 +120,8 @@ static void test_stalls(struct script *script)
     uint64_t least_us = SILENCE_US + STALLS * stall_us;
     bool is_right = ends_between(&session, session.beat_us, least_us, least_us + 6 * SECOND_US);
     script_ok(script,
-              is_right && replica_raft(script_replica(script, primary, session.group))->term == term,
+              is_right &&
+                  replica_raft(script_replica(script, primary, session.group))->term == term,
               "stalls of the primary do not count");
 }
 
@@ -137,7 +138,8 @@ static void test_no_commits(struct script *script)
     replica_release(replica);
     uint64_t least_us = SILENCE_US + stuck_us - SECOND_US / 2;
     script_ok(script,
-              is_held && ends_between(&session, session.beat_us, least_us, least_us + 2 * SECOND_US),
+              is_held &&
+                  ends_between(&session, session.beat_us, least_us, least_us + 2 * SECOND_US),
               "time in which the log commits nothing does not count");
     CHECK(put.is_done);
 }
@@ -185,7 +187,8 @@ static void test_waiting_heartbeat(struct script *script)
     script_submit(&script->rival, deletion, session.key, NULL, &rival);
     bool is_answered = script_await(script, &rival, SECOND_US / 10);
     replica_resume(replica, 0);
-    bool is_done = script_await(script, &late, SECOND_US) && script_await(script, &rival, SECOND_US);
+    bool is_done =
+        script_await(script, &late, SECOND_US) && script_await(script, &rival, SECOND_US);
     CHECK(is_done);
     script_ok(script,
               is_paused && is_answered && rival.status == ERR_CONDITION_FAILED && late.status == 0,

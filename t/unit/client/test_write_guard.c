@@ -1,5 +1,6 @@
-/* Tests write guards, writes without a deadline, and the session's window, against the fake cluster.
- * What needs the nodes' session tables is in t/sim/scenarios/guard_test.c and endless_test.c. */
+/* Tests write guards, writes without a deadline, and the session's window, against the fake
+ * cluster. What needs the nodes' session tables is in t/sim/scenarios/guard_test.c and
+ * endless_test.c. */
 #include "base/level.h"
 #include "client/write_guard.h"
 #include "fake_cluster.h"
