@@ -38,10 +38,11 @@ static void link_finish(struct op *op)
 static void link_read(struct op *op, int error)
 {
     struct link *self = OP_STATE(struct link, op);
-    if (op_failed(op, error)) {
+    /* The link was made, even if other hosts have removed all names of the file since. */
+    if (!error_is_missing(error) && op_failed(op, error)) {
         return;
     }
-    struct inode *inode = name_get(&self->name, op->mount);
+    struct inode *inode = error == 0 ? name_get(&self->name, op->mount) : self->knode->inode;
     struct knode *knode =
         inode == self->knode->inode ? self->knode : reply_new_knode(op->mount, inode, &self->name);
     own_change_name(op->mount, self->name.directory, self->name.text, inode);
