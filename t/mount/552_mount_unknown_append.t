@@ -1,8 +1,8 @@
 #!/usr/bin/perl
-# Shows that an append is stored once if its put times out but lands, and another host appends before
-# the mount has found that out. The put waits in the socket of a paused node, and the mount is then
-# stopped until the other host has written. If the mount cannot tell whether the put has landed, the
-# writer gets an error.
+# Shows that an append is stored once if its fsync times out but its put lands, and another host
+# appends before the mount has found that out. The put waits in the socket of a paused node, and the
+# mount is then stopped until the other host has written. A put that has not landed is stored later,
+# even if another host has appended the same bytes.
 #
 # Tier: gate
 use strict;
@@ -48,14 +48,13 @@ for my $case ([ 'chunked', 1_500_000 ], [ 'chunked by the other host', (1 << 20)
     is(substr(read_bytes($other->path($name)), $size), '.ours;theirs;more;', 'each line is stored once');
 }
 
-# Nobody waits for these puts, so their timeouts reach no program.
 sub append_during_pause {
     my ($name) = @_;
     sysopen my $log, $mount->path($name), O_WRONLY | O_APPEND | O_CREAT or die "open: $!";
     syswrite $log, 'start;' and $log->sync or die "append: $!";
     $cluster->pause(1);
     syswrite $log, 'tick;' or die "write: $!";
-    wait_until('the put to time out', sub { $mount->log_text =~ /not stored yet path=$name/ });
+    error_of(sub { $log->sync }) eq 'EIO' or die 'fsync has not timed out';
     return $log;
 }
 
@@ -77,6 +76,7 @@ sub append_during_pause {
         my $log = eval { append_during_pause('same') } or POSIX::_exit(1);
         syswrite $to_parent, '.';
         sysread $from_parent, my ($go), 1;
+        eval { wait_until('the store', sub { $log->sync }) } or POSIX::_exit(1);
         syswrite $to_parent, error_of(sub { close $log });
         POSIX::_exit(0);
     }
@@ -94,8 +94,8 @@ sub append_during_pause {
     syswrite $to_writer, '.';
     sysread $from_writer, my ($error), 100;
     waitpid $pid, 0;
-    is(read_bytes($other->path('same')), 'start;tick;', 'which the mount cannot tell from its own');
-    is($error, 'EIO', 'so the close reports an error');
+    is(read_bytes($other->path('same')), 'start;tick;tick;', 'which the mount does not take for its own');
+    is($error, 'none', 'and the close succeeds');
 }
 
 is($_->unmount, 0, 'umount') for $mount, $other;

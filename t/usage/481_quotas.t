@@ -187,13 +187,17 @@ subtest 'backups' => sub {
 };
 
 subtest 'writeback' => sub {
+    # A mount that knows the limit would refuse these writes itself, so each gets a new one.
     my $fast = Cairn::Mount->new(source => $cluster->endpoints . '/near', options => 'writeback,timeout=60s');
-    is((run_command([ 'stat', '-f', '-c', '%b', $fast->root ]))[1], "24\n", 'df on a mount of the prefix');
     mkdir $fast->path('new') or die "mkdir: $!";
     is(write_bytes($fast->path('new/file'), 'x' x 200_000), 1, 'a close does not wait');
     is(error_of(sub { rename $fast->path('new'), $fast->path('done') }), $EDQUOT, 'but the rename reports the loss');
     like((run_command([ 'sync', $fast->root ]))[2], qr/$EDQUOT/, 'and so does sync');
+    is((run_command([ 'stat', '-f', '-c', '%b', $fast->root ]))[1], "24\n", 'df on a mount of the prefix');
+    is(write_bytes($fast->path('long'), 'x' x 200_000), "error: $EDQUOT", 'a write beyond the limit fails');
+    is($fast->unmount, 1, 'the mount ends with a file that it could not store');
 
+    $fast->mount;
     sysopen my $log, $fast->path('x'), O_WRONLY | O_APPEND or die "open: $!";
     is(syswrite($log, 'a' x 200_000), 200_000, 'an append that the nodes will refuse');
     ok(read_bytes($fast->path('x')) eq 'n' x 95_000 . 'a' x 200_000, 'does not keep readers from the log');
