@@ -119,10 +119,10 @@ void machine_mount(struct machine *machine)
 
     env->schedule->running = env;
     struct mount *mount = &daemon->mount;
-    mount_init(mount,
-               machine_open_client(machine, daemon->options.endpoints, daemon->options.timeout_ms),
+    uint32_t timeout_ms = daemon->options.is_hard ? TIMEOUT_NEVER : daemon->options.timeout_ms;
+    mount_init(mount, machine_open_client(machine, daemon->options.endpoints, timeout_ms),
                &daemon->options.mapping);
-    mount->timeout_ms = daemon->options.timeout_ms;
+    mount->timeout_ms = timeout_ms;
     mount->is_inplace = daemon->options.is_inplace;
     mount->pool.writeback.is_on = daemon->options.writes_back;
     mount->maps_direct = !machine->is_linux_6_1;

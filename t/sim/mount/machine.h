@@ -25,6 +25,7 @@ struct machine {
     struct logger *logger;
     void (*violated)(void *ctx, const char *text);
     void *ctx;
+    void (*on_send)(struct machine *machine); /* before each message to a node; may be NULL */
     struct vfs *vfs;               /* of the last mount; aborted while no daemon runs */
     struct machine_daemon *daemon; /* the last one */
 };

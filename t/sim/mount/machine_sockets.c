@@ -34,6 +34,10 @@ static void sockets_connect(void *ctx, uint64_t link, const char *address)
 
 static void sockets_send(void *ctx, uint64_t link, const struct span *parts, size_t count)
 {
+    struct machine *machine = container_of(ctx, struct machine, caller);
+    if (machine->on_send) {
+        machine->on_send(machine);
+    }
     caller_transport.send(ctx, link, parts, count);
 }
 

@@ -6,7 +6,8 @@
  * caches while the daemon is stopped. System calls block the calling fiber, and return a negative
  * errno on failure. Paths that begin with '/' start at the mount's root.
  *
- * Not modelled: permissions (all callers are root), following links, mappings, atime. */
+ * Not modelled: permissions (all callers are root), following links, the pages of mappings,
+ * atime. */
 #ifndef SIM_MOUNT_VFS_H
 #define SIM_MOUNT_VFS_H
 
@@ -127,6 +128,9 @@ int vfs_open(struct vfs_process *process, const char *path, int flags, struct vf
 /* Each duplicate needs a vfs_close of its own. */
 void vfs_dup(struct vfs_file *file);
 int vfs_close(struct vfs_file *file);
+/* A mapping that is never touched. It keeps the file open, so the RELEASE can come without a FLUSH. */
+void vfs_map(struct vfs_file *file);
+void vfs_unmap(struct vfs_file *file);
 int vfs_pread(struct vfs_file *file, void *out, size_t size, off_t offset);
 /* The reading half of sendfile and splice. */
 int vfs_splice(struct vfs_file *file, void *out, size_t size, off_t offset);

@@ -105,6 +105,16 @@ void vfs_dup(struct vfs_file *file)
     file->references++;
 }
 
+void vfs_map(struct vfs_file *file)
+{
+    file->references++;
+}
+
+void vfs_unmap(struct vfs_file *file)
+{
+    put_file(file);
+}
+
 /* filp_close. Only the FLUSH tells the daemon to end the process's fcntl locks. */
 int vfs_close(struct vfs_file *file)
 {

@@ -65,7 +65,7 @@ struct vfs_file {
     struct vfs_inode *inode;
     struct fuse_file_info info; /* as the daemon returned it */
     int flags;
-    unsigned references; /* descriptors in all processes, and closes in progress */
+    unsigned references; /* descriptors in all processes, mappings, and closes in progress */
     off_t position;
     off_t pwrite_end; /* the position, had the program used lseek and write */
     uint64_t flock_owner;
