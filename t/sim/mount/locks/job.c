@@ -9,9 +9,6 @@
 
 #include "base/check.h"
 
-/* How likely a fault that waits for a call is to take this one. Most are spent on the rare calls. */
-enum { AIM_USUAL = 2, AIM_RARE = 25 };
-
 static struct job *leader_of(struct job *job)
 {
     return job->process.leader ? container_of(job->process.leader, struct job, process) : job;
@@ -44,6 +41,9 @@ static void job_enter(struct fiber *fiber)
         if (job->handles[i]) {
             job_close(job, job->handles[i]);
         }
+    }
+    if (job->mapped) {
+        vfs_unmap(job->mapped->open);
     }
     if (job->owner) {
         holds_drop_owner(job->owner);
@@ -151,6 +151,9 @@ static bool check(struct job *job, int result, const char *call, bool stores)
     family->has_failed = true;
     bool is_former = family->locked_us != 0 && host_may_have_lost(host, family->locked_us);
     bool has_fault = (stores ? family->began_us : job->process.began_us) < site->quiet_us;
+    /* A recall can take a second even without a fault. */
+    has_fault |=
+        site->run->timeout_ms <= 1000 && site_now_us(site) > job->process.began_us + 500 * MS_US;
     bool is_explained = false;
     if (result == -EIO) {
         is_explained = is_former || (has_fault && !host->is_hard);
@@ -215,13 +218,14 @@ static struct handle *open_handle(struct job *job, struct site_file *file, int f
     if (handle->is_draft && !is_temporary) {
         stamps_note_replacement(handle, guard_of(job, handle));
     }
-    site_aim(job->site, host_of(job), 1);
+    site_aim(host_of(job), AIM_PATH);
     int result =
         vfs_open(&job->process, is_temporary ? temporary : file->path, flags, &handle->open);
     if (!check(job, result, "open", false)) {
         return NULL;
     }
     *find_slot(job, NULL) = handle;
+    file->open_counts[host_number(host_of(job))]++;
     return handle;
 }
 
@@ -244,6 +248,13 @@ void job_dup(struct job *job, struct handle *handle)
     handle->was_copied = true;
 }
 
+void job_map(struct job *job, struct handle *handle)
+{
+    CHECK(!job->process.leader && !job->mapped && !handle->owner);
+    vfs_map(handle->open);
+    job->mapped = handle;
+}
+
 /* Any close of the file ends a process's fcntl locks, and the last ends those of the description. */
 void job_close(struct job *job, struct handle *handle)
 {
@@ -257,11 +268,12 @@ void job_close(struct job *job, struct handle *handle)
     if (owner) {
         holds_begin(&ask, owner, handle);
     }
-    site_aim(job->site, host_of(job),
-             handle->stamp_count == 0 ? 1
-             : owner                  ? AIM_RARE
-                                      : 2 * AIM_USUAL);
+    if (handle->stamp_count > 0 || owner) {
+        site_aim(host_of(job), handle->stamp_count > 0 ? AIM_STORE : AIM_LOCK);
+    }
     int result = vfs_close(handle->open);
+    handle->file->open_counts[host_number(host_of(job))] -= is_last;
+    handle->file->last_closed[host_number(host_of(job))] = handle;
     if (handle->is_draft && !handle->is_temporary) {
         stamps_note_replacement(handle, NULL);
     }
@@ -291,7 +303,7 @@ static bool write_stamp(struct job *job, struct handle *handle, uint32_t cell, b
     LOG_DEBUG(&job->site->run->world->logger, "%s pid=%d writes stamp %u to cell %u of %s",
               host_of(job)->machine->name, job->process.pid, stamp->number, cell,
               handle->file->path);
-    site_aim(job->site, host_of(job), AIM_USUAL);
+    site_aim(host_of(job), AIM_DATA);
     int result = is_positioned
                      ? vfs_pwrite(handle->open, bytes, sizeof bytes, (off_t)cell * STAMP_BYTES)
                      : vfs_write(handle->open, bytes, sizeof bytes);
@@ -321,7 +333,7 @@ bool job_read(struct job *job, struct handle *handle)
     if (job->is_killed) {
         return false;
     }
-    site_aim(job->site, host_of(job), 1);
+    site_aim(host_of(job), AIM_DATA);
     int size = actor_read_all(handle->open, bytes);
     if (size >= 0) {
         stamps_check_read(handle, guard_of(job, handle), span_of(bytes, (size_t)size));
@@ -339,7 +351,7 @@ bool job_truncate(struct job *job, struct handle *handle)
 
 bool job_fsync(struct job *job, struct handle *handle)
 {
-    site_aim(job->site, host_of(job), 2 * AIM_USUAL);
+    site_aim(host_of(job), AIM_STORE);
     bool is_synced = check_handle(job, handle, vfs_fsync(handle->open), "fsync", true);
     if (!handle->has_failed) {
         stamps_note_sync(handle);
@@ -353,7 +365,7 @@ bool job_rename(struct job *job, struct handle *temporary)
     char path[RUN_PATH_BYTES];
     name_temporary(temporary, path);
     stamps_note_replacement(temporary, NULL);
-    site_aim(job->site, host_of(job), 2 * AIM_USUAL);
+    site_aim(host_of(job), AIM_STORE);
     int result = vfs_rename(&job->process, path, temporary->file->path, 0);
     if (result == 0) {
         stamps_note_rename(temporary);
@@ -418,15 +430,14 @@ static bool has_name(struct job *job, const struct handle *handle)
            locked.st_ino == named.st_ino && !host_may_have_given_up(host_of(job), granted_us);
 }
 
-/* A call is rare if it changes a lock that its owner has, or meets another thread's call. */
-static bool is_rare(const struct job *job, const struct owner *owner, const struct ask *ask)
+static enum aim aim_of(const struct job *job, const struct owner *owner, const struct ask *ask)
 {
-    bool is_change = job->process.leader != NULL;
+    bool is_change = false;
     for (uint32_t cell = 0; cell < LOCK_CELLS; cell++) {
         is_change |= owner->cells[cell].must != LEVEL_NONE &&
                      (ask->level != LEVEL_NONE || cell < ask->first || cell > ask->last);
     }
-    return is_change;
+    return job->process.leader ? AIM_THREAD : is_change ? AIM_CHANGE : AIM_LOCK;
 }
 
 bool job_lock(struct job *job, struct handle *handle, struct ask ask, uint64_t alarm_us)
@@ -442,7 +453,7 @@ bool job_lock(struct job *job, struct handle *handle, struct ask ask, uint64_t a
     LOG_DEBUG(&site->run->world->logger, "%s pid=%d asks for level %d on cells %u to %u of %s%s",
               host_of(job)->machine->name, job->process.pid, ask.level, ask.first, ask.last,
               handle->file->path, ask.waits ? ", blocking" : "");
-    site_aim(site, host_of(job), is_rare(job, owner, &ask) ? AIM_RARE : AIM_USUAL);
+    site_aim(host_of(job), aim_of(job, owner, &ask));
     holds_begin(&ask, owner, handle);
     if (alarm_us != 0) {
         job->is_alarm_fatal = !job->process.leader && random_one_in(&job->random, 4);
@@ -480,7 +491,7 @@ void job_remove_lock(struct job *job, struct handle *handle)
     struct area *area = job->family->area;
     struct ask ask = { .level = LEVEL_NONE, .last = LOCK_CELLS - 1 };
     holds_begin(&ask, job->family->guard, handle);
-    site_aim(job->site, host_of(job), AIM_USUAL);
+    site_aim(host_of(job), AIM_PATH);
     int result = vfs_unlink(&job->process, area->lock->path);
     area->has_failed_unlink |= result != 0 && result != -ENOENT;
     check(job, result == -ENOENT && job->site->quiet_us != 0 ? 0 : result, "unlink", true);

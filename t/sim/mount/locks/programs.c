@@ -25,6 +25,27 @@ static uint32_t draw_below(struct job *job, uint32_t bound)
     return (uint32_t)random_below(&job->random, bound);
 }
 
+static enum level level_held(const struct job *job, uint32_t cell)
+{
+    return job->family->guard ? job->family->guard->cells[cell].must : LEVEL_NONE;
+}
+
+/* Has somebody try the job's lock, which shows whether the cluster still knows it. */
+static void await_probe(struct job *job)
+{
+    struct host *host = &job->site->hosts[draw_below(job, SITE_HOSTS)];
+    bool has_lock = false;
+    for (uint32_t cell = 0; cell < LOCK_CELLS; cell++) {
+        has_lock |= level_held(job, cell) != LEVEL_NONE;
+    }
+    if (host_trouble_end_us(host) > site_now_us(job->site)) {
+        host = &job->site->hosts[(host_number(host) + 1) % SITE_HOSTS];
+    }
+    if (has_lock && host_trouble_end_us(host) < site_now_us(job->site) && !job->site->is_busy) {
+        job_wait(job_start(host, job->family->area, program_probe));
+    }
+}
+
 /* The time between two calls. Some jobs are long enough to outlast a fault of their host, and some
  * work on after an error until the mount's retries are over. */
 static void work(struct job *job)
@@ -42,6 +63,9 @@ static void work(struct job *job)
     }
     family->has_failed = false;
     fiber_sleep(&job->process.fiber, for_us);
+    if (end_us > family->began_us || one_in(job, 12)) {
+        await_probe(job);
+    }
 }
 
 static bool run_child(struct job *job, job_main main, struct handle *handle)
@@ -215,11 +239,6 @@ static enum level draw_level(struct job *job)
     return !job->site->is_busy && one_in(job, 4) ? LEVEL_SHARED : LEVEL_EXCLUSIVE;
 }
 
-static enum level level_held(const struct job *job, uint32_t cell)
-{
-    return job->family->guard ? job->family->guard->cells[cell].must : LEVEL_NONE;
-}
-
 static bool take_lock(struct job *job, struct handle *handle)
 {
     return lock_whole(job, handle, draw_level(job));
@@ -323,6 +342,10 @@ static bool use_data_file(struct job *job)
     if (!handle || !(is_shell ? run_child(job, take_lock, handle) : take_lock(job, handle))) {
         return false;
     }
+    bool is_mapped = !area->uses_flock && !job->family->uses_ofd && one_in(job, 3);
+    if (is_mapped) {
+        job_map(job, handle);
+    }
     bool is_well = read_and_upgrade(job, handle);
     if (is_well && level_held(job, 0) == LEVEL_EXCLUSIVE) {
         is_well = is_shell ? rewrite(job, area->data) : change_locked_file(job, handle);
@@ -336,6 +359,10 @@ static bool use_data_file(struct job *job)
         job_detach(job_fork(job, idle, NULL));
     }
     maybe_unlock(job, handle);
+    if (is_mapped) {
+        job_close(job, handle);
+        work(job);
+    }
     return is_well;
 }
 
@@ -367,7 +394,10 @@ static bool use_like_sqlite(struct job *job, struct handle *handle)
 
 static struct ask draw_range(struct job *job, enum level level)
 {
-    uint32_t first = draw_below(job, LOCK_CELLS);
+    /* Threads mostly want the same bytes. */
+    const struct vfs_process *leader = job->process.leader;
+    uint32_t first = leader && !one_in(job, 4) ? (uint32_t)leader->pid % LOCK_CELLS
+                                               : draw_below(job, LOCK_CELLS);
     return (struct ask){ .level = level,
                          .first = first,
                          .last = first + (first < LOCK_CELLS - 1 && one_in(job, 2)),
@@ -398,7 +428,9 @@ static bool change_range(struct job *job, struct handle *handle)
     if (ask_range(job, handle, ask)) {
         return true;
     }
-    work(job);
+    if (one_in(job, 4)) {
+        work(job);
+    }
     ask.level = before;
     return before != LEVEL_NONE && ask_range(job, handle, ask);
 }
@@ -448,7 +480,7 @@ static bool use_ranges(struct job *job)
         return use_like_sqlite(job, handle);
     }
     for (uint32_t left = 2 + draw_below(job, RANGE_STEPS_MAX); handle && left > 0; left--) {
-        uint32_t way = draw_below(job, 12);
+        uint32_t way = one_in(job, 3) ? job->site->favorite_step % 7 : draw_below(job, 12);
         if (way < 2) {
             take_range(job, handle);
         } else if (way < 4) {
@@ -465,6 +497,9 @@ static bool use_ranges(struct job *job)
             job_read(job, handle);
         }
         work(job);
+    }
+    if (handle) {
+        write_held_cell(job, handle);
     }
     return handle != NULL;
 }
@@ -503,19 +538,32 @@ bool program_work(struct job *job, struct handle *unused)
     }
 }
 
+/* The weakest level that the cell's holders rule out. */
+static enum level probing_level(const struct area *area, uint32_t cell)
+{
+    LIST_FOR(link, &area->owners)
+    {
+        if (container_of(link, struct owner, link)->cells[cell].must == LEVEL_EXCLUSIVE) {
+            return LEVEL_SHARED;
+        }
+    }
+    return LEVEL_EXCLUSIVE;
+}
+
 bool program_probe(struct job *job, struct handle *unused)
 {
     struct area *area = job->family->area;
     int flags = area->lock == area->data ? O_RDWR : O_RDWR | O_CREAT;
     struct handle *handle = area->kind != AREA_REMOVED ? job_open(job, area->lock, flags) : NULL;
     if (handle && area->uses_flock) {
-        job_lock(job, handle, whole(draw_level(job), false), 0);
+        job_lock(job, handle, whole(probing_level(area, 0), false), 0);
     } else if (handle && area->kind != AREA_RANGES) {
-        job_test_lock(job, handle, whole(draw_level(job), false));
+        job_test_lock(job, handle, whole(probing_level(area, 0), false));
     }
     for (uint32_t cell = 0; handle && area->kind == AREA_RANGES && cell < LOCK_CELLS; cell++) {
-        job_test_lock(job, handle,
-                      (struct ask){ .level = draw_level(job), .first = cell, .last = cell });
+        job_test_lock(
+            job, handle,
+            (struct ask){ .level = probing_level(area, cell), .first = cell, .last = cell });
     }
     return handle != NULL;
 }

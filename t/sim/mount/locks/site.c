@@ -39,6 +39,11 @@ static const char *const rule_names[RULE_COUNT] = { SITE_RULES(X) };
 /* A process runs one seed, and the hooks of the world and of the mounts have no context. */
 static struct site *the_site;
 
+struct site *site_current(void)
+{
+    return the_site;
+}
+
 void *site_alloc(struct site *site, size_t size)
 {
     return memset(arena_alloc(&site->arena, size), 0, size);
@@ -156,7 +161,8 @@ static void draw_load(struct site *site)
     struct random *shape = &site->run->shape;
     site->is_busy = site->run->is_calm && random_one_in(shape, 4);
     site->unlocked_percent = site->is_busy ? 0 : unlocked_percents[random_below(shape, 6)];
-    site->think_us = site->is_busy ? 100 : (150 * MS_US) << random_below(shape, 4);
+    site->think_us = site->is_busy ? 100 : (100 * MS_US) << random_below(shape, 4);
+    site->favorite_step = (uint32_t)random_u64(shape);
     site->has_slow_editors = random_one_in(shape, site->run->is_calm ? 2 : 8);
     draw_area(site, site->is_busy ? AREA_LOCK_FILE : kinds[random_below(shape, 8)]);
     if (!site->is_busy && random_one_in(shape, 3)) {
@@ -183,7 +189,9 @@ void site_bend(struct run *run)
     list_init(&site->pending);
     run->prefix = LEDGER_PREFIX;
     run->is_calm = random_percent(shape, 15);
-    run->timeout_ms = run->is_calm || random_one_in(shape, 5) ? 5000 : 1000;
+    run->timeout_ms = run->is_calm || random_one_in(shape, 8) ? 5000
+                      : random_one_in(shape, 8)               ? 30000
+                                                              : 1000;
     uint64_t seconds = run->is_calm ? 8 : random_between(shape, 15, 30);
     world->trouble_us =
         (world->options->fault_seconds ? world->options->fault_seconds : seconds) * SECOND_US;
@@ -242,7 +250,7 @@ static void start_workers(struct site *site)
     uint64_t stream = 0x5300;
     for (int i = 0; i < SITE_HOSTS; i++) {
         uint64_t count = random_between(&run->shape, 1, 2);
-        bool has_prober = !site->is_busy && !random_one_in(&run->shape, 3);
+        bool has_prober = !site->is_busy && random_one_in(&run->shape, 4);
         for (uint64_t j = 0; j < count + has_prober; j++) {
             struct worker *worker = site_alloc(site, sizeof *worker);
             worker->host = &site->hosts[i];
@@ -305,6 +313,9 @@ void site_run(struct run *run)
     run_alone(&site->hosts[0], NULL, program_prepare);
     site->tick.run = site_tick;
     site_tick(&site->tick);
+    LOG_INFO(&world->logger, "world: nodes=%u area=%d flock=%d areas=%u unlocked=%u%% faults=%#x",
+             world->node_count, site->areas[0].kind, site->areas[0].uses_flock, site->area_count,
+             site->unlocked_percent, site->faults);
     start_workers(site);
     site_begin_faults(site);
     world_run_until(world, site_now_us(site) + world->trouble_us, NULL);

@@ -79,6 +79,17 @@ struct host {
     struct schedule_event heal, speed_up, remount;
 };
 
+/* The kinds of system calls at which a fault can be aimed. */
+enum aim {
+    AIM_PATH,   /* opens and removals */
+    AIM_DATA,   /* reads and writes */
+    AIM_STORE,  /* those that store a file */
+    AIM_LOCK,   /* a first lock, or the last unlock */
+    AIM_CHANGE, /* a lock call of an owner that has a lock and keeps one */
+    AIM_THREAD, /* one beside another thread's */
+    AIMS
+};
+
 /* --- Files and writes */
 
 enum file_kind {
@@ -99,7 +110,10 @@ struct site_file {
     struct stamp *newest;             /* the stored one with the highest order */
     uint32_t stored_lines;
     uint64_t truncated_order; /* of the last truncation under a lock */
-    bool is_spoiled;          /* a skipped rule was broken, so reads prove nothing */
+    /* By host: how many descriptions are open, and which was closed last. */
+    uint32_t open_counts[SITE_HOSTS];
+    const struct handle *last_closed[SITE_HOSTS];
+    bool is_spoiled; /* a skipped rule was broken, so reads prove nothing */
 };
 
 /* Each write is one stamp: STAMP_BYTES bytes with a number of their own. */
@@ -221,6 +235,7 @@ struct job {
     /* Of a process's first thread. */
     struct handle *handles[JOB_HANDLES_MAX]; /* one for each descriptor */
     struct owner *owner;
+    struct handle *mapped; /* until it ends; or NULL */
 };
 
 /* --- The run */
@@ -234,6 +249,7 @@ struct site {
     uint32_t area_count;
     struct site_file *log, *edited, *output, *report; /* that no lock protects */
     uint32_t unlocked_percent;                        /* of the jobs */
+    uint32_t favorite_step;                           /* of jobs that lock ranges */
     uint32_t think_us;                                /* between two jobs of a worker */
     bool is_busy;                                     /* all jobs queue for one exclusive lock */
     bool has_slow_editors;
@@ -247,7 +263,10 @@ struct site {
     uint32_t faults; /* a bit for each kind that may strike */
     uint32_t strike_us, long_faults_left;
     int next_fault;
-    bool is_aiming; /* that fault waits for a system call */
+    bool is_aiming; /* that fault waits for a system call of this kind */
+    enum aim aim;
+    uint32_t seen_aims;  /* a bit for each kind that jobs have made */
+    uint32_t sends_left; /* it then waits until the target has sent so many messages */
     struct host *target;
     struct schedule_event draw, strike, rejoin;
     uint64_t quiet_us;       /* from when no fault so far explains an error */
@@ -269,6 +288,11 @@ static inline uint64_t site_now_us(const struct site *site)
     return run_now_us(site->run);
 }
 
+static inline size_t host_number(const struct host *host)
+{
+    return (size_t)(host - host->site->hosts);
+}
+
 static inline bool life_has_ended(const struct life *life)
 {
     return vfs_is_aborted(life->vfs);
@@ -276,6 +300,7 @@ static inline bool life_has_ended(const struct life *life)
 
 /* --- site.c */
 
+struct site *site_current(void);
 /* Zeroed, and never freed. */
 void *site_alloc(struct site *site, size_t size);
 bool site_checks(const struct site *site, enum site_rule rule);
@@ -293,8 +318,9 @@ void site_draw_faults(struct site *site);
 void site_begin_faults(struct site *site);
 /* No further fault strikes. Those under way run their course, until site->quiet_us. */
 void site_end_faults(struct site *site);
-/* A system call begins. A fault that waits for one takes it with this probability. */
-void site_aim(struct site *site, struct host *host, uint32_t percent);
+/* A system call begins, for which a fault may be waiting. */
+void site_aim(struct host *host, enum aim aim);
+bool host_is_troubled(const struct host *host);
 /* Whether the host may rightly have lost a lock that it had at `since_us`. */
 bool host_may_have_lost(const struct host *host, uint64_t since_us);
 /* The same for a mount that gives up early, or blames itself for an outage of the nodes. */
@@ -328,6 +354,8 @@ struct handle *job_open(struct job *job, struct site_file *file, int flags);
 /* Creates a file with the job's own name, for job_rename or job_discard. */
 struct handle *job_open_temporary(struct job *job, struct site_file *target);
 void job_dup(struct job *job, struct handle *handle);
+/* Only with fcntl's locks, which end with a close although the file stays open. */
+void job_map(struct job *job, struct handle *handle);
 /* Like a shell, it does not tell the program about an error. */
 void job_close(struct job *job, struct handle *handle);
 /* Writes a stamp to a cell. */

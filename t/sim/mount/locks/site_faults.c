@@ -1,7 +1,7 @@
 /* The faults of a site, and the record from which the checker tells what they excuse.
  *
- * Most faults are *aimed*: they wait until some job begins a system call, and strike its host
- * a few round trips later. Only so do they often fall between two steps of one call. */
+ * Most faults are *aimed*: they wait until some job begins a system call of a drawn kind, and strike
+ * its host after it has sent a few more messages. Only so do they often fall between two steps of one call. */
 #include "sim/mount/locks/site.h"
 
 #include <string.h>
@@ -36,6 +36,8 @@ enum {
     GIVE_UP_US = 5500 * MS_US, /* the same for a mount that gives up after 8 s */
     REST_US = 17 * SECOND_US,  /* in which nobody looks at a dead host's locks */
     QUOTA_LAG_US = 12 * SECOND_US,
+    AIM_MAX_US = 3 * SECOND_US, /* then a fault strikes without the call */
+    SENDS_MAX_US = 300 * MS_US, /* or without the messages */
 };
 
 static uint64_t max_us(uint64_t a, uint64_t b)
@@ -55,7 +57,7 @@ static void note_noise(struct site *site, uint64_t for_us)
     site->quiet_us = max_us(site->quiet_us, site_now_us(site) + for_us);
 }
 
-static bool is_troubled(const struct host *host)
+bool host_is_troubled(const struct host *host)
 {
     return host->trouble_count > 0 &&
            host->troubles[host->trouble_count - 1].recovered_us > site_now_us(host->site);
@@ -64,7 +66,7 @@ static bool is_troubled(const struct host *host)
 static void note_trouble(struct host *host, uint64_t for_us, bool is_own)
 {
     uint64_t now_us = site_now_us(host->site);
-    if (!is_troubled(host)) {
+    if (!host_is_troubled(host)) {
         CHECK(host->trouble_count < SITE_TROUBLES_MAX);
         host->troubles[host->trouble_count++] = (struct trouble){ .began_us = now_us };
     }
@@ -153,8 +155,10 @@ static void cut(struct host *host, uint64_t for_us, uint32_t one_node_percent)
 {
     struct world *world = host->site->run->world;
     struct random *random = &host->site->run->nemesis;
-    uint64_t ways = random_between(random, 1, 3), only = random_below(random, world->node_count);
-    bool is_from_all = !random_percent(random, one_node_percent), breaks = random_one_in(random, 3);
+    uint64_t ways = random_one_in(random, 4) ? 2 : random_between(random, 1, 3),
+             only = random_below(random, world->node_count);
+    bool is_from_all = !random_percent(random, one_node_percent),
+         breaks = random_percent(random, 40);
     LOG_INFO(&world->logger, "world: %s is cut off from %s for %lu us, ways=%lu breaks=%d",
              host->machine->name, is_from_all ? "all" : world->nodes[only].name, for_us, ways,
              breaks);
@@ -322,19 +326,22 @@ static bool can_strike(const struct host *host, enum fault fault)
         return !site->has_quota;
     }
     return !env->is_dead && env->paused_until_us <= site_now_us(site) &&
-           !schedule_is_waiting(&host->heal) && (is_long(fault) || !is_troubled(host));
+           !schedule_is_waiting(&host->heal) && (is_long(fault) || !host_is_troubled(host));
 }
 
 static void strike(struct site *site, struct host *host, enum fault fault)
 {
     struct run *run = site->run;
     uint64_t long_us = random_between(&run->nemesis, LONG_MIN_US, LONG_MAX_US);
-    uint64_t short_us = random_between(&run->nemesis, 300 * MS_US, 2500 * MS_US);
+    /* Half of the short faults just outlast the short timeout. */
+    uint64_t short_us = random_one_in(&run->nemesis, 2)
+                            ? random_between(&run->nemesis, 1000 * MS_US, 1600 * MS_US)
+                            : random_between(&run->nemesis, 200 * MS_US, 2500 * MS_US);
     site->long_faults_left -= is_long(fault);
     switch (fault) {
     case SHORT_CUT:
     case LONG_CUT:
-        cut(host, fault == LONG_CUT ? long_us : short_us, fault == LONG_CUT ? 10 : 40);
+        cut(host, fault == LONG_CUT ? long_us : short_us, fault == LONG_CUT ? 10 : 30);
         break;
     case SHORT_STOP:
     case LONG_STOP:
@@ -365,21 +372,36 @@ static void strike(struct site *site, struct host *host, enum fault fault)
 static void site_strike(struct schedule_event *event)
 {
     struct site *site = container_of(event, struct site, strike);
+    site->is_aiming = false;
+    site->sends_left = 0;
     if (can_strike(site->target, (enum fault)site->next_fault)) {
         strike(site, site->target, (enum fault)site->next_fault);
     }
     schedule_in(site, &site->draw, random_below(&site->run->nemesis, 2ull * site->strike_us));
 }
 
-void site_aim(struct site *site, struct host *host, uint32_t percent)
+void site_aim(struct host *host, enum aim aim)
 {
+    static const uint32_t sends[] = { 0, 1, 1, 1, 2, 2, 3, 4 };
+    struct site *site = host->site;
     struct random *random = &site->run->nemesis;
-    if (site->is_aiming && can_strike(host, (enum fault)site->next_fault) &&
-        random_percent(random, percent)) {
+    site->seen_aims |= 1U << aim;
+    if (site->is_aiming && aim == site->aim && can_strike(host, (enum fault)site->next_fault) &&
+        random_one_in(random, 2)) {
         site->is_aiming = false;
         site->target = host;
-        uint64_t most_us = (250ull << random_below(random, 6)) + 4ull * host->distance_us;
-        schedule_in(site, &site->strike, random_below(random, most_us));
+        site->sends_left = sends[random_below(random, 8)] + (aim == AIM_THREAD ? 1 : 0);
+        schedule_in(site, &site->strike, site->sends_left > 0 ? SENDS_MAX_US : 0);
+    }
+}
+
+/* The fault strikes while this message is under way, or while a node works on it. */
+static void on_send(struct machine *machine)
+{
+    struct site *site = site_current();
+    struct random *random = &site->run->nemesis;
+    if (site->sends_left > 0 && machine == site->target->machine && --site->sends_left == 0) {
+        schedule_in(site, &site->strike, random_one_in(random, 3) ? random_below(random, 1500) : 0);
     }
 }
 
@@ -403,11 +425,12 @@ static void site_draw(struct schedule_event *event)
     for (site->next_fault = 0; drawn >= sums[site->next_fault];) {
         site->next_fault++;
     }
-    site->is_aiming = random_percent(random, 80);
-    if (!site->is_aiming) {
-        site->target = &site->hosts[random_below(random, SITE_HOSTS)];
-        site_strike(&site->strike);
-    }
+    site->target = &site->hosts[random_below(random, SITE_HOSTS)];
+    site->is_aiming = site->seen_aims != 0 && random_percent(random, 90);
+    do {
+        site->aim = (enum aim)random_below(random, AIMS);
+    } while (site->is_aiming && !(site->seen_aims >> site->aim & 1));
+    schedule_in(site, &site->strike, site->is_aiming ? AIM_MAX_US : 0);
 }
 
 void site_draw_faults(struct site *site)
@@ -432,6 +455,7 @@ void site_begin_faults(struct site *site)
         host->heal.run = host_heal;
         host->speed_up.run = host_speed_up;
         host->remount.run = host_remount;
+        host->machine->on_send = on_send;
         set_distance(host, host->distance_us);
     }
     schedule_in(site, &site->draw, random_below(&site->run->nemesis, 2 * SECOND_US));
@@ -440,6 +464,7 @@ void site_begin_faults(struct site *site)
 void site_end_faults(struct site *site)
 {
     site->is_aiming = false;
+    site->sends_left = 0;
     schedule_remove(&site->run->world->schedule, &site->draw);
     schedule_remove(&site->run->world->schedule, &site->strike);
 }

@@ -287,7 +287,9 @@ void stamps_check_read(const struct handle *handle, const struct owner *guard, s
 static void fail_overwrite(struct site_file *file, const struct stamp *stamp,
                            const struct stamp *later)
 {
-    bool is_rewrite = stamp->is_closed_with_lock && stamp->handle->is_draft &&
+    size_t host = host_number(stamp->handle->life->host);
+    bool is_rewrite = stamp->is_closed_with_lock && file->open_counts[host] == 0 &&
+                      file->last_closed[host] == stamp->handle && stamp->handle->is_draft &&
                       !host_may_have_given_up(stamp->handle->life->host, stamp->held_us);
     site_fail(site_of(stamp->handle), is_rewrite ? RULE_REWRITE : RULE_OVERWRITE,
               "stamp %u of %s was stored in %s over the later stamp %u of %s", stamp->number,
