@@ -556,6 +556,10 @@ static void end_wait(struct op *op)
         **link = (struct waiter){ .next = waiter.next, .goal = waiter.goal }; /* I1 */
         waiter.done(waiter.arg, error);
     } else {
+        if ((*link)->goal == DATA_COMMIT && error == EIO && data->task == NULL) {
+            background_note_result(data, EIO); /* it never began, and is repeated all the same */
+            background_review(data);
+        }
         answer(data_ref(data), link, error); /* the waiter's reference may be the last */
         data_pump(data);
         data_close(data);
@@ -955,12 +959,15 @@ void data_outlive_lock(struct data *data)
 
 void data_save(struct data *data, const char *reason)
 {
-    bool is_blank = data->is_created && data_size(data) == 0;
-    if (is_blank || (!data_has_bytes_to_store(data) && !data->is_new)) {
-        host_log(LOG_WARNING, "%s not stored path=%s reason=%s",
-                 is_blank ? "empty file" : "attributes", data->inode->path, reason);
-    } else {
+    bool has_bytes = data_size(data) > 0 && (data_has_bytes_to_store(data) || data->is_new);
+    if (has_bytes) {
         rescue_data(data, reason);
+    } else {
+        host_log(LOG_WARNING, "%s not stored path=%s reason=%s",
+                 data_has_bytes_to_store(data) ? "empty file" : "attributes", data->inode->path,
+                 reason);
+    }
+    if (has_bytes || data->torn_error != 0) {
         backlog_note_saved(data);
     }
 }
