@@ -81,14 +81,19 @@ static void schedule(struct data *data, uint64_t append_after_us)
     wake_at(data->mount, data->due_us);
 }
 
+static uint64_t retry_pause_us(unsigned failures)
+{
+    unsigned doublings = failures - 1 < RETRY_DOUBLINGS_MAX ? failures - 1 : RETRY_DOUBLINGS_MAX;
+    return (uint64_t)RETRY_FIRST_US << doublings;
+}
+
 void background_review(struct data *data)
 {
-    unsigned doublings =
-        data->failures > RETRY_DOUBLINGS_MAX ? RETRY_DOUBLINGS_MAX + 1 : data->failures;
     if (!data_needs_commit(data)) {
+        background_note_result(data, 0); /* a refresh may have stored the changes */
         data->must_us = 0;
     } else if (data->must_us == 0 && data->failures > 0) {
-        data->must_us = clock_now_us() + ((uint64_t)RETRY_FIRST_US << (doublings - 1));
+        data->must_us = clock_now_us() + retry_pause_us(data->failures);
     } else if (data->must_us == 0 && data->role == DATA_WORKING_COPY) {
         data->must_us = clock_now_us() + EDIT_AFTER_US;
     }
