@@ -1,10 +1,10 @@
 /* Commits that no program waits for.
  *
- * Appends are stored within 100 ms, so that another host can rotate a log. New files are stored after
- * five seconds, because nobody expects them to be whole, and with `-o inplace` so is every change. A
- * pid file is stored early too: it is locked, short, and no longer being written. Storing any other
- * change begins within 25 seconds, also under a lock, as a disk would write it back. Only a draft
- * waits for its writer.
+ * Appends are stored within 100 ms, so that another host can rotate a log. New files are stored
+ * after five seconds, because nobody expects them to be whole, and with `-o inplace` so is every
+ * change. A pid file is stored early too: it is locked, short, and no longer being written. Storing
+ * any other change begins within 25 seconds, also under a lock, as a disk would write it back. Only
+ * a draft waits for its writer.
  *
  * A commit that fails is repeated, with a growing pause. backlog.c does that for closed files.
  *

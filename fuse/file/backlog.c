@@ -6,8 +6,8 @@
  *     saved. Until then the commit is repeated, however long an outage lasts.
  * B2  The changes are overdue (data.h) once their close has failed, or has long returned.
  * B3  A file for which the nodes have no room stays too. It is saved only if it is refused again
- *     after it was *pressed*: by an unlock, by a full backlog, or by the end of the mount. Any other
- *     refusal is final as soon as the file has no writer.
+ *     after it was *pressed*: by an unlock, by a full backlog, or by the end of the mount. Any
+ *     other refusal is final as soon as the file has no writer.
  * B4  No other turn's commit begins before the untold turns ahead of it have ended (writeback.c,
  *     W3). A turn is no longer untold once writeback.c has recorded its loss.
  * B5  While the backlog is full, writes that make a file grow wait.
@@ -104,15 +104,16 @@ static void end_untold(struct turn *turn)
     }
 }
 
-static void end_turn(struct turn *turn)
+static void end_turn(struct backlog *self, struct turn *turn)
 {
     struct data *data = turn->data;
-    CHECK(data->turns > 0 && data->mount->pool.backlog.turn_count > 0);
+    CHECK(data->turns > 0 && self->turn_count > 0);
     end_untold(turn);
     list_remove(&turn->link);
+    CHECK(self->turns.next != &turn->link); /* for the static analyzer */
     free(turn);
-    data->mount->pool.backlog.turn_count--;
-    data->mount->pool.backlog.progress_us = clock_now_us();
+    self->turn_count--;
+    self->progress_us = clock_now_us();
     if (--data->turns == 0) {
         count_bytes(data, 0);
     }
@@ -284,10 +285,11 @@ static struct wait *add_wait(struct mount *mount, struct wait model)
     return wait;
 }
 
-static void end_wait(struct wait *wait, int error)
+static void end_wait(struct backlog *self, struct wait *wait, int error)
 {
     struct wait ended = *wait;
     list_remove(&wait->link);
+    CHECK(self->waits.next != &wait->link); /* for the static analyzer */
     free(wait);
     ended.done(ended.arg, error);
 }
@@ -311,7 +313,7 @@ static void cancel(struct op *op)
     if (error == EIO && clock_now_us() < limit_us) {
         op->ends_us = limit_us;
     } else {
-        end_wait(op->awaited, error);
+        end_wait(&op->mount->pool.backlog, op->awaited, error);
     }
 }
 
@@ -354,7 +356,7 @@ static void end_waits(struct mount *mount)
             struct op *op = wait->arg;
             op->ends_us += clock_now_us() - op->started_us; /* its own work is still to come */
         }
-        end_wait(wait, 0);
+        end_wait(self, wait, 0);
     }
 }
 
@@ -407,7 +409,7 @@ void backlog_tick(struct mount *mount, uint64_t now_us)
             settle_refusal(turn);
         }
         if (is_over(turn)) {
-            end_turn(turn);
+            end_turn(self, turn);
             continue;
         }
         if (is_idle && (turn->is_untold || !is_behind_untold) && /* B4 */

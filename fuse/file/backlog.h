@@ -1,4 +1,4 @@
-/* Closed files that are not stored yet. backlog.c has the rules, and data.h has data_await_closed. */
+/* Closed files that are not stored yet. backlog.c has the rules; see also data_await_closed. */
 #ifndef FUSE_BACKLOG_H
 #define FUSE_BACKLOG_H
 
@@ -48,7 +48,7 @@ void op_await_untold(struct op *op, data_done done, op_step step);
 void backlog_tick(struct mount *mount, uint64_t now_us);
 /* Before the mount ends: treats all files as closed. Returns true while some are not stored. */
 bool backlog_finish(struct mount *mount);
-/* Saves what is still not stored. Returns false if the mount had to save anything while it ended. */
+/* Saves what is still not stored. Returns false if anything was saved while the mount ended. */
 bool backlog_end(struct mount *mount);
 
 #endif

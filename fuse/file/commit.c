@@ -3,9 +3,9 @@
  * A commit is one put of the whole value, or one SETATTR. It is conditional on a version of the
  * file, so it cannot touch a file that has taken the name. If the condition fails, merge.c decides.
  *
- * A new file is put if absent, with the ids of its ancestors. rmdir leaves no note that would refuse
- * the put, so the directory is verified afterwards, under a lease from the cache. If it is gone, the
- * file is deleted again.
+ * A new file is put if absent, with the ids of its ancestors. rmdir leaves no note that would
+ * refuse the put, so the directory is verified afterwards, under a lease from the cache. If it is
+ * gone, the file is deleted again.
  *
  * A put of bytes that `write` has accepted has no deadline. The client library sends it again under
  * the same number until the nodes' session table gives its outcome, while the operations that wait

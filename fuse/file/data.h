@@ -289,8 +289,8 @@ void data_abandon(struct data *data, const char *reason);
 /* The same without saving, for changes that are superseded or that no call has accepted. */
 void data_cancel(struct data *data);
 /* Calls `done` with 0 when all files that are closed so far are stored or saved; at once if there
- * are none. That lasts as long as an outage, and cannot be cancelled. Files for which the nodes have
- * no room are saved, so that they delay nobody. */
+ * are none. That lasts as long as an outage, and cannot be cancelled. Files for which the nodes
+ * have no room are saved, so that they delay nobody. */
 void data_await_closed(struct mount *mount, data_done done, void *arg);
 
 #endif
