@@ -132,9 +132,6 @@ void description_truncate(struct description *description, bool is_opening)
     if (is_opening && description->is_append && data->role == DATA_DRAFT && data->is_created) {
         draft_keep_origin(data); /* nothing is stored yet; otherwise ops/open.c has loaded it */
     }
-    if (!data->is_new) {
-        description->holders.descriptors = 0; /* their number does not prove a last close */
-    }
     mode_t mode = data->creator.mode;
     data->creator = description->opener.process;
     data->creator.mode = mode;
@@ -353,6 +350,7 @@ bool description_may_have_copies(const struct description *description, pid_t cl
         return false;
     }
     struct held_file file = as_held_file(description);
+    file.is_rewritten = is_replacement && !data->is_new;
     file.is_openers_only = is_replacement && !file.is_only_writer &&
                            !may_have_rival(description, description->holders.process);
     return holders_remain(&description->holders, closing, &file);

@@ -1,5 +1,6 @@
 /* Searches /proc for descriptors of a file. A close counts as the last only if no copy can be left.
- * What /proc shows but cannot identify therefore counts as a copy.
+ * What /proc shows but cannot identify therefore counts as a copy. has_no_more_descriptors is the
+ * one shortcut that is no proof.
  *
  * Descriptors are inherited by fork, so only the opener and processes younger than the open can have
  * one. Pids rise, and /proc/loadavg shows the last. If that has not changed, nothing was inherited,
@@ -286,19 +287,36 @@ static bool younger_holds(const struct holders *holders, const struct held_file 
     return true;
 }
 
+/* Reading a descriptor takes about 7 microseconds, and a server can have thousands. So they are not
+ * all read if the opener has one fewer than after the open. A copy must then have taken the place of
+ * another descriptor. Before the first write that is usual: a shell does it for `>`. */
+static bool has_no_more_descriptors(const struct holders *holders, pid_t closing,
+                                    const struct held_file *file)
+{
+    return file->position > 0 && holders->descriptors > 0 &&
+           count_descriptors(closing) + 1 == holders->descriptors;
+}
+
+/* After a write, it is what a daemon does with its output. */
+static bool is_redirected(pid_t thread, const struct held_file *file)
+{
+    char fdinfo[512];
+    struct copies copies = { file, .has_position = has_no_rival(file) };
+    return is_copy(&copies, thread, 1, proc_read(thread, "fdinfo/1", fdinfo, sizeof fdinfo)) ||
+           is_copy(&copies, thread, 2, proc_read(thread, "fdinfo/2", fdinfo, sizeof fdinfo));
+}
+
 bool holders_remain(const struct holders *holders, pid_t closing, const struct held_file *file)
 {
     if (holders->opener <= 0) {
         return false;
     }
     bool is_opener = closing == holders->opener || is_thread_of(holders->process, closing);
-    /* If the opener has one descriptor fewer than after the open, it hardly has a copy. That does not
-     * hold before the first write: for `>`, a shell replaces its output by a copy and closes the
-     * original. It is no proof afterwards either, so a replacement does not use the count. */
-    bool has_no_copy = is_opener && file->position > 0 && holders->descriptors > 0 &&
-                       count_descriptors(closing) + 1 == holders->descriptors;
-    return (!has_no_copy && opener_holds(holders, file)) ||
-           (!is_opener && closing > 0 && holds(closing, file, 0)) || younger_holds(holders, file);
+    bool has_copy = is_opener && has_no_more_descriptors(holders, closing, file)
+                        ? file->is_rewritten && is_redirected(closing, file)
+                        : opener_holds(holders, file);
+    return has_copy || (!is_opener && closing > 0 && holds(closing, file, 0)) ||
+           younger_holds(holders, file);
 }
 
 /* --- Other questions */

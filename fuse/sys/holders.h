@@ -33,6 +33,7 @@ struct held_file {
     uint64_t position;
     bool is_only_writer;  /* on its mount, so the position and O_APPEND need not match */
     bool is_openers_only; /* the same within the opener's process */
+    bool is_rewritten;    /* readers must not get a part of it, which is worth a longer search */
     unsigned lookalikes;  /* other descriptions with these flags that the opener certainly has */
 };
 
@@ -42,7 +43,7 @@ struct holders {
     pid_t process;     /* that thread's, which can outlive it */
     uint32_t last_pid; /* the youngest process; 0: unknown */
     uint64_t forks;    /* the host had made at least so many processes and threads */
-    long descriptors;  /* of the opener, with the new one; 0: not to be used */
+    long descriptors;  /* of the opener, with the new one; 0: unknown */
 };
 
 void holders_note(struct holders *holders, pid_t opener);

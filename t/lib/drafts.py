@@ -255,9 +255,9 @@ def moved_descriptor(m, n):
     def prepare(path):
         fd = os.open(path, TRUNCATE)
         os.write(fd, b"new")
-        os.dup2(fd, 0)
+        os.dup2(fd, 1)
         os.close(fd)
-        return 0
+        return 1
 
     return stays_open(m, n, prepare)
 

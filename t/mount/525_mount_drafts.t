@@ -41,7 +41,7 @@ my @cases    = (
     ],
     [ chrooted                      => 'a copy is found in a chroot', $whole ],
     [ new_mount_namespace           => 'in a new mount namespace', $whole ],
-    [ moved_descriptor              => 'in place of another descriptor', $whole ],
+    [ moved_descriptor              => 'in place of the standard output', $whole ],
     [ pwrite_beside_a_rival         => 'and at an unknown position', $whole ],
     [ locked_draft_of_removed_file  => 'a locked inode stays a removed file', $replaced, $replaced ],
     [ locked_draft_of_replaced_file => 'and does not become its successor', $replaced, $replaced ],
