@@ -1,7 +1,7 @@
 /* See lock_line.h. */
 #include "base/lock_line.h"
 
-enum { LINE_FIELDS = 7, FIELD_FIRST = 2, FIELD_LAST = 3, FIELD_PID = 4, FIELD_SESSION = 5 };
+enum { FIELD_FIRST = 2, FIELD_LAST, FIELD_PID, FIELD_SESSION, FIELD_OWNER, LINE_FIELDS };
 
 static bool parse_number(struct span text, uint64_t base, uint64_t *out)
 {
@@ -31,7 +31,6 @@ static bool take_until(struct span *rest, char separator, struct span *out)
     return true;
 }
 
-/* "flock|fcntl read|write FIRST LAST PID SESSION OWNER", with the last two in hexadecimal. */
 bool lock_line_take(struct span *table, struct lock_line *line)
 {
     struct span fields[LINE_FIELDS];
@@ -51,6 +50,12 @@ bool lock_line_take(struct span *table, struct lock_line *line)
     bool is_flock = span_equal(fields[0], span_of_string("flock"));
     bool is_write = span_equal(fields[1], span_of_string("write"));
     line->session = numbers[FIELD_SESSION];
+    line->owner = numbers[FIELD_OWNER];
+    line->first = numbers[FIELD_FIRST];
+    line->last = numbers[FIELD_LAST];
+    line->pid = (int32_t)numbers[FIELD_PID];
+    line->is_flock = is_flock;
+    line->is_write = is_write;
     line->needs_write = is_write && !is_flock;
     return (is_flock || span_equal(fields[0], span_of_string("fcntl"))) &&
            (is_write || span_equal(fields[1], span_of_string("read"))) &&

@@ -1,12 +1,24 @@
-/* Reads a file's lock table (internal_key.h), in which mounts store one line for each lock. */
+/* Reads a file's lock table (internal_key.h), in which mounts store one line for each lock:
+ *
+ *     flock|fcntl read|write FIRST LAST PID SESSION OWNER
+ *
+ * The last two fields are hexadecimal. A line of the session LOCK_WAITER_SESSION is no lock. It
+ * announces a blocked request, and its OWNER is the session of the mount that waits. */
 #ifndef BASE_LOCK_LINE_H
 #define BASE_LOCK_LINE_H
 
 #include "base/bytes.h"
 
+/* This session never exists, so mounts before 0.4.0 discard its lines as those of a dead host. */
+#define LOCK_WAITER_SESSION UINT64_MAX
+
 struct lock_line {
-    struct span text; /* borrowed from the table, without the newline */
-    uint64_t session; /* of the mount that has the lock */
+    struct span text;     /* borrowed from the table, without the newline */
+    uint64_t session;     /* of the mount that has the lock */
+    uint64_t owner;       /* of the lock, within that mount */
+    uint64_t first, last; /* bytes, both included */
+    int32_t pid;          /* on the mount's host; 0 if it is unknown */
+    bool is_flock, is_write;
     bool needs_write; /* it is an fcntl(2) write lock */
 };
 

@@ -35,7 +35,7 @@ static long find_fixed(const struct lock_change *change, bool is_after, struct s
         bool is_free = change->owns(change->owner, line.session)
                            ? !is_after || !line.needs_write
                            : !is_after && has_ended(change, line.session);
-        if (!is_free) {
+        if (!is_free && line.session != LOCK_WAITER_SESSION) {
             out[count++] = line.text;
         }
     }

@@ -1,6 +1,7 @@
 /* Checks a change to a lock table by a user who may only read the file. As on a local disk, such a
  * user may take and release its own flock(2) locks and fcntl(2) read locks. It may also remove the
- * locks of sessions that have ended. fuse/lock/lock_table.c defines the format of a table.
+ * locks of sessions that have ended, and add or remove waiters' lines, which exclude nobody.
+ * base/lock_line.h defines the format of a table.
  *
  * A lock table is a record with one line for each lock on a file, and a *session* identifies the
  * mount that holds a lock. tickets.c calls lock_change_is_allowed while it authorizes a
