@@ -1,8 +1,8 @@
+/* See locked.h. */
 #include "locked.h"
 
 #include "description.h"
 #include "fuse/lock/locker.h"
-#include "fuse/lock/locks.h"
 
 static bool any_description(const struct data *data, bool (*test)(const struct description *))
 {
@@ -15,44 +15,24 @@ static bool any_description(const struct data *data, bool (*test)(const struct d
     return false;
 }
 
-static bool holds_lock(const struct description *description)
-{
-    return description->locker != NULL && description->locker->lock_generation != 0;
-}
-
-static bool holds_or_awaits(const struct description *description)
-{
-    return holds_lock(description) ||
-           (description->locker != NULL && description->locker->requests > 0);
-}
-
 bool inode_has_locks(const struct inode *inode)
 {
-    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-        if (any_description(data, holds_or_awaits)) {
-            return true;
-        }
-    }
-    return false;
+    return lockers_are_active(inode);
 }
 
 bool description_has_range_lock(const struct description *description)
 {
-    const struct data *data = description->data;
-    struct lock_id place = { data->inode->lock_place[0], data->inode->lock_place[1] };
-    return description->locker != NULL && description->locker->lock_owner != 0 &&
-           locks_count(data->mount->locks, place, description->locker->lock_owner) > 0;
+    return description->locker != NULL && (description->locker->holds & HOLDS_RANGE);
 }
 
 bool description_lock_is_lost(const struct description *description)
 {
-    return holds_lock(description) && description->locker->lock_generation !=
-                                          locks_generation(description->data->mount->locks);
+    return description->locker != NULL && description->locker->state == LOCKER_LOST;
 }
 
-bool description_has_lock(const struct data *data)
+static bool holds_lock(const struct description *description)
 {
-    return any_description(data, holds_lock);
+    return description->locker != NULL && description->locker->state != LOCKER_EMPTY;
 }
 
 static bool writes_under_lock(const struct description *description)

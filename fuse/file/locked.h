@@ -16,8 +16,7 @@ bool description_has_range_lock(const struct description *description);
 /* Whether the mount has lost a lock that was taken through the description. */
 bool description_lock_is_lost(const struct description *description);
 
-/* These ask the same of all descriptions of the data. */
-bool description_has_lock(const struct data *data);
+/* Whether any description of the data may write and store it under a lock; or has lost one. */
 bool description_has_locking_writer(const struct data *data);
 bool description_has_lost_lock(const struct data *data);
 

@@ -71,10 +71,9 @@ struct inode {
     struct data *copies;    /* drafts and old versions, newest first */
     struct writers writers; /* whose changes may be unstored (file/former.c) */
     uint32_t page_drops;    /* invalidations in progress (file/pages.c) */
-    uint32_t draft_appends; /* appends that have not reached all drafts yet (ops/io.c) */
     uint64_t resized_us;    /* when this host last set the size; monotonic */
     uint32_t resizes;       /* requests that are setting the size */
-    uint64_t lock_place[2]; /* where this mount has locked it last (ops/file_lock.c) */
+    struct locker *lockers; /* the descriptions that have asked for locks (lock/locker.h) */
     /* Private. */
     struct list children, sibling;
     struct hashchain_node links[INODE_INDEXES];

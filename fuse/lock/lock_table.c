@@ -3,24 +3,34 @@
  * An owner has at most one kind of lock on a byte, so a new lock cuts its old ones. Adjacent locks of
  * one kind are joined, or a program that locks record after record would fill the table.
  *
- * Each lock is a line of text: "flock|fcntl read|write FIRST LAST PID SESSION OWNER". */
+ * Each lock is a line of text (base/lock_line.h). */
 #include "lock_table.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
+#include "base/lock_line.h"
 #include "base/mem.h"
 
 enum { LINE_MAX_BYTES = 128 };
 
-static bool is_same_owner(const struct lock *a, const struct lock *b)
+bool lock_is_of_owner(const struct lock *a, const struct lock *b)
 {
     return a->session == b->session && a->owner == b->owner && a->is_flock == b->is_flock;
 }
 
-static void add(struct lock_table *table, const struct lock *lock)
+bool lock_overlaps(const struct lock *a, const struct lock *b)
+{
+    return a->is_flock == b->is_flock && a->first <= b->last && b->first <= a->last;
+}
+
+bool lock_excludes(const struct lock *a, const struct lock *b)
+{
+    return (a->is_write || b->is_write) && lock_overlaps(a, b);
+}
+
+void lock_table_add(struct lock_table *table, const struct lock *lock)
 {
     if (table->count == table->capacity) {
         table->capacity = table->capacity > 0 ? table->capacity * 2 : 4;
@@ -39,37 +49,28 @@ void lock_table_copy(struct lock_table *to, const struct lock_table *from)
 {
     to->count = 0;
     for (size_t i = 0; i < from->count; i++) {
-        add(to, &from->locks[i]);
+        lock_table_add(to, &from->locks[i]);
     }
 }
 
 /* --- Text */
 
-static bool parse_line(const char *line, struct lock *out)
-{
-    char family[8], kind[8];
-    int fields =
-        sscanf(line, "%7s %7s %" SCNu64 " %" SCNu64 " %" SCNd32 " %" SCNx64 " %" SCNx64, family,
-               kind, &out->first, &out->last, &out->pid, &out->session, &out->owner);
-    out->is_flock = fields == 7 && strcmp(family, "flock") == 0;
-    out->is_write = fields == 7 && strcmp(kind, "write") == 0;
-    return fields == 7 && out->first <= out->last;
-}
-
 bool lock_table_parse(struct lock_table *table, const char *text, size_t size)
 {
     table->count = 0;
-    for (size_t done = 0; done < size;) {
-        char line[LINE_MAX_BYTES] = "";
-        const char *end = memchr(text + done, '\n', size - done);
-        size_t line_size = end != NULL ? (size_t)(end - text) - done : sizeof line;
-        struct lock lock = { 0 };
-        if (line_size >= sizeof line || !parse_line(memcpy(line, text + done, line_size), &lock)) {
+    for (struct span rest = span_of(text, size); rest.size > 0;) {
+        struct lock_line line;
+        if (!lock_line_take(&rest, &line)) {
             table->count = 0;
             return false;
         }
-        add(table, &lock);
-        done += line_size + 1;
+        lock_table_add(table, &(struct lock){ .session = line.session,
+                                              .owner = line.owner,
+                                              .first = line.first,
+                                              .last = line.last,
+                                              .pid = line.pid,
+                                              .is_write = line.is_write,
+                                              .is_flock = line.is_flock });
     }
     return true;
 }
@@ -95,9 +96,7 @@ const struct lock *lock_table_find(const struct lock_table *table, const struct 
 {
     for (size_t i = 0; i < table->count; i++) {
         const struct lock *lock = &table->locks[i];
-        if (lock->is_flock == wanted->is_flock && (lock->is_write || wanted->is_write) &&
-            lock->first <= wanted->last && wanted->first <= lock->last &&
-            !is_same_owner(lock, wanted)) {
+        if (lock_excludes(lock, wanted) && !lock_is_of_owner(lock, wanted)) {
             return lock;
         }
     }
@@ -114,18 +113,19 @@ static void cut(struct lock_table *table, const struct lock *range)
 {
     for (size_t i = table->count; i-- > 0;) {
         struct lock lock = table->locks[i];
-        if (!is_same_owner(&lock, range) || lock.first > range->last || range->first > lock.last) {
+        if (!lock_is_of_owner(&lock, range) || lock.first > range->last ||
+            range->first > lock.last) {
             continue;
         }
         remove_at(table, i);
         struct lock before = lock, behind = lock;
         if (lock.first < range->first) {
             before.last = range->first - 1;
-            add(table, &before);
+            lock_table_add(table, &before);
         }
         if (lock.last > range->last) {
             behind.first = range->last + 1;
-            add(table, &behind);
+            lock_table_add(table, &behind);
         }
     }
 }
@@ -137,8 +137,8 @@ static void join(struct lock_table *table, struct lock *lock)
         const struct lock *other = &table->locks[i];
         bool is_before = lock->first > 0 && other->last == lock->first - 1;
         bool is_behind = lock->last < UINT64_MAX && other->first == lock->last + 1;
-        if (is_same_owner(other, lock) && other->is_write == lock->is_write &&
-            (is_before || is_behind)) {
+        if (lock_is_of_owner(other, lock) && other->is_write == lock->is_write &&
+            other->via == lock->via && (is_before || is_behind)) {
             lock->first = is_before ? other->first : lock->first;
             lock->last = is_behind ? other->last : lock->last;
             remove_at(table, i);
@@ -146,54 +146,93 @@ static void join(struct lock_table *table, struct lock *lock)
     }
 }
 
-/* Whether the request would change nothing. */
-static bool is_set(const struct lock_table *table, const struct lock *lock, bool is_unlock)
+void lock_table_set(struct lock_table *table, const struct lock *lock, bool is_unlock)
 {
-    for (size_t i = 0; i < table->count; i++) {
-        const struct lock *own = &table->locks[i];
-        if (!is_same_owner(own, lock)) {
-            continue;
-        }
-        if (is_unlock && own->first <= lock->last && lock->first <= own->last) {
-            return false;
-        }
-        if (!is_unlock && own->is_write == lock->is_write && own->first <= lock->first &&
-            own->last >= lock->last) {
-            return true;
-        }
-    }
-    return is_unlock;
-}
-
-bool lock_table_set(struct lock_table *table, const struct lock *lock, bool is_unlock)
-{
-    if (is_set(table, lock, is_unlock)) {
-        return false;
-    }
     struct lock joined = *lock;
     cut(table, lock);
     if (!is_unlock) {
         join(table, &joined);
-        add(table, &joined);
+        lock_table_add(table, &joined);
     }
-    return true;
 }
 
-void lock_table_drop(struct lock_table *table, uint64_t session, uint64_t owner)
+void lock_table_drop(struct lock_table *table, const void *via)
 {
     for (size_t i = table->count; i-- > 0;) {
-        if (table->locks[i].session == session && (owner == 0 || table->locks[i].owner == owner)) {
+        if (table->locks[i].via == via) {
             remove_at(table, i);
         }
     }
 }
 
-size_t lock_table_count(const struct lock_table *table, uint64_t session, uint64_t owner)
+/* --- Comparing */
+
+static int compare_owners(const struct lock *a, const struct lock *b)
 {
-    size_t count = 0;
-    for (size_t i = 0; i < table->count; i++) {
-        const struct lock *lock = &table->locks[i];
-        count += lock->session == session && (owner == 0 || lock->owner == owner);
+    if (a->is_flock != b->is_flock) {
+        return a->is_flock ? 1 : -1;
     }
-    return count;
+    return (a->owner > b->owner) - (a->owner < b->owner);
+}
+
+static int compare_locks(const void *left, const void *right)
+{
+    const struct lock *a = left, *b = right;
+    int order = compare_owners(a, b);
+    return order != 0 ? order : (a->first > b->first) - (a->first < b->first);
+}
+
+static bool follows(const struct lock *lock, const struct lock *before)
+{
+    return compare_owners(lock, before) == 0 && lock->first > 0 && lock->first - 1 == before->last;
+}
+
+void lock_table_normalize(struct lock_table *table)
+{
+    size_t kept = 0;
+    if (table->count > 1) {
+        qsort(table->locks, table->count, sizeof *table->locks, compare_locks);
+    }
+    for (size_t i = 0; i < table->count; i++) {
+        struct lock lock = table->locks[i];
+        lock.via = NULL;
+        if (kept > 0 && follows(&lock, &table->locks[kept - 1]) &&
+            lock.is_write == table->locks[kept - 1].is_write) {
+            table->locks[kept - 1].last = lock.last;
+        } else {
+            table->locks[kept++] = lock;
+        }
+    }
+    table->count = kept;
+}
+
+static bool lies_before(const struct lock *a, const struct lock *b)
+{
+    int order = compare_owners(a, b);
+    return order < 0 || (order == 0 && a->last < b->first);
+}
+
+bool lock_table_covers(const struct lock_table *whole, const struct lock_table *part)
+{
+    size_t at = 0;
+    for (size_t i = 0; i < part->count; i++) {
+        for (struct lock rest = part->locks[i];;) {
+            while (at < whole->count && lies_before(&whole->locks[at], &rest)) {
+                at++;
+            }
+            if (at == whole->count) {
+                return false;
+            }
+            const struct lock *cover = &whole->locks[at];
+            if (compare_owners(cover, &rest) != 0 || cover->first > rest.first ||
+                (rest.is_write && !cover->is_write)) {
+                return false;
+            }
+            if (cover->last >= rest.last) {
+                break;
+            }
+            rest.first = cover->last + 1;
+        }
+    }
+    return true;
 }

@@ -3,18 +3,39 @@
 #define FUSE_LOCKER_H
 
 #include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 
+struct inode;
+struct lock_object;
+
+/*     EMPTY <=======> HOLDING -------> LOST
+ *          grant, release     the session is lost */
+enum locker_state { LOCKER_EMPTY, LOCKER_HOLDING, LOCKER_LOST };
+
+enum { HOLDS_RANGE = 1, HOLDS_FLOCK = 2, HOLDS_WRITE_RANGE = 4, HOLDS_WRITE_FLOCK = 8 };
+
+/* A byte-range lock belongs to a process, which may use several descriptions. Each description
+ * through which the process has locked counts as holding all its ranges, until none is left. */
 struct locker {
-    unsigned requests; /* that are not answered yet */
-    bool has_shared_flock;
-    bool has_several_owners;  /* of byte-range locks, ever */
-    uint64_t serial;          /* the owner of its flock lock */
-    uint32_t lock_generation; /* 0: it holds no lock */
-    uint64_t lock_owner;      /* of its latest byte-range lock; 0: it has never had one */
-    uint64_t *range_owners;   /* those whose latest byte-range lock on the file came through it */
-    size_t range_owner_count;
+    struct inode *inode;
+    struct locker *next; /* in inode->lockers */
+    enum locker_state state;
+    unsigned holds;             /* not 0 exactly with LOCKER_HOLDING */
+    struct lock_object *object; /* not NULL exactly with LOCKER_HOLDING */
+    unsigned calls;             /* lock calls and releases that have not ended; the owner counts */
 };
+
+void locker_init(struct locker *locker, struct inode *inode);
+/* It must hold nothing, and have no request. */
+void locker_fini(struct locker *locker);
+
+/* The object in which this mount has granted locks on the inode, or NULL. There is at most one. */
+struct lock_object *lockers_object(const struct inode *inode);
+/* Whether any locker of the inode holds a lock or has a call under way. */
+bool lockers_are_active(const struct inode *inode);
+
+static inline bool locker_is_exclusive(const struct locker *locker)
+{
+    return (locker->holds & (HOLDS_WRITE_RANGE | HOLDS_WRITE_FLOCK)) != 0;
+}
 
 #endif

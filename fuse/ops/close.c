@@ -142,7 +142,7 @@ void ops_release(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *f
         description->knode->untimed_until_us = clock_now_us() + UNTIMED_US;
     }
     bool is_late = has_written && !description->is_closed;
-    lock_release(file, true);
+    lock_release(file);
     description_close(description);
     if (!is_late || !writeback_start_late(data)) {
         store_rest(data, has_written, is_late);

@@ -1,329 +1,95 @@
-/* flock(2) and fcntl(2) locks, which hold between hosts (lock/locks.c).
+/* The kernel's requests for flock(2) and fcntl(2) locks, which hold between hosts (lock/locks.h).
  *
- * Changes, also those in mappings, are stored before a lock is released. A new holder gets the newest
- * version, and its mappings are reloaded. If the mount loses its locks, the descriptions that held
- * them return EIO, and their changes are dropped.
- *
- * A lock belongs to the file and not to its name, so its *place* in the cluster is derived from the
- * number by which the record names its extended attributes. The first lock gives the file that
- * number. The file id would serve too, but mounts of 0.1.0 do not know it. A user who may not write
- * the record locks its key instead. The transaction that gives the number checks that the key is not
- * locked, and the holder of a key's lock checks again for a number, so a file never uses both places.
- */
+ * Changes, also those in mappings, are stored before a lock is released (file/holder.c). A new holder
+ * gets the newest version, and its mappings are reloaded. That happens while the lock is stored in the
+ * cluster but not granted yet, so a call that fails has nothing to take back. */
 #include "file_lock.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 
-#include "base/internal_key.h"
-#include "base/mem.h"
-#include "client/file_access.h"
-#include "fsformat/xattr_list.h"
 #include "fuse/file/background.h"
-#include "fuse/file/description.h"
+#include "fuse/file/backlog.h"
+#include "fuse/file/holder.h"
+#include "fuse/file/lock_place.h"
 #include "fuse/file/pages.h"
-#include "fuse/file/writeback.h"
-#include "fuse/inode/meta.h"
-#include "fuse/lock/locker.h"
-#include "fuse/lock/locks.h"
-#include "fuse/names/locate.h"
 #include "fuse/op/errors.h"
 #include "handlers.h"
 #include "revisit.h"
 
-enum { NUMBER_ATTEMPTS_MAX = 16 /* for a file that keeps changing; then its key is locked */ };
-
 struct locking {
-    struct op op;
+    struct placing placing; /* begins with the operation */
     struct description *description;
-    struct locker *locker;
-    struct data *data; /* a reference */
-    struct lock_wish wish;
-    struct locate locate;
-    op_step placed;      /* follows find_place */
-    bool is_by_key;      /* the place found last */
-    unsigned attempts;   /* to give the file a number */
-    uint32_t number;     /* drawn last */
-    struct lock_id held; /* where the lock was granted */
-    uint32_t generation; /* of the mount's locks, at that time */
-    int error;           /* of a commit or a refresh, or of another thread's request */
-    bool held_part;      /* the owner had a lock in the range, or another of its threads asks */
-    bool is_upgrade;     /* a blocking flock from shared to exclusive, on its first attempt */
-    bool is_overtaken;   /* a RELEASE has ended the owner's ranges since it asked */
+    struct lock_request request;
+    bool is_upgrade; /* a blocking flock from shared to exclusive, on its first attempt */
+    int store_error; /* of an unlock */
 };
+
+#define LOCKING(op_) container_of(op_, struct locking, placing.op)
+#define LOCKING_OF_REQUEST(request_) container_of(request_, struct locking, request)
 
 static void locking_finish(struct op *op)
 {
-    OP_STATE(struct locking, op)->locker->requests--;
-    data_close(OP_STATE(struct locking, op)->data);
+    data_close(LOCKING(op)->placing.data);
+    holder_end_call(LOCKING(op)->request.locker);
 }
 
-/* --- Finding the place */
-
-/* The place of the locks that this mount has on the inode; if it has none, one that nobody uses. */
-static struct lock_id held_place(const struct mount *mount, const struct inode *inode,
-                                 bool *is_held)
+static struct locking *locking_start(fuse_req_t request, const struct fuse_file_info *file,
+                                     struct lock lock)
 {
-    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
-    *is_held = false;
-    for (const struct data *data = NULL; !*is_held && (data = data_next(inode, data)) != NULL;) {
-        *is_held = description_has_lock(data) && locks_count(mount->locks, place, 0) > 0;
-    }
-    return *is_held ? place : (struct lock_id){ 0 };
-}
-
-/* The nodes judge access to a lock table by the user's rights on this key. */
-static struct lock_id place_of_key(const struct mount *mount, const void *key, size_t key_size)
-{
-    file_access_note_lock_place(mount->cairn, key, key_size);
-    return lock_id_of(key, key_size);
-}
-
-/* Uses the file's number, or a place of this mount's own if it is gone and has none. */
-static void place_by_number(struct locking *self, uint32_t number)
-{
-    const struct mount *mount = self->op.mount;
-    const struct inode *inode = self->data->inode;
-    char key[XATTR_KEY_BYTES];
-    if (number != 0) {
-        xattr_key(number, key);
-    } else {
-        snprintf(key, sizeof key, INTERNAL_LOCAL_PLACE "%llx-%llx",
-                 (unsigned long long)mount->started_us, (unsigned long long)inode->number);
-    }
-    /* Otherwise setxattr on a file with changes would draw another number. */
-    struct cairn_attributes flags = { .mask = CAIRN_ATTR_FLAGS, .flags = number };
-    for (struct data *data = NULL; number != 0 && (data = data_next(inode, data)) != NULL;) {
-        data_merge_attributes(&data->meta.attributes, &flags);
-    }
-    self->wish.file = place_of_key(mount, key, strlen(key));
-    self->is_by_key = false;
-    self->placed(&self->op, 0);
-}
-
-static void read_record(struct op *op, int error);
-
-static void numbered(struct op *op, const struct cairn_outcome *outcome)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    bool is_refused = outcome->status == CAIRN_CONDITION_FAILED || outcome->status == CAIRN_EXISTS;
-    bool may_retry = outcome->status == 0 || (is_refused && outcome->failed != 0);
-    self->attempts = may_retry ? self->attempts + 1 : NUMBER_ATTEMPTS_MAX;
-    read_record(op, 0);
-}
-
-/* Draws a number. The write of its empty list of extended attributes reserves it. */
-static struct cairn_request draw_number(struct locking *self, char list[XATTR_KEY_BYTES])
-{
-    self->number = xattr_id_from_random((uint32_t)host_random());
-    xattr_key(self->number, list);
-    return (struct cairn_request){
-        .verb = CAIRN_PUT,
-        .key = list,
-        .key_size = strlen(list),
-        .condition = CAIRN_IF_ABSENT,
-        .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
+    struct locking *self = OP_START(struct locking, request, locking_finish);
+    struct description *description = description_of(file);
+    struct locker *locker = holder_begin_call(description);
+    lock.pid = lock.pid > 0 ? lock.pid : self->placing.op.thread;
+    lock.owner = lock.is_flock ? holder_flock_owner(locker) : file->lock_owner;
+    self->description = description;
+    self->placing.inode = locker->inode;
+    self->placing.data = data_ref(description->data);
+    self->request = (struct lock_request){
+        .locker = locker, .lock = lock, .patience_us = holder_patience_us(self->placing.op.mount)
     };
+    return self;
 }
 
-/* A file of O_TMPFILE takes its number along when it is linked. */
-static void tmpfile_numbered(struct op *op, struct cairn_result *result)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    struct data *data = self->data;
-    struct cairn_meta meta = data_show(data);
-    if (result->status == 0 && xattr_id(&meta) == 0) {
-        meta.attributes =
-            (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number };
-        data_set_attributes(data, &meta.attributes);
-        data->owns_xattrs = data->is_tmpfile;
-    }
-    place_by_number(self, xattr_id(&meta));
-}
-
-static void give_number(struct locking *self, const struct mapping_target *file,
-                        const struct cairn_meta *meta)
-{
-    char list[XATTR_KEY_BYTES], table[LOCKS_KEY_BYTES];
-    locks_key(self->wish.file, table);
-    struct cairn_check is_unlocked = { .key = table,
-                                       .key_size = strlen(table),
-                                       .condition = CAIRN_IF_ABSENT };
-    struct cairn_request writes[] = {
-        draw_number(self, list),
-        { .verb = CAIRN_SETATTR,
-          .key = file->key,
-          .key_size = file->key_size,
-          .condition = CAIRN_IF_VERSION,
-          .version = meta->version,
-          .id = self->data->inode->id,
-          .attributes.mask = CAIRN_ATTR_FLAGS },
-    };
-    writes[1].attributes.flags = self->number;
-    setattr_keep_time(&writes[1].attributes, meta);
-    struct cairn_transaction transaction = {
-        .checks = &is_unlocked, .check_count = 1, .writes = writes, .write_count = 2
-    };
-    op_transact(&self->op, &transaction, numbered);
-}
-
-static void located(struct op *op, int error)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    if (error == ESTALE) {
-        place_by_number(self, xattr_id(&self->data->inode->meta));
-    } else if (error != 0) {
-        self->placed(op, error);
-    } else {
-        self->attempts++;
-        read_record(op, 0);
-    }
-}
-
-static void record_read(struct op *op, struct cairn_result *result)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    struct mount *mount = op->mount;
-    struct inode *inode = self->data->inode;
-    struct mapping_target file;
-    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
-        self->placed(op, data_errno(result->status));
-    } else if (result->status != 0 || !inode_is_file(&mount->inodes, inode, &result->meta)) {
-        op_locate(op, &self->locate, inode, located);
-    } else if (xattr_id(&result->meta) != 0) {
-        inode_note(inode, &result->meta);
-        place_by_number(self, xattr_id(&result->meta));
-    } else {
-        inode_key(&mount->inodes, inode, &file);
-        inode_rebind(&mount->inodes, inode, &result->meta);
-        self->wish.file = place_of_key(mount, file.key, file.key_size);
-        self->is_by_key = true;
-        if (self->attempts < NUMBER_ATTEMPTS_MAX && !mount->is_read_only &&
-            cairn_may_write(mount->cairn, file.key, file.key_size)) {
-            give_number(self, &file, &result->meta);
-        } else {
-            self->placed(op, 0);
-        }
-    }
-}
-
-/* If a commit before this step has failed, close will report that. */
-static void read_record(struct op *op, int error)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    struct mapping_target file;
-    error = self->attempts > 4 * NUMBER_ATTEMPTS_MAX
-                ? EBUSY
-                : inode_key(&op->mount->inodes, self->data->inode, &file);
-    if (error != 0) {
-        self->placed(op, error);
-        return;
-    }
-    struct cairn_request read = { .verb = CAIRN_GET_META,
-                                  .key = file.key,
-                                  .key_size = file.key_size };
-    op_request(op, &read, record_read);
-}
-
-static void find_place(struct locking *self, bool may_give_number, op_step placed)
-{
-    struct data *data = self->data;
-    bool is_held;
-    self->placed = placed;
-    self->attempts = may_give_number ? 0 : NUMBER_ATTEMPTS_MAX;
-    self->wish.file = held_place(self->op.mount, data->inode, &is_held);
-    if (is_held) {
-        self->is_by_key = false;
-        placed(&self->op, 0);
-    } else if (data->is_tmpfile) {
-        char list[XATTR_KEY_BYTES];
-        struct cairn_request reservation = draw_number(self, list);
-        struct cairn_meta meta = data_show(data);
-        if (xattr_id(&meta) != 0 || !may_give_number) {
-            place_by_number(self, xattr_id(&meta));
-        } else {
-            op_request(&self->op, &reservation, tmpfile_numbered);
-        }
-    } else if (xattr_id(&data->inode->meta) != 0) {
-        place_by_number(self, xattr_id(&data->inode->meta));
-    } else if (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS)) {
-        op_data(&self->op, data, DATA_COMMIT, read_record); /* only this host knows the record */
-    } else {
-        read_record(&self->op, 0);
-    }
-}
-
-/* --- Asking the lock manager */
+/* --- Waiting for a turn */
 
 static void interrupt(struct op *op)
 {
-    locks_interrupt(op->mount->locks, op);
+    lock_request_interrupt(&LOCKING(op)->request);
 }
 
-static void wake(void *op, int error, const struct lock *lock)
+static void await_request(struct op *op)
 {
-    op_wake(op, error);
+    op_wait(op, NULL, OP_UNTIL_SIGNAL, interrupt, NULL);
 }
 
-static void ask(struct locking *self, lock_done done, op_step step)
+static void submit(struct op *op, int error)
 {
-    op_wait(&self->op, step, OP_UNTIL_SIGNAL, interrupt, NULL);
-    locks_ask(self->op.mount->locks, &self->wish, done, &self->op);
-}
-
-/* The kernel first writes dirty pages back, and also removes the pages from mappings. */
-static void drop_pages(struct locking *self, op_step step)
-{
-    pages_drop(self->op.mount, self->description->knode);
-    op_await_pages(&self->op, self->data->inode, step);
-}
-
-/* --- Taking */
-
-/* The operation, if it is another thread's request of the same owner for some of the same bytes. */
-static struct locking *as_other_thread(const struct locking *self, struct op *op)
-{
-    if (op == &self->op || op->finish != locking_finish) {
-        return NULL;
-    }
-    struct locking *other = OP_STATE(struct locking, op);
-    bool overlaps = other->wish.verb == LOCK_TAKE && other->data->inode == self->data->inode &&
-                    lock_overlaps_own(&other->wish.lock, &self->wish.lock);
-    return overlaps ? other : NULL;
-}
-
-/* Of two threads that ask for the same bytes, neither may release them if its refresh fails. */
-static void note_other_threads(struct locking *self)
-{
-    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
-        struct locking *other = as_other_thread(self, op);
-        if (other != NULL) {
-            self->held_part = other->held_part = true;
-        }
+    struct locking *self = LOCKING(op);
+    struct locks *locks = op->mount->locks;
+    if (!op_failed(op, error)) {
+        await_request(op);
+        locks_submit(locks, &self->placing.place, &self->request);
+        locks_run(locks);
     }
 }
 
-/* No close would find a lock whose place is not confirmed, so it is released for all threads. */
-static void fail_other_threads(const struct locking *self, int error)
+/* --- Preparing a new holder. Each path ends in `prepared`. */
+
+static void prepared(struct op *op, int error)
 {
-    for (struct op *op = self->op.mount->ops; op != NULL; op = op->next) {
-        struct locking *other = as_other_thread(self, op);
-        if (other != NULL) {
-            other->error = error;
-        }
-    }
+    await_request(op);
+    lock_request_prepared(&LOCKING(op)->request, error);
 }
 
-static void take_reply(struct op *op, int error)
+static void await_visit(struct op *op, int error)
 {
-    if (error == 0 && revisit_is_pending(op, OP_STATE(struct locking, op)->description->knode)) {
-        op_poll(op, take_reply);
+    if (error == 0 && revisit_is_pending(op, LOCKING(op)->description->knode)) {
+        op_poll(op, await_visit);
     } else {
-        op_fail(op, 0);
+        prepared(op, 0);
     }
 }
 
@@ -334,334 +100,242 @@ static bool is_position_too_large(const struct description *description)
 }
 
 /* The file may have no path, or may have lost it during the visit. */
-static void take_visited(struct op *op, int error)
+static void path_visited(struct op *op, int error)
 {
-    const struct description *description = OP_STATE(struct locking, op)->description;
+    const struct description *description = LOCKING(op)->description;
     if (error == 0 && revisit_is_pending(op, description->knode)) {
-        op_poll(op, take_visited);
+        op_poll(op, path_visited);
         return;
     }
     if (error == 0 && is_position_too_large(description)) {
         revisit_description(op, description);
     }
-    take_reply(op, error);
+    await_visit(op, error);
 }
 
 /* The path comes first, because it also serves callers that /proc does not show. */
-static void take_reloaded(struct op *op, int error)
+static void pages_reloaded(struct op *op, int error)
 {
-    const struct description *description = OP_STATE(struct locking, op)->description;
+    const struct description *description = LOCKING(op)->description;
     if (is_position_too_large(description)) {
         revisit_start(op->mount, description->knode);
     }
-    take_visited(op, 0);
+    path_visited(op, 0);
 }
 
-static void released(struct op *op, int error);
+static void refresh(struct op *op, int error);
 
-/* The lock was granted, but the call fails. The release must not end a lock that the owner had. */
-static void take_failed(struct locking *self, int error)
+static void refreshed(struct op *op, int error)
 {
-    if (self->held_part) {
-        op_fail(&self->op, error);
+    struct locking *self = LOCKING(op);
+    struct description *description = self->description;
+    struct data *working = self->placing.data;
+    if (error == EINTR) {
+        prepared(op, error);
         return;
     }
-    self->error = error;
-    self->wish.file = self->held;
-    self->wish.verb = LOCK_RELEASE;
-    ask(self, wake, released);
-}
-
-static void take_stored(struct op *op, int error);
-
-static void take_refreshed(struct op *op, int error)
-{
-    struct locking *self = OP_STATE(struct locking, op);
-    struct description *description = self->description;
-    struct data *working = self->data;
     if (working->is_kept) {
-        op_data_progress(op, working, take_stored); /* nothing was read, and the removal may fail */
+        op_data_progress(op, working, refresh); /* nothing was read, and the removal may fail */
         return;
     }
     if (error == ESTALE && !working->inode->is_detached && !working->is_local) {
-        op_data(op, working, DATA_REFRESH, take_refreshed); /* changes were dropped */
+        op_data(op, working, DATA_REFRESH, refreshed); /* changes were dropped */
         return;
     }
     if (error != 0 && error != ESTALE) {
-        take_failed(self, error);
+        prepared(op, error);
         return;
     }
     if (description->data->role == DATA_OLD_VERSION && !description->is_superseded &&
-        working->is_loaded) {
+        working->is_loaded && working->inode == description->data->inode) {
         description_move(description, working);
     }
     if (description->data == working && pages_await_chunk(description->knode, working)) {
-        op_data_progress(op, working, take_refreshed);
+        op_data_progress(op, working, refreshed);
         return;
     }
     pages_note_lock(description);
-    op_await_pages(op, working->inode, take_reloaded);
+    op_await_pages(op, working->inode, pages_reloaded);
 }
 
-/* If earlier changes have met a conflict, their writer hears of it at its close. */
-static void take_stored(struct op *op, int error)
+/* Whether a store has failed in such a way that the changes may still be stored at any time. If they
+ * have met a conflict or a quota instead, their writer hears of it at its close. */
+static bool is_unsettled(const struct data *data, int error)
 {
-    struct locking *self = OP_STATE(struct locking, op);
-    struct data *data = self->data;
-    if (error != 0 && error != ESTALE && !error_lacks_room(error) && data_is_dirty(data)) {
-        take_failed(self, error); /* the holder must not read a version that may be outdated */
+    return error == EINTR ||
+           (error != 0 && error != ESTALE && !error_lacks_room(error) && data_is_dirty(data));
+}
+
+static void refresh(struct op *op, int error)
+{
+    struct data *data = LOCKING(op)->placing.data;
+    if (is_unsettled(data, error)) {
+        prepared(op, error); /* the holder must not read a version that may be outdated */
+    } else {
+        op_data(op, data, DATA_REFRESH, refreshed);
+    }
+}
+
+/* A downgrade lets readers in, so it is a release as far as stores go (file/holder.c, H1). */
+static void downgrade_stored(struct op *op, int error)
+{
+    struct data *data = LOCKING(op)->placing.data;
+    if (is_unsettled(data, error)) {
+        prepared(op, error);
         return;
     }
-    op_data(op, data, DATA_REFRESH, take_refreshed);
-}
-
-/* An owner's ranges end at the latest with the description through which it has locked last. Any
- * earlier one may be closed already, and be kept open only by a child's copy. */
-static void note_range_owner(const struct locking *self)
-{
-    struct description *description = self->description;
-    const struct locks *locks = self->op.mount->locks;
-    uint64_t owner = self->wish.lock.owner;
-    for (const struct data *data = NULL; (data = data_next(self->data->inode, data)) != NULL;) {
-        LIST_FOR(link, &data->descriptions)
-        {
-            struct description *at = DESCRIPTION(link);
-            for (size_t i = at->locker != NULL ? at->locker->range_owner_count : 0; i-- > 0;) {
-                if (at->locker->range_owners[i] == owner ||
-                    (at == description &&
-                     locks_count(locks, self->held, at->locker->range_owners[i]) == 0)) {
-                    at->locker->range_owners[i] =
-                        at->locker->range_owners[--at->locker->range_owner_count];
-                }
-            }
-        }
+    if (error != 0 && data_needs_commit(data)) {
+        data_outlive_lock(data);
     }
-    description->locker->range_owners =
-        mem_realloc(description->locker->range_owners,
-                    (description->locker->range_owner_count + 1) * sizeof owner);
-    description->locker->range_owners[description->locker->range_owner_count++] = owner;
-    description->locker->has_several_owners |=
-        description->locker->lock_owner != 0 && description->locker->lock_owner != owner;
-    description->locker->lock_owner = owner;
+    op_await_closed(op, refresh);
 }
 
-static void take(struct op *op, int error);
-static void taken(struct op *op, int error);
-
-static void take_confirmed(struct op *op, int error)
+static void load(struct locking *self)
 {
-    struct locking *self = OP_STATE(struct locking, op);
+    struct op *op = &self->placing.op;
     struct description *description = self->description;
     struct data *data = description->data;
-    bool is_held;
-    struct lock_id others = held_place(op->mount, data->inode, &is_held);
-    error = is_held ? 0 : error; /* another holder has confirmed the place */
-    error = self->error != 0 ? self->error : error;
-    error = description_lock_is_lost(description) ? EIO : error; /* an earlier one, meanwhile */
-    if (error != 0 || !lock_id_is_same(is_held ? others : self->wish.file, self->held)) {
-        struct lock_wish back = { .file = self->held,
-                                  .lock = self->wish.lock,
-                                  .verb = LOCK_RELEASE };
-        locks_ask(op->mount->locks, &back, NULL, NULL);
-        if (error != 0) {
-            fail_other_threads(self, error);
-            op_fail(op, error);
-        } else {
-            find_place(self, true, take);
-        }
-        return;
-    }
-    if (self->is_overtaken) {
-        self->is_overtaken = false;
-        self->wish.file = self->held;
-        ask(self, wake, taken); /* this request waits for that release */
-        return;
-    }
-    data->inode->lock_place[0] = self->held.low;
-    data->inode->lock_place[1] = self->held.high;
-    description->locker->lock_generation = self->generation;
-    if (!self->wish.lock.is_flock) {
-        note_range_owner(self);
-    }
-    description->locker->has_shared_flock = self->wish.lock.is_flock
-                                                ? !self->wish.lock.is_write
-                                                : description->locker->has_shared_flock;
     description_note_lock(description);
     data = data->role == DATA_OLD_VERSION ? data_open(op->mount, data->inode) : data_ref(data);
-    data_close(self->data);
-    self->data = data;
-    if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
-        op_data(op, self->data, DATA_COMMIT, take_stored);
+    data_close(self->placing.data);
+    self->placing.data = data;
+    if (lock_request_downgrades(&self->request)) {
+        if (data_is_dirty(data) && description_may_store(description)) {
+            op_data(op, data, DATA_COMMIT, downgrade_stored);
+        } else {
+            downgrade_stored(op, 0);
+        }
+    } else if (data_is_dirty(data) && data->changes.kind != DATA_REPLACED) {
+        op_data(op, data, DATA_COMMIT, refresh);
     } else {
-        background_note_change(data);
-        take_stored(op, 0);
+        refresh(op, 0);
     }
 }
 
-static uint64_t flock_owner(const struct description *description);
-
-/* The inode has the place, because another lock may have been granted since the release began. */
-static bool may_hold_lock(const struct description *description)
+static void place_found_again(struct op *op, int error)
 {
-    const struct locks *locks = description->data->mount->locks;
-    const struct inode *inode = description->data->inode;
-    struct lock_id place = { inode->lock_place[0], inode->lock_place[1] };
-    if (description->locker->has_several_owners) {
-        return locks_count(locks, place, 0) > 0;
-    }
-    return locks_count(locks, place, flock_owner(description)) > 0 ||
-           (description->locker->lock_owner != 0 &&
-            locks_count(locks, place, description->locker->lock_owner) > 0);
-}
-
-static void note_release(struct locking *self)
-{
-    self->description->locker->has_shared_flock &= !self->wish.lock.is_flock;
-    if (!description_lock_is_lost(self->description) && !may_hold_lock(self->description)) {
-        self->description->locker->lock_generation = 0;
+    struct locking *self = LOCKING(op);
+    const struct lock_place *claimed = lock_object_place(self->request.object);
+    if (error == 0 && strcmp(self->placing.place.table, claimed->table) == 0) {
+        load(self);
+    } else {
+        prepared(op, error != 0 ? error : EXDEV);
     }
 }
 
-static void upgrade_released(struct op *op, int error)
+static void prepare(struct lock_request *request)
 {
-    struct locking *self = OP_STATE(struct locking, op);
-    note_release(self);
-    self->wish.verb = LOCK_TAKE;
-    self->wish.waits = true;
-    if (!op_failed(op, error)) {
-        find_place(self, true, take);
+    struct locking *self = LOCKING_OF_REQUEST(request);
+    struct op *op = &self->placing.op;
+    op_end_wait(op);
+    op->ends_us = clock_now_us() + (uint64_t)op->mount->timeout_ms * 1000; /* it may have waited */
+    if (lock_object_place(request->object)->is_by_key) {
+        op_find_lock_place(&self->placing, false, place_found_again);
+    } else {
+        load(self);
     }
 }
 
-static void taken(struct op *op, int error)
+/* --- Taking */
+
+static void taken(struct lock_request *request, int error)
 {
-    struct locking *self = OP_STATE(struct locking, op);
+    struct locking *self = LOCKING_OF_REQUEST(request);
+    struct op *op = &self->placing.op;
+    op_end_wait(op);
     /* As Linux does, an upgrade gives up its shared lock before it waits. Two would deadlock. */
     if (error == EAGAIN && self->is_upgrade) {
         self->is_upgrade = false;
-        self->wish.verb = LOCK_RELEASE;
-        ask(self, wake, upgrade_released);
+        request->waits = true;
+        holder_release(request->locker, &request->lock, 0, NULL, NULL);
+        op_find_lock_place(&self->placing, true, submit);
         return;
     }
-    if (op_failed(op, error)) {
+    if (error == EXDEV) {
+        op_find_lock_place(&self->placing, true, submit);
         return;
     }
-    self->held = self->wish.file;
-    self->generation = locks_generation(op->mount->locks);
-    op->must_finish = true; /* the wait may have used up the operation's time */
-    if (self->is_by_key) {
-        find_place(self, false, take_confirmed);
-    } else {
-        take_confirmed(op, 0);
+    if (error == 0 && request->lock.is_write) {
+        holder_note_exclusive(request->locker, op->thread);
     }
+    if (error == 0) {
+        background_note_change(self->placing.data); /* a pid file is stored while it is locked */
+    }
+    op_fail(op, error);
 }
 
-static void take(struct op *op, int error)
+static void take(struct locking *self, bool is_write, bool waits)
 {
-    struct locking *self = OP_STATE(struct locking, op);
-    if (!op_failed(op, error)) {
-        self->held_part = locks_holds_part(op->mount->locks, &self->wish);
-        self->is_overtaken = false;
-        note_other_threads(self);
-        ask(self, wake, taken);
-    }
+    struct lock_request *request = &self->request;
+    self->is_upgrade = waits && is_write && request->lock.is_flock &&
+                       (request->locker->holds & (HOLDS_FLOCK | HOLDS_WRITE_FLOCK)) == HOLDS_FLOCK;
+    request->verb = LOCK_TAKE;
+    request->waits = waits && !self->is_upgrade;
+    request->lock.is_write = is_write;
+    request->prepare = prepare;
+    request->done = taken;
+    op_find_lock_place(&self->placing, true, submit);
 }
 
 /* --- Releasing */
 
 static void released(struct op *op, int error)
 {
-    struct locking *self = OP_STATE(struct locking, op);
-    note_release(self);
-    op_fail(op, self->error != 0 ? self->error : error);
+    int store_error = LOCKING(op)->store_error;
+    op_fail(op, store_error != 0 ? store_error : error);
 }
 
+/* A call that has waited in vain for the store does not wait for the release as well. */
 static void release_stored(struct op *op, int error)
 {
-    struct locking *self = OP_STATE(struct locking, op);
-    self->error =
-        error != 0 || self->op.is_close ? description_store_error(self->description, error) : 0;
-    if (self->error == 0 && self->op.is_close && self->description->may_lack_appends) {
-        self->error = EIO; /* as from any other close */
+    struct locking *self = LOCKING(op);
+    struct description *description = self->description;
+    self->store_error =
+        error != 0 || op->is_close ? description_store_error(description, error) : 0;
+    if (error != 0 && op->is_close) {
+        backlog_add(description->data, BACKLOG_FAILED);
     }
-    if (error != 0) {
-        data_forbid_merge(self->description->data);
-        self->description->is_unlocked_early = self->op.is_close && error != EINTR;
+    if (error == EIO || error == EINTR) {
+        holder_release(self->request.locker, &self->request.lock, error, NULL, NULL);
+        released(op, error);
+    } else {
+        holder_release(self->request.locker, &self->request.lock, error, op, released);
     }
-    ask(self, wake, released);
 }
 
-static void release_in_turn(struct op *op, int error)
+/* The caller stores the file itself, so that it hears of a failure. */
+static void release(struct op *op, int error)
 {
-    const struct description *description = OP_STATE(struct locking, op)->description;
-    struct data *data = description->data;
-    if (data_needs_commit(data) && description_may_store(description)) {
-        op_data(op, data, DATA_COMMIT, release_stored);
+    const struct description *description = LOCKING(op)->description;
+    if (data_needs_commit(description->data) && description_may_store(description)) {
+        op_data(op, description->data, DATA_COMMIT, release_stored);
     } else {
         release_stored(op, 0);
     }
 }
 
-/* The next holder must also find the files that this one has closed. */
-static void release(struct op *op, int error)
+/* The kernel first writes dirty pages back, and also removes the pages from mappings. */
+static void unlock(struct op *op)
 {
-    op_await_writeback(op, release_in_turn);
-}
-
-/* --- Requests */
-
-static void wake_at(void *mount, uint64_t us)
-{
-    mount_tick_at(mount, us);
-}
-
-/* The kernel names a flock's owner by an address, which the next open can get while the release of
- * the last one still waits for its commit. The mount's own number stays clear of small ones. */
-static uint64_t flock_owner(const struct description *description)
-{
-    return description->locker->serial | (uint64_t)1 << 62;
-}
-
-static struct locking *locking_start(fuse_req_t request, const struct fuse_file_info *file,
-                                     struct lock lock)
-{
-    struct locking *self = OP_START(struct locking, request, locking_finish);
-    struct mount *mount = self->op.mount;
-    bool is_held;
-    if (mount->locks == NULL) {
-        mount->locks = locks_new(mount->cairn, &lock_times_usual, wake_at, mount);
+    const struct description *description = LOCKING(op)->description;
+    if (description->can_read && description->can_write) {
+        pages_drop(op->mount, description->knode);
+        op_await_pages(op, description->data->inode, release);
+    } else {
+        release(op, 0);
     }
-    self->description = description_of(file);
-    if (self->description->locker == NULL) {
-        self->description->locker = mem_zalloc(sizeof *self->locker);
-        self->description->locker->serial = ++mount->pool.last_serial;
-    }
-    self->locker = self->description->locker;
-    self->locker->requests++;
-    self->data = data_ref(self->description->data);
-    lock.pid = fuse_req_ctx(request)->pid;
-    lock.owner = lock.is_flock ? flock_owner(self->description) : file->lock_owner;
-    self->wish =
-        (struct lock_wish){ .file = held_place(mount, self->data->inode, &is_held), .lock = lock };
-    return self;
 }
+
+/* --- The kernel's requests */
 
 static void set_lock(struct locking *self, int type, bool waits)
 {
-    const struct description *description = self->description;
-    self->is_upgrade = waits && type == F_WRLCK && self->wish.lock.is_flock &&
-                       description->locker->has_shared_flock;
-    self->wish.waits = waits && !self->is_upgrade;
-    self->wish.lock.is_write = type == F_WRLCK;
-    self->wish.verb = type == F_UNLCK ? LOCK_RELEASE : LOCK_TAKE;
-    if (description_lock_is_lost(description)) {
-        op_fail(&self->op, EIO);
-    } else if (type != F_UNLCK) {
-        find_place(self, true, take);
-    } else if (description->can_read && description->can_write) {
-        drop_pages(self, release);
+    if (description_lock_is_lost(self->description)) {
+        op_fail(&self->placing.op, EIO);
+    } else if (type == F_UNLCK) {
+        unlock(&self->placing.op);
     } else {
-        release(&self->op, 0);
+        take(self, type == F_WRLCK, waits);
     }
 }
 
@@ -669,7 +343,7 @@ static struct lock range_of(const struct flock *flock)
 {
     uint64_t first = (uint64_t)flock->l_start;
     uint64_t last = flock->l_len == 0 ? UINT64_MAX : first + (uint64_t)flock->l_len - 1;
-    return (struct lock){ .first = first, .last = last };
+    return (struct lock){ .first = first, .last = last, .pid = flock->l_pid };
 }
 
 void ops_setlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
@@ -685,9 +359,10 @@ void ops_flock(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *fil
     set_lock(locking_start(request, file, whole), type, !(verb & LOCK_NB));
 }
 
-static void tested(void *arg, int error, const struct lock *lock)
+static void tested(struct lock_request *request, int error)
 {
-    struct op *op = arg;
+    struct op *op = &LOCKING_OF_REQUEST(request)->placing.op;
+    const struct lock *lock = &request->obstacle;
     struct flock answer = { .l_type = F_UNLCK };
     op_end_wait(op);
     if (error != 0 && error != EAGAIN) {
@@ -704,157 +379,43 @@ static void tested(void *arg, int error, const struct lock *lock)
     op_free(op);
 }
 
-static void test(struct op *op, int error)
-{
-    if (!op_failed(op, error)) {
-        ask(OP_STATE(struct locking, op), tested, NULL);
-    }
-}
-
 void ops_getlk(fuse_req_t request, fuse_ino_t number, struct fuse_file_info *file,
                struct flock *flock)
 {
     struct locking *self = locking_start(request, file, range_of(flock));
-    self->wish.lock.is_write = flock->l_type == F_WRLCK;
-    self->wish.verb = LOCK_TEST;
-    find_place(self, false, test);
+    self->request.verb = LOCK_TEST;
+    self->request.lock.is_write = flock->l_type == F_WRLCK;
+    self->request.done = tested;
+    op_find_lock_place(&self->placing, false, submit);
 }
-
-/* --- Closing */
 
 bool lock_flush(fuse_req_t request, const struct fuse_file_info *file)
 {
     const struct description *description = description_of(file);
-    const struct mount *mount = mount_of(request);
-    bool is_held;
+    struct lock ranges = { .owner = file->lock_owner, .last = UINT64_MAX };
     if (description_lock_is_lost(description)) {
         fuse_reply_err(request, EIO);
         return true;
     }
-    struct lock_id place = held_place(mount, description->data->inode, &is_held);
-    if (!is_held || locks_count(mount->locks, place, file->lock_owner) == 0) {
+    if (!lock_object_has(lockers_object(description->knode->inode), &ranges)) {
         return false;
     }
-    struct locking *self = locking_start(request, file, (struct lock){ .last = UINT64_MAX });
-    self->op.is_close = true;
-    self->wish.verb = LOCK_RELEASE;
-    release(&self->op, 0); /* the kernel has written mappings back before the FLUSH */
+    struct op *op = &locking_start(request, file, ranges)->placing.op;
+    op->is_close = true;
+    release(op, 0); /* the kernel has written mappings back before the FLUSH */
     return true;
 }
 
-struct last_release {
-    struct data *data;
-    struct lock_id place;
-    uint64_t flock_owner; /* 0: none */
-    uint64_t *range_owners;
-    size_t range_owner_count;
-};
-
-/* Whether the owner has locked again meanwhile. Its ranges then end with that description. */
-static bool has_locked_again(const struct inode *inode, uint64_t owner)
+void lock_release(const struct fuse_file_info *file)
 {
-    for (const struct data *data = NULL; (data = data_next(inode, data)) != NULL;) {
-        LIST_FOR(link, &data->descriptions)
-        {
-            for (size_t i = 0; DESCRIPTION(link)->locker != NULL &&
-                               i < DESCRIPTION(link)->locker->range_owner_count;
-                 i++) {
-                if (DESCRIPTION(link)->locker->range_owners[i] == owner) {
-                    return true;
-                }
-            }
-        }
-    }
-    return false;
-}
-
-/* The release may undo a lock that the owner is taking through another description. */
-static void overtake_requests(const struct data *data, uint64_t owner)
-{
-    for (struct op *op = data->mount->ops; op != NULL; op = op->next) {
-        if (op->finish == locking_finish) {
-            struct locking *other = OP_STATE(struct locking, op);
-            other->is_overtaken |=
-                other->data->inode == data->inode && other->wish.lock.owner == owner;
-        }
-    }
-}
-
-static void release_owner(const struct last_release *last, uint64_t owner, bool is_flock)
-{
-    struct lock_wish wish = { .file = last->place,
-                              .lock = { .owner = owner, .last = UINT64_MAX, .is_flock = is_flock },
-                              .verb = LOCK_RELEASE };
-    locks_ask(last->data->mount->locks, &wish, NULL, NULL);
-}
-
-static void release_last(void *arg, int error)
-{
-    struct last_release *last = arg;
-    for (size_t i = 0; i < last->range_owner_count; i++) {
-        if (!has_locked_again(last->data->inode, last->range_owners[i])) {
-            overtake_requests(last->data, last->range_owners[i]);
-            release_owner(last, last->range_owners[i], false);
-        }
-    }
-    if (last->flock_owner != 0) {
-        release_owner(last, last->flock_owner, true);
-    }
-    free(last->range_owners);
-    data_close(last->data);
-    free(last);
-}
-
-static void release_last_stored(void *arg, int error)
-{
-    struct last_release *last = arg;
-    if (error != 0) {
-        data_forbid_merge(last->data);
-    }
-    writeback_await(last->data->mount, release_last, last);
-}
-
-void lock_release(const struct fuse_file_info *file, bool may_store)
-{
-    struct description *description = description_of(file);
-    struct data *data = description->data;
-    bool is_held;
-    if (description->locker == NULL) {
-        return;
-    }
-    if (description_lock_is_lost(description)) {
-        data_abandon(data);
-    }
-    struct last_release *last = mem_alloc(sizeof *last);
-    *last = (struct last_release){ data_ref(data), held_place(data->mount, data->inode, &is_held),
-                                   file->flock_release ? flock_owner(description) : 0,
-                                   description->locker->range_owners,
-                                   description->locker->range_owner_count };
-    description->locker->range_owner_count = 0;
-    if (may_store && description_may_store(description)) {
-        data_request(data, DATA_COMMIT, release_last_stored, last);
-    } else {
-        release_last_stored(last, 0);
-    }
-    free(description->locker);
-    description->locker = NULL;
-}
-
-static void drop_if_lock_lost(struct data *data)
-{
-    if (description_has_lost_lock(data)) {
-        data_abandon(data);
+    if (description_of(file)->locker != NULL) {
+        holder_close(description_of(file));
     }
 }
 
 void lock_tick(struct mount *mount, uint64_t now_us)
 {
-    if (mount->locks == NULL) {
-        return;
-    }
-    mount_tick_at(mount, locks_tick(mount->locks, now_us));
-    if (mount->lock_generation != locks_generation(mount->locks)) {
-        mount->lock_generation = locks_generation(mount->locks);
-        data_visit_all(mount, drop_if_lock_lost);
+    if (mount->locks != NULL) {
+        mount_tick_at(mount, locks_tick(mount->locks, now_us));
     }
 }

@@ -7,9 +7,9 @@
 /* For FLUSH. If the closing process has byte-range locks on the file, ends them, takes over the
  * request and returns true. */
 bool lock_flush(fuse_req_t request, const struct fuse_file_info *file);
-/* For RELEASE: stores the file if `may_store`, and ends the description's locks, without waiting. */
-void lock_release(const struct fuse_file_info *file, bool may_store);
-/* Renews the locks. Changes that were made under a lost lock will not be stored. */
+/* For RELEASE, before description_close: ends its locks once its changes are stored. */
+void lock_release(const struct fuse_file_info *file);
+/* Renews the locks, and moves their requests on. */
 void lock_tick(struct mount *mount, uint64_t now_us);
 
 #endif

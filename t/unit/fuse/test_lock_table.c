@@ -26,7 +26,7 @@ static void test_ranges_are_those_of_single_bytes(void **state)
     for (int step = 0; step < STEPS; step++) {
         uint64_t owner = (uint64_t)rand() % OWNERS, first = (uint64_t)rand() % BYTES;
         uint64_t last = first + (uint64_t)rand() % (BYTES - first);
-        bool is_write = rand() % 2, is_unlock = rand() % 3 == 0, is_free = true, changes = false;
+        bool is_write = rand() % 2, is_unlock = rand() % 3 == 0, is_free = true;
         struct lock lock = lock_of(owner + 1, first, last, is_write);
         char kind = is_unlock ? 0 : is_write ? 'w' : 'r';
         for (uint64_t i = first; i <= last; i++) {
@@ -34,11 +34,10 @@ static void test_ranges_are_those_of_single_bytes(void **state)
                 char his = model[other][i];
                 is_free = is_free && (other == owner || his == 0 || (his == 'r' && !is_write));
             }
-            changes = changes || model[owner][i] != kind;
         }
         assert_int_equal(lock_table_find(&table, &lock) == NULL, is_free);
         if (is_free || is_unlock) {
-            assert_int_equal(lock_table_set(&table, &lock, is_unlock), changes);
+            lock_table_set(&table, &lock, is_unlock);
             memset(&model[owner][first], kind, last - first + 1);
         }
         size_t runs = 0;
@@ -87,19 +86,46 @@ static void test_text_comes_back(void **state)
     lock_table_fini(&read);
 }
 
-static void test_sessions_are_dropped_whole(void **state)
+/* Locks a few random ranges through two lockers. The model has 1 for a read and 2 for a write lock. */
+static void fill(struct lock_table *table, char model[OWNERS][BYTES], int count)
 {
-    struct lock_table table = { 0 };
-    for (uint64_t owner = 1; owner <= 6; owner++) {
-        struct lock lock = lock_of(owner, 0, 9, false);
-        lock_table_set(&table, &lock, false);
+    for (int i = 0; i < count; i++) {
+        uint64_t owner = (uint64_t)rand() % OWNERS, first = (uint64_t)rand() % BYTES;
+        struct lock lock =
+            lock_of(owner, first, first + (uint64_t)rand() % (BYTES - first), rand() % 2);
+        lock.session = 1;
+        lock.via = model[rand() % 2];
+        lock_table_set(table, &lock, false);
+        memset(&model[owner][first], 1 + lock.is_write, lock.last - first + 1);
     }
-    assert_int_equal(lock_table_count(&table, 1, 0), 3);
-    assert_int_equal(lock_table_count(&table, 1, 2), 1);
-    lock_table_drop(&table, 1, 2);
-    lock_table_drop(&table, 2, 0);
-    assert_int_equal(table.count, 2);
-    lock_table_fini(&table);
+    lock_table_normalize(table);
+}
+
+static void test_covering_is_that_of_single_bytes(void **state)
+{
+    int covered = 0;
+    srand(11);
+    for (int step = 0; step < STEPS; step++) {
+        char whole_model[OWNERS][BYTES] = { 0 }, part_model[OWNERS][BYTES] = { 0 };
+        struct lock_table whole = { 0 }, part = { 0 };
+        bool covers = true;
+        size_t runs = 0;
+        fill(&whole, whole_model, rand() % 12);
+        fill(&part, part_model, rand() % 3);
+        for (int owner = 0; owner < OWNERS; owner++) {
+            const char *bytes = whole_model[owner];
+            for (int i = 0; i < BYTES; i++) {
+                covers = covers && bytes[i] >= part_model[owner][i];
+                runs += bytes[i] != 0 && (i == 0 || bytes[i] != bytes[i - 1]);
+            }
+        }
+        assert_int_equal(whole.count, runs);
+        assert_int_equal(lock_table_covers(&whole, &part), covers);
+        covered += covers && part.count > 0;
+        lock_table_fini(&whole);
+        lock_table_fini(&part);
+    }
+    assert_true(covered > STEPS / 20);
 }
 
 int main(void)
@@ -108,7 +134,7 @@ int main(void)
         cmocka_unit_test(test_ranges_are_those_of_single_bytes),
         cmocka_unit_test(test_families_are_apart),
         cmocka_unit_test(test_text_comes_back),
-        cmocka_unit_test(test_sessions_are_dropped_whole),
+        cmocka_unit_test(test_covering_is_that_of_single_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

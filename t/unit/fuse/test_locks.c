@@ -1,35 +1,50 @@
-/* Two mounts that lock the same file, on a cluster in memory: who waits, who gets it, what a lost answer leaves, and what becomes of a mount that
- * falls silent. */
+/* Mounts that lock the same file, on a cluster in memory: who waits and who gets the lock, what a
+ * failed request leaves, and what becomes of a mount that falls silent. The cluster is below feature
+ * level 15, so rivals judge sessions themselves. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <cmocka.h>
 
 #include "fake_cairn.h"
+#include "fuse/inode/inode.h"
 #include "fuse/lock/locks.h"
 
-enum { UNANSWERED = -1 };
+enum { UNANSWERED = -1, HOSTS = 4, OWNERS = 24, CALLS_MAX = 512 };
 
-static const struct lock_times quick = {
-    .beat_us = 50 * 1000, .lost_us = 2000 * 1000, .dead_us = 3000 * 1000, .idle_us = 60 * 1000
-};
+#define MS ((uint64_t)1000)
+#define SECOND (1000 * MS)
 
 struct host {
     struct cairn *cairn;
     struct locks *locks;
+    struct inode inode;
+    struct locker lockers[OWNERS]; /* one for each owner */
+    bool is_stopped;
+    unsigned losses;
 };
 
-struct world {
-    struct host a, b;
+struct call {
+    struct lock_request request;
+    int answer;
+    bool holds_back; /* `prepare` does not finish by itself */
+    bool is_overdue;
+    unsigned prepares;
 };
+
+static struct host hosts[HOSTS], *const a = &hosts[0], *const b = &hosts[1], *const c = &hosts[2];
+static struct call calls[CALLS_MAX];
+static size_t call_count;
+static struct lock_place place;
 
 /* Time is virtual, also for the mount and the cluster: it passes only where a test adds to this. */
-static uint64_t time_us = 1000ULL * 1000 * 1000;
+static uint64_t time_us = 1000 * SECOND;
 
 int clock_gettime(clockid_t clock, struct timespec *out)
 {
@@ -39,420 +54,587 @@ int clock_gettime(clockid_t clock, struct timespec *out)
     return 0;
 }
 
-static uint64_t now_us(void)
-{
-    return time_us;
-}
+/* --- The mounts */
 
-static void wake_at(void *arg, uint64_t us)
+static void wake_at(void *host, uint64_t us)
 {
 }
 
-static void go_on(struct host *host)
+static void confirmed(void *host, uint64_t until_boot_us, uint64_t until_nodes_us)
 {
-    cairn_step(host->cairn);
-    locks_tick(host->locks, now_us());
-    cairn_step(host->cairn);
+    assert_in_range(until_boot_us, time_us + 1, time_us + lock_times_usual.trusted_us);
+}
+
+static void lost(void *host)
+{
+    ((struct host *)host)->losses++;
+}
+
+static void changed(void *host, struct locker *locker)
+{
+    assert_int_equal(locker->state == LOCKER_HOLDING, locker->holds != 0);
+}
+
+static uint64_t stored_us(void *host)
+{
+    return 0;
 }
 
 static int set_up(void **state)
 {
-    struct world *world = calloc(1, sizeof *world);
-    assert_int_equal(
-        cairn_open(&(struct cairn_options){ .timeout_ms = 100 }, &world->a.cairn, NULL), 0);
-    world->b.cairn = fake_cairn_share(world->a.cairn);
-    world->a.locks = locks_new(world->a.cairn, &quick, wake_at, NULL);
-    world->b.locks = locks_new(world->b.cairn, &quick, wake_at, NULL);
-    *state = world;
-    return 0;
-}
-
-static void close_host(struct host *host)
-{
-    while (locks_finish(host->locks)) {
-        cairn_step(host->cairn);
+    static const struct locks_hooks hooks = { wake_at, confirmed, lost, changed, stored_us };
+    memset(hosts, 0, sizeof hosts);
+    call_count = 0;
+    internal_key_of_place(span_of_string("file"), place.table);
+    assert_int_equal(cairn_open(&(struct cairn_options){ 0 }, &a->cairn, NULL), 0);
+    for (struct host *host = hosts; host < hosts + HOSTS; host++) {
+        host->cairn = host == a ? a->cairn : fake_cairn_share(a->cairn);
+        host->locks = locks_new(host->cairn, &lock_times_usual, &hooks, host);
+        for (size_t i = 0; i < OWNERS; i++) {
+            locker_init(&host->lockers[i], &host->inode);
+        }
     }
-    locks_free(host->locks);
-    cairn_close(host->cairn);
+    return 0;
 }
 
 static int tear_down(void **state)
 {
-    struct world *world = *state;
-    close_host(&world->b);
-    close_host(&world->a);
-    free(world);
+    for (struct host *host = hosts + HOSTS; host-- > hosts;) {
+        fake_cairn_hook(host->cairn, NULL, NULL);
+        for (int i = 0; i < 100000 && locks_finish(host->locks); i++) {
+            time_us += MS;
+            cairn_step(host->cairn);
+        }
+        assert_int_equal(fake_cairn_pending(host->cairn), 0);
+        locks_free(host->locks);
+        cairn_close(host->cairn);
+    }
     return 0;
 }
 
-static void answered(void *arg, int error, const struct lock *lock)
+static void pass(uint64_t us)
 {
-    assert_int_equal(*(int *)arg, UNANSWERED);
-    *(int *)arg = error;
-}
-
-static void ask(struct host *host, uint64_t owner, int verb, bool waits, int *answer)
-{
-    struct lock_wish wish = { .file = lock_id_of("file", 4),
-                              .lock = { .owner = owner, .last = UINT64_MAX, .is_write = true },
-                              .verb = verb,
-                              .waits = waits };
-    *answer = UNANSWERED;
-    locks_ask(host->locks, &wish, answered, answer);
-}
-
-/* At most ten seconds. */
-static int settle(struct world *world, const int *answer)
-{
-    for (int i = 0; i < 10000 && *answer == UNANSWERED; i++) {
-        go_on(&world->a);
-        go_on(&world->b);
-        time_us += 1000;
+    for (uint64_t until_us = time_us + us; time_us < until_us; time_us += MS) {
+        for (struct host *host = hosts; host < hosts + HOSTS; host++) {
+            if (!host->is_stopped) {
+                cairn_step(host->cairn);
+                locks_tick(host->locks, time_us);
+            }
+        }
     }
-    return *answer;
 }
 
-static int lock_now(struct world *world, struct host *host, uint64_t owner, int verb)
+static void refuse(void *cairn, const struct cairn_request *request)
 {
-    int answer;
-    ask(host, owner, verb, false, &answer);
-    return settle(world, &answer);
+    fake_cairn_fail(cairn, 0, 1, CAIRN_UNAVAILABLE, false);
 }
+
+static void cut_off(struct host *host, bool is_cut)
+{
+    fake_cairn_hook(host->cairn, is_cut ? refuse : NULL, host->cairn);
+}
+
+static uint64_t count_requests(const struct host *host)
+{
+    struct fake_cairn_counts counts;
+    fake_cairn_counts(host->cairn, &counts);
+    return counts.gets + counts.get_metas + counts.puts + counts.deletes + counts.transactions;
+}
+
+/* The number of stored lines that contain the text. */
+static int count_lines(const char *text)
+{
+    struct cairn_request get = { .verb = CAIRN_GET,
+                                 .key = place.table,
+                                 .key_size = strlen(place.table) };
+    struct cairn_result result;
+    char table[4096] = "";
+    int count = 0;
+    if (cairn_call(hosts[HOSTS - 1].cairn, &get, &result) == 0) {
+        snprintf(table, sizeof table, "%.*s", (int)result.value_size, (const char *)result.value);
+    }
+    cairn_result_free(&result);
+    for (const char *at = table; (at = strstr(at, text)) != NULL; at++) {
+        count++;
+    }
+    return count;
+}
+
+static int count_waiters(void)
+{
+    return count_lines(" ffffffffffffffff ");
+}
+
+/* --- Calls */
+
+static void prepare(struct lock_request *request)
+{
+    struct call *call = container_of(request, struct call, request);
+    call->prepares++;
+    if (!call->holds_back) {
+        lock_request_prepared(request, 0);
+    }
+}
+
+static void overdue(struct lock_request *request)
+{
+    container_of(request, struct call, request)->is_overdue = true;
+}
+
+static void done(struct lock_request *request, int error)
+{
+    struct call *call = container_of(request, struct call, request);
+    assert_int_equal(call->answer, UNANSWERED);
+    call->answer = error;
+}
+
+/* `what` has one letter: r or w to lock, R or W to wait for that, t to test, u to unlock, c to close.
+ * The request starts with the next tick. */
+static struct call *ask_range(struct host *host, uint64_t owner, char what, uint64_t first,
+                              uint64_t last)
+{
+    assert_true(call_count < CALLS_MAX);
+    struct call *call = &calls[call_count++];
+    *call = (struct call){
+        .answer = UNANSWERED,
+        .request = { .verb = what == 't'   ? LOCK_TEST
+                             : what == 'u' ? LOCK_RELEASE
+                             : what == 'c' ? LOCK_CLOSE
+                                           : LOCK_TAKE,
+                     .locker = &host->lockers[owner],
+                     .lock = { .owner = owner,
+                               .pid = (int32_t)owner,
+                               .first = first,
+                               .last = last,
+                               .is_write = strchr("wWt", what) != NULL },
+                     .waits = what == 'R' || what == 'W',
+                     .patience_us = 5 * SECOND,
+                     .prepare = prepare,
+                     .overdue = overdue,
+                     .done = done },
+    };
+    locks_submit(host->locks, &place, &call->request);
+    return call;
+}
+
+static struct call *ask(struct host *host, uint64_t owner, char what)
+{
+    return ask_range(host, owner, what, 0, UINT64_MAX);
+}
+
+static int settle(const struct call *call)
+{
+    for (uint64_t until_us = time_us + 30 * SECOND;
+         call->answer == UNANSWERED && time_us < until_us;) {
+        pass(MS);
+    }
+    return call->answer;
+}
+
+static int now(struct host *host, uint64_t owner, char what)
+{
+    return settle(ask(host, owner, what));
+}
+
+static int now_byte(struct host *host, uint64_t owner, char what, uint64_t byte)
+{
+    return settle(ask_range(host, owner, what, byte, byte));
+}
+
+/* --- Without faults */
 
 static void test_one_has_it(void **state)
 {
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(lock_now(world, &world->a, 2, LOCK_TAKE), EAGAIN);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), EAGAIN);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TEST), EAGAIN);
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    assert_int_equal(settle(world, &waiting), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TEST), EAGAIN);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_RELEASE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TEST), 0);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 2, 'w'), EAGAIN);
+    assert_int_equal(now(b, 1, 'w'), EAGAIN);
+    assert_int_equal(now(b, 1, 't'), EAGAIN);
+    struct call *waiting = ask(b, 1, 'W');
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(settle(waiting), 0);
+    assert_int_equal(now(a, 1, 't'), EAGAIN);
+    assert_int_equal(now(b, 1, 'u'), 0);
+    assert_int_equal(now(a, 1, 't'), 0);
 }
 
-static void test_a_lock_costs_one_write(void **state)
+static void test_a_lock_and_its_release_cost_one_write_each(void **state)
 {
-    struct world *world = *state;
-    struct fake_cairn_counts before, after;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    fake_cairn_counts(world->a.cairn, &before);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_counts(world->a.cairn, &after);
-    assert_int_equal(after.gets + after.get_metas, before.gets + before.get_metas);
-    assert_in_range(after.puts - before.puts, 1, 2); /* and perhaps a sign of life */
+    assert_int_equal(now(a, 1, 't'), 0);
+    uint64_t before = count_requests(a);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(count_requests(a), before + 1);
+    assert_int_equal(now(a, 1, 'r'), 0);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(count_requests(a), before + 3);
 }
 
-static void test_a_signal_ends_the_wait(void **state)
+static void test_nothing_is_left(void **state)
 {
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    for (int i = 0; i < 20; i++) {
-        go_on(&world->b);
-        time_us += 1000;
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'c'), 0);
+    pass(lock_times_usual.idle_us + 2 * lock_times_usual.beat_us);
+    assert_int_equal(fake_cairn_keys(a->cairn), 0);
+}
+
+static void test_a_signal_ends_the_wait_and_its_line(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    struct call *waiting = ask(b, 1, 'W');
+    pass(SECOND);
+    assert_int_equal(count_waiters(), 1);
+    lock_request_interrupt(&waiting->request);
+    assert_int_equal(waiting->answer, EINTR);
+    pass(10 * MS);
+    assert_int_equal(count_waiters(), 0);
+}
+
+static void test_a_signal_does_not_fail_a_lock_that_is_free(void **state)
+{
+    struct call *call = ask(a, 1, 'W');
+    lock_request_interrupt(&call->request);
+    assert_int_equal(settle(call), 0);
+}
+
+static void test_who_closes_a_circle_of_waiters_is_refused(void **state)
+{
+    struct call *waiting[3];
+    for (uint64_t i = 0; i < 3; i++) {
+        assert_int_equal(now_byte(a, i + 1, 'w', i), 0);
     }
-    assert_int_equal(waiting, UNANSWERED);
-    locks_interrupt(world->b.locks, &waiting);
-    assert_int_equal(settle(world, &waiting), EINTR);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TEST), 0);
-}
-
-/* Whoever asked was told that it failed, so it must not stay. */
-static void test_a_lost_answer_leaves_no_lock(void **state)
-{
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 2, LOCK_TEST), 0);
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
-    assert_int_not_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    assert_int_equal(settle(world, &waiting), 0);
-}
-
-/* Runs the host until the retry after a failed request is over. */
-static void pass_retry(struct host *host)
-{
-    for (int i = 0; i < 10; i++) {
-        cairn_step(host->cairn);
-        locks_tick(host->locks, now_us() + (i == 0 ? 1100 * 1000 : 0));
+    for (uint64_t i = 0; i < 3; i++) {
+        waiting[i] = ask_range(a, i + 1, 'W', (i + 1) % 3, (i + 1) % 3);
     }
-}
-
-struct late_put {
-    struct cairn_request request;
-    char key[LOCKS_KEY_BYTES], value[256];
-};
-
-static void copy_put(void *ctx, const struct cairn_request *request)
-{
-    struct late_put *put = ctx;
-    if (request->verb == CAIRN_PUT && put->request.key == NULL) {
-        assert_true(request->key_size <= sizeof put->key && request->value_size <= sizeof put->value);
-        put->request = *request;
-        put->request.key = memcpy(put->key, request->key, request->key_size);
-        put->request.value = memcpy(put->value, request->value, request->value_size);
+    assert_int_equal(settle(waiting[2]), EDEADLK);
+    for (int i = 1; i >= 0; i--) {
+        assert_int_equal(waiting[i]->answer, UNANSWERED);
+        assert_int_equal(now(a, (uint64_t)i + 2, 'u'), 0);
+        assert_int_equal(settle(waiting[i]), 0);
     }
 }
 
-static void test_a_late_write_leaves_no_lock(void **state)
+static void test_a_release_is_stored_first_and_keeps_its_turn(void **state)
 {
-    struct world *world = *state;
-    struct late_put put = { 0 };
-    struct cairn_result result;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_hook(world->a.cairn, copy_put, &put);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    put.request.key = NULL;
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
-    assert_int_not_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_hook(world->a.cairn, NULL, NULL);
-    pass_retry(&world->a);
-    assert_int_equal(cairn_call(world->b.cairn, &put.request, &result), 0);
-    cairn_result_free(&result);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    struct call *release = ask(a, 1, 'u'), *next = ask(a, 2, 'w');
+    release->holds_back = true;
+    assert_int_equal(now(b, 1, 'w'), EAGAIN);
+    assert_int_equal(next->answer, UNANSWERED);
+    lock_request_prepared(&release->request, 0);
+    assert_int_equal(settle(next), 0);
 }
 
-static void test_a_lock_that_is_taken_again_stays(void **state)
+static void test_a_downgrade_is_stored_first(void **state)
 {
-    struct world *world = *state;
-    assert_int_equal(lock_now(world, &world->a, 2, LOCK_TEST), 0);
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
-    assert_int_not_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    pass_retry(&world->a);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), EAGAIN);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    struct call *downgrade = ask(a, 1, 'r');
+    downgrade->holds_back = true;
+    assert_int_equal(now(b, 1, 'r'), EAGAIN);
+    assert_true(lock_request_downgrades(&downgrade->request));
+    lock_request_prepared(&downgrade->request, 0);
+    assert_int_equal(settle(downgrade), 0);
+    assert_int_equal(now(b, 1, 'r'), 0);
 }
 
-static void test_a_failed_release_comes_later(void **state)
+/* The process has closed the first descriptor, but its RELEASE comes after the next lock. */
+static void test_a_close_ends_only_older_locks(void **state)
 {
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNAVAILABLE, false);
-    lock_now(world, &world->a, 1, LOCK_RELEASE);
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    assert_int_equal(settle(world, &waiting), 0);
+    assert_int_equal(settle(ask_range(a, 1, 'r', 0, 1)), 0);
+    struct call *newer = ask_range(a, 1, 'w', 1, 2);
+    newer->request.locker = &a->lockers[2];
+    assert_int_equal(now(a, 1, 'c'), 0);
+    assert_int_equal(newer->answer, 0);
+    assert_int_equal(now_byte(b, 1, 't', 0), 0);
+    assert_int_equal(now_byte(b, 1, 't', 1), EAGAIN);
+    assert_int_equal(now(a, 2, 'c'), 0);
+    assert_int_equal(now(b, 1, 't'), 0);
 }
 
-static void test_a_failed_upgrade_keeps_the_shared_lock(void **state)
+static void test_a_full_table_refuses_more(void **state)
 {
-    struct world *world = *state;
-    struct lock_wish shared = { .file = lock_id_of("file", 4), .lock = { .owner = 1, .last = 9 } };
-    int answer = UNANSWERED;
-    locks_ask(world->a.locks, &shared, answered, &answer);
-    assert_int_equal(settle(world, &answer), 0);
-    for (int is_applied = 0; is_applied < 2; is_applied++) {
-        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, is_applied);
-        ask(&world->a, 1, LOCK_TAKE, false, &answer);
-        assert_int_equal(settle(world, &answer), EIO);
-        pass_retry(&world->a);
-        assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), EAGAIN);
-    }
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
-}
-
-static int share_now(struct world *world, struct host *host)
-{
-    struct lock_wish wish = { .file = lock_id_of("file", 4),
-                              .lock = { .owner = 1, .last = UINT64_MAX } };
-    int answer = UNANSWERED;
-    locks_ask(host->locks, &wish, answered, &answer);
-    return settle(world, &answer);
-}
-
-/* Host a downgrades or unlocks, and the reply is lost. */
-static void test_a_lock_that_may_be_gone_is_asked_for_again(void **state)
-{
-    struct world *world = *state;
-    for (int unlocks = 0; unlocks < 2; unlocks++) {
-        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, true);
-        assert_int_equal(unlocks ? lock_now(world, &world->a, 1, LOCK_RELEASE)
-                                 : share_now(world, &world->a),
-                         EIO);
-        assert_int_equal(share_now(world, &world->b), 0);
-        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), EAGAIN);
-        assert_int_equal(lock_now(world, &world->b, 1, LOCK_RELEASE), 0);
-    }
-}
-
-static void test_a_late_downgrade_leaves_the_next_lock(void **state)
-{
-    struct world *world = *state;
-    struct late_put put = { 0 };
-    struct cairn_result result;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_hook(world->a.cairn, copy_put, &put);
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
-    assert_int_equal(share_now(world, &world->a), EIO);
-    fake_cairn_hook(world->a.cairn, NULL, NULL);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(cairn_call(world->b.cairn, &put.request, &result), CAIRN_CONDITION_FAILED);
-    cairn_result_free(&result);
-    assert_int_equal(share_now(world, &world->b), EAGAIN);
-}
-
-/* A request of a lost session is still in flight when the next session cannot begin. */
-static void test_a_failed_session_leaves_requests_in_flight(void **state)
-{
-    struct world *world = *state;
-    struct lock_wish other = { .file = lock_id_of("other", 5), .lock = { .owner = 2 } };
-    int slow, refused = UNANSWERED;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    fake_cairn_delay_ms(world->a.cairn, 90);
-    ask(&world->a, 1, LOCK_RELEASE, false, &slow);
-    fake_cairn_delay_ms(world->a.cairn, 0);
-    locks_finish(world->a.locks);
-    fake_cairn_fail(world->a.cairn, 1, 1, CAIRN_DISK_FULL, false); /* after the session's delete */
-    locks_ask(world->a.locks, &other, answered, &refused);
-    cairn_step(world->a.cairn);
-    if (refused == ENOSPC) { /* else the machine stood still, and the slow request came first */
-        assert_int_equal(slow, UNANSWERED);
-    }
-    assert_int_equal(settle(world, &slow), 0);
-    assert_int_not_equal(settle(world, &refused), UNANSWERED);
-}
-
-/* A transaction conflict delays the release. Neither a signal nor the owner's next lock overtakes it. */
-static void test_an_aborted_release_keeps_its_turn(void **state)
-{
-    struct world *world = *state;
-    for (int locks_again = 0; locks_again < 2; locks_again++) {
-        int released;
-        assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-        fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_ABORTED, false);
-        ask(&world->a, 1, LOCK_RELEASE, false, &released);
-        if (locks_again) {
-            assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-        } else {
-            locks_interrupt(world->a.locks, &released);
-        }
-        assert_int_equal(settle(world, &released), 0);
-        assert_int_equal(lock_now(world, &world->b, 1, LOCK_TEST), locks_again ? EAGAIN : 0);
-    }
-}
-
-static int try_byte(struct world *world, uint64_t owner, uint64_t byte)
-{
-    struct lock_wish wish = {
-        .file = lock_id_of("file", 4),
-        .lock = { .owner = owner, .first = byte, .last = byte, .is_write = true },
+    char *text = calloc(LOCK_TABLE_MAX, 64);
+    struct cairn_request put = {
+        .verb = CAIRN_PUT, .key = place.table, .key_size = strlen(place.table), .value = text
     };
-    int answer = UNANSWERED;
-    locks_ask(world->a.locks, &wish, answered, &answer);
-    return settle(world, &answer);
+    struct cairn_result result;
+    for (int i = 1; i < LOCK_TABLE_MAX; i++) {
+        put.value_size += (size_t)sprintf(text + put.value_size, "flock read 0 0 1 5 %x\n", i);
+    }
+    assert_int_equal(cairn_call(b->cairn, &put, &result), 0);
+    free(text);
+    assert_int_equal(settle(ask_range(a, 1, 'w', 0, 9)), 0);
+    assert_int_equal(now_byte(a, 1, 'w', 20), ENOLCK);
+    assert_int_equal(now_byte(a, 1, 'u', 5), ENOLCK);
+    assert_int_equal(now_byte(a, 1, 'w', 10), 0);
+    assert_int_equal(now(a, 1, 'u'), 0);
 }
 
-/* The release of a lock that may still land is pending for as long as the mount has other locks. */
-static void test_a_pending_release_delays_only_its_own_range(void **state)
+static void test_a_malformed_table_refuses_locks(void **state)
 {
-    struct world *world = *state;
-    assert_int_equal(try_byte(world, 1, 0), 0);
-    fake_cairn_fail(world->a.cairn, 0, 1, CAIRN_UNKNOWN_OUTCOME, false);
-    assert_int_equal(try_byte(world, 1, 10), EIO);
-    assert_int_equal(try_byte(world, 2, 0), EAGAIN);
+    struct cairn_request put = { .verb = CAIRN_PUT,
+                                 .key = place.table,
+                                 .key_size = strlen(place.table),
+                                 .value = "x\n",
+                                 .value_size = 2 };
+    struct cairn_result result;
+    assert_int_equal(cairn_call(b->cairn, &put, &result), 0);
+    assert_int_equal(now(a, 1, 'W'), ENOLCK);
+    assert_int_equal(now(a, 1, 't'), ENOLCK);
+    assert_int_equal(count_lines("x\n"), 1);
+}
+
+/* --- Waiters */
+
+static void test_waiters_share_one_poll_and_keep_their_order(void **state)
+{
+    struct call *waiting[20];
+    assert_int_equal(now(a, 1, 'w'), 0);
+    for (uint64_t i = 0; i < 20; i++) {
+        waiting[i] = ask(b, i, 'W');
+        pass(7 * MS);
+    }
+    pass(2 * SECOND);
+    uint64_t before = count_requests(b);
+    pass(SECOND);
+    assert_in_range(count_requests(b) - before, 9, 14);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    for (uint64_t i = 0; i < 20; i++) {
+        assert_int_equal(settle(waiting[i]), 0);
+        assert_int_equal(now(b, i, 'u'), 0);
+    }
+    assert_int_equal(count_lines("\n"), 0);
+}
+
+static void test_a_distant_waiter_goes_before_later_ones(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    fake_cairn_delay_ms(b->cairn, 40);
+    struct call *distant = ask(b, 1, 'W');
+    pass(SECOND);
+    struct call *near = ask(c, 1, 'W'), *local = ask(a, 2, 'W');
+    pass(SECOND);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(settle(distant), 0);
+    assert_int_equal(now(b, 1, 'u'), 0);
+    assert_int_equal(settle(near), 0);
+    assert_int_equal(now(c, 1, 'u'), 0);
+    assert_int_equal(settle(local), 0);
+}
+
+static void test_nobody_yields_to_a_waiter_that_is_blocked(void **state)
+{
+    assert_int_equal(now(a, 1, 'r'), 0);
+    ask(b, 1, 'W');
+    pass(SECOND);
+    uint64_t since_us = time_us;
+    assert_int_equal(now(a, 2, 'R'), 0);
+    assert_int_equal(now(c, 1, 'R'), 0);
+    assert_in_range(time_us - since_us, 0, 50 * MS);
+}
+
+static void test_a_dead_waiter_delays_for_a_second_and_is_dropped(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    ask(b, 1, 'W');
+    pass(SECOND);
+    b->is_stopped = true;
+    assert_int_equal(now(a, 1, 'u'), 0);
+    uint64_t since_us = time_us;
+    assert_int_equal(now(a, 1, 'W'), 0);
+    assert_in_range(time_us - since_us, SECOND, SECOND + 50 * MS);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    pass(5 * SECOND);
+    assert_int_equal(now(a, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'u'), 0);
+    assert_int_equal(count_lines("\n"), 0);
+}
+
+/* --- Failed requests */
+
+static void test_a_failed_write_is_read_and_written_again(void **state)
+{
+    static const int codes[] = { CAIRN_UNKNOWN_OUTCOME, CAIRN_ABORTED, CAIRN_UNAVAILABLE };
+    assert_int_equal(now(a, 1, 't'), 0);
+    for (int i = 0; i < 4; i++) {
+        for (const char *what = "wrwu"; *what != '\0'; what++) {
+            fake_cairn_fail(a->cairn, 0, 1, codes[i % 3], i == 3);
+            assert_int_equal(now(a, 1, *what), 0);
+            assert_int_equal(count_lines("write"), *what == 'w');
+            assert_int_equal(count_lines("read"), *what == 'r');
+        }
+    }
+}
+
+static void test_a_lock_that_has_timed_out_is_removed(void **state)
+{
+    assert_int_equal(now_byte(a, 1, 'r', 0), 0);
+    fake_cairn_delay_ms(a->cairn, 6000);
+    assert_int_equal(now(a, 1, 'w'), EIO);
+    fake_cairn_delay_ms(a->cairn, 0);
+    pass(2 * SECOND);
+    assert_int_equal(count_lines("\n"), 1);
+    assert_int_equal(count_lines("read 0 0 "), 1);
+}
+
+static void test_a_refused_upgrade_keeps_the_shared_lock(void **state)
+{
+    assert_int_equal(now(a, 1, 'r'), 0);
+    fake_cairn_fail(a->cairn, 0, 1, CAIRN_DISK_FULL, false);
+    assert_int_equal(now(a, 1, 'w'), ENOSPC);
+    assert_int_equal(now(b, 1, 'w'), EAGAIN);
+    assert_int_equal(now(b, 1, 'r'), 0);
+}
+
+static void test_a_failed_preparation_changes_nothing(void **state)
+{
+    assert_int_equal(settle(ask_range(a, 1, 'r', 0, 4)), 0);
+    struct call *failing = ask_range(a, 1, 'w', 0, 9), *thread = ask_range(a, 1, 'w', 8, 12);
+    failing->holds_back = true;
+    pass(10 * MS);
+    lock_request_prepared(&failing->request, EIO);
+    assert_int_equal(failing->answer, EIO);
+    assert_int_equal(settle(thread), 0);
+    assert_int_equal(count_lines("\n"), 2);
+    assert_int_equal(count_lines("read 0 4 ") + count_lines("write 8 12 "), 2);
+}
+
+static void test_an_overdue_release_comes_later(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    cut_off(a, true);
+    struct call *release = ask(a, 1, 'u');
+    assert_int_equal(now(a, 1, 'w'), EIO);
+    assert_true(release->is_overdue);
+    cut_off(a, false);
+    assert_int_equal(settle(release), 0);
+    assert_int_equal(now(b, 1, 'w'), 0);
+    assert_int_equal(now(a, 1, 'w'), EAGAIN);
+}
+
+static void test_a_downgrade_that_others_cannot_see_yet_counts(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    cut_off(a, true);
+    assert_int_equal(now(a, 1, 'r'), 0);
+    assert_false(locker_is_exclusive(&a->lockers[1]));
+    cut_off(a, false);
+    assert_int_equal(now(b, 1, 'R'), 0);
+    assert_int_equal(now(a, 1, 'w'), EAGAIN);
+}
+
+static void test_a_refused_session_fails_the_lock(void **state)
+{
+    fake_cairn_fail(a->cairn, 0, 1, CAIRN_DENIED, false);
+    assert_int_equal(now(a, 1, 'W'), ENOLCK);
+    assert_int_equal(now(a, 1, 'W'), 0);
+}
+
+/* --- Sessions */
+
+static void test_an_outage_ends_no_lock(void **state)
+{
+    assert_int_equal(now_byte(a, 1, 'w', 0), 0);
+    struct call *rival = ask(b, 1, 'W');
+    rival->request.patience_us = UINT64_MAX;
+    pass(3 * SECOND);
+    cut_off(a, true);
+    cut_off(b, true);
+    pass(10 * SECOND);
+    assert_int_equal(now_byte(a, 1, 'w', 0), EIO); /* it needs no write, but no grant is reported */
+    struct call *patient = ask_range(a, 2, 'w', 1, 1);
+    patient->request.patience_us = UINT64_MAX;
+    pass(120 * SECOND);
+    cut_off(b, false);
+    pass(5 * SECOND);
+    cut_off(a, false);
+    assert_int_equal(settle(patient), 0);
+    pass(20 * SECOND);
+    assert_int_equal(a->losses, 0);
+    assert_int_equal(rival->answer, UNANSWERED);
+    assert_int_equal(a->lockers[1].state, LOCKER_HOLDING);
+}
+
+static void test_a_living_holder_refuses_at_once(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    for (int i = 0; i < 20; i++) {
+        uint64_t since_us = time_us;
+        assert_int_equal(now(b, 1, 'w'), EAGAIN);
+        assert_in_range(time_us - since_us, 0, 20 * MS);
+        pass(900 * MS);
+    }
+    assert_int_equal(a->losses, 0);
+}
+
+static void test_dead_holders_are_ended_together_at_the_first_try(void **state)
+{
+    assert_int_equal(now(a, 1, 'r'), 0);
+    assert_int_equal(now(c, 1, 'r'), 0);
+    a->is_stopped = c->is_stopped = true;
+    pass(20 * SECOND);
+    uint64_t since_us = time_us;
+    assert_int_equal(now(b, 1, 'w'), 0);
+    assert_in_range(time_us - since_us, lock_times_usual.dead_us,
+                    lock_times_usual.dead_us + SECOND);
+    a->is_stopped = false;
+    assert_int_equal(now_byte(a, 1, 'r', 0), EIO);
+    assert_int_equal(a->lockers[1].state, LOCKER_LOST);
+    assert_int_equal(now(a, 2, 'w'), EAGAIN);
+    assert_int_equal(now(b, 1, 'u'), 0);
+    assert_int_equal(now(a, 2, 'w'), 0);
+}
+
+static void test_an_overdue_holder_that_returns_keeps_its_lock(void **state)
+{
+    assert_int_equal(now(a, 1, 'w'), 0);
+    a->is_stopped = true;
+    pass(20 * SECOND);
+    struct call *rival = ask(b, 1, 'w');
+    pass(6 * SECOND);
+    assert_int_equal(rival->answer, UNANSWERED);
+    a->is_stopped = false;
+    assert_int_equal(settle(rival), EAGAIN);
+    assert_int_equal(now(a, 1, 'w'), 0);
+}
+
+/* The mount stands still between storing the lock and granting it. */
+static void test_a_lock_of_an_ended_session_is_not_granted(void **state)
+{
+    struct call *slow = ask(a, 1, 'W');
+    slow->holds_back = true;
+    pass(10 * MS);
+    a->is_stopped = true;
+    assert_int_equal(now(b, 1, 'W'), 0);
+    slow->holds_back = a->is_stopped = false;
+    lock_request_prepared(&slow->request, 0);
+    pass(3 * SECOND);
+    assert_int_equal(slow->answer, UNANSWERED);
+    assert_int_equal(now(b, 1, 'u'), 0);
+    assert_int_equal(settle(slow), 0);
+    assert_int_equal(slow->prepares, 2);
+}
+
+static void test_a_table_without_the_granted_locks_ends_the_session(void **state)
+{
+    struct cairn_request removal = { .verb = CAIRN_DELETE,
+                                     .key = place.table,
+                                     .key_size = strlen(place.table) };
+    struct cairn_result result;
+    assert_int_equal(now_byte(a, 1, 'w', 0), 0);
+    assert_int_equal(cairn_call(b->cairn, &removal, &result), 0);
+    assert_int_equal(now_byte(b, 1, 'w', 0), 0);
+    assert_int_equal(now_byte(a, 1, 'w', 5), EIO);
+    assert_int_equal(a->losses, 1);
 }
 
 /* The mount serves requests until its last commit has ended. */
 static void test_the_end_of_the_mount_loses_the_locks(void **state)
 {
-    struct world *world = *state;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    uint32_t generation = locks_generation(world->a.locks);
-    locks_finish(world->a.locks);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_TAKE), 0);
-    assert_int_not_equal(locks_generation(world->a.locks), generation);
-}
-
-static void test_a_silent_mount_loses_its_locks(void **state)
-{
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    uint32_t generation = locks_generation(world->a.locks);
-    uint64_t since_us = now_us();
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    while (waiting == UNANSWERED && now_us() < since_us + 20000000) {
-        go_on(&world->b);
-        time_us += 1000;
-    }
-    assert_int_equal(waiting, 0);
-    assert_true(now_us() - since_us >= quick.dead_us);
-    assert_int_not_equal(locks_generation(world->a.locks), generation);
-    assert_int_equal(locks_count(world->a.locks, lock_id_of("file", 4), 0), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), EAGAIN);
-    assert_int_equal(lock_now(world, &world->b, 1, LOCK_RELEASE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-}
-
-static void test_a_living_mount_keeps_them(void **state)
-{
-    struct world *world = *state;
-    int waiting;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    uint32_t generation = locks_generation(world->a.locks);
-    ask(&world->b, 1, LOCK_TAKE, true, &waiting);
-    for (uint64_t until_us = now_us() + quick.dead_us * 4 / 3; now_us() < until_us;) {
-        go_on(&world->a);
-        go_on(&world->b);
-        time_us += 500;
-    }
-    assert_int_equal(locks_generation(world->a.locks), generation);
-    assert_int_equal(waiting, UNANSWERED);
-    lock_now(world, &world->a, 1, LOCK_RELEASE);
-    assert_int_equal(settle(world, &waiting), 0);
-}
-
-static void test_nothing_is_left(void **state)
-{
-    struct world *world = *state;
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_TAKE), 0);
-    assert_int_equal(lock_now(world, &world->a, 1, LOCK_RELEASE), 0);
-    for (int i = 0; i < 1000 && fake_cairn_keys(world->a.cairn) > 0; i++) {
-        go_on(&world->a);
-        time_us += 1000;
-    }
-    assert_int_equal(fake_cairn_keys(world->a.cairn), 0);
-}
-
-static void wait_for_byte(struct host *host, uint64_t owner, uint64_t byte, int *answer)
-{
-    struct lock_wish wish = {
-        .file = lock_id_of("file", 4),
-        .lock = { .owner = owner, .first = byte, .last = byte, .is_write = true },
-        .waits = true,
-    };
-    *answer = UNANSWERED;
-    locks_ask(host->locks, &wish, answered, answer);
-}
-
-static void test_who_closes_a_circle_of_waiters_is_refused(void **state)
-{
-    struct world *world = *state;
-    int answers[3];
-    for (uint64_t i = 0; i < 3; i++) {
-        wait_for_byte(&world->a, i + 1, i, &answers[i]);
-        assert_int_equal(settle(world, &answers[i]), 0);
-    }
-    for (uint64_t i = 0; i < 3; i++) {
-        wait_for_byte(&world->a, i + 1, (i + 1) % 3, &answers[i]);
-    }
-    assert_int_equal(settle(world, &answers[2]), EDEADLK);
-    for (int i = 1; i >= 0; i--) {
-        assert_int_equal(answers[i], UNANSWERED);
-        assert_int_equal(lock_now(world, &world->a, (uint64_t)i + 2, LOCK_RELEASE), 0);
-        assert_int_equal(settle(world, &answers[i]), 0);
-    }
+    assert_int_equal(now(a, 1, 'w'), 0);
+    locks_finish(a->locks);
+    assert_int_equal(a->lockers[1].state, LOCKER_LOST);
+    assert_int_equal(now(b, 1, 'w'), 0);
 }
 
 #define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
@@ -461,23 +643,34 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(test_one_has_it),
-        TEST(test_a_lock_costs_one_write),
-        TEST(test_a_signal_ends_the_wait),
-        TEST(test_a_lost_answer_leaves_no_lock),
-        TEST(test_a_late_write_leaves_no_lock),
-        TEST(test_a_lock_that_is_taken_again_stays),
-        TEST(test_a_failed_release_comes_later),
-        TEST(test_a_failed_upgrade_keeps_the_shared_lock),
-        TEST(test_a_lock_that_may_be_gone_is_asked_for_again),
-        TEST(test_a_late_downgrade_leaves_the_next_lock),
-        TEST(test_a_failed_session_leaves_requests_in_flight),
-        TEST(test_an_aborted_release_keeps_its_turn),
-        TEST(test_a_pending_release_delays_only_its_own_range),
-        TEST(test_the_end_of_the_mount_loses_the_locks),
-        TEST(test_a_silent_mount_loses_its_locks),
-        TEST(test_a_living_mount_keeps_them),
+        TEST(test_a_lock_and_its_release_cost_one_write_each),
         TEST(test_nothing_is_left),
+        TEST(test_a_signal_ends_the_wait_and_its_line),
+        TEST(test_a_signal_does_not_fail_a_lock_that_is_free),
         TEST(test_who_closes_a_circle_of_waiters_is_refused),
+        TEST(test_a_release_is_stored_first_and_keeps_its_turn),
+        TEST(test_a_downgrade_is_stored_first),
+        TEST(test_a_close_ends_only_older_locks),
+        TEST(test_a_full_table_refuses_more),
+        TEST(test_a_malformed_table_refuses_locks),
+        TEST(test_waiters_share_one_poll_and_keep_their_order),
+        TEST(test_a_distant_waiter_goes_before_later_ones),
+        TEST(test_nobody_yields_to_a_waiter_that_is_blocked),
+        TEST(test_a_dead_waiter_delays_for_a_second_and_is_dropped),
+        TEST(test_a_failed_write_is_read_and_written_again),
+        TEST(test_a_lock_that_has_timed_out_is_removed),
+        TEST(test_a_refused_upgrade_keeps_the_shared_lock),
+        TEST(test_a_failed_preparation_changes_nothing),
+        TEST(test_an_overdue_release_comes_later),
+        TEST(test_a_downgrade_that_others_cannot_see_yet_counts),
+        TEST(test_a_refused_session_fails_the_lock),
+        TEST(test_an_outage_ends_no_lock),
+        TEST(test_a_living_holder_refuses_at_once),
+        TEST(test_dead_holders_are_ended_together_at_the_first_try),
+        TEST(test_an_overdue_holder_that_returns_keeps_its_lock),
+        TEST(test_a_lock_of_an_ended_session_is_not_granted),
+        TEST(test_a_table_without_the_granted_locks_ends_the_session),
+        TEST(test_the_end_of_the_mount_loses_the_locks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

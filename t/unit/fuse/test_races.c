@@ -23,7 +23,7 @@
 
 #include "fake_cairn.h"
 #include "fuse/file/description.h"
-#include "fuse/lock/locks.h"
+#include "fuse/lock/object.h"
 #include "fuse/op/op.h"
 #include "fuse/op/own_change.h"
 #include "fuse/ops/tick.h"
@@ -1149,8 +1149,7 @@ static void refuse_file(void *ctx, const struct cairn_request *request)
 
 static size_t count_locks(struct host *host, struct fuse_file_info *file)
 {
-    const uint64_t *place = description_of(file)->data->inode->lock_place;
-    return locks_count(host->mount.locks, (struct lock_id){ place[0], place[1] }, 0);
+    return lock_object_count(lockers_object(description_of(file)->knode->inode));
 }
 
 /* The process has byte 0, and asks for a range while the file cannot be read or stored. */
@@ -1184,9 +1183,21 @@ static void test_a_lock_whose_refresh_fails_is_released(void **state)
     }
 }
 
+/* The host stands still, and a rival ends its session. */
 static void stand_still(void)
 {
-    time_ns += (lock_times_usual.lost_us + 1) * 1000;
+    char key[INTERNAL_KEY_BYTES];
+    struct cairn_result result;
+    session_key(hosts[0].mount.locks->session.id, key);
+    struct cairn_request removal = { .verb = CAIRN_DELETE, .key = key, .key_size = strlen(key) };
+    time_ns += lock_times_usual.dead_us * 1000;
+    assert_int_equal(cairn_call(hosts[0].mount.cairn, &removal, &result), 0);
+}
+
+static void await_heartbeat(struct host *host)
+{
+    mount_tick(&host->mount);
+    cairn_step(host->mount.cairn);
 }
 
 static void refuse_file_late(void *ctx, const struct cairn_request *request)
@@ -1220,6 +1231,7 @@ static void test_a_further_lock_hides_no_lost_one(void **state)
         }
         assert_int_equal(await_result(&host->request), EIO);
         fake_cairn_hook(host->mount.cairn, NULL, NULL);
+        await_heartbeat(host);
         mount_operations.write(&host->request, host->node, "x", 1, 0, &file);
         assert_int_equal(await_result(&host->request), EIO);
         release_single(host, &file);
@@ -1275,6 +1287,13 @@ static void refuse_file_once(void *ctx, const struct cairn_request *request)
     }
 }
 
+static bool is_lock_prepared(const struct host *host)
+{
+    const struct lock_object *object =
+        container_of(host->mount.locks->objects.next, struct lock_object, link);
+    return object->current != NULL && object->current->state == REQUEST_PREPARING;
+}
+
 /* The second thread asks before the first one's grant, or during its refresh. */
 static void test_a_failed_lock_leaves_that_of_another_thread(void **state)
 {
@@ -1285,7 +1304,7 @@ static void test_a_failed_lock_leaves_that_of_another_thread(void **state)
         fake_cairn_delay_ms(host->mount.cairn, 1);
         fake_cairn_hook(host->mount.cairn, refuse_file_once, host->mount.cairn);
         start_lock(&first, file, 7, (struct flock){ .l_type = F_WRLCK, .l_len = 10 });
-        while (is_in_refresh && count_locks(host, &file) == 0) {
+        while (is_in_refresh && !is_lock_prepared(host)) {
             time_ns += STEP_NS;
             cairn_step(host->mount.cairn);
         }
@@ -1400,7 +1419,7 @@ static void test_only_holders_hear_of_lost_locks(void **state)
         assert_int_equal(lock_as(host, files[i], 1 + i, F_UNLCK, 0), 0);
     }
     stand_still();
-    mount_tick(&host->mount);
+    await_heartbeat(host);
     for (size_t i = COUNT; i-- > 0;) {
         assert_int_equal(write_result(host, &files[i]), i == UNLOCKED ? 0 : EIO);
         release_single(host, &files[i]);

@@ -1,0 +1,199 @@
+/* A lock belongs to the file and not to its name, so its *place* in the cluster is derived from the
+ * number by which the record names its extended attributes. The first lock gives the file that
+ * number. The file id would serve too, but mounts of 0.1.0 do not know it. A user who may not write
+ * the record locks its key instead. The transaction that gives the number checks that the key is not
+ * locked, and the holder of a key's lock checks again for a number, so a file never uses both places.
+ */
+#include "lock_place.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "client/file_access.h"
+#include "fsformat/xattr_list.h"
+#include "fuse/inode/meta.h"
+#include "fuse/op/errors.h"
+
+enum { NUMBER_ATTEMPTS_MAX = 16 /* for a file that keeps changing; then its key is locked */ };
+
+/* The nodes judge access to a lock table by the user's rights on this key. */
+static void set_place(struct placing *self, const void *key, size_t key_size, bool is_by_key)
+{
+    file_access_note_lock_place(self->op.mount->cairn, key, key_size);
+    internal_key_of_place(span_of(key, key_size), self->place.table);
+    self->place.is_by_key = is_by_key;
+}
+
+/* Uses the file's number, or a place of this mount's own if it is gone and has none. */
+static void place_by_number(struct placing *self, uint32_t number)
+{
+    const struct mount *mount = self->op.mount;
+    const struct inode *inode = self->inode;
+    char key[XATTR_KEY_BYTES];
+    if (number != 0) {
+        xattr_key(number, key);
+    } else {
+        snprintf(key, sizeof key, INTERNAL_LOCAL_PLACE "%llx-%llx",
+                 (unsigned long long)mount->started_us, (unsigned long long)inode->number);
+    }
+    /* Otherwise setxattr on a file with changes would draw another number. */
+    struct cairn_attributes flags = { .mask = CAIRN_ATTR_FLAGS, .flags = number };
+    for (struct data *data = NULL; number != 0 && (data = data_next(inode, data)) != NULL;) {
+        data_merge_attributes(&data->meta.attributes, &flags);
+    }
+    set_place(self, key, strlen(key), false);
+    self->placed(&self->op, 0);
+}
+
+static void read_record(struct op *op, int error);
+
+static void numbered(struct op *op, const struct cairn_outcome *outcome)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    bool is_refused = outcome->status == CAIRN_CONDITION_FAILED || outcome->status == CAIRN_EXISTS;
+    bool may_retry = outcome->status == 0 || (is_refused && outcome->failed != 0);
+    self->attempts = may_retry ? self->attempts + 1 : NUMBER_ATTEMPTS_MAX;
+    read_record(op, 0);
+}
+
+/* Draws a number. The write of its empty list of extended attributes reserves it. */
+static struct cairn_request draw_number(struct placing *self, char list[XATTR_KEY_BYTES])
+{
+    self->number = xattr_id_from_random((uint32_t)host_random());
+    xattr_key(self->number, list);
+    return (struct cairn_request){
+        .verb = CAIRN_PUT,
+        .key = list,
+        .key_size = strlen(list),
+        .condition = CAIRN_IF_ABSENT,
+        .attributes = { .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY },
+    };
+}
+
+/* A file of O_TMPFILE takes its number along when it is linked. */
+static void tmpfile_numbered(struct op *op, struct cairn_result *result)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    struct data *data = self->data;
+    struct cairn_meta meta = data_show(data);
+    if (result->status == 0 && xattr_id(&meta) == 0) {
+        meta.attributes =
+            (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = self->number };
+        data_set_attributes(data, &meta.attributes);
+        data->owns_xattrs = data->is_tmpfile;
+    }
+    place_by_number(self, xattr_id(&meta));
+}
+
+static void give_number(struct placing *self, const struct mapping_target *file,
+                        const struct cairn_meta *meta)
+{
+    char list[XATTR_KEY_BYTES];
+    const char *table = self->place.table;
+    struct cairn_check is_unlocked = { .key = table,
+                                       .key_size = strlen(table),
+                                       .condition = CAIRN_IF_ABSENT };
+    struct cairn_request writes[] = {
+        draw_number(self, list),
+        { .verb = CAIRN_SETATTR,
+          .key = file->key,
+          .key_size = file->key_size,
+          .condition = CAIRN_IF_VERSION,
+          .version = meta->version,
+          .id = self->inode->id,
+          .attributes.mask = CAIRN_ATTR_FLAGS },
+    };
+    writes[1].attributes.flags = self->number;
+    setattr_keep_time(&writes[1].attributes, meta);
+    struct cairn_transaction transaction = {
+        .checks = &is_unlocked, .check_count = 1, .writes = writes, .write_count = 2
+    };
+    op_transact(&self->op, &transaction, numbered);
+}
+
+static void located(struct op *op, int error)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    if (error == ESTALE) {
+        place_by_number(self, xattr_id(&self->inode->meta));
+    } else if (error != 0) {
+        self->placed(op, error);
+    } else {
+        self->attempts++;
+        read_record(op, 0);
+    }
+}
+
+static void record_read(struct op *op, struct cairn_result *result)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    struct mount *mount = op->mount;
+    struct inode *inode = self->inode;
+    struct mapping_target file;
+    if (result->status != 0 && result->status != CAIRN_NOT_FOUND) {
+        self->placed(op, data_errno(result->status));
+    } else if (result->status != 0 || !inode_is_file(&mount->inodes, inode, &result->meta)) {
+        op_locate(op, &self->locate, inode, located);
+    } else if (xattr_id(&result->meta) != 0) {
+        inode_note(inode, &result->meta);
+        place_by_number(self, xattr_id(&result->meta));
+    } else {
+        inode_key(&mount->inodes, inode, &file);
+        inode_rebind(&mount->inodes, inode, &result->meta);
+        set_place(self, file.key, file.key_size, true);
+        if (self->attempts < NUMBER_ATTEMPTS_MAX && !mount->is_read_only &&
+            cairn_may_write(mount->cairn, file.key, file.key_size)) {
+            give_number(self, &file, &result->meta);
+        } else {
+            self->placed(op, 0);
+        }
+    }
+}
+
+/* If a commit before this step has failed, close will report that. */
+static void read_record(struct op *op, int error)
+{
+    struct placing *self = OP_STATE(struct placing, op);
+    struct mapping_target file;
+    error = self->attempts > 4 * NUMBER_ATTEMPTS_MAX
+                ? EBUSY
+                : inode_key(&op->mount->inodes, self->inode, &file);
+    if (error != 0) {
+        self->placed(op, error);
+        return;
+    }
+    struct cairn_request read = { .verb = CAIRN_GET_META,
+                                  .key = file.key,
+                                  .key_size = file.key_size };
+    op_request(op, &read, record_read);
+}
+
+void op_find_lock_place(struct placing *self, bool may_give_number, op_step placed)
+{
+    struct data *data = self->data;
+    const struct lock_object *held = lockers_object(self->inode);
+    bool has_data = data->inode == self->inode;
+    self->placed = placed;
+    self->attempts = may_give_number ? 0 : NUMBER_ATTEMPTS_MAX;
+    if (held != NULL) {
+        self->place = *lock_object_place(held);
+        placed(&self->op, 0);
+    } else if (has_data && data->is_tmpfile) {
+        char list[XATTR_KEY_BYTES];
+        struct cairn_request reservation = draw_number(self, list);
+        struct cairn_meta meta = data_show(data);
+        if (xattr_id(&meta) != 0 || !may_give_number) {
+            place_by_number(self, xattr_id(&meta));
+        } else {
+            op_request(&self->op, &reservation, tmpfile_numbered);
+        }
+    } else if (xattr_id(&self->inode->meta) != 0) {
+        place_by_number(self, xattr_id(&self->inode->meta));
+    } else if (has_data &&
+               (data->is_created || (data->changes.attributes.mask & CAIRN_ATTR_FLAGS))) {
+        op_data(&self->op, data, DATA_COMMIT, read_record); /* only this host knows the record */
+    } else {
+        read_record(&self->op, 0);
+    }
+}

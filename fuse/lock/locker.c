@@ -1,0 +1,39 @@
+/* See locker.h. grants.c changes the state. */
+#include "locker.h"
+
+#include "base/check.h"
+#include "fuse/inode/inode.h"
+
+void locker_init(struct locker *locker, struct inode *inode)
+{
+    *locker = (struct locker){ .inode = inode, .next = inode->lockers };
+    inode->lockers = locker;
+}
+
+void locker_fini(struct locker *locker)
+{
+    CHECK(locker->state != LOCKER_HOLDING && locker->calls == 0);
+    struct locker **link = &locker->inode->lockers;
+    while (*link != locker) {
+        link = &(*link)->next;
+    }
+    *link = locker->next;
+}
+
+struct lock_object *lockers_object(const struct inode *inode)
+{
+    const struct locker *locker = inode->lockers;
+    while (locker != NULL && locker->object == NULL) {
+        locker = locker->next;
+    }
+    return locker != NULL ? locker->object : NULL;
+}
+
+bool lockers_are_active(const struct inode *inode)
+{
+    const struct locker *locker = inode->lockers;
+    while (locker != NULL && locker->object == NULL && locker->calls == 0) {
+        locker = locker->next;
+    }
+    return locker != NULL;
+}

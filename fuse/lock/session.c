@@ -1,0 +1,231 @@
+/* A mount that has locks rewrites its session record every two seconds. Only a rival that wants one
+ * of the locks deletes that record (rivals.c), after twelve seconds without a heartbeat. So a
+ * heartbeat that was stored proves two things: nobody has taken the locks, and nobody can take them
+ * within eight seconds of its sending. The mount counts those by a clock that runs during suspend.
+ *
+ *                session_start             stored                8 s have passed
+ *     NONE ---------------------> STARTING -------> LIVE <=========================> SUSPENDED
+ *      ^                             |               |       a heartbeat is stored       |
+ *      +---------- failed -----------+               |                                   |
+ *      +---------- the record is gone, or session_close +--------------------------------+
+ *
+ * A heartbeat does not wait for the answer to the one before it. After an outage the next one is
+ * therefore sent within a second, whatever has become of the earlier ones.
+ *
+ * Invariants:
+ * S1. A lost session never returns: its record is created once, and heartbeats require it to exist.
+ * S2. An outage alone ends no session. */
+#include "session.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/lock_line.h"
+#include "base/mem.h"
+#include "fuse/op/errors.h"
+#include "fuse/sys/host.h"
+
+const struct lock_times lock_times_usual = {
+    .beat_us = 2000 * 1000,
+    .trusted_us = 8000 * 1000,
+    .dead_us = 12000 * 1000,
+    .idle_us = 30000 * 1000,
+};
+
+struct heartbeat {
+    struct session *session;
+    uint64_t id;
+    uint64_t sent_us; /* clock_boot_us */
+};
+
+/* --- All lock records */
+
+void session_key(uint64_t id, char key[INTERNAL_KEY_BYTES])
+{
+    internal_key_format((struct internal_id){ INTERNAL_SESSION, id }, key);
+}
+
+/* The records are directory markers with a value, which SQL and listings leave out. */
+struct cairn_request lock_record_request(const char *key, struct cairn_request request)
+{
+    request.key = key;
+    request.key_size = strlen(key);
+    if (request.verb == CAIRN_PUT) {
+        request.attributes =
+            (struct cairn_attributes){ .mask = CAIRN_ATTR_FLAGS, .flags = CAIRN_FLAG_DIRECTORY };
+    }
+    return request;
+}
+
+bool lock_record_may_retry(int status)
+{
+    return status == CAIRN_ABORTED || status == CAIRN_CANCELLED || data_errno(status) == EIO;
+}
+
+int lock_record_errno(int status)
+{
+    return status == CAIRN_DENIED ? ENOLCK : data_errno(status);
+}
+
+/* --- Questions */
+
+bool session_has_begun(const struct session *session)
+{
+    return session->state == SESSION_LIVE || session->state == SESSION_SUSPENDED;
+}
+
+bool session_is_confirmed(const struct session *session)
+{
+    return session->state == SESSION_LIVE && clock_boot_us() < session->until_boot_us;
+}
+
+uint64_t session_nodes_now_us(const struct session *session)
+{
+    return session->until_nodes_us != 0 ? clock_boot_us() + session->nodes_ahead_us : 0;
+}
+
+/* --- Heartbeats */
+
+static void forget(struct session *session)
+{
+    session->state = SESSION_NONE;
+    session->id = session->until_boot_us = session->due_us = 0;
+}
+
+static void confirm(struct session *session, const struct heartbeat *beat, uint64_t time_us)
+{
+    uint64_t now_us = clock_boot_us(), until_us = beat->sent_us + session->times.trusted_us;
+    if (until_us <= now_us) {
+        session->due_us = 0;
+        session->on_event(session, SESSION_WAS_DELAYED, 0);
+        return;
+    }
+    if (until_us > session->until_boot_us) { /* answers can overtake each other */
+        session->until_boot_us = until_us;
+        session->until_nodes_us = time_us + session->times.trusted_us;
+        session->nodes_ahead_us = time_us - now_us;
+    }
+    session->state = SESSION_LIVE;
+    session->on_event(session, SESSION_WAS_CONFIRMED, 0);
+}
+
+static void note_start(struct session *session, const struct heartbeat *beat,
+                       const struct cairn_result *result)
+{
+    CHECK(session->state == SESSION_STARTING);
+    if (result->status == 0) {
+        session->state = SESSION_SUSPENDED;
+        confirm(session, beat, result->meta.time_us);
+        return;
+    }
+    if (result->status == CAIRN_DENIED) {
+        host_log(LOG_WARNING, "no locks advice=\"upgrade all nodes to 0.2.0; older nodes need a "
+                              "grant on " INTERNAL_LOCKS "\"");
+    }
+    forget(session);
+    if (result->status == CAIRN_EXISTS || lock_record_may_retry(result->status)) {
+        session->due_us = clock_now_us() + session->times.beat_us / 8;
+        session->on_event(session, SESSION_WAS_DELAYED, 0);
+    } else {
+        session->on_event(session, SESSION_WAS_REFUSED, lock_record_errno(result->status));
+    }
+}
+
+static void note_heartbeat(struct session *session, const struct heartbeat *beat,
+                           const struct cairn_result *result)
+{
+    if (result->status == 0) {
+        confirm(session, beat, result->meta.time_us);
+    } else if (result->status == CAIRN_NOT_FOUND) {
+        forget(session);
+        session->on_event(session, SESSION_WAS_LOST, 0);
+    } else if (result->status == CAIRN_DENIED && session->state == SESSION_SUSPENDED) {
+        session_close(session); /* the user was removed, so no heartbeat would ever tell */
+        session->on_event(session, SESSION_WAS_LOST, 0);
+    } else {
+        uint64_t soon_us = clock_now_us() + session->times.beat_us / 4;
+        session->due_us = soon_us < session->due_us ? soon_us : session->due_us;
+        session->on_event(session, SESSION_WAS_DELAYED, 0);
+    }
+}
+
+static void answered(void *arg, struct cairn_result *result)
+{
+    struct heartbeat beat = *(struct heartbeat *)arg;
+    struct session *session = beat.session;
+    free(arg);
+    session->in_flight--;
+    if (beat.id == session->id) {
+        (session->state == SESSION_STARTING ? note_start : note_heartbeat)(session, &beat, result);
+    }
+}
+
+static void submit(struct session *session, struct cairn_request request, uint64_t id)
+{
+    char key[INTERNAL_KEY_BYTES];
+    struct heartbeat *beat = mem_alloc(sizeof *beat);
+    *beat = (struct heartbeat){ .session = session, .id = id, .sent_us = clock_boot_us() };
+    session_key(id, key);
+    request = lock_record_request(key, request);
+    session->in_flight++;
+    int status = cairn_submit(session->cairn, &request, answered, beat, NULL);
+    CHECK(status == 0); /* keys and values are well below their limits */
+}
+
+/* The value tells an administrator which host holds the locks. The first write has no deadline,
+ * because nobody would delete a record that appears after its request has failed. */
+static void write_record(struct session *session)
+{
+    char text[HOST_NAME_MAX + 32];
+    bool is_first = session->state == SESSION_STARTING;
+    struct cairn_request put = {
+        .verb = CAIRN_PUT,
+        .condition = is_first ? CAIRN_IF_ABSENT : CAIRN_IF_PRESENT, /* S1 */
+        .value = text,
+        .value_size = host_describe(text, sizeof text),
+        .timeout_ms = is_first ? UINT32_MAX : (uint32_t)(session->times.trusted_us / 1000),
+    };
+    session->due_us =
+        clock_now_us() + session->times.beat_us / (session->state == SESSION_SUSPENDED ? 2 : 1);
+    submit(session, put, session->id);
+}
+
+void session_start(struct session *session)
+{
+    if (session->state != SESSION_NONE || clock_now_us() < session->due_us) {
+        return;
+    }
+    while (session->id == 0 || session->id == LOCK_WAITER_SESSION) {
+        session->id = host_random();
+    }
+    session->state = SESSION_STARTING;
+    write_record(session);
+}
+
+void session_close(struct session *session)
+{
+    CHECK(session_has_begun(session));
+    uint64_t id = session->id;
+    forget(session);
+    submit(session,
+           (struct cairn_request){ .verb = CAIRN_DELETE,
+                                   .timeout_ms = (uint32_t)(session->times.trusted_us / 1000) },
+           id);
+}
+
+uint64_t session_tick(struct session *session, uint64_t now_us)
+{
+    if (!session_has_begun(session)) {
+        return UINT64_MAX;
+    }
+    if (!session_is_confirmed(session)) {
+        session->state = SESSION_SUSPENDED;
+    }
+    if (now_us >= session->due_us) {
+        write_record(session);
+    }
+    return session->due_us;
+}
