@@ -29,7 +29,7 @@ my @python = qw(python3 -BSE);
 # BUILD may name a release without -o rescue and -o hard, to see which rules it breaks.
 my $has_options = (run_command([ bin('cairn-fuse'), '--help' ]))[1] =~ /\brescue=/;
 
-my ($seed, $run, $cluster, %mounts, %running);
+my ($seed, $run, $cluster, %mounts, %links, %running);
 
 sub pick { return $_[ rand @_ ] }
 
@@ -85,6 +85,12 @@ sub fault {
     note sprintf '%s of %s for %.1f s', $kind, $host, $event->{at} - $begin;
 }
 
+sub change_link {
+    my ($host, %change) = @_;
+    $links{$host} = { %{ $links{$host} // {} }, %change };
+    $cluster->host_link($number{$host}, %{ $links{$host} });
+}
+
 sub quota {
     my (@words) = @_;
     wait_until("quota @words", sub {
@@ -105,9 +111,9 @@ my %faults = (
     },
     cut => sub {
         my ($host, $lasts) = @_;
-        $cluster->host_link($number{$host}, is_cut => 1);
+        change_link($host, is_cut => 1);
         $lasts->(14 + rand 2);
-        $cluster->host_link($number{$host});
+        change_link($host, is_cut => 0);
     },
     pause => sub {
         my ($host, $lasts) = @_;
@@ -142,14 +148,14 @@ sub inflict {
     sleep 1 + rand 2;
 }
 
-# Runs the code while one host has 10 Mbit/s and a round trip of 20 ms. That host is then not cut off.
+# Runs the code while one host has 10 Mbit/s and a round trip of 20 ms.
 sub with_slow_link {
     my ($code) = @_;
     my $host = pick(@hosts);
     fault(slow => $host, sub {
-        $cluster->host_link($number{$host}, ms => 20, bytes_per_second => 1_250_000);
+        change_link($host, ms => 20, bytes_per_second => 1_250_000);
         $code->();
-        $cluster->host_link($number{$host});
+        change_link($host, ms => 0, bytes_per_second => 0);
     });
 }
 
@@ -173,10 +179,10 @@ sub check_seed {
 
     start_programs(work => $_) for @hosts;
     sleep 2;
-    my $slow = pick(qw(outage quota kill));
-    for my $kind (shuffled(sort keys %faults)) {
-        $kind eq $slow ? with_slow_link(sub { inflict($kind) }) : inflict($kind);
-    }
+    my @kinds = shuffled(sort keys %faults);
+    inflict($_) for splice @kinds, 0, rand 3;
+    with_slow_link(sub { inflict($_) for splice @kinds, 0, 3 });
+    inflict($_) for @kinds;
     write_bytes("$run/stop", '');
     programs_end('all programs end after the faults');
 
