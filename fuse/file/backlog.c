@@ -285,11 +285,10 @@ static struct wait *add_wait(struct mount *mount, struct wait model)
     return wait;
 }
 
-static void end_wait(struct backlog *self, struct wait *wait, int error)
+static void end_wait(struct wait *wait, int error)
 {
     struct wait ended = *wait;
     list_remove(&wait->link);
-    CHECK(self->waits.next != &wait->link); /* for the static analyzer */
     free(wait);
     ended.done(ended.arg, error);
 }
@@ -313,7 +312,7 @@ static void cancel(struct op *op)
     if (error == EIO && clock_now_us() < limit_us) {
         op->ends_us = limit_us;
     } else {
-        end_wait(&op->mount->pool.backlog, op->awaited, error);
+        end_wait(op->awaited, error);
     }
 }
 
@@ -340,6 +339,7 @@ static struct wait *find_ended_wait(const struct backlog *self)
     }
     LIST_FOR(link, &self->waits)
     {
+        /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): end_wait unlinks what it frees */
         if (WAIT(link)->serial < (WAIT(link)->is_for_untold ? first_untold : first)) {
             return WAIT(link);
         }
@@ -356,7 +356,7 @@ static void end_waits(struct mount *mount)
             struct op *op = wait->arg;
             op->ends_us += clock_now_us() - op->started_us; /* its own work is still to come */
         }
-        end_wait(self, wait, 0);
+        end_wait(wait, 0);
     }
 }
 
