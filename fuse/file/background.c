@@ -222,8 +222,3 @@ void background_tick(struct mount *mount, uint64_t now_us)
     mount_tick_at(mount, pool->due_us);
     mount_tick_at(mount, pool->check_us != 0 ? pool->check_us : UINT64_MAX);
 }
-
-bool background_finish(struct mount *mount)
-{
-    return backlog_finish(mount);
-}

@@ -19,7 +19,5 @@ void background_start(struct data *data);
 bool background_is_due_for_snapshot(const struct data *data);
 /* Does what is due, and asks for the next tick. */
 void background_tick(struct mount *mount, uint64_t now_us);
-/* Before the mount ends: commits all changes. Returns true while commits are under way. */
-bool background_finish(struct mount *mount);
 
 #endif

@@ -992,7 +992,7 @@ static void drop(struct data *data, const char *reason)
     }
 }
 
-void(data_abandon)(struct data *data, const char *reason)
+void data_abandon(struct data *data, const char *reason)
 {
     CHECK(reason != NULL);
     drop(data, reason);

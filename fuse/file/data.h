@@ -275,7 +275,7 @@ void data_note_attributes(struct data *data, const struct cairn_attributes *set,
 void data_note_version(struct data *data);
 /* The file is gone. The inode is detached, and readers keep what they have. */
 void data_lose_name(struct data *data);
-/* A lock ends although its changes are not stored. They must not be merged into later versions. */
+/* Changes under byte-range locks count as edits, which are not merged into later versions. */
 void data_forbid_merge(struct data *data);
 /* A lock ends although its changes are not stored. They are then stored only over the version that
  * the holder saw, and are saved otherwise. Appends still follow other hosts' appends. */
@@ -284,8 +284,6 @@ void data_outlive_lock(struct data *data);
  * them get ESTALE from now on. If a request is under way, that happens when it ends. `reason` is a
  * string constant of one word for the log. */
 void data_abandon(struct data *data, const char *reason);
-#define data_abandon(...) DATA_ABANDON(__VA_ARGS__, "lock-lost", 0)
-#define DATA_ABANDON(data, reason, ...) (data_abandon)(data, reason)
 /* The same without saving, for changes that are superseded or that no call has accepted. */
 void data_cancel(struct data *data);
 /* Calls `done` with 0 when all files that are closed so far are stored or saved; at once if there

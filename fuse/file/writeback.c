@@ -304,11 +304,6 @@ bool writeback_end(struct mount *mount)
 
 /* --- Order */
 
-void writeback_await(struct mount *mount, data_done done, void *arg)
-{
-    data_await_closed(mount, done, arg);
-}
-
 static void checked(void *arg, int error)
 {
     struct op *op = arg;

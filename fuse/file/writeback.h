@@ -21,8 +21,6 @@ bool writeback_start_late(struct data *data);
 
 /* --- Order (W3) */
 
-/* Calls `done` with 0 when the stores that have begun so far have ended; at once if there are none. */
-void writeback_await(struct mount *mount, data_done done, void *arg);
 /* Waits for the stores that have begun so far. The step gets EIO after the mount's timeout without
  * progress. The operation must not hold a pause (pause.h). */
 void op_await_writeback(struct op *op, op_step step);

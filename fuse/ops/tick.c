@@ -8,6 +8,7 @@
 #include "file_lock.h"
 #include "fsformat/xattr_list.h"
 #include "fuse/file/background.h"
+#include "fuse/file/backlog.h"
 #include "fuse/file/former.h"
 #include "fuse/inode/revoke.h"
 #include "fuse/lock/locks.h"
@@ -92,6 +93,6 @@ int mount_timeout_ms(const struct mount *mount)
 bool mount_commit_all(struct mount *mount)
 {
     bool is_writing = dir_time_flush(mount, UINT64_MAX);
-    return background_finish(mount) || is_writing ||
+    return backlog_finish(mount) || is_writing ||
            (mount->locks != NULL && locks_finish(mount->locks));
 }
