@@ -67,6 +67,8 @@ subtest 'a share of two connections' => sub {
     my $first = Cairn::Mount->new(%ann);
     write_bytes($first->path('one'), $value);
     like($clients->(), qr/cairn-fuse \(bulk\)/, 'a mount has a connection for bulk data');
+    # The timeout ends before that connection would be closed for being idle.
+    is(($cluster->cairn('--token-file', "$directory/ann", qw(--timeout 8s ls a/)))[0], 0, 'it makes room for a command');
     my $second = Cairn::Mount->new(%ann);
     ok(read_bytes($second->path('one')) eq $value, 'a second mount is admitted, and reads a large file');
     write_bytes($first->path('two'), $value);
