@@ -15,7 +15,7 @@ use Time::HiRes qw(sleep time);
 use Cairn::Cluster qw(known_level wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 use Cairn::Scale qw(in_parallel);
-use Cairn::Upgrade qw(released_build wait_level);
+use Cairn::Upgrade qw(level_of released_build);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
 
@@ -139,7 +139,7 @@ sub counter {
 
 for my $level (@levels) {
     $clusters{$level} = Cairn::Cluster->new(nodes => 1, args => [ $level == 14 ? qw(--feature-level-max 14) : () ]);
-    wait_level($clusters{$level}, $level);
+    wait_until("level $level", sub { level_of($clusters{$level}) == $level });
     $mounts{$level} = { (map { $_ => new_mount($level, $_) } @sides), waiting => new_mount($level, 'current') };
 }
 
