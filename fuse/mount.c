@@ -32,7 +32,7 @@
 #include "handshake.h"
 #include "helper_options.h"
 #include "fuse/sys/proc.h"
-#include "fuse/sys/rescue.h"
+#include "fuse/sys/rescuer.h"
 #include "fuse/sys/spill.h"
 #include "fuse/names/name_cache.h"
 #include "mount_options.h"

@@ -7,7 +7,7 @@
 #include "client/large/content_local.h"
 #include "data.h"
 #include "fuse/state.h"
-#include "fuse/sys/rescue.h"
+#include "fuse/sys/rescuer.h"
 
 static void add_part(void *rescue, const struct content_part *part)
 {

@@ -1,4 +1,4 @@
-/* Saves the bytes of an open file whose changes can never be stored (fuse/sys/rescue.h). */
+/* Saves the bytes of an open file whose changes can never be stored (fuse/sys/rescuer.h). */
 #ifndef FUSE_FILE_RESCUE_H
 #define FUSE_FILE_RESCUE_H
 

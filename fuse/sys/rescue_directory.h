@@ -1,4 +1,4 @@
-/* The files of the rescue directory. Private to rescue.c, whose thread waits for the disk here. */
+/* The files of the rescue directory. Private to rescuer.c, whose thread waits for the disk here. */
 #ifndef FUSE_RESCUE_DIRECTORY_H
 #define FUSE_RESCUE_DIRECTORY_H
 

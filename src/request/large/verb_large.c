@@ -359,11 +359,22 @@ static void check_replica(struct requests *requests, struct replica *replica, ui
     }
 }
 
+static bool has_notes(const struct groups *groups)
+{
+    for (size_t i = 1; i < groups->count; i++) {
+        struct replica *replica = groups->replicas[i];
+        if (replica && !list_is_empty(&store_replica_txns(replica_store(replica))->notes)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void requests_free_large(struct requests *requests)
 {
     const struct groups *groups = requests->host.groups;
     uint64_t now_ms = env_now_us(requests->host.env) / 1000;
-    if (requests->quotas) {
+    if (requests->quotas && has_notes(groups)) {
         quota_replaced_update(requests);
     }
     for (size_t i = 1; i < groups->count; i++) {

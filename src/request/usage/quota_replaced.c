@@ -326,7 +326,8 @@ int quota_replaced_report(const struct request *request, struct store_replica *s
         list_is_empty(&store_replica_txns(store)->uploads)) {
         return 0;
     }
-    if (env_now_us(request->host->env) > list->summed_us + REPORT_AFTER_US) {
+    if (!list_is_empty(&store_replica_txns(store)->notes) &&
+        env_now_us(request->host->env) > list->summed_us + REPORT_AFTER_US) {
         quota_replaced_update(request_owner(request));
     }
     struct reporting reporting = {

@@ -1,11 +1,11 @@
-/* fuse/sys/rescue.h and the slots of fuse/sys/spill.h, in memory. There is always room. */
+/* fuse/sys/rescuer.h and the slots of fuse/sys/spill.h, in memory. There is always room. */
 #include "sim/mount/machine_rescue.h"
 
 #include <string.h>
 
 #include "base/check.h"
 #include "base/mem.h"
-#include "fuse/sys/rescue.h"
+#include "fuse/sys/rescuer.h"
 #include "fuse/sys/spill.h"
 
 /* --- spill.h */
@@ -44,7 +44,7 @@ void spill_unref(struct spill_slot *slot)
     }
 }
 
-/* --- rescue.h */
+/* --- rescuer.h */
 
 struct rescue {
     struct machine_saved saved;

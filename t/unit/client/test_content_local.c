@@ -310,10 +310,10 @@ static void an_idle_upload_is_renewed(void **state)
 static void the_error_of_a_past_outage_fails_no_write(void **state)
 {
     begin(1);
-    assert_int_equal(write_range(0, (size_t)6 * CELL), 0);
     scene.refusal = ERR_UNAVAILABLE;
-    idle(minute_us / 1000);
-    assert_int_equal(write_range(scene.size, (size_t)20 * CELL), ERR_UNAVAILABLE);
+    assert_int_equal(write_range(0, (size_t)20 * CELL), ERR_UNAVAILABLE);
+    /* This writer gives up before its requests fail. */
+    assert_int_equal(core_content_write(scene.content, scene.size, "x", 1), ERR_BUSY);
     idle(minute_us / 1000);
     scene.refusal = 0;
     assert_int_equal(write_range(scene.size, (size_t)20 * CELL), 0);

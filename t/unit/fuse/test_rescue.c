@@ -1,4 +1,4 @@
-/* Tests fuse/sys/rescue.c without a mount: an ordinary user's default directory, and versions that
+/* Tests fuse/sys/rescuer.c without a mount: an ordinary user's default directory, and versions that
  * are sparse or too large to wait in memory. t/mount/596_mount_rescue.t has the rest. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fuse/sys/rescue.h"
+#include "fuse/sys/rescuer.h"
 #include "fuse/sys/spill.h"
 
 enum { NOBODY = 65534, MIB = 1 << 20, PATH_BYTES = 400 };

@@ -1,11 +1,11 @@
-/* See rescue.h. Versions wait in a queue for one thread, which exists only while there is work.
+/* See rescuer.h. Versions wait in a queue for one thread, which exists only while there is work.
  *
  * A saved version is never removed to make room, because the log has told somebody that it is
  * there. A version that finds no room waits, and is tried again every few seconds. It is given up
  * when too much is waiting, or when the mount ends.
  *
  * Invariant: each version is logged as either saved or lost before rescue_close returns. */
-#include "rescue.h"
+#include "rescuer.h"
 
 #include <errno.h>
 #include <pthread.h>

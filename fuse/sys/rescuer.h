@@ -3,8 +3,8 @@
  * The event loop describes a version of a file with rescue_begin, rescue_add and rescue_end. None of
  * them waits for the disk: another thread writes the version, and then logs "changes saved" or
  * "changes lost". docs/interfaces/mount-rescue.md has the names and formats. */
-#ifndef FUSE_SYS_RESCUE_H
-#define FUSE_SYS_RESCUE_H
+#ifndef FUSE_RESCUER_H
+#define FUSE_RESCUER_H
 
 #include <stdbool.h>
 #include <stddef.h>
