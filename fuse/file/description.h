@@ -19,7 +19,6 @@ struct description {
     bool is_used;                /* truncated or written to */
     bool has_truncated;          /* by O_TRUNC or later */
     bool has_edits, has_appends; /* that are not stored yet */
-    bool may_lack_appends;       /* they count as stored without proof; fsync and close report it */
     bool is_blind;               /* has truncated, and /proc does not show its descriptors */
     bool is_closed;              /* no descriptor is left, but a mapping may be */
     bool was_flushed;            /* some descriptor of it was closed after its last write */
@@ -29,9 +28,8 @@ struct description {
     uint64_t opened_us; /* monotonic */
     uint64_t position;  /* after the last write */
     struct holders holders;
-    bool has_locked;        /* ever; it then counts as a writer, even if it cannot write */
-    bool is_unlocked_early; /* its latest close has ended locks without storing the file */
-    struct locker *locker;  /* belongs to ops/file_lock.c; NULL until its first lock request */
+    bool has_locked;       /* ever; it then counts as a writer, even if it cannot write */
+    struct locker *locker; /* belongs to ops/file_lock.c; NULL until its first lock request */
 };
 
 #define DESCRIPTION(link_) container_of(link_, struct description, link)
