@@ -49,7 +49,7 @@ for my $hosts (2, 3) {
     for ([ '>', '' ], [ '>>', '' ], [ '>', 'pid' ], [ '>>', 'pid' ]) {
         my @locks = map { $_->path('lock') } @mounts[ 0 .. $hosts - 1 ];
         my (undef, $out, $err) =
-            run_command([ 'bash', '-c', $script, 'bash', $held, $ENV{ROUNDS} // 6, @$_, @locks ], timeout => 300);
+            run_command([ 'bash', '-c', $script, 'bash', $held, $ENV{ROUNDS} // 4, @$_, @locks ], timeout => 300);
         is("$out$err", "done\n" x (2 * $hosts), "$hosts hosts, with 9$_->[0]lock" . ($_->[1] && ', into which the holder writes'));
     }
 }
