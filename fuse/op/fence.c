@@ -141,10 +141,16 @@ bool tenure_covers(const struct tenure *tenure, const pid_t *pids, size_t count)
 
 /* --- File locks */
 
+/* False also for a zombie, whose children have a new parent already. */
 static bool is_alive(pid_t pid)
 {
-    struct process process;
-    return pid > 0 && process_inspect(pid, &process);
+    int watch = process_watch(pid);
+    if (watch < 0) {
+        return false;
+    }
+    bool is_running = process_is_alive(watch);
+    process_unwatch(watch);
+    return is_running;
 }
 
 static void forget_exited(struct tenure *tenure)

@@ -71,7 +71,7 @@ is(run($shell{holder}, 'exec 3>draft 4<>edit 5>>log 6>late; printf outdated >&3;
     'a holder writes');
 is(run($shell{closer},  'exec 9>closer.lock; flock 9'),          0, 'a shell locks a descriptor');
 is(run($shell{command}, 'exec 3>state; printf half >&3'),        0, 'the command of cairn lock writes');
-is(run($shell{$_},      "exec 3>$_; printf 'by the $_' >&3"), 0, "the $_ writes")
+is(run($shell{$_},      "exec 7>$_; printf 'by the $_' >&7"), 0, "the $_ writes")
     for qw(daemon bystander reader);
 
 # --- The locks are suspended, and then lost
@@ -83,7 +83,7 @@ is($status, 0, 'cairn lock passes to the next command');
 ($status) = run_command([ 'flock', $other->path('holder.lock'), 'sh', '-c', 'printf successor >' . $other->path('draft') ]);
 is($status, 0, 'a rival gets the file lock');
 isnt(run($shell{holder},  'printf late >&6'),     0, 'the holder cannot write while it is cut off');
-is(run($shell{bystander}, 'printf ", twice" >&3'), 0, 'but a process without a lock can');
+is(run($shell{bystander}, 'printf ", twice" >&7'), 0, 'but a process without a lock can');
 $cluster->host_link(1);
 kill 'CONT', $paused->pid, $shell{command}{pid};
 
@@ -101,7 +101,7 @@ isnt(run($shell{closer}, 'printf x >closer'), 0, 'the shell that opened a locked
 is(run($shell{closer}, 'exec 9>&-'), 0, 'it closes the descriptor');
 ok(wait_until('the refusal to end', sub { run($shell{closer}, 'printf again >closer') eq '0' }),
     'and can write again');
-is(run($shell{$_}, 'exec 3>&-'), 0, "the $_ closes its file") for qw(bystander reader daemon);
+is(run($shell{$_}, 'exec 7>&-'), 0, "the $_ closes its file") for qw(bystander reader daemon);
 finish($shell{$_}) for qw(holder reader bystander closer daemon);
 is(finish($shell{command}), 125,    'cairn lock reports its loss');
 is(saved($paused, 'state'), 'half', "its command's draft is saved");
