@@ -9,7 +9,7 @@ use warnings;
 use Test::More;
 use Fcntl qw(O_APPEND O_CREAT O_EXCL O_TRUNC O_WRONLY);
 use POSIX qw(EDQUOT strerror);
-use Cairn::Cluster qw(wait_until);
+use Cairn::Cluster qw(bin run_command wait_until);
 use Cairn::Mount qw(error_of read_bytes write_bytes);
 
 plan skip_all => 'no /dev/fuse here' unless -e '/dev/fuse';
@@ -49,8 +49,9 @@ sub is_stored {
 
 sub saved {
     my ($mount, $name, $reason) = @_;
-    my $file = wait_until("$name to be saved", sub { ($mount->log_text =~ /changes saved path=\Q$name\E reason=$reason file=(\S+)$/m)[0] });
-    return read_bytes($file);
+    my $line = qr/changes saved path=\Q$name\E reason=$reason file=(\S+)$/m;
+    my $file = eval { wait_until("$name to be saved", sub { ($mount->log_text =~ $line)[0] }) };
+    return defined $file ? read_bytes($file) : $@;
 }
 
 subtest 'an outage' => sub {
@@ -82,6 +83,8 @@ subtest '-o stale' => sub {
     my $three = Cairn::Cluster->new(nodes => 3, args => [qw(--partitions 16)]);
     my $mount = Cairn::Mount->new(source => $three->endpoints, options => 'stale,timeout=2s');
     wait_until('a log', sub { write_bytes($mount->path('log'), 'old') eq '1' });
+    my @get = (bin('cairn'), '--endpoints', $three->address(1), qw(get log --consistency stale));
+    wait_until('the surviving node to have it', sub { (run_command(\@get))[1] eq 'old' });
     my $log = open_and_write($mount, 'log', O_APPEND, '');
     $three->pause($_) for 2, 3;
     syswrite $log, ';new' or die "write: $!";

@@ -187,7 +187,7 @@ sub programs_build {
     my ($mutant, $tree) = @_;
     tree_build($mutant, $tree);
     make_path("$tree/$tree_build/bin");
-    for my $path (glob "$option{build}/{released,pgext,bin/*,t/*}") {
+    for my $path (glob "$option{build}/{released,pgext,bench,bin/*,t/*}") {
         my $link = "$tree/$tree_build" . substr $path, length $option{build};
         -e $link or symlink absolute($path), $link or die "$link: $!\n";
     }
