@@ -138,7 +138,8 @@ void op_note_answer(struct mount *mount)
 static enum write_verdict ask_guard(struct write_guard *guard, uint64_t *deadline_us)
 {
     struct op *op = container_of(guard, struct op, guard);
-    return op->has_given_up ? WRITE_REFUSE : fence_judge_thread(op->mount, op->thread, deadline_us);
+    return op->has_given_up ? WRITE_GIVE_UP
+                            : fence_judge_thread(op->mount, op->thread, deadline_us);
 }
 
 struct op *op_start(fuse_req_t request, size_t size, op_hook finish)

@@ -302,7 +302,38 @@ void core_guard(struct core *core, uint64_t id, struct write_guard *guard)
 
 void core_review_guards(struct core *core)
 {
+    core->wants_review = true;
+}
+
+void call_review_guards(struct core *core)
+{
+    size_t at = 0;
+    struct call *call;
+    while ((call = slots_next(&core->calls, &at))) {
+        for (size_t i = 0; call->guard && i < call->count; i++) {
+            struct operation *operation = &call->operations[i];
+            if (operation->is_write && operation->state != OPERATION_DONE &&
+                write_guard_gives_up(call->guard)) {
+                /* One that follows a hard link writes through calls of its own. */
+                operation->may_have_happened |= operation->following != NULL;
+                operation_expire(core, operation);
+            }
+        }
+    }
     call_wake(core, &core->guarded, UINT64_MAX);
+}
+
+bool call_may_have_written(const struct core *core, uint64_t id)
+{
+    const struct call *call = slots_find(&core->calls, id);
+    for (size_t i = 0; call && i < call->count; i++) {
+        const struct operation *operation = &call->operations[i];
+        if (operation->is_write &&
+            (operation->state == OPERATION_DONE || write_is_open(operation))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void core_note_append(struct core *core, uint64_t id, size_t appended)
@@ -777,9 +808,26 @@ static bool operation_uses_ids(const struct operation *operation)
            operation->space == CAIRN__V1__SPACE__NOTES;
 }
 
+/* Returns the link to the node that has kept the write's payload, or NULL. It is no bulk link, on
+ * which the write could be late again. */
+static struct link *find_holder(struct core *core, const struct operation *operation)
+{
+    for (size_t i = 0; operation->held_at != 0 && i < core->topology->node_count; i++) {
+        struct link *link = route_node_link(core, i);
+        if (core->topology->nodes[i].id == operation->held_at && link_is_usable(link)) {
+            return link;
+        }
+    }
+    return NULL;
+}
+
 static struct link *operation_choose(struct core *core, const struct operation *operation,
                                      size_t partition)
 {
+    struct link *holder = find_holder(core, operation);
+    if (holder) {
+        return holder;
+    }
     if (operation->is_bulk) {
         return route_choose_bulk(core, partition, operation->avoid,
                                  operation->consistency == CAIRN_STALE);
@@ -811,7 +859,9 @@ static bool operation_passes_guard(struct core *core, struct operation *operatio
     if (verdict == WRITE_GO) {
         return true;
     }
-    if (write_is_open(operation)) {
+    if (verdict == WRITE_GIVE_UP) {
+        operation_expire(core, operation);
+    } else if (write_is_open(operation)) {
         write_inquire(core, operation);
     } else if (verdict == WRITE_WAIT) {
         operation->last_status = ERR_TIMEOUT;

@@ -28,6 +28,7 @@
 #include "client/files/ticket_cache.h"
 #include "client/read_quorum.h"
 #include "client/session.h"
+#include "client/write_outcome.h"
 #include "client/history/undo.h"
 
 static void *core_arena_alloc(void *arena, size_t size)
@@ -224,6 +225,7 @@ int core_open(const struct core_options *options, const struct core_transport *t
     list_init(&core->homeless);
     list_init(&core->window);
     list_init(&core->guarded);
+    list_init(&core->guarded_tasks);
     list_init(&core->finished);
     list_init(&core->free_calls);
     list_init(&core->free_flights);
@@ -332,7 +334,8 @@ int core_step(struct core *core, uint64_t now_us)
     core_set_now(core, now_us);
     core->steps++;
     timers_fire(core);
-    int calls = call_callbacks(core);
+    int calls = core->wants_review ? write_review_guards(core) : 0;
+    calls += call_callbacks(core);
     calls += ask_callbacks(core);
     calls += look_callbacks(core);
     calls += stream_callbacks(core);
@@ -349,7 +352,8 @@ uint64_t core_due_us(const struct core *core)
 {
     if (!list_is_empty(&core->ready) || !list_is_empty(&core->finished) ||
         !list_is_empty(&core->asks_done) || !list_is_empty(&core->looks_done) ||
-        core->streams_dirty || !list_is_empty(&core->dirty_watches) || link_any_has_work(core)) {
+        core->wants_review || core->streams_dirty ||
+        !list_is_empty(&core->dirty_watches) || link_any_has_work(core)) {
         return 0;
     }
     return core->timer_count ? core->timers[0]->due_us : UINT64_MAX;

@@ -428,6 +428,8 @@ struct operation {
     /* The low half of its session's id, and the `lowest` to send once that is retired (session.c). */
     uint64_t session_low, session_lowest;
     uint64_t not_after_us; /* its guard's deadline for the next attempt; 0: none */
+    uint64_t held_at;      /* the node that may have kept its payload; 0: none */
+    bool omits_payload;    /* its last attempt relied on that */
     struct {
         struct core *core;
         uint64_t id;    /* of the question to the session table; 0: none is under way */
@@ -536,6 +538,10 @@ void call_excuse_all(struct core *core, uint64_t away_us);
 void call_excuse_new(struct core *core);
 void call_fini(struct core *core);
 int call_callbacks(struct core *core);
+/* Ends the calls whose guards give up, and wakes those that wait for theirs. */
+void call_review_guards(struct core *core);
+/* Returns whether a write of this call may have been applied. An unknown id has none. */
+bool call_may_have_written(const struct core *core, uint64_t id);
 /* Sends every READY operation on its way: onto a link's queue, or to wait for what is missing. */
 void call_route(struct core *core);
 /* Makes the first operations of a list of waiting ones ready. */
@@ -730,6 +736,8 @@ struct core {
     size_t frame_bytes, piece_bytes; /* of these: larger ones do; and what a piece holds, about */
     struct slots calls; /* by id */
     struct list ready, homeless, window, guarded, finished;
+    struct list guarded_tasks; /* struct guarded_task (write_outcome.h) */
+    bool wants_review;         /* see write_guard_review */
     size_t open_gets; /* submitted and not finished: see operation_is_get */
     struct list free_calls, free_flights;
     size_t free_call_count, free_flight_count;

@@ -20,6 +20,9 @@ enum write_verdict {
     WRITE_GO,
     WRITE_WAIT, /* until write_guard_review */
     WRITE_REFUSE,
+    /* The call ends as if its timeout had passed. After write_guard_review it does so at any stage,
+     * except for a content whose chunks are still being sent. */
+    WRITE_GIVE_UP,
 };
 
 /* Embedded by the caller. It must live until the callbacks of all its writes have been called. */
@@ -37,8 +40,7 @@ struct write_guard {
  * cairn_content_submit take it. The library's own writes do not. */
 void write_guard_use(struct cairn *cairn, struct write_guard *guard);
 
-/* Makes the next step ask again for all writes that wait. Call it when an answer may have
- * changed. */
+/* Makes the next step ask all guards again. Call it when an answer may have changed. */
 void write_guard_review(struct cairn *cairn);
 
 #endif

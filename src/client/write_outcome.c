@@ -56,6 +56,42 @@ enum write_verdict write_ask_guard(const struct core *core, struct operation *op
     return verdict;
 }
 
+void write_guard_task(struct core *core, struct guarded_task *task, struct write_guard *guard,
+                      void (*give_up)(struct guarded_task *task))
+{
+    if (guard) {
+        *task = (struct guarded_task){ .guard = guard, .give_up = give_up };
+        list_append(&core->guarded_tasks, &task->link);
+    }
+}
+
+bool write_guard_gives_up(struct write_guard *guard)
+{
+    uint64_t deadline_us = 0;
+    return guard && guard->ask(guard, &deadline_us) == WRITE_GIVE_UP;
+}
+
+int write_review_guards(struct core *core)
+{
+    core->wants_review = false;
+    struct list unasked, *link; /* a callback may end any of them */
+    list_init(&unasked);
+    while ((link = list_take_first(&core->guarded_tasks))) {
+        list_append(&unasked, link);
+    }
+    int calls = 0;
+    while ((link = list_take_first(&unasked))) {
+        struct guarded_task *task = container_of(link, struct guarded_task, link);
+        list_append(&core->guarded_tasks, link);
+        if (write_guard_gives_up(task->guard)) {
+            task->give_up(task);
+            calls++;
+        }
+    }
+    call_review_guards(core);
+    return calls;
+}
+
 /* The write's number can never be applied. If its guard allows, it goes on under a new one. */
 static void start_over(struct core *core, struct operation *operation)
 {
@@ -68,7 +104,7 @@ static void start_over(struct core *core, struct operation *operation)
         core_cache_end_write(core->keep, operation, ERR_ABORTED);
     }
     session_end_write(core, operation, false);
-    operation->number = 0;
+    operation->number = operation->held_at = 0;
     operation_retry(core, operation, ERR_TIMEOUT, true);
 }
 

@@ -27,6 +27,20 @@ bool write_renew(struct core *core, struct operation *operation);
 
 /* Asks the guard of a write, if it has one, and notes the deadline for the next attempt. */
 enum write_verdict write_ask_guard(const struct core *core, struct operation *operation);
+/* A transaction or a link with a guard. It is not a call, but makes one after the other. */
+struct guarded_task {
+    struct list link;          /* in core->guarded_tasks until its callback */
+    struct write_guard *guard; /* NULL: none */
+    /* Ends the task as its timeout would, and calls back, itself or through another task. */
+    void (*give_up)(struct guarded_task *task);
+};
+/* Does nothing if `guard` is NULL. The task's owner removes the link. */
+void write_guard_task(struct core *core, struct guarded_task *task, struct write_guard *guard,
+                      void (*give_up)(struct guarded_task *task));
+bool write_guard_gives_up(struct write_guard *guard);
+/* Carries out write_guard_review. Returns the number of callbacks made. */
+int write_review_guards(struct core *core);
+
 /* Starts the inquiry for an open write, which ends by retrying or finishing the write. */
 void write_inquire(struct core *core, struct operation *operation);
 /* Ends the inquiry, if there is one. */

@@ -14,6 +14,7 @@
 #include "base/level.h"
 #include "query/index_definition.h"
 #include "request/audit.h"
+#include "request/held_payloads.h"
 #include "request/lock/row_locks.h"
 #include "request/scan/count_memo.h"
 #include "request/request_private.h"
@@ -678,6 +679,7 @@ void requests_init(struct requests *requests, const struct request_host *host)
     list_init(&requests->free);
     list_init(&requests->patient);
     list_init(&requests->waiting);
+    list_init(&requests->held.all);
     requests->row_locks = row_locks_new(requests);
     requests->snapshots = snapshots_new(requests);
     requests->history = history_admin_new(requests);
@@ -774,6 +776,7 @@ void requests_sweep(struct requests *requests, bool is_expiry)
     uint64_t now_us = env_now_us(requests->host.env);
     log_slow(requests, now_us);
     accounts_tend(requests, now_us);
+    held_payloads_expire(requests, now_us);
     snapshots_expire(requests->snapshots, now_us);
     row_locks_expire(requests->row_locks);
     request_leave_silent(requests, now_us);
@@ -807,6 +810,7 @@ void requests_fini(struct requests *requests)
     while (!list_is_empty(&requests->all)) {
         request_free(container_of(requests->all.next, struct request, link));
     }
+    held_payloads_expire(requests, UINT64_MAX);
     meter_free(requests->meter);
     requests->meter = NULL;
     mem_free(requests->quotas);

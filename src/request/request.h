@@ -189,6 +189,10 @@ struct requests {
     int refusal;
     const char *refusal_text;
     struct reservations reservations;
+    struct { /* held_payloads.h */
+        struct list all;
+        size_t count, bytes;
+    } held;
 };
 
 /* Copies `host`. Requests are refused until requests_admit is called. */

@@ -7,6 +7,7 @@
 #include "request/history/past_read.h"
 #include "request/files/tickets.h"
 #include "base/units.h"
+#include "request/held_payloads.h"
 #include "request/verb_kv_private.h"
 
 static int judge_key(size_t size)
@@ -446,7 +447,15 @@ static bool take_other(struct request *request, const struct frame *frame)
     if (!take_single(request, frame, &operation)) {
         return false;
     }
-    take_operation(request, &request->single, &operation, frame->payload);
+    struct span payload = frame->payload;
+    int status = held_payloads_exchange(request, operation.session, &payload);
+    if (status != 0) {
+        request->single.request = request;
+        request->single.kind = operation.kind;
+        kv_finish(&request->single, status);
+    } else {
+        take_operation(request, &request->single, &operation, payload);
+    }
     return true;
 }
 

@@ -1111,7 +1111,8 @@ static bool pending_is_guarded(struct pending *pending, uint64_t now)
     uint64_t deadline_us = 0;
     enum write_verdict verdict = pending->guard->ask(pending->guard, &deadline_us);
     pending->is_refused = verdict == WRITE_REFUSE;
-    pending->is_timed_out = verdict == WRITE_WAIT && now >= pending->timeout_us;
+    pending->is_timed_out =
+        verdict == WRITE_GIVE_UP || (verdict == WRITE_WAIT && now >= pending->timeout_us);
     pending->is_guarded = verdict == WRITE_WAIT && !pending->is_timed_out;
     pending->due_us = pending->timeout_us;
     return pending->is_guarded;

@@ -41,6 +41,7 @@
 #include "client/files/record_move.h"
 #include "client/files/side_records.h"
 #include "client/session.h"
+#include "client/write_outcome.h"
 
 enum {
     ATTEMPTS_MAX = 1000, /* the deadline usually comes first */
@@ -613,7 +614,8 @@ bool names_follow(struct core *core, struct operation *operation)
 
 struct linking {
     struct core *core;
-    struct write_guard *guard;
+    struct guarded_task guarded;
+    uint64_t request; /* of its last read */
     cairn_done done;
     void *arg;
     struct buf bytes; /* storage for `key`, `name` and the keys of the checks */
@@ -636,6 +638,7 @@ static void link_finish(struct linking *linking, int status)
     struct cairn_result result = { .status = status, .meta = linking->made };
     result.meta.size = linking->count;
     linking->done(linking->arg, &result);
+    list_remove(&linking->guarded.link);
     buf_fini(&linking->bytes);
     mem_free(linking);
 }
@@ -651,6 +654,7 @@ static void on_linked(void *arg, struct cairn_outcome *outcome)
 {
     struct linking *linking = arg;
     int status = outcome->status;
+    linking->txn = NULL;
     bool is_refused = status == ERR_EXISTS || status == ERR_NOT_FOUND ||
                       status == ERR_CONDITION_FAILED || status == ERR_LINKED;
     /* The caller's checks are the first items, followed by the new link. ERR_LINKED means that the
@@ -703,7 +707,7 @@ static void link_transact(struct linking *linking, const struct cairn_request *w
     if (status != 0) {
         link_finish(linking, status);
     } else {
-        core_txn_guard(linking->txn, linking->guard);
+        core_txn_guard(linking->txn, linking->guarded.guard);
     }
 }
 
@@ -741,8 +745,8 @@ static void link_content(struct linking *linking, const struct cairn_meta *name)
                                  .key_size = strlen(key.text),
                                  .timeout_ms = link_left_ms(linking) };
     linking->made = *name;
-    int status =
-        core_submit(linking->core, &ask, on_link_counted, linking, linking->core->now_us, NULL);
+    int status = core_submit(linking->core, &ask, on_link_counted, linking, linking->core->now_us,
+                             &linking->request);
     if (status != 0) {
         link_finish(linking, status);
     }
@@ -826,7 +830,8 @@ static void link_again(struct linking *linking)
                                  .key_size = linking->key.size,
                                  .attributes.form = CAIRN_NAME,
                                  .timeout_ms = link_left_ms(linking) };
-    int status = core_submit(linking->core, &ask, on_found, linking, linking->core->now_us, NULL);
+    int status = core_submit(linking->core, &ask, on_found, linking, linking->core->now_us,
+                             &linking->request);
     if (status != 0) {
         link_finish(linking, status);
     }
@@ -849,6 +854,15 @@ static struct span copy_bytes(struct linking *linking, const void *bytes, size_t
     uint8_t *at = buf_extend(&linking->bytes, size);
     memcpy(at, bytes, size);
     return span_of(at, size);
+}
+
+static void link_give_up(struct guarded_task *task)
+{
+    struct linking *linking = container_of(task, struct linking, guarded);
+    if (!linking->txn) { /* else that gives up, and ends it */
+        core_abandon(linking->core, linking->request);
+        link_finish(linking, ERR_TIMEOUT);
+    }
 }
 
 int core_link(struct core *core, const struct cairn_linking *from, struct write_guard *guard,
@@ -877,7 +891,7 @@ int core_link(struct core *core, const struct cairn_linking *from, struct write_
     uint32_t timeout_ms = from->timeout_ms ? from->timeout_ms : core->timeout_ms;
     linking->core = core;
     core_copy_claim(core, from->claim, linking->claim);
-    linking->guard = guard;
+    write_guard_task(core, &linking->guarded, guard, link_give_up);
     linking->done = done;
     linking->arg = arg;
     linking->deadline_us = core->now_us + core_timeout_us(timeout_ms);

@@ -72,6 +72,28 @@ static void pack_write(struct core *core, struct operation *operation, struct pa
     out->has_attributes = attributes.mask != 0;
 }
 
+/* Whether the write may take so long to arrive that it misses its guard's deadline. */
+static bool may_be_held(const struct operation *operation)
+{
+    return operation->is_bulk && operation->not_after_us != 0 && !operation->is_staged;
+}
+
+/* Returns what to send of a put's or a transaction's payload (request/held_payloads.h). */
+static struct span choose_payload(struct operation *operation, const struct link *link,
+                                  struct span payload, Cairn__V1__Session *session)
+{
+    operation->omits_payload = operation->held_at != 0 && operation->held_at == link->node_id;
+    operation->held_at = 0;
+    if (operation->omits_payload) {
+        session->payload = CAIRN__V1__SESSION__PAYLOAD__HELD;
+        return span_of(NULL, 0);
+    }
+    if (may_be_held(operation)) {
+        session->payload = CAIRN__V1__SESSION__PAYLOAD__MAY_BE_HELD;
+    }
+    return payload;
+}
+
 static ProtobufCBinaryData binary(struct span span)
 {
     return (ProtobufCBinaryData){ span.size, (uint8_t *)(uintptr_t)span.data };
@@ -123,7 +145,7 @@ static void send_read(struct core *core, struct link *link, struct frame *frame,
 }
 
 static void send_put(struct core *core, struct link *link, struct frame *frame,
-                     const struct operation *operation, struct packed_write *write)
+                     struct operation *operation, struct packed_write *write)
 {
     Cairn__V1__PutRequest put = CAIRN__V1__PUT_REQUEST__INIT;
     put.key = binary(operation->key);
@@ -144,6 +166,7 @@ static void send_put(struct core *core, struct link *link, struct frame *frame,
         write->attributes.form = FORM_INLINE; /* the record keeps its form */
         value = span_of(value.data + value.size - operation->appended, operation->appended);
     }
+    value = choose_payload(operation, link, value, &write->session);
     /* Apart from those of variable size, about 30 fields of at most 11 bytes each. */
     enum { FIXED_BYTES_MAX = 1024 };
     size_t size_max = FIXED_BYTES_MAX + AUTHOR_TEXT_BYTES_MAX + put.key.len + put.ancestors.len +
@@ -207,7 +230,7 @@ static void send_staged(struct core *core, struct link *link, struct frame *fram
 }
 
 static void send_txn(struct core *core, struct link *link, struct frame *frame,
-                     const struct operation *operation, struct packed_write *write)
+                     struct operation *operation, struct packed_write *write)
 {
     Cairn__V1__TxnRequest txn = CAIRN__V1__TXN_REQUEST__INIT;
     txn.session = &write->session;
@@ -220,7 +243,8 @@ static void send_txn(struct core *core, struct link *link, struct frame *frame,
     struct tickets_shown shown = show(core, link, operation);
     txn.tickets = shown.tickets;
     txn.lock_place = shown.lock_place;
-    link_send_frame(core, link, frame, &txn.base, &operation->value, 1);
+    struct span items = choose_payload(operation, link, operation->value, &write->session);
+    link_send_frame(core, link, frame, &txn.base, &items, 1);
 }
 
 static void send_piece(struct core *core, struct link *link, struct frame *frame,
@@ -616,6 +640,10 @@ static void operation_refused(struct core *core, struct operation *operation,
     if (status == ERR_NOT_PRIMARY) {
         const struct link *hinted = route_node_link(core, route_preferred(core, partition));
         at_once = hinted->node_id != link->node_id && link_is_usable(hinted);
+    } else if (status == ERR_OVERDUE && may_be_held(operation) && !operation->omits_payload) {
+        at_once = operation->is_alone || operation->call->count == 1; /* a MULTI is not kept */
+        operation->held_at = at_once ? link->node_id : 0;
+        operation->is_alone = true;
     } else if (status == ERR_WRONG_PARTITION) {
         route_want_topology(core, NULL);
     } else if (status == ERR_UNKNOWN_OUTCOME) {

@@ -59,7 +59,7 @@ struct core_txn {
     struct core *core;
     cairn_done_transaction done;
     void *arg;
-    struct write_guard *guard; /* of its attempts; NULL if none */
+    struct guarded_task guarded;
     struct buf batch;     /* the packed items; of a staged load, those for txn_xattrs_find */
     struct buf validation; /* packed checks of the versions that were read */
     struct span home;     /* the first key, which routes requests until the topology is known */
@@ -108,6 +108,7 @@ static void fill_stage(void *arg);
 
 static void txn_free(struct core_txn *txn)
 {
+    list_remove(&txn->guarded.link);
     side_records_detach(txn->removal);
     txn_uploads_fini(&txn->uploads);
     txn_xattrs_free(txn->xattrs);
@@ -517,7 +518,7 @@ static int submit_attempt(struct core_txn *txn)
     int status = call_submit_question(txn->core, &question, on_tried, txn, &txn->request);
     buf_fini(&joined);
     if (status == 0) {
-        core_guard(txn->core, txn->request, txn->guard);
+        core_guard(txn->core, txn->request, txn->guarded.guard);
     }
     if (status == 0 && txn->stage) {
         session_join(txn->core, txn->request, stage_session(txn->stage));
@@ -1063,9 +1064,27 @@ int core_transact_borrowing(struct core *core, const struct cairn_transaction *t
     return start(core, transaction, true, done, arg, now_us, out);
 }
 
+static void give_up(struct guarded_task *task)
+{
+    struct core_txn *txn = container_of(task, struct core_txn, guarded);
+    if (!txn->is_finished) { /* otherwise it only cleans up */
+        bool is_open =
+            txn->validation.size == 0 && call_may_have_written(txn->core, txn->request);
+        if (is_open) {
+            note_id(txn);
+        }
+        cairn_outcome_free(&txn->outcome);
+        txn->outcome.status = is_open ? ERR_UNKNOWN_OUTCOME : ERR_TIMEOUT;
+        core_set_error(txn->core, txn->outcome.status, NULL);
+        core_abandon(txn->core, txn->request);
+    }
+    txn->done(txn->arg, &txn->outcome);
+    txn_free(txn);
+}
+
 void core_txn_guard(struct core_txn *txn, struct write_guard *guard)
 {
-    txn->guard = guard;
+    write_guard_task(txn->core, &txn->guarded, guard, give_up);
     if (txn->request != 0) { /* the first attempt */
         core_guard(txn->core, txn->request, guard);
     }

@@ -36,6 +36,7 @@
 
 #include "base/check.h"
 #include "base/level.h"
+#include "base/lock_line.h"
 #include "base/name.h"
 #include "base/quota.h"
 #include "request/files/lock_change.h"
@@ -402,7 +403,8 @@ bool tickets_allow_write(const struct request *request, const struct batch_item 
     case INTERNAL_XATTR_LIST:
         return (may_write || creates) && write->kind != BATCH_DELETE; /* T3 */
     case INTERNAL_SESSION:
-        return write->value.size <= SESSION_VALUE_BYTES_MAX &&
+        return internal_key_parse(write->key).number != LOCK_WAITER_SESSION &&
+               write->value.size <= SESSION_VALUE_BYTES_MAX &&
                (may_write || creates || deletes_stale_session(request, write));
     case INTERNAL_LOCK_TABLE:
         return may_write || ((rights & TICKET_READ) && changes_own_locks(request, write));

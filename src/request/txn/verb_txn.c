@@ -52,6 +52,7 @@
 #include "base/reference.h"
 #include "request/files/tickets.h"
 #include "request/files/xattr_guard.h"
+#include "request/held_payloads.h"
 #include "request/txn/verb_txn_private.h"
 #include "request/usage/quota_guard.h"
 #include "store/txn/store_txn_result.h"
@@ -854,7 +855,8 @@ static void txn_start(struct request *request, const struct frame *frame)
     }
     /* A staged transaction ignores the payload, so nothing in it would be checked. */
     struct span batch = message->staged ? span_of(NULL, 0) : frame->payload;
-    int status = tickets_take(request, message->tickets, message->lock_place, batch);
+    int status = message->staged ? 0 : held_payloads_exchange(request, session, &batch);
+    status = status ? status : tickets_take(request, message->tickets, message->lock_place, batch);
     if (status == 0 && message->tickets.len == 0) {
         status = tickets_take_renames(request, &batch);
     }

@@ -3,6 +3,7 @@
 #include "sim/scenarios/guard_test.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "client/core_private.h"
@@ -137,6 +138,55 @@ static void test_queued(struct script *script, enum shape shape)
               shape_names[shape]);
 }
 
+static uint64_t bytes_sent(const struct caller *caller)
+{
+    struct cairn_stats stats;
+    core_stats(caller->core, &stats);
+    return stats.bytes_sent;
+}
+
+static void on_outcome(void *arg, struct cairn_outcome *outcome)
+{
+    *(struct script_call *)arg = (struct script_call){ .is_done = true, .status = outcome->status };
+}
+
+/* A large write needs longer to arrive than any deadline allows. The guard is renewed meanwhile. */
+static void test_slow_link(struct script *script, bool is_transaction, enum write_verdict verdict)
+{
+    static const uint8_t value[100 << 10];
+    struct caller *writer = &script->writer;
+    struct trial trial;
+    prepare(&trial, script, is_transaction ? RENAME_WITHIN : PUT);
+    struct cairn_request put = { .verb = CAIRN_PUT, .value = value, .value_size = sizeof value };
+    script_do(script, writer, put, trial.from.text); /* opens the bulk link */
+    uint64_t before = bytes_sent(writer);
+    script_block(script, writer, true, false);
+    if (is_transaction) {
+        put.key = trial.to.text;
+        put.key_size = strlen(trial.to.text);
+        struct cairn_transaction transaction = { .writes = &put, .write_count = 1 };
+        struct core_txn *txn;
+        int status = core_transact(writer->core, &transaction, on_outcome, &trial.call,
+                                   caller_now_us(writer), &txn);
+        CHECK(status == 0);
+        core_txn_guard(txn, &trial.guard);
+        caller_rouse(writer);
+    } else {
+        script_submit(writer, put, trial.to.text, &trial.guard, &trial.call);
+    }
+    script_run(script, 3 * SECOND_US / 2);
+    renew(&trial, 8 * SECOND_US);
+    script_block(script, writer, false, false);
+    bool is_right = ends(&trial, verdict, verdict == WRITE_GO ? 0 : ERR_GUARDED);
+    struct cairn_request get = { .verb = CAIRN_GET_META };
+    uint64_t size = script_do(script, &script->rival, get, trial.to.text).meta.size;
+    script_ok(script,
+              is_right && size == (verdict == WRITE_GO ? sizeof value : 0) &&
+                  bytes_sent(writer) - before < 2 * sizeof value,
+              "a large %s that arrives late is %s without being sent again",
+              is_transaction ? "transaction" : "put", verdict == WRITE_GO ? "applied" : "refused");
+}
+
 /* --- Lost attempts */
 
 static void test_answer_lost(struct script *script, enum shape shape, enum write_verdict verdict)
@@ -234,6 +284,7 @@ static void test_late_commit(struct script *script, enum way way)
                  script->cluster.nodes[(primary + 1) % SCRIPT_NODES].address);
         caller_break_links(rival);
     }
+    rival->core->quorum_again_us = way == BY_LOOKUP_AT_NODE ? UINT64_MAX : 0;
     for (int i = 0; i < 3; i++) { /* the first lookups make the nodes build their index */
         (void)is_seen_absent(script, way, "absent", &read);
         script_run(script, SECOND_US);
@@ -244,19 +295,17 @@ static void test_late_commit(struct script *script, enum way way)
     has_arisen = replica_hold(home) && has_arisen;
     submit(&trial);
     script_run(script, SECOND_US / 10);
-    has_arisen = is_seen_absent(script, way, trial.to.text, &read) && has_arisen;
-    script_run(script, SECOND_US);
-    if (way == BY_LOOKUP_AT_NODE) {
-        rival->core->quorum_again_us = caller_now_us(rival) + 2 * SECOND_US;
+    if (way != BY_LOOKUP_AT_NODE) { /* that one is refused at once, and the client scans instead */
+        has_arisen = is_seen_absent(script, way, trial.to.text, &read) && has_arisen;
     }
+    script_run(script, SECOND_US);
     bool is_missed = is_seen_absent(script, way, trial.to.text, &read);
     replica_release(home);
     bool is_done = script_await(script, &read, 10 * SECOND_US);
     CHECK(is_done);
     rival->only_address[0] = '\0';
     script_ok(script, ends(&trial, WRITE_GO, 0) && has_arisen && !is_missed,
-              "a %s waits for an uncommitted write after its deadline, but not before",
-              way_names[way]);
+              "a %s waits for an uncommitted write after its deadline", way_names[way]);
     script_run(script, 2 * SECOND_US);
 }
 
@@ -269,7 +318,6 @@ static void test_clock_behind(struct script *script)
     script_run(script, 2 * SECOND_US);
     struct env_sim *env = script->cluster.nodes[script_primary(script, HOME)].env;
     env->wall_offset_us -= (int64_t)SCRIPT_MINUTE_US;
-    script_run(script, SECOND_US / 10);
     submit(&trial);
     script_ok(script, waits(&trial) && ends(&trial, WRITE_REFUSE, ERR_GUARDED),
               "a primary whose clock is a minute behind refuses a late write");
@@ -307,6 +355,10 @@ void guard_test(void (*ok)(void *ctx, bool passed, const char *name), void *ctx)
     size_t frame_bytes = caller_swap_frame_bytes(&script->writer, 0);
     test_overdue(script, RENAME_ACROSS, "that is staged");
     caller_swap_frame_bytes(&script->writer, frame_bytes);
+    for (int is_transaction = 0; is_transaction <= 1; is_transaction++) {
+        test_slow_link(script, is_transaction, WRITE_GO);
+        test_slow_link(script, is_transaction, WRITE_REFUSE);
+    }
     test_forwarded(script);
     for (enum way way = BY_GET; way <= BY_LOOKUP_AT_NODE; way++) {
         test_late_commit(script, way);

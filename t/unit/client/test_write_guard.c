@@ -177,6 +177,82 @@ static void a_full_disk_ends_a_write_without_a_deadline(void **state)
     fake_free(fake);
 }
 
+/* --- Giving up */
+
+static void on_outcome(void *arg, struct cairn_outcome *outcome)
+{
+    fake_done(arg, &(struct cairn_result){ .status = outcome->status });
+}
+
+static int drop_requests(struct fake *fake, int node, const struct frame *frame)
+{
+    return frame->type == FRAME_REQUEST && frame->verb != VERB_TOPOLOGY ? FAKE_DROP : FAKE_SERVE;
+}
+
+static void give_up(struct fake *fake, struct guard *guard, struct fake_call *call, int status)
+{
+    fake_run(fake, &never, 100);
+    core_review_guards(fake->core);
+    fake_run(fake, &never, 100);
+    assert_false(call->is_done);
+    guard->verdict = guard->next = WRITE_GIVE_UP;
+    core_review_guards(fake->core);
+    assert_int_equal(fake_run(fake, &call->is_done, 1000), 0);
+    assert_int_equal(call->result.status, status);
+    int asked = guard->asked;
+    core_review_guards(fake->core);
+    fake_run(fake, &never, 20000);
+    assert_int_equal(call->calls, 1);
+    assert_int_equal(guard->asked, asked);
+    fake_free(fake);
+}
+
+static struct fake *begin_silent(void)
+{
+    struct fake *fake = begin(LEVEL_0_4, UINT32_MAX);
+    fake->rule = drop_requests;
+    return fake;
+}
+
+static void a_put_gives_up_in_flight(void **state)
+{
+    struct fake *fake = begin_silent();
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call;
+    put(fake, "a", &guard, &call);
+    give_up(fake, &guard, &call, CAIRN_UNKNOWN_OUTCOME);
+}
+
+static void a_transaction_gives_up_in_flight_and_while_it_is_staged(void **state)
+{
+    static const uint8_t value[5 << 20];
+    for (int is_staged = 0; is_staged <= 1; is_staged++) {
+        struct fake *fake = begin_silent();
+        struct guard guard = guard_of(WRITE_GO);
+        struct fake_call call = { 0 };
+        struct cairn_request write = fake_request(CAIRN_PUT, "a", NULL);
+        write.value = value;
+        write.value_size = is_staged ? sizeof value : 1;
+        struct cairn_transaction transaction = { .writes = &write, .write_count = 1 };
+        struct core_txn *txn;
+        assert_int_equal(
+            core_transact(fake->core, &transaction, on_outcome, &call, fake->now_us, &txn), 0);
+        core_txn_guard(txn, &guard.base);
+        give_up(fake, &guard, &call, is_staged ? CAIRN_TIMEOUT : CAIRN_UNKNOWN_OUTCOME);
+    }
+}
+
+static void a_link_gives_up_while_it_reads(void **state)
+{
+    struct fake *fake = begin_silent();
+    struct guard guard = guard_of(WRITE_GO);
+    struct fake_call call = { 0 };
+    struct cairn_linking linking = { .key = "a", .key_size = 1, .name = "b", .name_size = 1 };
+    assert_int_equal(core_link(fake->core, &linking, &guard.base, fake_done, &call, fake->now_us),
+                     0);
+    give_up(fake, &guard, &call, CAIRN_TIMEOUT);
+}
+
 /* --- The window */
 
 static int stall_marked_keys(struct fake *fake, struct span key)
@@ -242,6 +318,9 @@ int main(void)
         cmocka_unit_test(an_overdue_write_asks_its_guard_again),
         cmocka_unit_test(a_write_without_a_deadline_outlasts_50_days),
         cmocka_unit_test(a_full_disk_ends_a_write_without_a_deadline),
+        cmocka_unit_test(a_put_gives_up_in_flight),
+        cmocka_unit_test(a_transaction_gives_up_in_flight_and_while_it_is_staged),
+        cmocka_unit_test(a_link_gives_up_while_it_reads),
         cmocka_unit_test(a_stuck_write_stays_in_its_session_and_blocks_no_other),
         cmocka_unit_test(a_window_of_stuck_writes_stays_closed),
     };
