@@ -1,4 +1,4 @@
-/* Lets a replacement or a log continue under its name when its file is gone (merge.c).
+/* Lets a replacement or a log continue under its name when its file is gone (merge_changes.c).
  *
  * Usually the inode itself becomes the other file. One with a held or awaited lock must not
  * (description.c, O6). Its lock excludes nobody who opens the name now, and the program finds that out
