@@ -145,6 +145,9 @@ static bool search_thread(pid_t thread, descriptor_test test, void *arg, bool *i
     bool is_found = false;
     DIR *listing = open_listing(thread, "fdinfo");
     *is_empty = listing != NULL;
+    if (listing == NULL) {
+        return false;
+    }
     for (int fd; !is_found && (fd = next_number(listing)) >= 0;) {
         snprintf(name, sizeof name, "%d", fd);
         *is_empty = false;
